@@ -66,7 +66,9 @@ def print_shares(what: str, found: list[float]) -> None:
 def after_kill(cluster: LocalCluster, page: Page) -> tuple[float, float]:
     """Kill the leader; return the seconds until the election, and from then until the page showed it."""
     leader = cluster.wait_healthy().leader
-    page.wait_for_function("() => / say: n\\d leads/.test(document.getElementById('opinions').textContent)")
+    page.wait_for_function(
+        "() => / report: n\\d leads/.test(document.getElementById('opinions').textContent)"
+    )
     begun = time.time()
     cluster.kill(leader)
     shown = page.evaluate(SHOWN, leader)

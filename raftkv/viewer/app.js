@@ -1,7 +1,7 @@
 "use strict";
-// Draws a document; its format is described in raftkv/viewer/__init__.py. Texts reach the page as text nodes
-// only, never as markup. A recorded run is in #trace; the live page has one that grows, whose lists are changed
-// in place, and tells of that by `refresh`. `painted` hears of each painting, `left` when somebody looks back.
+// Draws a viewer document; raftkv/viewer/__init__.py describes the format. Strings liveSeconds the page only as text nodes,
+// never as markup. A recorded run is in #trace. The live page changes its document in place and then calls `refresh`.
+// `onPaint` is called after each paint, and `onPause` when the user stops following a live run.
 const at = (id) => document.getElementById(id);
 const weight = (one) => one.weight ?? 1;
 
@@ -12,15 +12,15 @@ function make(name, kind, ...children) {
   return element;
 }
 
-function drawRun(trace, painted = () => {}, left = () => {}) {
+function drawRun(trace, onPaint = () => {}, onPause = () => {}) {
 const { lanes, steps, messages, entries, failure } = trace;
 
-// ---------------------------------------------------------------- what the members are after each step
+// ---------------------------------------------------------------- member states after each step
 
 const CHECKPOINT_EVERY = 200;
-const NOTHING = { state: "", role: "", term: 0, vote: "", leader: "", commit: 0, applied: 0, durable: 0, first: 1, last: 0, snapshot: 0 };
-const unborn = () => lanes.map(() => ({ ...NOTHING, log: new Map() }));
-let checkpoints = [unborn()];
+const INITIAL_STATE = { state: "", role: "", term: 0, vote: "", leader: "", commit: 0, applied: 0, durable: 0, first: 1, last: 0, snapshot: 0 };
+const initialStates = () => lanes.map(() => ({ ...INITIAL_STATE, log: new Map() }));
+let checkpoints = [initialStates()];
 
 const copied = (states) => states.map((one) => ({ ...one, log: new Map(one.log) }));
 
@@ -32,7 +32,7 @@ function apply(states, step) {
   if (state.last < last) for (const index of state.log.keys()) if (index > state.last) state.log.delete(index);
 }
 
-// The states after step `number`; -1: before the first.
+// Return the member states after step `number`, or the initial states for -1.
 function statesAfter(number) {
   const passed = Math.floor((number + 1) / CHECKPOINT_EVERY);
   while (checkpoints.length <= passed) {
@@ -46,15 +46,15 @@ function statesAfter(number) {
   return states;
 }
 
-// Stretches of time in which a member's state, role and term stay.
-function stretches() {
+// Return, for each lane, the intervals in which its state, role and term are constant.
+function roleIntervals() {
   const found = lanes.map(() => []);
   const known = lanes.map(() => ({ state: "", role: "", term: 0 }));
   for (const step of steps) {
-    const news = step.set;
-    if (!news || !("state" in news || "role" in news || "term" in news)) continue;
+    const changes = step.set;
+    if (!changes || !("state" in changes || "role" in changes || "term" in changes)) continue;
     const list = found[step.lane], now = known[step.lane];
-    Object.assign(now, { state: news.state ?? now.state, role: news.role ?? now.role, term: news.term ?? now.term });
+    Object.assign(now, { state: changes.state ?? now.state, role: changes.role ?? now.role, term: changes.term ?? now.term });
     if (list.length) list.at(-1).end = step.t;
     list.push({ ...now, begin: step.t, end: trace.end });
   }
@@ -62,25 +62,25 @@ function stretches() {
 }
 
 let byLane;
-const termColour = (term) => `t${term % 6}`;
+const termClass = (term) => `t${term % 6}`;
 
-// ---------------------------------------------------------------- where we are
+// ---------------------------------------------------------------- navigation
 
 const view = { from: trace.begin, to: trace.end };
-const shortest = 0.0005;
+const MIN_SPAN_SECONDS = 0.0005;
 let current = 0;
 let stops = [];
-let following = false, reach = 20; // the last seconds of a run that grows
+let following = false, liveSeconds = 20; // a live run shows its last `liveSeconds`
 
 function chooseStops() {
-  const least = at("beats").checked ? 0 : 1;
-  stops = [...steps.keys()].filter((i) => weight(steps[i]) >= least || i === failure?.step);
+  const minWeight = at("beats").checked ? 0 : 1;
+  stops = [...steps.keys()].filter((i) => weight(steps[i]) >= minWeight || i === failure?.step);
   if (!stops.length) stops = [...steps.keys()];
   at("position").max = Math.max(0, stops.length - 1);
 }
 
-// The position in `stops` of the last one that is not after step `number`.
-function placeOf(number) {
+// Return the position in `stops` of the last stop at or before step `number`.
+function stopIndex(number) {
   let low = 0, high = stops.length;
   while (low < high) {
     const middle = (low + high) >> 1;
@@ -98,22 +98,22 @@ function go(number) {
   paint();
 }
 
-const move = (by) => go(stops[Math.min(stops.length - 1, Math.max(0, placeOf(current) + by))]);
+const move = (by) => go(stops[Math.min(stops.length - 1, Math.max(0, stopIndex(current) + by))]);
 
-function moveBig(by) {
-  for (let place = placeOf(current) + by; place >= 0 && place < stops.length; place += by) {
+function moveToKeyStep(by) {
+  for (let place = stopIndex(current) + by; place >= 0 && place < stops.length; place += by) {
     if (weight(steps[stops[place]]) >= 2) return go(stops[place]);
   }
 }
 
 function leave() {
-  if (following) left();
+  if (following) onPause();
   following = false;
 }
 
 function show(from, to) {
   const whole = trace.end - trace.begin || 1;
-  const span = Math.min(Math.max(to - from, shortest), whole * 1.04);
+  const span = Math.min(Math.max(to - from, MIN_SPAN_SECONDS), whole * 1.04);
   const middle = (from + to) / 2, edge = 0.02 * whole;
   view.from = Math.max(trace.begin - edge, Math.min(middle - span / 2, trace.end + edge - span));
   view.to = view.from + span;
@@ -121,7 +121,7 @@ function show(from, to) {
 
 function zoom(factor, around) {
   if (following) {
-    reach = Math.min(factor * (view.to - view.from), 3600);
+    liveSeconds = Math.min(factor * (view.to - view.from), 3600);
     return refresh();
   }
   const share = (around - view.from) / (view.to - view.from);
@@ -130,11 +130,11 @@ function zoom(factor, around) {
   paint();
 }
 
-// ---------------------------------------------------------------- the diagram
+// ---------------------------------------------------------------- the space-time diagram
 
 const svg = at("picture");
 const GUTTER = 92, AXIS = 20, ROW = 14;
-const MOST_MESSAGES = 1200, MOST_DOTS = 1500, MOST_FAULT_ROWS = 5;
+const MAX_MESSAGES = 1200, MAX_DOTS = 1500, MAX_FAULT_ROWS = 5;
 let laneHeight, width = 800;
 
 const x = (t) => GUTTER + ((t - view.from) / (view.to - view.from)) * (width - GUTTER);
@@ -149,7 +149,7 @@ function draw(name, attributes, text, title) {
   return element;
 }
 
-const clipped = (text, most) => (text.length > most ? `${text.slice(0, most - 1)}\u2026` : text);
+const clipped = (text, limit) => (text.length > limit ? `${text.slice(0, limit - 1)}\u2026` : text);
 const line = (x1, y1, x2, y2, kind) => draw("line", { x1, y1, x2, y2, class: kind });
 
 function box(begin, end, top, height, kind, title) {
@@ -182,9 +182,9 @@ function drawLane(into, lane) {
     const title = `${lanes[lane]}: ${what}, term ${one.term}`;
     into.push(box(one.begin, one.end, y(lane) - 6, 12, `role ${what}`, title));
     if (!one.term) continue;
-    into.push(box(one.begin, one.end, y(lane) + 7, 5, termColour(one.term), title));
-    const room = Math.min(width, x(one.end)) - Math.max(GUTTER, x(one.begin));
-    if (room > 44) into.push(draw("text", { x: Math.max(GUTTER, x(one.begin)) + 2, y: y(lane) + 22, class: "dim" }, `term ${one.term}`));
+    into.push(box(one.begin, one.end, y(lane) + 7, 5, termClass(one.term), title));
+    const pixels = Math.min(width, x(one.end)) - Math.max(GUTTER, x(one.begin));
+    if (pixels > 44) into.push(draw("text", { x: Math.max(GUTTER, x(one.begin)) + 2, y: y(lane) + 22, class: "dim" }, `term ${one.term}`));
   }
 }
 
@@ -205,7 +205,7 @@ function drawMessage(into, message, isCurrent) {
   const kinds = ["message", family(message)];
   let x2 = x(message.arrived ?? message.lost ?? trace.end), y2 = y(message.to) - 6 * down;
   if (message.arrived === undefined) {
-    y2 = y1 + laneHeight * 0.4 * down; // short of the next lane, which may not be the target
+    y2 = y1 + laneHeight * 0.4 * down; // stop before the next lane, which may not be the target
     x2 = message.lost === undefined ? x2 : Math.max(x1 + 8, (x1 + x2) / 2);
     kinds.push(message.lost === undefined ? "open" : "lost");
   }
@@ -216,13 +216,13 @@ function drawMessage(into, message, isCurrent) {
 }
 
 function drawMessages(into) {
-  const least = at("beats").checked ? 0 : 1;
-  let seen = messages.filter((one) => isVisible(one.sent, one.arrived ?? one.lost ?? trace.end) && weight(one) >= least);
+  const minWeight = at("beats").checked ? 0 : 1;
+  let seen = messages.filter((one) => isVisible(one.sent, one.arrived ?? one.lost ?? trace.end) && weight(one) >= minWeight);
   let hint = "";
-  if (seen.length > MOST_MESSAGES) {
-    const matter = seen.filter((one) => weight(one) >= 2);
-    hint = `${seen.length - matter.length} more messages: zoom in to see them (+)`;
-    seen = matter.slice(0, MOST_MESSAGES);
+  if (seen.length > MAX_MESSAGES) {
+    const important = seen.filter((one) => weight(one) >= 2);
+    hint = `${seen.length - important.length} more messages: zoom in to see them (+)`;
+    seen = important.slice(0, MAX_MESSAGES);
   }
   const mine = messages[steps[current].message];
   for (const one of seen) if (one !== mine) drawMessage(into, one, false);
@@ -232,14 +232,14 @@ function drawMessages(into) {
 
 function drawDots(into) {
   const seen = stops.filter((i) => steps[i].lane !== null && isVisible(steps[i].t, steps[i].t));
-  const few = seen.length > MOST_DOTS ? seen.filter((i) => weight(steps[i]) >= 2) : seen;
+  const few = seen.length > MAX_DOTS ? seen.filter((i) => weight(steps[i]) >= 2) : seen;
   for (const i of few) {
     const big = weight(steps[i]) >= 2;
     into.push(draw("circle", { cx: x(steps[i].t), cy: y(steps[i].lane), r: big ? 3.2 : 1.8, class: big ? "dot big" : "dot" }));
   }
 }
 
-// Puts bars into as few rows as they need; the end of what has no end is the end of the run.
+// Assign each bar a row, using as few rows as possible without overlaps.
 function rowsOf(bars) {
   const ends = [];
   return bars.map((bar) => {
@@ -250,7 +250,7 @@ function rowsOf(bars) {
   });
 }
 
-// Links that are cut together are one bar.
+// Return the fault bars. Links that are cut for the same interval share one bar.
 function faultBars() {
   const together = new Map();
   for (const cut of trace.cuts) {
@@ -271,10 +271,10 @@ function linksText(links) {
 let bars, faultRows, clients, faultsTop, clientsTop, height;
 
 function measure() {
-  byLane = stretches();
+  byLane = roleIntervals();
   laneHeight = lanes.length > 5 ? 46 : 60;
   bars = faultBars();
-  faultRows = Math.min(MOST_FAULT_ROWS, Math.max(0, ...bars.map((bar) => bar.row + 1)));
+  faultRows = Math.min(MAX_FAULT_ROWS, Math.max(0, ...bars.map((bar) => bar.row + 1)));
   clients = [...new Set(trace.operations.map((one) => one.client))].sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
   faultsTop = AXIS + lanes.length * laneHeight + 4;
   clientsTop = faultsTop + faultRows * ROW + (faultRows ? 6 : 0);
@@ -283,19 +283,19 @@ function measure() {
 
 function drawBar(into, bar, top, kind, text, title) {
   into.push(box(bar.begin, bar.end ?? trace.end, top, ROW - 3, kind, title));
-  const left = Math.max(GUTTER, x(bar.begin)), room = Math.min(width, x(bar.end ?? trace.end)) - left;
-  const most = Math.floor(room / 6.2);
-  if (most >= 3) into.push(draw("text", { x: left + 3, y: top + 9 }, clipped(text, most)));
+  const left = Math.max(GUTTER, x(bar.begin)), pixels = Math.min(width, x(bar.end ?? trace.end)) - left;
+  const limit = Math.floor(pixels / 6.2);
+  if (limit >= 3) into.push(draw("text", { x: left + 3, y: top + 9 }, clipped(text, limit)));
 }
 
 function drawFaults(into) {
   for (const bar of bars) {
-    if (bar.row < MOST_FAULT_ROWS && isVisible(bar.begin, bar.end)) drawBar(into, bar, faultsTop + bar.row * ROW, "fault", bar.text, bar.text);
+    if (bar.row < MAX_FAULT_ROWS && isVisible(bar.begin, bar.end)) drawBar(into, bar, faultsTop + bar.row * ROW, "fault", bar.text, bar.text);
   }
 }
 
 function requestText(one) {
-  const outcome = one.outcome === "ok" ? one.answer : one.outcome || "open";
+  const outcome = one.outcome === "ok" ? one.answer : one.outcome || "in flight";
   return `${one.text} \u2192 ${outcome}`;
 }
 
@@ -303,14 +303,14 @@ function drawRequests(into) {
   for (const one of trace.operations) {
     if (!isVisible(one.begin, one.end ?? trace.end)) continue;
     const top = clientsTop + clients.indexOf(one.client) * ROW;
-    drawBar(into, one, top, one.outcome || "pending", requestText(one), `${one.client} asks ${lanes[one.lane]}: ${requestText(one)}`);
+    drawBar(into, one, top, one.outcome || "pending", requestText(one), `${one.client} via ${lanes[one.lane]}: ${requestText(one)}`);
   }
 }
 
 function drawGutter(into, states) {
   into.push(draw("rect", { x: 0, y: 0, width: GUTTER - 2, height, class: "gutter" }));
   lanes.forEach((name, lane) => {
-    const state = states[lane], what = state.state === "up" ? state.role || "starting" : state.state || "not there yet";
+    const state = states[lane], what = state.state === "up" ? state.role || "starting" : state.state || "not started";
     into.push(draw("text", { x: 2, y: y(lane) - 2, class: "name" }, clipped(name, 11)));
     into.push(draw("text", { x: 2, y: y(lane) + 12, class: "dim" }, clipped(state.term ? `${what} ${state.term}` : what, 16)));
   });
@@ -322,8 +322,8 @@ function drawCursor(into) {
   if (failure) {
     const step = steps[failure.step], left = x(step.t);
     into.push(line(left, 14, left, height, "failure"));
-    const flip = left > width - 120;
-    into.push(draw("text", { x: left + (flip ? -4 : 4), y: AXIS + 8, class: "alarm", "text-anchor": flip ? "end" : "start" }, failure.rule ? "rule broken" : "check failed"));
+    const flip = left > width - 130;
+    into.push(draw("text", { x: left + (flip ? -4 : 4), y: AXIS + 8, class: "alarm", "text-anchor": flip ? "end" : "start" }, failure.rule ? "invariant violated" : "check failed"));
     if (step.lane !== null) into.push(draw("circle", { cx: left, cy: y(step.lane), r: 11, class: "ring failure" }));
   }
   const { t, lane } = steps[current];
@@ -349,11 +349,11 @@ function drawPicture(states) {
 
 // ---------------------------------------------------------------- texts and tables
 
-const who = (step) => (step.lane === null ? "" : `${lanes[step.lane]} `);
+const memberPrefix = (step) => (step.lane === null ? "" : `${lanes[step.lane]} `);
 const seconds = (t) => `${t.toFixed(6)} s`;
 
 function messageText(message) {
-  const fate = message.arrived !== undefined ? `arrived ${seconds(message.arrived)}` : message.lost !== undefined ? `lost: ${message.why}` : "on its way";
+  const fate = message.arrived !== undefined ? `arrived ${seconds(message.arrived)}` : message.lost !== undefined ? `lost: ${message.why}` : "in flight";
   return `${message.kind} ${lanes[message.from]} \u2192 ${lanes[message.to]}, sent ${seconds(message.sent)}, ${fate}: ${message.text}`;
 }
 
@@ -369,7 +369,7 @@ function changeTexts(step, before) {
 function writeStep(before) {
   const step = steps[current], failed = current === failure?.step;
   at("where").textContent = `Step ${current + 1} of ${steps.length}, ${seconds(step.t)}`;
-  at("what").textContent = who(step) + step.text + (failed && failure.rule ? ` \u2013 against ${failure.source}: ${failure.rule}` : "");
+  at("what").textContent = memberPrefix(step) + step.text + (failed && failure.rule ? ` \u2013 violates ${failure.source}: ${failure.rule}` : "");
   at("what").className = failed ? "failed" : "";
   at("where").parentElement.setAttribute("aria-live", following ? "off" : "polite");
   at("carried").textContent = step.message === undefined ? "" : messageText(messages[step.message]);
@@ -378,10 +378,10 @@ function writeStep(before) {
 }
 
 function writeAround() {
-  const place = placeOf(current), rows = [];
+  const place = stopIndex(current), rows = [];
   for (let i = Math.max(0, place - 7); i <= Math.min(stops.length - 1, place + 7); i++) {
     const number = stops[i], step = steps[number];
-    const button = make("button", number === failure?.step ? "failed" : weight(step) >= 2 ? "big" : "", `${step.t.toFixed(4)} ${who(step)}${step.text}`);
+    const button = make("button", number === failure?.step ? "failed" : weight(step) >= 2 ? "big" : "", `${step.t.toFixed(4)} ${memberPrefix(step)}${step.text}`);
     button.title = step.text;
     button.tabIndex = -1;
     if (number === current) button.setAttribute("aria-current", "step");
@@ -392,7 +392,7 @@ function writeAround() {
 }
 
 function laneHead(lane, state) {
-  const what = state.state === "up" ? state.role || "starting" : state.state || "not there yet";
+  const what = state.state === "up" ? state.role || "starting" : state.state || "not started";
   const chip = make("span", `chip ${state.state === "up" ? state.role : state.state}`);
   const detail = `term ${state.term}, vote ${state.vote || "\u2013"}, follows ${state.leader || "\u2013"}`;
   const marks = `commit ${state.commit}, applied ${state.applied}, on disk ${state.durable}` + (state.snapshot ? `, snapshot ${state.snapshot}` : "");
@@ -401,11 +401,11 @@ function laneHead(lane, state) {
 
 function cell(state, index, changed) {
   if (index > state.last) return make("td", "");
-  if (index < state.first) return make("td", "gone", index <= state.snapshot ? "in the snapshot" : "given up");
+  if (index < state.first) return make("td", "gone", index <= state.snapshot ? "in the snapshot" : "compacted");
   const entry = entries[state.log.get(index)];
-  if (!entry) return make("td", "gone", "not kept here");
+  if (!entry) return make("td", "gone", "not recorded");
   const [, term, kind, text] = entry;
-  const kinds = ["entry", termColour(term)];
+  const kinds = ["entry", termClass(term)];
   if (index <= state.commit) kinds.push("committed");
   if (changed.has(state.log.get(index))) kinds.push("changed");
   if (state.state !== "up") kinds.push("off");
@@ -418,12 +418,12 @@ function cell(state, index, changed) {
   return found;
 }
 
-const MOST_ROWS = 120, MOST_LIVE_ROWS = 40;
+const MAX_ROWS = 120, MAX_LIVE_ROWS = 40;
 
 function writeLogs(states) {
   const step = steps[current], changed = new Set(step.add ?? []);
   const last = Math.max(0, ...states.map((one) => one.last));
-  const low = Math.max(1, last - (following ? MOST_LIVE_ROWS : MOST_ROWS) + 1, Math.min(...states.filter((one) => one.last).map((one) => one.commit), last) - 20);
+  const low = Math.max(1, last - (following ? MAX_LIVE_ROWS : MAX_ROWS) + 1, Math.min(...states.filter((one) => one.last).map((one) => one.commit), last) - 20);
   const head = make("thead", "", make("tr", "", make("th", "index", "index"), ...states.map((state, lane) => laneHead(lane, state))));
   const body = make("tbody", "");
   for (let index = last; index >= low; index--) {
@@ -443,25 +443,25 @@ function writeClients() {
     const one = begun.at(-1);
     if (!one) continue;
     const ended = one.end !== null && one.end <= t;
-    const outcome = ended ? one.outcome : "waits";
-    rows.push(make("tr", "", make("th", "", client), make("td", "", `asks ${lanes[one.lane]}`), make("td", "", one.text),
+    const outcome = ended ? one.outcome : "pending";
+    rows.push(make("tr", "", make("th", "", client), make("td", "", `via ${lanes[one.lane]}`), make("td", "", one.text),
       make("td", `outcome-${outcome}`, outcome), make("td", "", ended ? one.answer : ""), make("td", "", `since ${seconds(ended ? one.end : one.begin)}`)));
   }
   at("requests").replaceChildren(make("tbody", "", ...rows));
   at("clients").hidden = !clients.length;
 }
 
-// The rules that messages serve, as the thesis has them.
+// The Raft rule behind each message type, with its section in the thesis.
 const RULES = [
-  [/PreVote/, "\u00a79.6: who would not win does not disturb the others with a new term."],
-  [/^RequestVote/, "\u00a73.4: one vote a term, for the first who asks and whose log is as complete (\u00a73.6.1)."],
-  [/^AppendEntriesReply/, "\u00a73.5: an entry on the disks of a majority is committed, if it is of the leader's own term (\u00a73.6.2)."],
-  [/^AppendEntries/, "\u00a73.5: entries are taken only where the one before them is equal."],
-  [/^Heartbeat/, "\u00a73.4: who hears a leader does not stand for election; \u00a76.4: the answers confirm that it leads."],
-  [/^ReadIndex/, "\u00a76.4: a read is served once all that was committed when it was asked is applied."],
-  [/^Forward/, "\u00a76.2: a follower passes on to the leader what clients ask of it."],
-  [/^InstallSnapshot/, "\u00a75.3: who lacks what the leader's log no longer has gets its snapshot."],
-  [/^TimeoutNow/, "\u00a73.10: leadership is handed to a member whose log is complete."],
+  [/PreVote/, "\u00a79.6: a member that cannot win does not disrupt the cluster with a new term."],
+  [/^RequestVote/, "\u00a73.4: a member votes once per term, for the first candidate whose log is at least as up to date (\u00a73.6.1)."],
+  [/^AppendEntriesReply/, "\u00a73.5: an entry of the leader's term is committed once a majority has stored it (\u00a73.6.2)."],
+  [/^AppendEntries/, "\u00a73.5: a follower accepts entries only if the preceding entry matches its log."],
+  [/^Heartbeat/, "\u00a73.4: heartbeats reset the election timer; \u00a76.4: the replies confirm leadership."],
+  [/^ReadIndex/, "\u00a76.4: a read is served once everything committed before the request is applied."],
+  [/^Forward/, "\u00a76.2: a follower forwards client requests to the leader."],
+  [/^InstallSnapshot/, "\u00a75.3: a follower that needs compacted entries receives the leader's snapshot."],
+  [/^TimeoutNow/, "\u00a73.10: leadership is transferred to a member whose log is up to date."],
 ];
 
 function ruleOf(step) {
@@ -470,7 +470,7 @@ function ruleOf(step) {
   return message ? RULES.find(([kind]) => kind.test(message.kind))?.[1] ?? "" : "";
 }
 
-// Writes a part of the page only when what it shows is different: a run that grows is painted all the time.
+// Call `write` only if `key` has changed, because a live run is repainted ten times a second.
 const written = new Map();
 function writeIfNew(write, key, ...values) {
   if (written.get(write) === key) return;
@@ -478,14 +478,14 @@ function writeIfNew(write, key, ...values) {
   write(...values);
 }
 
-let asked = false;
+let paintScheduled = false;
 
-// Paints once a frame, however often it is asked to.
+// Schedule a paint, at most one per animation frame.
 function paint() {
-  if (asked) return;
-  asked = true;
+  if (paintScheduled) return;
+  paintScheduled = true;
   requestAnimationFrame(() => {
-    asked = false;
+    paintScheduled = false;
     paintNow();
   });
 }
@@ -500,22 +500,22 @@ function paintNow() {
   const shown = states.map(({ log, sees, revision, ...values }) => values);
   writeIfNew(writeLogs, JSON.stringify([current, following, shown]), states);
   writeClients();
-  at("position").value = placeOf(current);
+  at("position").value = stopIndex(current);
   at("position").setAttribute("aria-valuetext", `step ${current + 1}`);
   document.body.dataset.step = current;
-  painted(states, steps[current]);
+  onPaint(states, steps[current]);
 }
 
-// ---------------------------------------------------------------- a run that grows
+// ---------------------------------------------------------------- live runs
 
-// Takes in that steps from number `from` on are others, and where the one that was shown is now.
+// Update the view after the steps from number `from` on have changed. `shown` is the current step's new number.
 function refresh(from = Infinity, shown = current) {
   checkpoints = checkpoints.slice(0, Math.floor(from / CHECKPOINT_EVERY) + 1);
-  if (checkpoints[0].length !== lanes.length) checkpoints = [unborn()];
+  if (checkpoints[0].length !== lanes.length) checkpoints = [initialStates()];
   measure();
   chooseStops();
   current = Math.max(0, following ? stops.at(-1) ?? 0 : shown);
-  if (following) show(trace.end - reach, trace.end);
+  if (following) show(trace.end - liveSeconds, trace.end);
   paint();
 }
 
@@ -524,7 +524,7 @@ function follow() {
   refresh();
 }
 
-// ---------------------------------------------------------------- what stays
+// ---------------------------------------------------------------- static parts and input
 
 function writeHead() {
   at("title").textContent = trace.title;
@@ -542,12 +542,12 @@ function writeHead() {
 function writeLegend() {
   const items = [
     ["leader", "leader"], ["candidate", "candidate"], ["pre-candidate", "pre-candidate"], ["follower", "follower"],
-    ["paused", "stands still"], ["down", "down"],
-    ["stroke append", "entries"], ["stroke vote", "votes"], ["stroke read", "reads, forwarded"], ["stroke snap", "snapshot"], ["stroke beat", "heartbeat"],
+    ["paused", "paused"], ["down", "down"],
+    ["stroke append", "entries"], ["stroke vote", "votes"], ["stroke read", "reads and forwarded writes"], ["stroke snap", "snapshot"], ["stroke beat", "heartbeat"],
   ].map(([kind, text]) => make("li", "", make("i", kind), text));
   for (const text of [
-    "strip below a lane: its colour is the term", "red cross: lost", "large dot: role, crash, fault",
-    "requests: green = answered, yellow = outcome unknown, dashed = failed",
+    "strip below a lane: term", "red cross: lost", "large dot: role change, crash or fault",
+    "requests: solid = succeeded, filled = outcome unknown, dashed = failed",
   ]) items.push(make("li", "", text));
   at("legend").replaceChildren(...items);
   at("log-legend").textContent = "Number and colour: term. Frame: solid = committed here, dashed = not. " +
@@ -555,7 +555,7 @@ function writeLegend() {
 }
 
 const KEYS = {
-  ArrowLeft: () => move(-1), ArrowRight: () => move(1), PageUp: () => moveBig(-1), PageDown: () => moveBig(1),
+  ArrowLeft: () => move(-1), ArrowRight: () => move(1), PageUp: () => moveToKeyStep(-1), PageDown: () => moveToKeyStep(1),
   Home: () => go(stops[0]), End: () => go(stops.at(-1)), f: () => go(failure?.step),
   "+": () => zoom(0.5, steps[current].t), "=": () => zoom(0.5, steps[current].t), "-": () => zoom(2, steps[current].t),
   0: () => { leave(); show(trace.begin, trace.end); paint(); },
@@ -578,12 +578,12 @@ function listenToKeys() {
 function nearest(event) {
   const frame = svg.getBoundingClientRect();
   const left = event.clientX - frame.left, top = event.clientY - frame.top;
-  let best, least = Infinity;
+  let best, closest = Infinity;
   for (const i of stops) {
     const { t, lane } = steps[i];
     if (!isVisible(t, t)) continue;
     const distance = Math.hypot(x(t) - left, lane === null ? 40 : (y(lane) - top) * 0.7);
-    if (distance < least) [best, least] = [i, distance];
+    if (distance < closest) [best, closest] = [i, distance];
   }
   return best;
 }
@@ -620,12 +620,12 @@ function listenToPointer() {
   svg.addEventListener("pointercancel", () => { drag = null; });
 }
 
-// Opens at the failing step, with the last things before it; without one, with the whole run.
+// Open at the failing step and the steps just before it, or on the whole run if nothing failed.
 function begin() {
   measure();
   chooseStops();
   if (failure) {
-    const place = placeOf(failure.step), t = steps[failure.step].t;
+    const place = stopIndex(failure.step), t = steps[failure.step].t;
     const span = Math.min(0.5, Math.max(0.03, t - steps[stops[Math.max(0, place - 25)]].t));
     current = failure.step;
     show(t - span, t + span / 8);

@@ -1,12 +1,12 @@
 "use strict";
-// The live page: asks every member itself, and shows what each one says.
+// The live page. It connects to every member and shows the state that each one reports.
 (() => {
 const DRAW_MILLISECONDS = 100, FIRST_MILLISECONDS = 400, SILENT_SECONDS = 2.5, RETRY_MILLISECONDS = 1000;
 
 const recording = new Recording();
 const cluster = new Map(); // name -> { name, urls, about, seen, source }
-const news = []; // what the next drawing takes in: between two of them the document stays as it is
-let view, orders, store, drawing = 0, looksBack = false, rate = null;
+const pendingUpdates = []; // applied at the next redraw, so that the document is constant between redraws
+let view, processButtons, store, drawing = 0, isPaused = false, rate = null;
 
 const isReachable = (one) => one.about !== null && one.seen > now() - SILENT_SECONDS && one.source !== null;
 
@@ -19,44 +19,46 @@ const members = {
   reachable: () => [...cluster.values()].filter(isReachable).map((one) => one.name),
 };
 
-// ---------------------------------------------------------------- asking
+// ---------------------------------------------------------------- connections
 
-// The member that this page is of. By what it knows the page may ask others: raftkv/server/api/debug/live.py.
+// The member that served this page. Its member list decides which others the page may connect to; see HomePage in
+// raftkv/server/api/debug/live.py.
 const home = { name: "", urls: [location.origin], about: null, seen: -Infinity, source: null };
 
-// Opens a frame that may ask the members there are now. Older frames stay, for streams hang on them.
+// Open an iframe whose policy allows connections to the current members. Older iframes stay, because they own open
+// streams.
 function openWindow(then) {
   const frame = make("iframe", "");
   frame.hidden = true;
   frame.src = "/raftkv/v1/window";
   frame.addEventListener("load", () => {
     if (frame.contentDocument) {
-      asking = frame.contentWindow;
+      requestWindow = frame.contentWindow;
       return then();
     }
-    frame.remove(); // that was the browser's own page, for the member did not answer
+    frame.remove(); // the member did not respond, so this is the browser's error page
     setTimeout(() => openWindow(then), RETRY_MILLISECONDS);
   });
   document.body.append(frame);
 }
 
-// Listens to a member, which may not have a name yet, until it is gone; then tries again, at its next URL.
+// Stream frames from a member, whose name may still be unknown. After an error, reconnect at its next URL.
 function listen(one) {
-  const source = new asking.EventSource(`${one.urls[0]}/raftkv/v1/live`);
+  const source = new requestWindow.EventSource(`${one.urls[0]}/raftkv/v1/live`);
   source.onmessage = (event) => {
     one.source = source;
-    hear(one, JSON.parse(event.data));
+    onFrame(one, JSON.parse(event.data));
   };
   source.onerror = () => {
     source.close();
     one.source = null;
     one.urls.push(one.urls.shift());
-    if (one.name) soon(() => recording.lost(one.name, "down", "does not answer this page"));
+    if (one.name) queueUpdate(() => recording.markUnreachable(one.name, "down", "is unreachable from this page"));
     setTimeout(() => listen(one), RETRY_MILLISECONDS);
   };
 }
 
-function hear(one, frame) {
+function onFrame(one, frame) {
   one.about = { ...one.about, ...frame.about };
   if (frame.about?.begun) one.about.upFrom = frame.t - frame.about.begun - now();
   one.seen = now();
@@ -64,47 +66,47 @@ function hear(one, frame) {
     one.name = one.about.name;
     cluster.set(one.name, one);
   }
-  recording.hear(one.name, frame.t);
-  if (one === home && frame.about?.members) meet(frame.about.members);
-  soon(() => recording.take(one.name, frame));
+  recording.syncClock(one.name, frame.t);
+  if (one === home && frame.about?.members) addMembers(frame.about.members);
+  queueUpdate(() => recording.addFrame(one.name, frame));
 }
 
-// Takes note of the members there are. Each keeps its row and its lane as long as the page is open.
-function meet(known) {
+// Add newly listed members. Each keeps its row and its lane while the page is open.
+function addMembers(known) {
   const fresh = known.filter(({ name }) => !cluster.has(name));
   const names = known.map(({ name }) => name).sort(inOrder);
-  soon(() => names.forEach((name) => recording.lane(name)));
+  queueUpdate(() => names.forEach((name) => recording.lane(name)));
   const others = fresh.map(({ name, urls }) => ({ name, urls: [...urls], about: null, seen: -Infinity, source: null }));
   for (const one of others) cluster.set(one.name, one);
-  const heard = others.filter((one) => one.urls.length);
-  if (heard.length) openWindow(() => heard.forEach(listen));
+  const connectable = others.filter((one) => one.urls.length);
+  if (connectable.length) openWindow(() => connectable.forEach(listen));
   const sorted = [...cluster].sort(([a], [b]) => inOrder(a, b));
   cluster.clear();
   for (const [name, one] of sorted) cluster.set(name, one);
-  writeAsked();
+  writeTargets();
 }
 
-// A process that stands still keeps its connections, and says nothing.
-function noticeSilence() {
+// Detect paused processes, which keep their connections open but send nothing.
+function detectPauses() {
   for (const one of cluster.values()) {
-    if (one.source && !isReachable(one)) soon(() => recording.lost(one.name, "paused", "is silent"));
+    if (one.source && !isReachable(one)) queueUpdate(() => recording.markUnreachable(one.name, "paused", "stopped responding"));
   }
 }
 
 // ---------------------------------------------------------------- drawing
 
-function soon(take) {
-  news.push(take);
+function queueUpdate(update) {
+  pendingUpdates.push(update);
   drawing ||= setTimeout(draw, recording.trace.steps.length ? DRAW_MILLISECONDS : FIRST_MILLISECONDS);
 }
 
 function draw() {
   drawing = 0;
   const { steps } = recording.trace, shown = steps[view.shown()];
-  for (const take of news.splice(0)) take();
+  for (const update of pendingUpdates.splice(0)) update();
   recording.tick();
   view.refresh(recording.changed, steps.lastIndexOf(shown));
-  if (recording.tidy(view.statesAfter)) view.refresh(0, steps.lastIndexOf(shown));
+  if (recording.prune(view.statesAfter)) view.refresh(0, steps.lastIndexOf(shown));
   recording.changed = Infinity;
 }
 
@@ -115,83 +117,83 @@ function time(seconds) {
   return hours ? `${hours}h${String(minutes).padStart(2, "0")}` : `${minutes}m${rest}`;
 }
 
-// One row a member. Its buttons stay the same elements, so that a click is never lost.
+// Return a member's table row. Rows are reused, so that a redraw never swallows a click.
 function rowOf(name) {
   const found = at("rows").querySelector(`[data-member="${CSS.escape(name)}"]`);
   if (found) return found;
-  const row = make("tr", "", make("th", "", name, make("div", "small")), ...Array.from({ length: 10 }, () => make("td", "")), make("td", "orders", ...orders(name)));
+  const row = make("tr", "", make("th", "", name, make("div", "small")), ...Array.from({ length: 10 }, () => make("td", "")), make("td", "commands", ...processButtons(name)));
   row.firstChild.scope = "row";
   row.dataset.member = name;
   for (const place of [4, 5, 6, 7, 8, 9]) row.children[place].className = "number";
   return row;
 }
 
-function writeRow(name, state, furthest) {
-  const one = cluster.get(name), row = rowOf(name), isHere = state?.state === "up";
-  const said = isHere ? state.role : looksBack || !one.about ? "not reached" : `last seen ${time(now() - one.seen)} ago`;
-  const about = looksBack ? null : one.about;
+function writeRow(name, state, maxCommit) {
+  const one = cluster.get(name), row = rowOf(name), isUp = state?.state === "up";
+  const status = isUp ? state.role : isPaused || !one.about ? "unreachable" : `last seen ${time(now() - one.seen)} ago`;
+  const about = isPaused ? null : one.about;
   const texts = state?.state ? [
-    said, state.term, state.leader || "nobody", state.last, state.commit, state.applied, isHere ? furthest - state.applied : "",
-    about ? bytes(about.disk) : "", isHere && about ? time(about.upFrom + now()) : "", isHere ? state.sees || "nobody" : "",
-  ] : [said, ...Array(9).fill("")];
+    status, state.term, state.leader || "none", state.last, state.commit, state.applied, isUp ? maxCommit - state.applied : "",
+    about ? bytes(about.disk) : "", isUp && about ? time(about.upFrom + now()) : "", isUp ? state.sees || "none" : "",
+  ] : [status, ...Array(9).fill("")];
   texts.forEach((text, place) => { if (row.children[place + 1].textContent !== String(text)) row.children[place + 1].textContent = text; });
   row.firstChild.lastChild.textContent = one.about?.core ? `runs ${one.about.core}` : "";
-  row.className = isHere ? "" : "gone";
-  row.children[1].className = isHere ? `role-${state.role}` : "";
+  row.className = isUp ? "" : "gone";
+  row.children[1].className = isUp ? `role-${state.role}` : "";
   row.lastChild.hidden = !isChaos();
   return row;
 }
 
 const isChaos = () => [...cluster.values()].some((one) => one.about?.chaos);
 
-// Who is believed to lead, by whom: never more than what members say.
+// Summarize which leader and term each reachable member reports.
 function opinionsOf(states) {
   const groups = new Map();
   recording.trace.lanes.forEach((name, lane) => {
     const state = states[lane];
     if (state?.state !== "up") return;
-    const belief = state.leader ? `${state.leader} leads term ${state.term}` : `nobody leads term ${state.term}`;
-    groups.set(belief, [...(groups.get(belief) ?? []), name]);
+    const report = state.leader ? `${state.leader} leads term ${state.term}` : `no leader in term ${state.term}`;
+    groups.set(report, [...(groups.get(report) ?? []), name]);
   });
   const sorted = [...groups].sort((a, b) => b[1].length - a[1].length);
-  return sorted.map(([belief, names]) => `${names.join(", ")} ${names.length > 1 ? "say" : "says"}: ${belief}`).join(" \u00b7 ") || "no member answers";
+  return sorted.map(([report, names]) => `${names.join(", ")} ${names.length > 1 ? "report" : "reports"}: ${report}`).join(" \u00b7 ") || "no member is reachable";
 }
 
 function writeTable(states) {
-  const { lanes } = recording.trace, furthest = Math.max(0, ...states.map((one) => one.commit));
-  const rows = members.names().map((name) => writeRow(name, states[lanes.indexOf(name)], furthest));
+  const { lanes } = recording.trace, maxCommit = Math.max(0, ...states.map((one) => one.commit));
+  const rows = members.names().map((name) => writeRow(name, states[lanes.indexOf(name)], maxCommit));
   if (rows.some((row, place) => at("rows").children[place] !== row)) at("rows").replaceChildren(...rows);
   const opinions = opinionsOf(states);
   if (at("opinions").textContent !== opinions) at("opinions").textContent = opinions;
   at("faults").hidden = !isChaos();
-  at("table").querySelector("th.orders").hidden = !isChaos();
+  at("table").querySelector("th.commands").hidden = !isChaos();
 }
 
-function painted(states, step) {
+function onPaint(states, step) {
   writeTable(states);
-  if (!looksBack) return store.lookBack(null);
-  at("note").textContent = `You look at ${step.t.toFixed(1)} s, ${time(now() - step.t)} ago. Space: back to now.`;
-  store.lookBack(new Map(recording.trace.lanes.map((name, lane) => [name, states[lane].revision])));
+  if (!isPaused) return store.showRevisions(null);
+  at("note").textContent = `Showing ${step.t.toFixed(1)} s, ${time(now() - step.t)} ago. Space returns to live.`;
+  store.showRevisions(new Map(recording.trace.lanes.map((name, lane) => [name, states[lane].revision])));
 }
 
-function writeAsked() {
+function writeTargets() {
   const { value } = at("asked");
   at("asked").replaceChildren(...members.names().map((name) => make("option", "", name)));
   if (cluster.has(value)) at("asked").value = value;
 }
 
-// Writes a second, by the revisions that members tell.
+// Show writes per second, computed from the revisions that members report.
 function writeRate() {
   const revision = Math.max(0, ...[...cluster.values()].map((one) => one.about?.revision ?? 0)), t = now();
   if (rate) at("rate").textContent = `revision ${revision}, ${Math.round((revision - rate.revision) / (t - rate.t))} writes/s`;
   rate = { revision, t };
 }
 
-// ---------------------------------------------------------------- looking back, and keeping
+// ---------------------------------------------------------------- pausing, recording and saving
 
 function setLive(isLive) {
-  looksBack = !isLive;
-  at("live").textContent = isLive ? "live" : "stands still";
+  isPaused = !isLive;
+  at("live").textContent = isLive ? "live" : "paused";
   at("live").setAttribute("aria-pressed", isLive);
   if (!isLive) return;
   at("note").textContent = "";
@@ -207,7 +209,7 @@ function record() {
 
 function save() {
   const facts = [["members", members.names().join(", ")], ["saved", new Date().toISOString()]];
-  const found = recording.document("raftkv, as a page saw it", facts, view.statesAfter);
+  const found = recording.document("raftkv live recording", facts, view.statesAfter);
   const link = make("a", "");
   link.href = URL.createObjectURL(new Blob([pageOf(found)], { type: "text/html" }));
   link.download = `raftkv-${new Date().toISOString().slice(0, 19).replaceAll(":", "")}.html`;
@@ -215,19 +217,19 @@ function save() {
   URL.revokeObjectURL(link.href);
 }
 
-// ---------------------------------------------------------------- light and dark, keys
+// ---------------------------------------------------------------- theme and keyboard
 
 const darkRules = [...document.styleSheets].flatMap((sheet) => [...sheet.cssRules]).filter((rule) => rule.media?.mediaText.includes("dark"));
 let isDark = matchMedia("(prefers-color-scheme: dark)").matches;
 
-function shade() {
+function toggleTheme() {
   isDark = !isDark;
   for (const rule of darkRules) rule.media.mediaText = isDark ? "all" : "not all";
   document.documentElement.style.colorScheme = isDark ? "dark" : "light";
 }
 
 const KEYS = {
-  " ": () => (looksBack ? setLive(true) : view.leave()), "?": () => at("help").showModal(), r: record, s: save, d: shade,
+  " ": () => (isPaused ? setLive(true) : view.leave()), "?": () => at("help").showModal(), r: record, s: save, d: toggleTheme,
   "/": () => at("filter").focus(),
 };
 
@@ -239,17 +241,17 @@ function listenToKeys() {
     event.preventDefault();
     KEYS[event.key]();
   });
-  const buttons = { live: " ", record: "r", save: "s", shade: "d", "ask-help": "?" };
+  const buttons = { live: " ", record: "r", save: "s", theme: "d", "show-help": "?" };
   for (const [id, key] of Object.entries(buttons)) at(id).addEventListener("click", KEYS[key]);
 }
 
 store = showStore(members, recording);
-orders = showFaults(members);
-view = drawRun(recording.trace, painted, () => setLive(false));
+processButtons = showFaults(members);
+view = drawRun(recording.trace, onPaint, () => setLive(false));
 listenToKeys();
 setLive(true);
 listen(home);
-setInterval(noticeSilence, 500);
-setInterval(() => soon(() => {}), 1000); // "last seen" goes on
+setInterval(detectPauses, 500);
+setInterval(() => queueUpdate(() => {}), 1000); // keeps "last seen" up to date
 setInterval(writeRate, 1000);
 })();

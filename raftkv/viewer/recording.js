@@ -1,15 +1,15 @@
 "use strict";
-// What the members tell (raftkv/server/api/debug/live.py), made into one document of the viewer as it comes in.
+// Merges the members' frames (raftkv/server/api/debug/live.py) into one viewer document as they arrive.
 
-const KEPT_SECONDS = 300, BEATS_SECONDS = 30, MOST_STEPS = 20000, LOST_SECONDS = 3, SAME_MOMENT = 0.5, SAME_CLOCK = 2;
-const KEPT_ENTRIES = 200; // of a member's log, from before what is kept
+const KEPT_SECONDS = 300, HEARTBEAT_KEPT_SECONDS = 30, MAX_STEPS = 20000, LOST_SECONDS = 3, SAME_MOMENT_SECONDS = 0.5, SAME_CLOCK_SECONDS = 2;
+const KEPT_ENTRIES = 200; // per member, from before the retained interval
 
 const opened = performance.now();
 const rounded = (t) => Math.round(t * 1e6) / 1e6;
 const now = () => rounded((performance.now() - opened) / 1000);
 
-// Lists by key, of what waits for its counterpart.
-class Waiting {
+// FIFO queues by key, for sends and receipts that have not been matched yet.
+class Unmatched {
   #lists = new Map();
 
   put(key, one) {
@@ -23,11 +23,11 @@ class Waiting {
     return one;
   }
 
-  // Gives up what is too old, and returns it.
-  old(isOld) {
+  // Remove and return the expired items.
+  expire(isExpired) {
     const found = [];
     for (const key of [...this.#lists.keys()]) {
-      while (this.#lists.has(key) && isOld(this.#lists.get(key)[0])) found.push(this.take(key));
+      while (this.#lists.has(key) && isExpired(this.#lists.get(key)[0])) found.push(this.take(key));
     }
     return found;
   }
@@ -38,17 +38,17 @@ class Recording {
     format: 1, title: "raftkv", facts: [], notes: [], checked: false, lanes: [], begin: 0, end: 0,
     entries: [], steps: [], messages: [], spans: [], cuts: [], operations: [], failure: null,
   };
-  changed = Infinity; // the first step that is new since the last look
-  since = null; // when somebody asked for a recording
-  #known = []; // the newest values of each lane
-  #places = new Map(); // positions of the entries
-  #clocks = new Map(); // of the members: what each is ahead of this page's, and whether that was used
-  #heard = []; // since when each member tells of itself
-  #silent = []; // and since when it did not
-  #sent = new Waiting();
-  #arrived = new Waiting();
-  #skipped = []; // when a member last left out messages
-  #faults = new Map(); // those that last, and who has them
+  changed = Infinity; // the first step that changed since the last redraw
+  since = null; // when the user started recording
+  #known = []; // the latest values of each lane
+  #places = new Map(); // position in `entries`, by index and term
+  #clocks = new Map(); // each member's clock offset from this page, and whether it is in use
+  #reachableSince = []; // when each member became reachable
+  #unreachableSince = []; // when each member became unreachable
+  #sent = new Unmatched();
+  #arrived = new Unmatched();
+  #skipped = []; // when each member last skipped messages
+  #faults = new Map(); // active faults, and the members that report them
 
   lane(name) {
     const { lanes } = this.trace;
@@ -60,10 +60,10 @@ class Recording {
     return lanes.indexOf(name);
   }
 
-  // Takes note that a frame of time `t` comes in now. Members of one machine share a clock. A frame may be late and
-  // is never early, so the quickest one tells best how far the clocks are apart.
-  hear(name, t) {
-    const ahead = t - now(), isSame = (one) => Math.abs(one.ahead - ahead) < SAME_CLOCK;
+  // Update a member's clock offset from a frame with time `t`. Members on one machine share a clock. A frame can be
+  // late but never early, so the fastest frame gives the best estimate.
+  syncClock(name, t) {
+    const ahead = t - now(), isSame = (one) => Math.abs(one.ahead - ahead) < SAME_CLOCK_SECONDS;
     const clock = this.#clocks.get(name) ?? [...this.#clocks.values()].find(isSame) ?? { ahead, isUsed: false };
     this.#clocks.set(name, clock);
     if (!clock.isUsed) clock.ahead = Math.max(clock.ahead, ahead);
@@ -84,15 +84,15 @@ class Recording {
     return step;
   }
 
-  // Takes new values of a lane; returns those that are different, undefined for none.
+  // Store a lane's new values. Return those that changed, or undefined if none did.
   #different(lane, values) {
     const found = Object.entries(values).filter(([name, value]) => this.#known[lane][name] !== value);
     Object.assign(this.#known[lane], values);
     return found.length ? Object.fromEntries(found) : undefined;
   }
 
-  take(name, frame) {
-    if (!this.#clocks.has(name)) this.hear(name, frame.t);
+  addFrame(name, frame) {
+    if (!this.#clocks.has(name)) this.syncClock(name, frame.t);
     const lane = this.lane(name), t = this.#timeOf(name, frame.t);
     if (frame.skipped) this.#skipped[lane] = t;
     for (const event of frame.events ?? []) this.#event(lane, name, event);
@@ -104,23 +104,23 @@ class Recording {
       ...(sees && { sees: sees.join(" ") }), ...(revision && { revision }),
     };
     const known = this.#known[lane], isNew = known.state !== "up", set = this.#different(lane, values);
-    if (isNew) this.#heard[lane] = t;
+    if (isNew) this.#reachableSince[lane] = t;
     if (!set && !add.length) return;
-    const text = isNew ? `answers: ${known.role} in term ${known.term}` : this.#told(set ?? {}, entries);
+    const text = isNew ? `is reachable: ${known.role} in term ${known.term}` : this.#describe(set ?? {}, entries);
     const weight = isNew ? 2 : add.length || set?.commit ? 1 : 0;
     this.#add({ t, lane, text, weight, ...(set && { set }), ...(add.length && { add }) });
   }
 
-  #told(set, entries) {
+  #describe(set, entries) {
     const indexes = entries.map(([index]) => index);
     const parts = [];
     if (indexes.length) parts.push(indexes.length > 1 ? `has entries ${indexes[0]} to ${indexes.at(-1)}` : `has entry ${indexes[0]}`);
-    if (set.commit) parts.push(`knows that all up to ${set.commit} is committed`);
-    if (set.sees !== undefined) parts.push(`is connected to ${set.sees || "nobody"}`);
-    return parts.join(", ") || "goes on";
+    if (set.commit) parts.push(`commit index is ${set.commit}`);
+    if (set.sees !== undefined) parts.push(`is connected to ${set.sees || "no peer"}`);
+    return parts.join(", ") || "state changes";
   }
 
-  // Two entries of one index and term are equal: that is Raft's promise (thesis, figure 3.2).
+  // Return an entry's position. Index and term identify it (Log Matching, thesis Figure 3.2).
   #place(entry) {
     const key = `${entry[0]} ${entry[1]}`;
     if (!this.#places.has(key)) this.#places.set(key, this.trace.entries.push(entry) - 1);
@@ -133,17 +133,17 @@ class Recording {
     this.#add({ t: at, lane, text, weight: weight ?? 1, ...(different && { set: different }), ...(rule && { rule }) });
   }
 
-  // Each end of a message tells of it; they are one if all they say is equal.
-  #message(lane, name, [at, leaves, other, kind, text, weight]) {
+  // Add a send or a receipt. Both ends report a message, and their reports are matched by content.
+  #message(lane, name, [at, isSent, other, kind, text, weight]) {
     const peer = this.trace.lanes.indexOf(other), t = this.#timeOf(name, at);
     if (peer < 0) return;
-    const key = [leaves ? lane : peer, leaves ? peer : lane, kind, text].join(" ");
-    if (leaves) {
+    const key = [isSent ? lane : peer, isSent ? peer : lane, kind, text].join(" ");
+    if (isSent) {
       const message = { from: lane, to: peer, kind, text, sent: t, weight }, step = this.#arrived.take(key);
       this.trace.messages.push(message);
       if (step) this.#join(message, step); else this.#sent.put(key, message);
     } else {
-      const step = this.#add({ t, lane, text: `takes ${kind} of ${other}`, weight: Math.min(weight, 1) });
+      const step = this.#add({ t, lane, text: `receives ${kind} from ${other}`, weight: Math.min(weight, 1) });
       const message = this.#sent.take(key);
       if (message) this.#join(message, step); else this.#arrived.put(key, step);
     }
@@ -154,7 +154,7 @@ class Recording {
     step.message = this.trace.messages.lastIndexOf(message);
   }
 
-  // Both ends of a link tell of its fault: it lasts until both say that it is over. Returns whether this is new.
+  // Start or end a fault, and return whether that is new. A link fault lasts until both ends report its end.
   #fault(lane, name, t, { place, fault, ends }) {
     const isLink = ends.length > 0, key = isLink ? ends.join(" ") : `${name} ${place}`;
     const open = this.#faults.get(key);
@@ -165,7 +165,7 @@ class Recording {
         return false;
       }
       const isCut = isLink && /^cut/.test(fault), list = isCut ? this.trace.cuts : this.trace.spans;
-      const begin = list.find((one) => one.open && t - one.begin < SAME_MOMENT)?.begin ?? t;
+      const begin = list.find((one) => one.open && t - one.begin < SAME_MOMENT_SECONDS)?.begin ?? t;
       const where = isCut ? { from: this.lane(ends[0]), to: this.lane(ends[1]) } : { lane: isLink ? null : lane, kind: "fault", text: `${isLink ? ends.join("\u2192") : `${name}: ${place}`}: ${fault}` };
       if (open) open.item.open = false;
       const item = { ...where, begin, end: t, open: true };
@@ -175,18 +175,18 @@ class Recording {
       if (open?.holders.size) return false;
       if (!open) return !isLink;
       open.item.open = false;
-      open.item.end = this.trace.cuts.find((one) => !one.open && one.begin === open.item.begin && t - one.end < SAME_MOMENT && one !== open.item)?.end ?? t;
+      open.item.end = this.trace.cuts.find((one) => !one.open && one.begin === open.item.begin && t - one.end < SAME_MOMENT_SECONDS && one !== open.item)?.end ?? t;
       this.#faults.delete(key);
     }
     return true;
   }
 
-  // Takes note that a member does not answer this page: "down", or "paused" when its connection stays.
-  lost(name, state, text) {
+  // Mark a member as "down", or as "paused" if its connection is still open.
+  markUnreachable(name, state, text) {
     const lane = this.lane(name), set = this.#different(lane, { state });
     if (!set) return;
     if (state === "down") this.#clocks.delete(name);
-    this.#silent[lane] = now();
+    this.#unreachableSince[lane] = now();
     this.#add({ t: now(), lane, text, weight: 2, set });
     for (const [key, fault] of this.#faults) {
       // a fault ends with its process
@@ -196,86 +196,87 @@ class Recording {
     }
   }
 
-  // A request of this page; `outcome` and `answer` are set when it is over.
-  asks(name, text) {
+  // Add a request made by this page. The caller sets `outcome` and `answer` when it completes.
+  addRequest(name, text) {
     const one = { client: "this page", lane: this.lane(name), text, begin: now(), end: null, outcome: "", answer: "" };
     this.trace.operations.push(one);
     return one;
   }
 
-  // Lets time pass: gives up messages of which only one end is heard, and brings what lasts up to date.
+  // Advance the end of the document: expire unmatched messages and extend active faults.
   tick() {
     const { trace } = this, t = trace.end = now();
-    const patience = (lane) => (this.#known[lane].state === "up" ? LOST_SECONDS : SAME_MOMENT);
-    for (const message of this.#sent.old((one) => one.sent < t - patience(one.to))) {
-      const isWhole = [message.from, message.to].every((lane) => !(this.#skipped[lane] > message.sent - 1));
-      const isKnown = isWhole && [this.#heard, this.#silent].some((since) => since[message.to] <= message.sent);
-      if (isKnown) Object.assign(message, { lost: rounded(message.sent + 0.05), why: `${trace.lanes[message.to]} does not tell of it` });
-      else message.weight = -1; // it was one of many, or before the other end was heard
+    const timeout = (lane) => (this.#known[lane].state === "up" ? LOST_SECONDS : SAME_MOMENT_SECONDS);
+    for (const message of this.#sent.expire((one) => one.sent < t - timeout(one.to))) {
+      const isComplete = [message.from, message.to].every((lane) => !(this.#skipped[lane] > message.sent - 1));
+      const isKnown = isComplete && [this.#reachableSince, this.#unreachableSince].some((since) => since[message.to] <= message.sent);
+      if (isKnown) Object.assign(message, { lost: rounded(message.sent + 0.05), why: `${trace.lanes[message.to]} did not report receiving it` });
+      else message.weight = -1; // hidden: its receipt was skipped, or the target was not yet connected
     }
-    this.#arrived.old((step) => step.t < t - LOST_SECONDS);
+    this.#arrived.expire((step) => step.t < t - LOST_SECONDS);
     for (const one of [...trace.cuts, ...trace.spans]) if (one.open) one.end = t;
   }
 
-  // Forgets what is old, unless it is recorded. `statesAfter` is the viewer's. Returns whether anything changed.
-  tidy(statesAfter) {
+  // Drop old steps unless they are being recorded, and return whether any were dropped. `statesAfter` comes from
+  // `drawRun`.
+  prune(statesAfter) {
     const { steps } = this.trace, t = now();
-    const tooMany = steps.length > MOST_STEPS;
+    const tooMany = steps.length > MAX_STEPS;
     if (tooMany && this.since !== null && this.since < steps[steps.length >> 2].t) {
       this.since = steps[steps.length >> 2].t;
-      this.trace.notes = ["More happened than a page can keep: the first part of the recording is gone."];
+      this.trace.notes = ["The recording was too long, so its beginning was dropped."];
     }
     const since = Math.min(this.since ?? Infinity, tooMany ? steps[steps.length >> 2].t : t - KEPT_SECONDS);
     if (!tooMany && !(steps.length && steps[0].t < since - 30)) return false;
-    forget(this.trace, since, statesAfter);
+    dropBefore(this.trace, since, statesAfter);
     this.#places = new Map(this.trace.entries.map(([index, term], place) => [`${index} ${term}`, place]));
     return true;
   }
 
-  // Returns a document of what is recorded, or else of all that is kept.
+  // Return a document of the recording, or of everything retained if there is no recording.
   document(title, facts, statesAfter) {
     const found = structuredClone({ ...this.trace, title, facts });
     const since = this.since ?? found.begin;
-    forget(found, since, statesAfter);
+    dropBefore(found, since, statesAfter);
     for (const one of [...found.cuts, ...found.spans]) delete one.open;
     return found;
   }
 }
 
-// Leaves what comes after a moment in a document, and of what was before one step a member.
-function forget(trace, since, statesAfter) {
+// Replace everything before `since` with one summary step per member.
+function dropBefore(trace, since, statesAfter) {
   const { steps, messages, entries } = trace, first = steps.findIndex((step) => step.t >= since);
   const begin = first < 0 ? steps.length : first, before = begin ? statesAfter(begin - 1) : [];
-  const isOldBeat = (one, t) => one.weight === 0 && t < trace.end - BEATS_SECONDS;
-  const told = entries.slice(), places = new Map();
+  const isOldBeat = (one, t) => one.weight === 0 && t < trace.end - HEARTBEAT_KEPT_SECONDS;
+  const allEntries = entries.slice(), places = new Map();
   const place = (number) => {
     if (!places.has(number)) places.set(number, places.size);
     return places.get(number);
   };
-  const carried = messages.slice();
-  const kept = carried.filter((one) => one.weight >= 0 && (one.arrived ?? one.lost ?? Infinity) >= since && !isOldBeat(one, one.sent));
+  const allMessages = messages.slice();
+  const kept = allMessages.filter((one) => one.weight >= 0 && (one.arrived ?? one.lost ?? Infinity) >= since && !isOldBeat(one, one.sent));
   kept.sort((a, b) => a.sent - b.sent);
   const numbers = new Map(kept.map((one, number) => [one, number]));
   const later = steps.slice(begin).filter((step) => step.set || step.add || !isOldBeat(step, step.t));
   const summaries = before.flatMap(({ log, ...set }, lane) => {
     const add = [...log].sort((a, b) => a[0] - b[0]).slice(-KEPT_ENTRIES).map(([, entry]) => place(entry));
-    return set.state ? [{ t: since, lane, text: "what was before", set, add }] : [];
+    return set.state ? [{ t: since, lane, text: "state at the start of the recording", set, add }] : [];
   });
   for (const step of later) {
     if (step.add) step.add = step.add.map(place);
-    const message = numbers.get(carried[step.message]);
+    const message = numbers.get(allMessages[step.message]);
     if (message === undefined) delete step.message; else step.message = message;
   }
   const fill = (list, items) => { list.length = 0; for (const one of items) list.push(one); };
   fill(steps, [...summaries, ...later]);
   fill(messages, kept);
-  fill(entries, [...places.keys()].map((number) => told[number]));
+  fill(entries, [...places.keys()].map((number) => allEntries[number]));
   for (const list of [trace.cuts, trace.spans]) fill(list, list.filter((one) => one.open || one.end >= since));
   fill(trace.operations, trace.operations.filter((one) => (one.end ?? Infinity) >= since));
   trace.begin = since;
 }
 
-// Returns the page of a recorded run, made of the frame, the style and the script that this page came with.
+// Return a standalone page for a document, built from the template, style and script embedded in this page.
 function pageOf(document_) {
   const escaped = document_.title.replace(/[&<>"']/g, (one) => `&#${one.charCodeAt(0)};`);
   const data = JSON.stringify(document_).replace(/[<>&]/g, (one) => `\\u00${one.charCodeAt(0).toString(16)}`);

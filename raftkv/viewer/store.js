@@ -1,9 +1,9 @@
 "use strict";
-// Keys, past versions, leases, watches and requests: all by the same API that every client has.
+// The key-value panel: requests, keys, versions, leases and watches, all through the ordinary client API.
 
-const MOST_KEYS = 50, MOST_SEEN = 50, LONGEST_VALUE = 60, LEASE_SECONDS = 5;
+const MAX_KEYS = 50, MAX_EVENTS = 50, MAX_VALUE_CHARS = 60, LEASE_REFRESH_SECONDS = 5;
 
-let asking = window; // from where members are asked: live.js puts a frame here that may
+let requestWindow = window; // the window that makes requests; live.js replaces it with an iframe that may reach all members
 
 const encoded = (text) => btoa(String.fromCharCode(...new TextEncoder().encode(text)));
 
@@ -16,9 +16,9 @@ function decoded(data = "") {
   }
 }
 
-const short = (text) => (text.length > LONGEST_VALUE ? `${text.slice(0, LONGEST_VALUE - 1)}\u2026` : text);
+const short = (text) => (text.length > MAX_VALUE_CHARS ? `${text.slice(0, MAX_VALUE_CHARS - 1)}\u2026` : text);
 
-// The range of all keys that begin with a text, as etcd has it; "" is all.
+// Return etcd's key range for a prefix. The empty prefix covers all keys.
 function prefixed(text) {
   if (!text) return { key: "AA==", range_end: "AA==" };
   const end = new TextEncoder().encode(text);
@@ -27,17 +27,17 @@ function prefixed(text) {
 }
 
 async function call(url, path, body) {
-  const answer = await asking.fetch(`${url}/v3/${path}`, { method: "POST", body: JSON.stringify(body) })
-    .catch(() => { throw new Error("no answer"); });
+  const answer = await requestWindow.fetch(`${url}/v3/${path}`, { method: "POST", body: JSON.stringify(body) })
+    .catch(() => { throw new Error("no response"); });
   const found = await answer.json();
   if (!answer.ok) throw new Error(found.message ?? found.error ?? answer.statusText);
   return found;
 }
 
-// Yields the replies of a watch until it is aborted, or its member is gone.
+// Yield a watch's responses until it is aborted or its member disconnects.
 async function* watching(url, request, signal) {
   const body = JSON.stringify({ create_request: request });
-  const answer = await asking.fetch(`${url}/v3/watch`, { method: "POST", body, signal });
+  const answer = await requestWindow.fetch(`${url}/v3/watch`, { method: "POST", body, signal });
   const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
   for (let rest = ""; ;) {
     const { value, done } = await reader.read();
@@ -50,24 +50,25 @@ async function* watching(url, request, signal) {
 
 const changeText = ({ type, kv }) => `rev ${kv.mod_revision} ${type === "DELETE" ? "DELETE" : "PUT"} ${short(decoded(kv.key))} ${type === "DELETE" ? "" : short(decoded(kv.value))}`;
 
-// `members` knows whom to ask: `urlOf(name)`, `about(name)`, `reachable()`; `recording` shows the requests.
+// Set up the panel. `members` provides `urlOf(name)`, `about(name)` and `reachable()`. Requests are added to
+// `recording`.
 function showStore(members, recording) {
-  const leases = new Map(); // id -> seconds left, and when that was said
+  const leases = new Map(); // id -> remaining TTL, and when it was fetched
   let shown = "", busy = false, stress = 0, count = 0;
-  let moment = null; // while somebody looks back: the revisions of the members then
+  let pastRevisions = null; // while paused: each member's revision at the displayed step
 
-  const asked = () => at("asked").value;
+  const target = () => at("asked").value;
 
   // ---------------------------------------------------------------- requests
 
-  async function request(text, line, path, body, told) {
-    const name = asked(), begun = performance.now();
+  async function request(text, line, path, body, describe) {
+    const name = target(), begun = performance.now();
     if (!name) return;
-    const one = recording.asks(name, text);
-    at("answer").textContent = `${name} is asked \u2026`;
+    const one = recording.addRequest(name, text);
+    at("answer").textContent = `waiting for ${name} \u2026`;
     try {
       const found = await call(members.urlOf(name), path, body);
-      Object.assign(one, { outcome: "ok", answer: told(found) });
+      Object.assign(one, { outcome: "ok", answer: describe(found) });
     } catch (error) {
       Object.assign(one, { outcome: path === "kv/put" ? "unknown" : "fail", answer: error.message });
     }
@@ -88,7 +89,7 @@ function showStore(members, recording) {
     const line = `raftkv get ${quoted(key)}${serializable ? " --consistency serializable" : ""}`;
     return request(`get ${short(key)}`, line, "kv/range", { key: encoded(key), serializable }, ({ kvs, header }) => {
       const what = kvs ? `${short(decoded(kvs[0].value))} (revision ${kvs[0].mod_revision})` : "no such key";
-      return serializable ? `${what}, as of its revision ${header.revision}, which may be old` : what;
+      return serializable ? `${what}, as of its revision ${header.revision}, which may be stale` : what;
     });
   }
 
@@ -104,13 +105,13 @@ function showStore(members, recording) {
     if (!id || id === "0") return "";
     const known = leases.get(id);
     if (!known || known.left === null) return "\u2026";
-    return known.left < 0 ? "over" : `${Math.max(0, Math.ceil(known.left - (now() - known.at)))} s`;
+    return known.left < 0 ? "expired" : `${Math.max(0, Math.ceil(known.left - (now() - known.at)))} s`;
   }
 
-  async function askLeases(url, ids) {
+  async function fetchLeases(url, ids) {
     for (const id of ids) {
       const known = leases.get(id);
-      if (known && now() - known.asked < LEASE_SECONDS) continue;
+      if (known && now() - known.asked < LEASE_REFRESH_SECONDS) continue;
       leases.set(id, { left: null, at: 0, ...known, asked: now() });
       const found = await call(url, "lease/timetolive", { ID: id });
       leases.set(id, { left: Number(found.TTL ?? 0), at: now(), asked: now() });
@@ -118,9 +119,9 @@ function showStore(members, recording) {
   }
 
   function rowOf(kv) {
-    const key = decoded(kv.key), past = make("button", "", "past");
-    past.title = `All versions of ${key} that are kept`;
-    past.addEventListener("click", () => showPast(kv));
+    const key = decoded(kv.key), past = make("button", "", "history");
+    past.title = `Show the uncompacted versions of ${key}`;
+    past.addEventListener("click", () => showHistory(kv));
     const lease = make("td", "number lease", leaseText(kv.lease));
     lease.dataset.lease = kv.lease ?? "";
     const found = make("tr", "", make("th", "", short(key)), make("td", "", short(decoded(kv.value))), make("td", "number", kv.version), make("td", "number", kv.mod_revision), lease, make("td", "", past));
@@ -128,24 +129,24 @@ function showStore(members, recording) {
     return found;
   }
 
-  // Reads the keys again when they may be others: at most twice a second, and from one member.
+  // Reload the keys from the selected member if they may have changed, at most twice a second.
   async function showKeys() {
-    const name = asked(), about = members.about(name), filter = at("filter").value;
+    const name = target(), about = members.about(name), filter = at("filter").value;
     if (!about || busy) return;
-    const revision = moment ? moment.get(name) : about.revision, isPast = moment !== null;
+    const revision = pastRevisions ? pastRevisions.get(name) : about.revision, isPast = pastRevisions !== null;
     const wanted = [name, revision, filter, isPast].join(" ");
     if (wanted !== shown) {
       if (isPast && !(revision >= Math.max(1, about.compacted))) {
-        at("as-of").textContent = `${name}: what was there at revision ${revision ?? "?"} is compacted`;
+        at("as-of").textContent = `${name}: revision ${revision ?? "?"} is compacted`;
         return at("key-rows").replaceChildren();
       }
       busy = true;
       try {
-        const found = await call(members.urlOf(name), "kv/range", { ...prefixed(filter), limit: MOST_KEYS, serializable: true, revision: isPast ? revision : 0 });
+        const found = await call(members.urlOf(name), "kv/range", { ...prefixed(filter), limit: MAX_KEYS, serializable: true, revision: isPast ? revision : 0 });
         const kvs = found.kvs ?? [], of = found.count > kvs.length ? ` of ${found.count}` : "";
         shown = wanted;
         at("key-rows").replaceChildren(...kvs.map(rowOf));
-        at("as-of").textContent = `${kvs.length}${of} as ${name} ${isPast ? "had" : "has"} them at revision ${isPast ? revision : found.header.revision}`;
+        at("as-of").textContent = `${kvs.length}${of} keys on ${name} at ${isPast ? "past " : ""}revision ${isPast ? revision : found.header.revision}`;
       } catch (error) {
         at("as-of").textContent = `${name}: ${error.message}`;
       } finally {
@@ -154,12 +155,12 @@ function showStore(members, recording) {
     }
     const cells = [...at("key-rows").querySelectorAll(".lease")];
     const ids = new Set(cells.map((one) => one.dataset.lease).filter((id) => id && id !== "0"));
-    askLeases(members.urlOf(name), [...ids].slice(0, 20)).catch(() => {});
+    fetchLeases(members.urlOf(name), [...ids].slice(0, 20)).catch(() => {});
     for (const cell of cells) cell.textContent = leaseText(cell.dataset.lease);
   }
 
-  async function showPast(kv) {
-    const name = asked(), since = Math.max(1, (members.about(name)?.compacted ?? 0) + 1), ending = new AbortController();
+  async function showHistory(kv) {
+    const name = target(), since = Math.max(1, (members.about(name)?.compacted ?? 0) + 1), ending = new AbortController();
     const rows = [];
     at("history").hidden = false;
     at("history-title").textContent = `Versions of ${short(decoded(kv.key))}`;
@@ -172,16 +173,16 @@ function showStore(members, recording) {
       rows.push(make("li", "", error.message));
     }
     ending.abort();
-    at("versions").replaceChildren(...rows.reverse().slice(0, MOST_SEEN));
+    at("versions").replaceChildren(...rows.reverse().slice(0, MAX_EVENTS));
   }
 
-  // ---------------------------------------------------------------- a watch that outlives its member
+  // ---------------------------------------------------------------- a watch that resumes on another member
 
   let watch = null;
 
-  function see(text) {
+  function logEvent(text) {
     at("changes-seen").prepend(make("li", "", text));
-    while (at("changes-seen").childElementCount > MOST_SEEN) at("changes-seen").lastChild.remove();
+    while (at("changes-seen").childElementCount > MAX_EVENTS) at("changes-seen").lastChild.remove();
   }
 
   async function toggleWatch() {
@@ -190,18 +191,18 @@ function showStore(members, recording) {
     at("watch").setAttribute("aria-pressed", mine !== null);
     let next = 0;
     while (mine !== null && !mine.signal.aborted) {
-      const name = [asked(), ...members.reachable()].find((one) => members.reachable().includes(one));
+      const name = [target(), ...members.reachable()].find((one) => members.reachable().includes(one));
       try {
         if (name) {
           const request = { ...prefixed(at("watched").value), ...(next && { start_revision: next }) };
           for await (const { created, events = [], header } of watching(members.urlOf(name), request, mine.signal)) {
-            if (created) see(next ? `${name} goes on from revision ${next}: nothing is missed` : `${name} tells of changes after revision ${header.revision}`);
+            if (created) logEvent(next ? `resumed on ${name} from revision ${next}, without a gap` : `watching on ${name} after revision ${header.revision}`);
             next ||= Number(header.revision) + 1;
-            for (const event of events) see(changeText(event));
+            for (const event of events) logEvent(changeText(event));
             if (events.length) next = Number(events.at(-1).kv.mod_revision) + 1;
           }
         }
-      } catch { /* the next member goes on */ }
+      } catch { /* retry on the next reachable member */ }
       if (!mine.signal.aborted) await new Promise((done) => setTimeout(done, 500));
     }
   }
@@ -215,5 +216,5 @@ function showStore(members, recording) {
   at("watch-form").addEventListener("submit", (event) => { event.preventDefault(); toggleWatch(); });
   for (const id of ["filter", "asked"]) at(id).addEventListener("input", () => showKeys());
   setInterval(showKeys, 500);
-  return { lookBack: (revisions) => { moment = revisions; } };
+  return { showRevisions: (revisions) => { pastRevisions = revisions; } };
 }

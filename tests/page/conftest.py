@@ -1,4 +1,4 @@
-"""One cluster of real processes and one browser for all tests of the live page."""
+"""Fixtures for the browser tests: one shared browser, and a cluster of real processes."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,9 +15,9 @@ CORE = "raftkv.raft.core:Raft"
 
 @pytest.fixture(scope="package")
 def browser() -> Iterator[Browser]:
-    """The browser of this machine: Playwright brings none here.
+    """The system's Chromium.
 
-    It ends with this folder's tests, for no other event loop can run in this process while it is open.
+    It is closed after this package, because no other event loop can run in this process while it is open.
     """
     program = require("chromium")
     with sync_playwright() as playwright:
@@ -28,9 +28,9 @@ def browser() -> Iterator[Browser]:
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
-    """Three members that take orders to have faults, with the default time-outs; n2 names its core."""
-    folder = tmp_path_factory.mktemp("page") / "cluster"
-    found = LocalCluster.open_or_create(folder, 3, free_ports(6), chaos=True, core=CORE, core_on=["n2"])
+    """Three members with fault injection and default timeouts. n2 runs with ``--core``."""
+    directory = tmp_path_factory.mktemp("page") / "cluster"
+    found = LocalCluster.open_or_create(directory, 3, free_ports(6), chaos=True, core=CORE, core_on=["n2"])
     found.up()
     yield found
     found.down()
@@ -38,10 +38,10 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
 
 @pytest.fixture
 def tab(browser: Browser, cluster: LocalCluster, tmp_path: Path) -> Iterator[Tab]:
-    """The page of n1, with all members there. At the end nothing may have gone wrong in the browser."""
+    """The live page of n1, connected to all members. The test fails if the browser logs an error."""
     context = browser.new_context(viewport={"width": 1024, "height": 768}, accept_downloads=True)
     found = Tab(context.new_page(), cluster)
     found.open(f"#token={cluster.layout.token_file.read_text().strip()}")
     yield found
     context.close()
-    assert found.complaints == []
+    assert found.errors == []

@@ -1,4 +1,4 @@
-"""A tab with the live page of a cluster, and what its users see."""
+"""Page object for the live page."""
 
 import re
 
@@ -6,39 +6,39 @@ from playwright.sync_api import ConsoleMessage, Locator, Page, Request, expect
 
 from raftkv.lab.cluster import LocalCluster
 
-SECONDS = 60
-"""Longest wait for what has to come."""
+TIMEOUT_SECONDS = 60
+"""Timeout for every expectation."""
 
 UNREACHABLE = re.compile(
     r"net::ERR_(CONNECTION_(REFUSED|RESET|CLOSED)|INCOMPLETE_CHUNKED_ENCODING|EMPTY_RESPONSE)"
 )
-"""What the browser itself says of a member that was killed; a page can't keep it from that."""
+"""Errors that the browser logs when a member is killed. A page cannot suppress them."""
 
-expect.set_options(timeout=SECONDS * 1000)
+expect.set_options(timeout=TIMEOUT_SECONDS * 1000)
 
 
 class Tab:
-    """``complaints`` has errors and warnings of the page, and requests that leave this machine."""
+    """A browser tab. ``errors`` collects console errors, warnings and requests to other hosts."""
 
     def __init__(self, page: Page, cluster: LocalCluster) -> None:
         self.page = page
         self.cluster = cluster
-        self.complaints: list[str] = []
-        page.set_default_timeout(SECONDS * 1000)
-        page.on("console", self._hear)
-        page.on("pageerror", lambda error: self.complaints.append(str(error)))
-        page.on("request", self._look_at)
+        self.errors: list[str] = []
+        page.set_default_timeout(TIMEOUT_SECONDS * 1000)
+        page.on("console", self._on_console)
+        page.on("pageerror", lambda error: self.errors.append(str(error)))
+        page.on("request", self._on_request)
 
-    def _hear(self, message: ConsoleMessage) -> None:
+    def _on_console(self, message: ConsoleMessage) -> None:
         if message.type in ("error", "warning") and not UNREACHABLE.search(message.text):
-            self.complaints.append(f"{message.text} {message.location}")
+            self.errors.append(f"{message.text} {message.location}")
 
-    def _look_at(self, request: Request) -> None:
+    def _on_request(self, request: Request) -> None:
         if not request.url.startswith(("http://127.0.0.1:", "data:", "blob:", "file:")):
-            self.complaints.append(f"asks for {request.url}")
+            self.errors.append(f"requested {request.url}")
 
     def open(self, fragment: str = "") -> None:
-        """Load the page of n1 and wait until every member has told of itself."""
+        """Load the page of n1 and wait until every member has reported its role."""
         self.page.goto(self.cluster.layout.members[0].client_url + "/" + fragment)
         for member in self.cluster.layout.members:
             expect(self.role(member.name)).to_have_text(re.compile("leader|follower"))
@@ -56,9 +56,9 @@ class Tab:
         return self.row(member).locator("td").nth(9)
 
     def leader(self) -> str:
-        """Return who leads, once all agree on it."""
+        """Wait until all members agree on a leader, and return its name."""
         expect(self.page.locator("#opinions")).to_have_text(
-            re.compile(r"^n1, n2, n3 say: n\d leads term \d+$")
+            re.compile(r"^n1, n2, n3 report: n\d leads term \d+$")
         )
         return (self.page.locator("#opinions").text_content() or "").split()[4]
 

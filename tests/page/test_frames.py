@@ -1,4 +1,4 @@
-"""What the live page is told by a member, and what it costs: real members in one event loop."""
+"""The frames that members stream to the live page, tested with real members in one event loop."""
 
 import asyncio
 import json
@@ -23,8 +23,8 @@ def port_of(member: Member) -> int:
     return int(member.url.rpartition(":")[2])
 
 
-class Looking:
-    """Somebody who looks at a member: ``first`` is the frame with all there is."""
+class FrameStream:
+    """A client of a member's frame stream. The first frame has the full state."""
 
     def __init__(self, lines: AsyncIterator[bytes]) -> None:
         self._lines = lines
@@ -37,7 +37,7 @@ class Looking:
         raise EOFError
 
     async def until(self, wanted: Callable[[Frame], Any]) -> Any:
-        """Return what ``wanted`` finds in a frame to come."""
+        """Read frames until ``wanted`` returns a true value, and return that value."""
         async with asyncio.timeout(SECONDS):
             while not (found := wanted(await self.next())):
                 pass
@@ -45,93 +45,91 @@ class Looking:
 
 
 @asynccontextmanager
-async def looking(member: Member) -> AsyncIterator[Looking]:
+async def viewing(member: Member) -> AsyncIterator[FrameStream]:
     async with aiohttp.ClientSession() as session, session.get(f"{member.url}/raftkv/v1/live") as reply:
         assert reply.headers["Content-Type"] == "text/event-stream"
         assert reply.headers["Access-Control-Allow-Origin"] == "*"
-        yield Looking(reply.content)
+        yield FrameStream(reply.content)
 
 
-def plain(folder: Path, size: int = 1, **changes: str) -> list[Config]:
-    """Return the settings of members that take no orders to have faults."""
-    return configs(folder, size, chaos="false", chaos_token_file="", **changes)
+def plain(directory: Path, size: int = 1, **changes: str) -> list[Config]:
+    """Return configurations without fault injection."""
+    return configs(directory, size, chaos="false", chaos_token_file="", **changes)
 
 
-async def test_who_joins_is_told_all_and_then_what_is_new(tmp_path: Path) -> None:
-    async with running(plain(tmp_path)) as [member], looking(member) as look:
-        first = await look.next()
+async def test_new_viewer_gets_the_full_state_and_then_changes(tmp_path: Path) -> None:
+    async with running(plain(tmp_path)) as [member], viewing(member) as stream:
+        first = await stream.next()
         assert (first["set"]["role"], first["set"]["leader"]) == ("leader", "n1")
         assert first["entries"][-1][0] == first["set"]["last"]
         about = first["about"]
         assert (about["name"], about["chaos"], about["sees"]) == ("n1", False, [])
         assert about["members"] == [{"name": "n1", "urls": [member.url], "learner": False}]
         await member.put(30)
-        entry = await look.until(lambda frame: frame.get("entries"))
+        entry = await stream.until(lambda frame: frame.get("entries"))
         assert (entry[0][0], entry[0][2]) == (first["set"]["last"] + 1, "command")
         assert entry[0][3].startswith("put key \0\0")
-        assert (await look.next()).keys() <= {"t", "about", "set"}
+        assert (await stream.next()).keys() <= {"t", "about", "set"}
 
 
-async def test_large_entries_are_not_looked_into(tmp_path: Path) -> None:
-    async with running(plain(tmp_path)) as [member], looking(member) as look:
-        await look.next()
+async def test_large_entries_are_not_decoded(tmp_path: Path) -> None:
+    async with running(plain(tmp_path)) as [member], viewing(member) as stream:
+        await stream.next()
         await member.put(100_000)
-        assert (await look.until(lambda frame: frame.get("entries")))[0][3].endswith(" bytes")
+        assert (await stream.until(lambda frame: frame.get("entries")))[0][3].endswith(" bytes")
 
 
-async def test_both_ends_tell_a_message_in_the_same_words(tmp_path: Path) -> None:
+async def test_sender_and_receiver_describe_a_message_identically(tmp_path: Path) -> None:
     async with running(plain(tmp_path, 2)) as members:
         leader = leader_of(members)
         assert leader is not None
         other = next(member for member in members if member is not leader)
-        async with looking(leader) as sender, looking(other) as receiver:
+        async with viewing(leader) as sender, viewing(other) as receiver:
             await leader.put()
 
-            def told(frame: Frame, *, leaves: bool) -> Any:
+            def appends(frame: Frame, *, leaves: bool) -> Any:
                 messages = [one for one in frame.get("messages", ()) if one[3] == "AppendEntries"]
                 return [one[2:] for one in messages if one[1] is leaves]
 
-            sent = await sender.until(lambda frame: told(frame, leaves=True))
-            received = await receiver.until(lambda frame: told(frame, leaves=False))
+            sent = await sender.until(lambda frame: appends(frame, leaves=True))
+            received = await receiver.until(lambda frame: appends(frame, leaves=False))
             assert (sent[0][0], received[0][0]) == (other.name, leader.name)
             assert sent[0][1:] == received[0][1:]
 
 
-async def test_a_new_leader_is_told_with_the_rule_behind_it(tmp_path: Path) -> None:
+async def test_election_event_cites_its_raft_rule(tmp_path: Path) -> None:
     async with running(plain(tmp_path, 2)) as members:
         leader = leader_of(members)
         assert leader is not None
         other = next(member for member in members if member is not leader)
-        async with looking(other) as look:
-            await look.next()
+        async with viewing(other) as stream:
+            await stream.next()
             leader.server.node.transfer_leadership(other.server.node.member_id)
 
             def elected(frame: Frame) -> Any:
                 found = [one for one in frame.get("events", ()) if one["text"].startswith("became leader")]
                 return found[0] if found else None
 
-            event = await look.until(elected)
+            event = await stream.until(elected)
             assert (event["weight"], event["set"]["role"]) == (2, "leader")
             assert "majority" in event["rule"]
 
 
-async def test_nothing_is_watched_while_nobody_looks(tmp_path: Path) -> None:
+async def test_messages_are_not_observed_without_viewers(tmp_path: Path) -> None:
     async with running(plain(tmp_path)) as [member]:
-        frames = member.server.node._transport  # the one that shows its messages
+        frames = member.server.node._transport  # the message tap
         for _ in range(2):
-            async with looking(member) as look, looking(member) as second:
-                assert (await look.next())["about"] == (await second.next())["about"]
+            async with viewing(member) as stream, viewing(member) as second:
+                assert (await stream.next())["about"] == (await second.next())["about"]
                 assert len(frames._observers) == 1  # type: ignore[attr-defined]
             await until(lambda: not frames._observers)  # type: ignore[attr-defined]
 
 
-async def test_a_viewer_who_is_too_slow_may_begin_anew(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_slow_viewer_is_disconnected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(live_page, "MAX_QUEUED_FRAMES", 1)
-    async with running(plain(tmp_path)) as [member], looking(member) as look:
+    async with running(plain(tmp_path)) as [member], viewing(member) as stream:
         with pytest.raises(EOFError):
-            await look.next()
+            await stream.next()
 
 
 async def test_too_many_viewers_are_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -155,8 +153,8 @@ async def page_of(member: Member, path: str) -> tuple[dict[str, str], dict[str, 
     return headers, policy, reply.body
 
 
-async def test_the_page_may_ask_the_members_and_nobody_else(tmp_path: Path) -> None:
-    """Others than its own from a frame, whose policy names those there are when it is opened."""
+async def test_policy_allows_connections_to_members_only(tmp_path: Path) -> None:
+    """Other members are reached through an iframe, whose policy lists the current members."""
     async with running(plain(tmp_path, 2)) as members:
         await until(lambda: all(one.name for one in members[0].server.node.members()))
         headers, policy, text = await page_of(members[0], "/")
@@ -169,13 +167,13 @@ async def test_the_page_may_ask_the_members_and_nobody_else(tmp_path: Path) -> N
         assert b"script" not in text
 
 
-async def test_the_page_is_turned_off_with_raftkvs_own_pages(tmp_path: Path) -> None:
+async def test_page_is_disabled_with_the_raftkv_api(tmp_path: Path) -> None:
     async with running(plain(tmp_path, enable_raftkv_api="false")) as [member]:
         for path in ("/", "/raftkv/v1/window", "/raftkv/v1/live"):
             assert "404" in (await call(port_of(member), path, method="GET")).status
 
 
-def test_what_a_policy_can_not_name_is_allowed_by_its_scheme_or_not_at_all() -> None:
+def test_policy_sources_handle_ipv6_and_malformed_urls() -> None:
     urls = [
         "http://n1:2379",
         "https://n2.example:1/",

@@ -15,11 +15,11 @@ from tests.page.tab import Tab
 pytestmark = pytest.mark.e2e
 
 
-def test_a_key_that_is_put_is_there_with_its_past_and_its_lease(tab: Tab, cluster: LocalCluster) -> None:
+def test_put_key_appears_with_its_history_and_lease(tab: Tab, cluster: LocalCluster) -> None:
     page = tab.page
-    page.get_by_label("begin with").last.fill("gre")
+    page.get_by_label("prefix").last.fill("gre")
     tab.click("watch")
-    expect(page.locator("#changes-seen")).to_contain_text("tells of changes after revision")
+    expect(page.locator("#changes-seen")).to_contain_text("watching on")
     for value in ("one", "<b>two</b>"):
         page.get_by_label("value").fill(value)
         tab.click("put")
@@ -38,12 +38,12 @@ def test_a_key_that_is_put_is_there_with_its_past_and_its_lease(tab: Tab, cluste
     )
 
 
-def test_it_says_who_runs_a_core_of_one_s_own(tab: Tab) -> None:
+def test_member_with_a_custom_core_is_labelled(tab: Tab) -> None:
     expect(tab.row("n2").locator("th")).to_have_text("n2runs raftkv.raft.core:Raft")
     expect(tab.row("n1").locator("th")).to_have_text("n1")
 
 
-def test_a_partition_by_button_shows_what_each_side_believes(tab: Tab) -> None:
+def test_partition_button_shows_the_state_of_each_side(tab: Tab) -> None:
     leader = tab.leader()
     others = sorted({"n1", "n2", "n3"} - {leader})
     tab.page.get_by_label("groups").fill(f"{leader[1]}|{others[0][1]},{others[1][1]}")
@@ -51,8 +51,8 @@ def test_a_partition_by_button_shows_what_each_side_believes(tab: Tab) -> None:
     expect(tab.page.locator("#command")).to_have_text(
         f'$ raftkv partition "{leader[1]}|{others[0][1]},{others[1][1]}"'
     )
-    expect(tab.page.locator("#outcome")).to_have_text(re.compile("^done by"))
-    expect(tab.sees(leader)).to_have_text("nobody")
+    expect(tab.page.locator("#outcome")).to_have_text(re.compile("^applied by"))
+    expect(tab.sees(leader)).to_have_text("none")
     for member in others:
         expect(tab.follows(member)).to_have_text(re.compile("|".join(others)))
     expect(tab.page.locator("#picture .fault").first).to_be_attached()
@@ -60,37 +60,39 @@ def test_a_partition_by_button_shows_what_each_side_believes(tab: Tab) -> None:
     tab.leader()
 
 
-def test_who_is_killed_is_grey_and_the_new_leader_is_seen(tab: Tab, cluster: LocalCluster) -> None:
+def test_killed_member_is_marked_and_the_new_leader_appears(tab: Tab, cluster: LocalCluster) -> None:
     leader = tab.leader()
     tab.click(f"kill {leader}")
     expect(tab.page.locator("#command")).to_have_text(f"$ raftkv kill {leader}")
     cluster.kill(leader)
     expect(tab.row(leader)).to_have_class("gone")
     expect(tab.role(leader)).to_have_text(re.compile("^last seen"))
-    expect(tab.page.locator("#opinions")).to_have_text(re.compile(rf"^n\d, n\d say: (?!{leader})n\d leads"))
+    expect(tab.page.locator("#opinions")).to_have_text(
+        re.compile(rf"^n\d, n\d report: (?!{leader})n\d leads")
+    )
     cluster.restart(leader)
     tab.leader()
 
 
-def test_who_joins_is_there_without_a_reload(tab: Tab, cluster: LocalCluster) -> None:
+def test_added_member_appears_without_a_reload(tab: Tab, cluster: LocalCluster) -> None:
     joined = cluster.add(free_ports(2)).name
     expect(tab.role(joined)).to_have_text("follower")
-    tab.page.get_by_label("ask").select_option(joined)
+    tab.page.get_by_label("via").select_option(joined)
     tab.click("put")
     expect(tab.page.locator("#answer")).to_have_text(re.compile(rf"^{joined} after .* revision \d+$"))
     cluster.remove(joined)
     expect(tab.row(joined)).to_have_class("gone")
 
 
-def test_looking_back_shows_what_was_and_a_saved_page_too(tab: Tab, tmp_path: Path) -> None:
+def test_paused_page_and_saved_page_show_past_state(tab: Tab, tmp_path: Path) -> None:
     page = tab.page
     tab.click("put")
     expect(page.locator("#answer")).to_have_text(re.compile(r"revision \d+$"))
     page.locator("h1").click()
     page.keyboard.press("Home")
-    expect(page.locator("#note")).to_contain_text("You look at")
-    expect(page.locator("#live")).to_have_text("stands still")
-    expect(page.locator("#as-of")).to_contain_text("had them at revision")
+    expect(page.locator("#note")).to_contain_text("Showing")
+    expect(page.locator("#live")).to_have_text("paused")
+    expect(page.locator("#as-of")).to_contain_text("at past revision")
     page.keyboard.press("Space")
     expect(page.locator("#live")).to_have_text("live")
     with page.expect_download() as download:
@@ -98,13 +100,13 @@ def test_looking_back_shows_what_was_and_a_saved_page_too(tab: Tab, tmp_path: Pa
     saved = tmp_path / "saved.html"
     download.value.save_as(saved)
     page.goto(saved.as_uri())
-    expect(page.locator("h1")).to_have_text("raftkv, as a page saw it")
+    expect(page.locator("h1")).to_have_text("raftkv live recording")
     page.keyboard.press("End")
     expect(page.locator("#log")).to_contain_text("put greeting hello")
 
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])
-def test_everybody_can_use_it(tab: Tab, scheme: str) -> None:
+def test_page_passes_the_accessibility_checks(tab: Tab, scheme: str) -> None:
     tab.page.emulate_media(color_scheme="dark" if scheme == "dark" else "light")
     found = Axe().run(tab.page)
     assert found.violations_count == 0, found.generate_report()

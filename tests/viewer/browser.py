@@ -29,7 +29,7 @@ from tests.raft.overrides import AnyLogWins
 from tests.viewer.documents import evil, long, small
 from tests.viewer.replay import states_after
 
-PATIENCE = 60.0
+TIMEOUT_SECONDS = 60.0
 """Seconds for anything the browser is asked."""
 
 WINDOWS = {"wide": (1280, 800), "narrow": (390, 844)}
@@ -73,7 +73,7 @@ class Browser:
         number = next(self._numbers)
         answer = self._answers[number] = asyncio.get_running_loop().create_future()
         await self._socket.send_json({"id": number, "method": method, "params": params})
-        found = await asyncio.wait_for(answer, PATIENCE)
+        found = await asyncio.wait_for(answer, TIMEOUT_SECONDS)
         assert "error" not in found, found
         return found["result"]
 
@@ -102,7 +102,7 @@ class Browser:
         await self.call("Emulation.setEmulatedMedia", features=features)
         self._loaded.clear()
         await self.call("Page.navigate", url=page.resolve().as_uri())
-        await asyncio.wait_for(self._loaded.wait(), PATIENCE)
+        await asyncio.wait_for(self._loaded.wait(), TIMEOUT_SECONDS)
 
     async def press(self, key: str) -> int:
         """Press a key; return the step that is shown then."""
@@ -143,7 +143,7 @@ async def browser(folder: Path) -> AsyncIterator[Browser]:
     )
     assert process.stderr is not None
     try:
-        address = await asyncio.wait_for(_address(process.stderr), PATIENCE)
+        address = await asyncio.wait_for(_address(process.stderr), TIMEOUT_SECONDS)
         draining = asyncio.create_task(process.stderr.read())
         async with aiohttp.ClientSession() as session:
             async with session.get(f"http://{address}/json/list") as answer:
@@ -224,7 +224,7 @@ async def compare_logs(tab: Browser, document: dict[str, Any], step: int) -> Non
         for lane, state in enumerate(states):
             entry, cell = state["log"].get(index), shown[str(index)][lane]
             if entry is None:
-                assert cell in ("", "in the snapshot", "given up", "not kept here"), (step, index, lane, cell)
+                assert cell in ("", "in the snapshot", "compacted", "not recorded"), (step, index, lane, cell)
             else:
                 _, term, kind, text = entry
                 expected = f"index {index}, term {term}, {kind}" + (f": {text}" if text else "")

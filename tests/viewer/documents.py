@@ -1,4 +1,4 @@
-"""Small documents for the page, made by hand."""
+"""Synthetic viewer documents."""
 
 from typing import Any
 
@@ -6,7 +6,7 @@ EVIL = "</script><script>alert(1)</script><img src=x onerror=alert(2)>&amp;<!--"
 
 
 def small() -> dict[str, Any]:
-    """Return two members, one of which hears of an entry, crashes and breaks a rule."""
+    """Return a run of two members, in which one receives an entry and then violates an invariant."""
     return {
         "format": 1,
         "title": "a small run",
@@ -41,9 +41,16 @@ def small() -> dict[str, Any]:
                 "message": 1,
                 "set": {"state": "up"},
             },
-            {"t": 2.5, "lane": 1, "text": "takes an entry", "message": 2, "set": {"last": 2}, "add": [0, 1]},
-            {"t": 3.0, "lane": None, "text": "weather", "weight": 2},
-            {"t": 3.5, "lane": 1, "text": "breaks a rule", "weight": 2, "set": {"state": "down"}},
+            {
+                "t": 2.5,
+                "lane": 1,
+                "text": "receives an entry",
+                "message": 2,
+                "set": {"last": 2},
+                "add": [0, 1],
+            },
+            {"t": 3.0, "lane": None, "text": "packet loss", "weight": 2},
+            {"t": 3.5, "lane": 1, "text": "violates an invariant", "weight": 2, "set": {"state": "down"}},
         ],
         "messages": [
             {
@@ -88,7 +95,7 @@ def small() -> dict[str, Any]:
         "failure": {
             "step": 5,
             "check": "member stopped",
-            "rule": "A vote once given stays.",
+            "rule": "A member votes at most once per term.",
             "source": "\u00a73.4",
             "detail": "voted twice",
         },
@@ -96,7 +103,7 @@ def small() -> dict[str, Any]:
 
 
 def evil() -> dict[str, Any]:
-    """Return a document in which every text tries to be markup."""
+    """Return a document in which every string contains HTML."""
     return _poisoned(small())
 
 
@@ -108,8 +115,8 @@ def _poisoned(value: Any, key: str = "") -> Any:
     return EVIL + value if isinstance(value, str) and key != "outcome" else value
 
 
-def long(seconds: int, steps_a_second: int = 200) -> dict[str, Any]:
-    """Return a run in which a leader appends all the time, and changes its term each second."""
+def long(seconds: int, steps_per_second: int = 200) -> dict[str, Any]:
+    """Return a run in which a leader appends continuously and starts a new term every second."""
     found = {
         **small(),
         "end": float(seconds) + 0.01,
@@ -119,21 +126,27 @@ def long(seconds: int, steps_a_second: int = 200) -> dict[str, Any]:
         "operations": [],
     }
     entries, steps, messages = [], [], []
-    for number in range(seconds * steps_a_second):
-        t = number / steps_a_second
+    for number in range(seconds * steps_per_second):
+        t = number / steps_per_second
         index, term = number + 1, 1 + int(t)
         entries.append([index, term, "command", f"put k{number} v"])
-        news = {"last": index, "commit": index, "term": term}
-        step = {"t": t, "lane": 0, "text": f"appends {index}", "set": news, "add": [number]}
-        if number % steps_a_second == 0:
+        changes = {"last": index, "commit": index, "term": term}
+        step = {"t": t, "lane": 0, "text": f"appends {index}", "set": changes, "add": [number]}
+        if number % steps_per_second == 0:
             step["weight"] = 2
-            step["set"] = {**news, "state": "up", "role": "leader"}
+            step["set"] = {**changes, "state": "up", "role": "leader"}
         steps.append(step)
         messages.append(
             {"from": 0, "to": 1, "kind": "AppendEntries", "text": "x" * 40, "sent": t, "arrived": t + 0.01}
         )
         steps.append(
-            {"t": t + 0.01, "lane": 1, "text": f"takes {index}", "message": number, "set": {"commit": index}}
+            {
+                "t": t + 0.01,
+                "lane": 1,
+                "text": f"receives {index}",
+                "message": number,
+                "set": {"commit": index},
+            }
         )
     steps.sort(key=lambda step: step["t"])
     return {**found, "entries": entries, "steps": steps, "messages": messages}

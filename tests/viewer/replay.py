@@ -1,4 +1,4 @@
-"""The page's replay of a document, once more: what each member is after a step."""
+"""Reference implementation of the page's replay, which computes member states from a document."""
 
 from typing import Any
 

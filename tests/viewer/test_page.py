@@ -1,4 +1,4 @@
-"""The page: one file that holds its document, harmless whatever is in it, and small enough."""
+"""Viewer pages are self-contained, escape their documents and stay within the size limit."""
 
 import base64
 import hashlib
@@ -19,7 +19,7 @@ from tests.viewer.replay import states_after
 
 
 class Page(HTMLParser):
-    """What a browser would see: elements with attributes, and the texts of scripts, styles and title."""
+    """A parsed page: its elements with their attributes, and the text of its scripts, styles and title."""
 
     def __init__(self, text: str) -> None:
         super().__init__(convert_charrefs=True)
@@ -48,25 +48,25 @@ class Page(HTMLParser):
 
 
 @pytest.mark.parametrize("document", [small(), evil()], ids=["small", "evil"])
-def test_the_page_holds_the_document_as_it_is(document: dict[str, Any]) -> None:
+def test_page_embeds_the_document_unchanged(document: dict[str, Any]) -> None:
     assert Page(render(document)).document == document
 
 
-def test_no_text_of_a_document_becomes_markup() -> None:
+def test_document_text_never_becomes_markup() -> None:
     plain, poisoned = Page(render(small())), Page(render(evil()))
     assert [tag for tag, _ in poisoned.elements] == [tag for tag, _ in plain.elements]
     assert poisoned.texts["title"] == evil()["title"]
     assert render(evil()).count("<script") == 2
 
 
-def test_a_document_that_names_a_place_of_the_frame_is_not_filled_again() -> None:
+def test_placeholders_inside_a_document_are_not_expanded() -> None:
     document = {**small(), "title": "@@SCRIPT@@", "notes": ["@@DATA@@"]}
     page = Page(render(document))
     assert page.document == document
     assert page.texts["title"] == "@@SCRIPT@@"
 
 
-def test_nothing_is_loaded_from_outside() -> None:
+def test_page_loads_no_external_resources() -> None:
     text = render(small())
     page = Page(text)
     assert not re.search(r"(?i)\b(https?|wss?|ftp|file):|url\(|@import|\bimport\b|fetch\(|XMLHttp", text)
@@ -74,7 +74,7 @@ def test_nothing_is_loaded_from_outside() -> None:
     assert {tag for tag, _ in page.elements}.isdisjoint({"link", "img", "iframe", "object", "embed", "base"})
 
 
-def test_the_policy_allows_the_pages_own_script_and_style_only() -> None:
+def test_policy_allows_only_the_embedded_script_and_style() -> None:
     page = Page(render(small()))
     policies = [a["content"] for tag, a in page.elements if a.get("http-equiv") == "Content-Security-Policy"]
     hashes = [
@@ -88,20 +88,20 @@ def test_the_policy_allows_the_pages_own_script_and_style_only() -> None:
     assert not [a for _, a in page.elements if any(name.startswith("on") or name == "style" for name in a)]
 
 
-def test_the_script_makes_no_markup_out_of_texts() -> None:
+def test_script_uses_no_html_injection_api() -> None:
     script = Page(render(small())).texts["script"]
     assert not re.search(r"(inner|outer|Adjacent)HTML|document\.write|\beval\b|Function\(", script)
 
 
-def test_every_element_that_the_script_asks_for_is_there() -> None:
+def test_every_element_id_used_by_the_script_exists() -> None:
     page = Page(render(small()))
-    asked = set(re.findall(r'\bat\("([\w-]+)"\)', page.texts["script"]))
-    there = {attributes.get("id") for _, attributes in page.elements}
-    assert asked
-    assert asked <= there
+    used = set(re.findall(r'\bat\("([\w-]+)"\)', page.texts["script"]))
+    present = {attributes.get("id") for _, attributes in page.elements}
+    assert used
+    assert used <= present
 
 
-def test_the_files_that_make_the_page_are_packaged() -> None:
+def test_assets_are_packaged() -> None:
     package = Path(raftkv.__file__).parent
     settings = tomllib.loads((package.parent / "pyproject.toml").read_text())
     named = settings["tool"]["setuptools"]["package-data"]
@@ -111,12 +111,12 @@ def test_the_files_that_make_the_page_are_packaged() -> None:
     assert assets <= {path for pattern in named["raftkv"] for path in package.glob(pattern)}
 
 
-def test_another_format_is_refused() -> None:
+def test_unknown_format_is_rejected() -> None:
     with pytest.raises(ValueError, match="format 1, not 2"):
         render({**small(), "format": 2})
 
 
-# ---------------------------------------------------------------- too long
+# ---------------------------------------------------------------- thinning
 
 
 @pytest.fixture(scope="module")
@@ -140,18 +140,18 @@ def full_part(document: dict[str, Any]) -> tuple[float, float]:
     return float(since), float(until)
 
 
-def test_a_short_run_is_in_full_without_a_note() -> None:
+def test_short_run_is_not_thinned() -> None:
     assert Page(render(long(3))).document == long(3)
 
 
-def test_a_long_run_fits_and_says_what_is_left_out() -> None:
+def test_long_run_is_thinned_and_has_a_note() -> None:
     text = render(long(60))
     assert len(text.encode()) <= MAX_PAGE_BYTES
     note = r"shown in full from \d+\.\d+ s to \d+\.\d+ s; of the rest, only role changes"
     assert re.search(note, Page(text).document["notes"][0])
 
 
-def test_the_last_seconds_are_in_full_and_before_there_is_what_matters(
+def test_thinning_keeps_the_last_seconds_and_earlier_key_steps(
     whole: dict[str, Any], thin: dict[str, Any]
 ) -> None:
     since, _ = full_part(thin)
@@ -164,7 +164,7 @@ def test_the_last_seconds_are_in_full_and_before_there_is_what_matters(
 
 
 @pytest.mark.parametrize("max_bytes", [2_000_000, 500_000, 120_000])
-def test_thinned_or_not_every_member_ends_the_same(whole: dict[str, Any], max_bytes: int) -> None:
+def test_thinning_preserves_the_final_states(whole: dict[str, Any], max_bytes: int) -> None:
     document = Page(render(whole, max_bytes)).document
     expected = states_after(whole, len(whole["steps"]))
     found = states_after(document, len(document["steps"]))
@@ -175,7 +175,7 @@ def test_thinned_or_not_every_member_ends_the_same(whole: dict[str, Any], max_by
         assert len(kept) == len(log) or len(kept) >= 200
 
 
-def test_members_are_the_same_at_every_step_of_the_full_part(
+def test_thinning_preserves_states_in_the_detailed_interval(
     whole: dict[str, Any], thin: dict[str, Any]
 ) -> None:
     kept = thin["steps"][-40]
@@ -183,13 +183,13 @@ def test_members_are_the_same_at_every_step_of_the_full_part(
     assert states_after(thin, len(thin["steps"]) - 40) == states_after(whole, place)
 
 
-def test_messages_are_still_those_of_their_steps(thin: dict[str, Any]) -> None:
+def test_thinning_keeps_steps_linked_to_their_messages(thin: dict[str, Any]) -> None:
     taken = [step for step in thin["steps"] if "message" in step]
     assert taken
     assert {round(step["t"] - thin["messages"][step["message"]]["arrived"], 6) for step in taken} == {0}
 
 
-def test_what_surrounds_the_failure_is_kept_and_not_the_end(whole: dict[str, Any]) -> None:
+def test_thinning_keeps_the_interval_around_the_failure(whole: dict[str, Any]) -> None:
     broken = failing(whole, 20)
     document = Page(render(broken, 300_000)).document
     since, until = full_part(document)
@@ -199,21 +199,21 @@ def test_what_surrounds_the_failure_is_kept_and_not_the_end(whole: dict[str, Any
     assert {**found, "add": 0, "message": 0} == {**step, "add": 0, "message": 0}
 
 
-def test_a_request_that_is_still_open_is_kept(whole: dict[str, Any]) -> None:
+def test_thinning_keeps_requests_in_flight(whole: dict[str, Any]) -> None:
     requests = small()["operations"]
     document = Page(render({**whole, "operations": requests}, 500_000)).document
     assert document["operations"] == requests[1:]
 
 
-def test_what_can_not_be_made_small_enough_is_refused() -> None:
+def test_document_that_cannot_fit_is_rejected() -> None:
     with pytest.raises(ValueError, match="does not fit"):
         render(long(10), 50_000)
 
 
-# ---------------------------------------------------------------- the page of a cluster that runs
+# ---------------------------------------------------------------- the live page
 
 
-def test_the_live_page_runs_only_the_scripts_that_its_policy_names() -> None:
+def test_live_page_policy_covers_every_script_and_style() -> None:
     text, policy = live_page().html.decode("ascii"), live_page().policy
     scripts = re.findall(r"<script(?: id=\"\w+\")?>(.*?)</script>", text, re.S)
     styles = re.findall(r"<style(?: id=\"\w+\")?>(.*?)</style>", text, re.S)
@@ -226,15 +226,15 @@ def test_the_live_page_runs_only_the_scripts_that_its_policy_names() -> None:
     assert not re.search(r"@@[\w.]+@@", text.partition('id="frame"')[0])
 
 
-def test_every_element_that_the_live_page_asks_for_is_there() -> None:
+def test_every_element_id_used_by_the_live_page_exists() -> None:
     text = live_page().html.decode("ascii")
-    asked = set(re.findall(r'\bat\("([\w-]+)"\)', text))
+    used = set(re.findall(r'\bat\("([\w-]+)"\)', text))
     ids = [attributes["id"] for _, attributes in Page(text).elements if "id" in attributes]
-    assert asked - set(ids) == {"trace", "title", "facts", "notes", "verdict"}  # of a recorded run only
+    assert used - set(ids) == {"trace", "title", "facts", "notes", "verdict"}  # of a recorded run only
     assert len(set(ids)) == len(ids)
 
 
-def test_the_live_page_has_what_a_recorded_page_is_made_of() -> None:
+def test_live_page_embeds_the_template_of_a_recorded_page() -> None:
     text = live_page().html.decode("ascii")
     frame = json.loads(text.partition('id="frame">')[2].partition("</script>")[0])["frame"]
     parts = {"TITLE": "a small run", "STYLE": asset("raftkv.viewer", "style.css")}
