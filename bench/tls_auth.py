@@ -157,7 +157,8 @@ def main() -> int:
         print(json.dumps(rows, indent=2, ensure_ascii=False))
         return 0
     print(
-        f"| | {PROTECTIONS[0]} | {' | '.join(f'{name}, ratio' for name in PROTECTIONS[1:])} |\n|---|---|---|---|"
+        f"| | {PROTECTIONS[0]} | {' | '.join(f'{name}, ratio' for name in PROTECTIONS[1:])} |"
+        "\n|---|---|---|---|"
     )
     for one in rows:
         print(f"| {' | '.join(map(str, one.values()))} |")

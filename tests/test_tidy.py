@@ -1,4 +1,4 @@
-"""The source read as data: what linters do not hold."""
+"""Checks on the source that the linters do not make."""
 
 import ast
 import re
@@ -13,18 +13,18 @@ PACKAGE = ROOT / "raftkv"
 SOURCES = sorted(PACKAGE.rglob("*.py"))
 EVERYTHING = sorted(path for folder in ("raftkv", "tests", "bench") for path in (ROOT / folder).rglob("*.py"))
 
-LONGEST = 60
-"""Lines of a function, its docstring included."""
+MAX_FUNCTION_LINES = 60
+"""Limit on the lines of a function, including its docstring."""
 
 LONG_FUNCTIONS: dict[str, int] = {}
-"""Function -> its lines, for those above ``LONGEST``. A ratchet: numbers only go down."""
+"""Function -> its length, for the exceptions to ``MAX_FUNCTION_LINES``."""
 
 NOT_IMPORTED = {
     "raftkv.__main__": "started, not imported",
     "raftkv.testing.plugin": "pytest imports it",
     "raftkv.classroom.rehearse": "started, not imported",
     "raftkv.classroom.grading.worker": "started, not imported",
-    "raftkv.raft.figure2": "a core to read and to hold against the claims",
+    "raftkv.raft.figure2": "a core for reading, which only tests run",
 }
 """Modules that no other one imports, and why."""
 
@@ -40,7 +40,7 @@ def tree(path: Path) -> ast.Module:
 
 @cache
 def nodes(path: Path) -> list[ast.AST]:
-    """All parts of a file's tree: several tests look at them."""
+    """Return all nodes of a file's syntax tree; cached, because several tests need them."""
     return list(ast.walk(tree(path)))
 
 
@@ -64,13 +64,13 @@ def imported_modules(path: Path) -> Iterator[str]:
             yield node.module
             yield from (f"{node.module}.{alias.name}" for alias in node.names)
         elif isinstance(node, ast.Call) and ast.unparse(node.func) in ("Later", "partial"):
-            # what a verb runs; tests/cli/test_parser.py looks whether it is there
+            # a subcommand's handler; tests/cli/test_parser.py checks that it exists
             texts = (str(one.value) for one in node.args if isinstance(one, ast.Constant))
             yield from (f"raftkv.cli.{text.rpartition('.')[0]}" for text in texts)
 
 
 def iterates_over_a_set(node: ast.AST) -> bool:
-    """Tell whether a loop or comprehension walks a set written in place: its order is not fixed."""
+    """Return whether a loop or comprehension iterates over a set expression, whose order is not fixed."""
     if isinstance(node, ast.For | ast.AsyncFor | ast.comprehension):
         walked = node.iter
     elif isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id in ("list", "tuple"):
@@ -111,8 +111,8 @@ def walks_over_sets(module: ast.Module) -> Iterator[int]:
             yield getattr(place, "lineno", 0)
 
 
-def test_no_function_is_longer_than_a_screen_and_the_list_of_exceptions_only_shrinks() -> None:
-    long = {name: lines for path in SOURCES for name, lines in functions(path) if lines > LONGEST}
+def test_no_function_is_longer_than_a_screen() -> None:
+    long = {name: lines for path in SOURCES for name, lines in functions(path) if lines > MAX_FUNCTION_LINES}
     assert long == LONG_FUNCTIONS
 
 
@@ -125,7 +125,7 @@ def test_nine_functions_of_ten_have_at_most_thirty_lines() -> None:
 def test_every_module_is_imported_by_another_one() -> None:
     imported = {name for path in SOURCES for name in imported_modules(path)}
     packages = {module_name(path) for path in SOURCES if path.name == "__init__.py"}
-    listed = PACKAGE / "classroom" / "exercises"  # found by listing the folder
+    listed = PACKAGE / "classroom" / "exercises"  # found by listing the directory
     modules = {module_name(path) for path in SOURCES if listed not in path.parents} - packages
     script = "raftkv.cli.main"  # pyproject.toml's console command
     assert sorted(modules - imported - set(NOT_IMPORTED) - {script}) == []
@@ -143,7 +143,7 @@ def test_no_note_to_self_is_left() -> None:
 
 
 @pytest.mark.parametrize("package", ORDERED_PACKAGES)
-def test_nothing_that_must_be_reproducible_walks_over_a_set(package: str) -> None:
+def test_deterministic_packages_do_not_iterate_over_sets(package: str) -> None:
     found = [
         f"{path.relative_to(ROOT)}:{line}"
         for path in sorted((PACKAGE / package).rglob("*.py"))
@@ -161,11 +161,11 @@ def test_nothing_that_must_be_reproducible_walks_over_a_set(package: str) -> Non
         "names: set[int] = f()\nfor name in names: pass",
     ],
 )
-def test_a_walk_over_a_set_is_noticed(source: str) -> None:
+def test_iteration_over_a_set_is_detected(source: str) -> None:
     assert len(list(walks_over_sets(ast.parse(source)))) == 1
 
 
-def test_a_sorted_walk_over_a_set_is_fine() -> None:
+def test_iteration_over_a_sorted_set_is_allowed() -> None:
     assert list(walks_over_sets(ast.parse("for x in sorted({1, 2}): pass"))) == []
 
 

@@ -1,10 +1,10 @@
-"""What mkdocs does beside its usual work for this site; see ``hooks`` in mkdocs.yml.
+"""mkdocs hooks for this site; see ``hooks`` in mkdocs.yml.
 
-- Sequence diagrams, which stand in the pages as Mermaid's text, become SVG here. Mermaid itself would be a
-  program of three megabytes that readers' browsers fetch from somewhere else.
-- A pattern in the navigation stands for all pages that fit it, by name.
-- A pipe inside code in a table has a backslash before it, for GitHub; here the backslash would be shown.
-- Links to the program's own files lead somewhere in a checkout only; here their text stays.
+- Mermaid sequence diagrams are rendered to SVG, so that readers need not load three megabytes of Mermaid from
+  another host.
+- A pattern in the navigation expands to the matching pages, sorted by name.
+- A pipe inside code in a table is escaped for GitHub; the backslash is removed here.
+- Links to source files work only in a checkout, so only their text is kept.
 """
 
 import re
@@ -15,10 +15,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 WRAP = 20
-"""Characters in a line of a message; names of functions are never broken."""
+"""Characters per line of a label. Function names are never broken."""
 
 CHARACTER, LINE, PAD = 6.2, 15, 14
-"""Width of a character, height of a line, and the room around things, in the units of the drawing."""
+"""Character width, line height and padding, in SVG units."""
 
 
 TIP = (
@@ -46,7 +46,7 @@ class Note(NamedTuple):
 
 
 class Diagram(NamedTuple):
-    """What a text of Mermaid says: the columns' names, and what happens, from top to bottom."""
+    """A parsed diagram: the names of its columns, and its arrows and notes from top to bottom."""
 
     columns: list[str]
     steps: list[Message | Note]
@@ -56,7 +56,7 @@ class Diagram(NamedTuple):
 
 
 def parse(text: str) -> Diagram:
-    """Read a ``sequenceDiagram``. Raises ValueError with the line that is not understood."""
+    """Parse a ``sequenceDiagram``. Raises ValueError with the line that cannot be parsed."""
     first, *lines = [line.strip() for line in text.strip().splitlines() if line.strip()]
     if first != "sequenceDiagram":
         raise ValueError(f"a diagram of another kind: {first!r}")
@@ -87,12 +87,12 @@ def wrap(text: str, width: int = WRAP) -> list[str]:
 
 
 def width_of(lines: list[str]) -> float:
-    """Return about how wide a text is."""
+    """Estimate the width of a text."""
     return max(len(line) for line in lines) * CHARACTER
 
 
 def places(diagram: Diagram) -> list[float]:
-    """Return where the columns stand, with room for everything between them, and where the drawing ends."""
+    """Return the x position of each column, leaving room for the labels, and the drawing's width."""
     heads = [width_of([name]) + 2 * PAD for name in diagram.columns]
     places = [heads[0] / 2 + PAD]
     messages = [step for step in diagram.steps if isinstance(step, Message)]
@@ -138,7 +138,7 @@ def head(name: str, x: float, top: float, bottom: float) -> Iterator[str]:
 
 
 def draw_note(note: Note, columns: list[float], y: float) -> tuple[float, list[str]]:
-    """Return the next free place and a text in a box."""
+    """Return the next free y position, and the SVG for a note."""
     middle = (columns[note.first] + columns[note.last]) / 2
     width = max(width_of(note.lines), columns[note.last] - columns[note.first]) + 2 * PAD
     left, height = max(1.0, middle - width / 2), LINE * len(note.lines) + PAD
@@ -147,7 +147,7 @@ def draw_note(note: Note, columns: list[float], y: float) -> tuple[float, list[s
 
 
 def draw_message(message: Message, columns: list[float], y: float) -> tuple[float, list[str]]:
-    """Return the next free place and an arrow with its text above."""
+    """Return the next free y position, and the SVG for an arrow with its label."""
     source, target = columns[message.source], columns[message.target]
     below = y + LINE * len(message.lines)
     kind = "dashed" if message.dashed else "solid"
@@ -161,7 +161,7 @@ def draw_message(message: Message, columns: list[float], y: float) -> tuple[floa
 
 
 def write(lines: list[str], x: float, y: float, kind: str) -> Iterator[str]:
-    """Yield a text of some lines."""
+    """Yield the SVG for a multi-line text."""
     for number, line in enumerate(lines):
         yield f'<text class="{kind}" x="{x:.0f}" y="{y + LINE * number:.0f}">{escape(line)}</text>'
 
@@ -170,7 +170,7 @@ def write(lines: list[str], x: float, y: float, kind: str) -> Iterator[str]:
 
 
 def fill(items: list[Any], folder: Path) -> list[Any]:
-    """Return a part of the navigation in which patterns are replaced by the pages that fit them."""
+    """Expand the patterns in a part of the navigation."""
     filled: list[Any] = []
     for item in items:
         if isinstance(item, str) and "*" in item:
@@ -190,14 +190,14 @@ def on_config(config: Any) -> Any:
 
 
 def on_page_markdown(markdown: str, **_: Any) -> str:
-    """Draw diagrams, write pipes in tables as they are to be seen, and take links out of the site away."""
+    """Render diagrams, unescape pipes in tables, and remove links that leave the site."""
     markdown = re.sub(r"\[([^]\n]+)\]\((?:\.\./)+(?:raftkv|tests)/[^)]+\)", r"\1", markdown)
     markdown = re.sub(r"^```mermaid\n(.*?)^```$", lambda found: draw(found[1]), markdown, flags=re.M | re.S)
     return re.sub(r"^\|.*\|$", lambda row: re.sub(r"`[^`]+`", unescape, row[0]), markdown, flags=re.M)
 
 
 def unescape(code: re.Match[str]) -> str:
-    """Return code in a table without backslashes before its pipes: as HTML, where no pipe is a border."""
+    """Convert code in a table to HTML, in which a pipe needs no backslash."""
     if r"\|" not in code[0]:
         return code[0]
     return f"<code>{escape(code[0][1:-1]).replace(chr(92) + '|', '&#124;')}</code>"

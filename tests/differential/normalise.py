@@ -59,7 +59,7 @@ _REVISION = re.compile(rf'("(?:{"|".join(REVISIONS)})"):"(-?\d+)"')
 _MEMBERS = re.compile(r'"members":\[([^{}]*(?:\{[^{}]*\},?)*)\]')
 MEMBERS_REASON = (
     "the id of a member that was added follows from the second in which that was, and so does its place in a "
-    "list: sorted anew, in cases that save an id"
+    "list: sorted again, in cases that save an id"
 )
 
 
@@ -74,7 +74,7 @@ def _in_order(match: re.Match[str]) -> str:
     return f'"members":[{",".join(members)}]'
 
 
-SAVED_REASON = "an id that the server picks (a lease's, a member's that was added): it is told by its name"
+SAVED_REASON = "an id that the server picks, for a lease or an added member, is compared by its saved name"
 
 HEADERS: dict[str, str] = {
     "date": "the time",

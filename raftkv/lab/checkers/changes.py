@@ -1,4 +1,4 @@
-"""The change log: every write that the system itself recorded, independent of what clients were told."""
+"""The change log: every write that the system itself recorded, independent of clients' responses."""
 
 from typing import NamedTuple
 

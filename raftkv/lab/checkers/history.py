@@ -28,7 +28,7 @@ class HistoryError(RaftKvError):
 
 
 class Outcome(Enum):
-    """What a client knows about its operation."""
+    """The outcome of an operation, as far as its client knows."""
 
     OK = "ok"
     FAIL = "fail"

@@ -1,4 +1,4 @@
-"""The HTTP endpoint ``/raftkv/v1/chaos``, with its token and access checks. See docs/reference/api.md for the JSON."""
+"""The HTTP endpoint ``/raftkv/v1/chaos``, with its access checks; see docs/reference/api.md."""
 
 import hmac
 import os

@@ -1,7 +1,7 @@
 """The binary format of a snapshot: a header, blocks and a trailer. No I/O.
 
-All integers are little-endian, and ``docs/reference/formats.md`` specifies the format. Snapshot files, snapshots sent
-to peers and backups all use it.
+All integers are little-endian, and ``docs/reference/formats.md`` specifies the format. Snapshot files,
+snapshots sent to peers and backups all use it.
 
 The decoder trusts no field before its checksum is verified. Lengths are bounded, and no memory is allocated
 for data that has not arrived. Each block is chained to the previous one, and a SHA-256 at the end covers the

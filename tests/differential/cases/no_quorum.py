@@ -56,7 +56,7 @@ CASES = [
         "1.status-errors 2.6.health",
         *STEPS,
         where=FRESH,
-        differs="a write that found no leader is told as one whose leader was lost: its outcome is unknown",
+        differs="a write that found no leader has an unknown outcome, like one whose leader was lost",
         ours=tuple((STEPS.index(End(name)), TIMED_OUT) for name in PROPOSALS),
     ),
 ]

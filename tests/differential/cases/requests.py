@@ -291,9 +291,7 @@ def refused(text: str, code: int = 3) -> str:
 
 
 ESCAPED = "an escape in a quoted number means what it means in every string"
-MISTAKES = (
-    "of several mistakes the first in the request is told, in etcd the first in the order of its fields"
-)
+MISTAKES = "of several errors, the first in the request is reported; etcd reports the first in field order"
 
 DIFFERENT = [
     case(

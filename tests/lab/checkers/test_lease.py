@@ -204,7 +204,7 @@ def test_change_log_reveals_a_revived_lease() -> None:
 def test_the_time_left_grows_by_a_refresh_or_a_new_leader_only() -> None:
     assert broken(look(1, 1.1, 3), look(2, 2.1, 2)) == set()
     assert broken(look(3, 3.1, 1), look(3.2, 3.3, 2)) == {"grows"}
-    assert broken(look(3, 3.1, 1), look(3.2, 3.3, 4)) == set(), "a new leader began anew"
+    assert broken(look(3, 3.1, 1), look(3.2, 3.3, 4)) == set(), "a new leader restarted the TTL"
     assert broken(look(3, 3.1, 1), look(3.05, 3.3, 2)) == set(), "both at once"
     assert broken(keepalive(0.6, 3.15), look(3, 3.1, 1), look(3.2, 3.3, 2)) == set()
     assert broken(unknown(0.6, "keepalive", 7), look(3, 3.1, 1), look(3.2, 3.3, 2)) == set()

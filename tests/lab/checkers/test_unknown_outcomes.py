@@ -1,4 +1,4 @@
-"""What a history does and does not imply about an indeterminate operation."""
+"""The possible effects of an indeterminate operation."""
 
 from pathlib import Path
 

@@ -77,7 +77,7 @@ def play(
     clients: int = 4,
     words: int = 40,
     bend: Callable[[Port], Port] = lambda port: port,
-    patience: float = 5.0,
+    timeout: float = 5.0,
     last: bool = True,
 ) -> Played:
     """Let each client run ``words`` operations and then its final ones, against three members."""
@@ -87,7 +87,7 @@ def play(
         if isinstance(workload, str):
             workload = make(workload, clients=clients, random=Random(f"{seed}:make"))
         outcomes: list[tuple[int, Words, Outcome]] = []
-        work = _Play(stage, workload, outcomes, bend, patience)
+        work = _Play(stage, workload, outcomes, bend, timeout)
         stage.loop.run_until_complete(work.all(seed, clients, words, last=last))
         ledger = stage.world.observer.ledger
         replay = Replay(ledger.committed, ledger.configuration_at)
@@ -104,13 +104,13 @@ class _Play:
         workload: Workload,
         outcomes: list[tuple[int, Words, Outcome]],
         bend: Callable[[Port], Port],
-        patience: float,
+        timeout: float,
     ) -> None:
         self._stage = stage
         self._workload = workload
         self._outcomes = outcomes
         self._bend = bend
-        self._patience = patience
+        self._timeout = timeout
         self.odd: list[str] = []
 
     async def all(self, seed: int, clients: int, words: int, *, last: bool) -> None:
@@ -142,7 +142,7 @@ class _Play:
     async def _do(self, number: int, client: Any, words: Words, port: Port) -> bool:
         begun = port.now()
         try:
-            async with asyncio.timeout(self._patience + 10.0):
+            async with asyncio.timeout(self._timeout + 10.0):
                 outcome = await client.run(words, port)
         except (TimeoutError, WrongAnswer) as error:
             client.give_up(words, begun)

@@ -8,7 +8,7 @@ from tests.tools.attack.measure import Result
 
 ROOT = Path(__file__).parents[3]
 PAGE = ROOT / "docs/reports/attacks.md"
-LEAST_SHARE: Final = 0.4
+MIN_SHARE: Final = 0.4
 
 ATTACKS: Final = {
     "slowloris": "2,000 connections that each send a request at one byte per second",
@@ -53,7 +53,7 @@ def missed(result: Result) -> list[str]:
         found.append("MISSED: the leader changed")
     if result.memory > result.bound:
         found.append("MISSED: a member exceeded its memory bound")
-    if result.share < LEAST_SHARE:
+    if result.share < MIN_SHARE:
         found.append("MISSED: honest clients lost too much throughput")
     if result.errors:
         found.append(f"MISSED: honest clients saw errors: {told(result.errors)}")
@@ -75,7 +75,7 @@ def cells(result: Result) -> str:
             f"{result.core:.2f}",
             leader,
             f"{result.memory} of {result.bound}",
-            share if result.share >= LEAST_SHARE else f"**{share}**",
+            share if result.share >= MIN_SHARE else f"**{share}**",
             told(result.errors),
             f"{result.seconds:.0f}",
         )

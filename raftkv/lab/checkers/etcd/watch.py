@@ -113,7 +113,7 @@ def check_watches(run: WatchRun) -> Verdict:
 
 
 class ExpectedEvent(NamedTuple):
-    """What the event for a change should say: whether the key was new, and its previous value."""
+    """The expected event for a change: whether the key was new, and its previous value."""
 
     change: Change
     create: bool
@@ -227,7 +227,7 @@ class _Check:
         self._refused = True
         needed = max(self._stream.start, self._last + 1, self._noted + 1)
         if needed >= reply.compact_revision:
-            text = f"was told that revision {reply.compact_revision} is compacted, but needed only {needed}"
+            text = f"failed with compact revision {reply.compact_revision}, but needed only {needed}"
             self._found("compacted", f"{text} and later ones")
 
     def _note(self, revision: int) -> None:
@@ -304,7 +304,7 @@ class _Check:
         start = self._stream.start
         if start < self._stream.compacted and not self._refused:
             if self._seen or self._noted or self._stream.final:
-                text = f"revision {self._stream.compacted} was compacted, and the watch was not told"
+                text = f"revision {self._stream.compacted} was compacted, but the watch got no error"
                 self._found("compacted", text)
             return
         expected = self._matches.between(start, self._last)

@@ -59,7 +59,7 @@ def check_by_revision(operations: Sequence[Operation], model: MvccKv, max_steps:
 
 
 class _Gaps(NamedTuple):
-    """What is known about the gaps: the observed writes, each key's possible stamps, and the candidates."""
+    """Knowledge about the gaps: the observed writes, each key's possible stamps, and the candidates."""
 
     evidence: Evidence
     stamps: dict[Hashable, dict[int, set[Stamp]]]
