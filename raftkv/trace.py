@@ -191,8 +191,12 @@ class FaultsAllowed(NamedTuple):
     token: str
 
 
+FAULT_CLEARED = "it is over"
+"""The value of ``FaultSet.fault`` for a removed fault. Programs and the live page compare with it."""
+
+
 class FaultSet(NamedTuple):
-    """A fault was injected at ``place``, or removed (``fault`` is "it is over"); only with ``--chaos``.
+    """A fault was injected at ``place``, or removed (``fault`` is ``FAULT_CLEARED``); only with ``--chaos``.
 
     For a link, ``ends`` has the names of the sender and the receiver.
     """
@@ -390,7 +394,7 @@ def _describe_security(
         case FaultsAllowed():
             return f"fault injection is enabled (--chaos), for tests only; the token is from {event.token}"
         case FaultSet():
-            return f"fault of {event.place}: {event.fault}"
+            return f"fault of {event.place}: {'cleared' if event.fault == FAULT_CLEARED else event.fault}"
 
 
 def discard(event: Event) -> None:

@@ -13,7 +13,7 @@ from raftkv.lab.faults.spec import DISKS, ClockFault, DiskFault, FaultSpec, Link
 from raftkv.lab.faults.transport import Ends, FaultyTransport
 from raftkv.server.node.transport import Transport
 from raftkv.server.storage.disk import Disk
-from raftkv.trace import Emit, FaultSet, discard
+from raftkv.trace import FAULT_CLEARED, Emit, FaultSet, discard
 
 Fault = DiskFault | LinkFault | ClockFault
 Component = str | Ends
@@ -205,5 +205,5 @@ def _describe(fault: Fault) -> str:
         if value and name not in ("source", "target", "seconds")
     ]
     if not parts:
-        return "cleared"
+        return FAULT_CLEARED
     return ", ".join(parts) + (f", for {fault.seconds:g} s" if fault.seconds is not None else "")
