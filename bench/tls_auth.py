@@ -157,8 +157,9 @@ def main() -> int:
         print(json.dumps(rows, indent=2, ensure_ascii=False))
         return 0
     print(
-        f"| | {PROTECTIONS[0]} | {' | '.join(f'{name}, ratio' for name in PROTECTIONS[1:])} |"
-        "\n|---|---|---|---|"
+        f"| | {PROTECTIONS[0]} | {' | '.join(f'{name}, ratio' for name in PROTECTIONS[1:])} |",
+        "|---|---|---|---|",
+        sep="\n",
     )
     for one in rows:
         print(f"| {' | '.join(map(str, one.values()))} |")

@@ -147,7 +147,7 @@ async def test_calls_per_put_with_a_single_client_are_bounded(
     await puts(deferring_leader, PUTS)
     with Calls() as calls:
         await puts(deferring_leader, PUTS)
-    report(f"a put alone: {calls.count / PUTS:.0f} calls of three members")
+    report(f"sequential put: {calls.count / PUTS:.0f} calls of three members")
     assert calls.count / PUTS < SINGLE_PUT
 
 

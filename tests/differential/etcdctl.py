@@ -57,8 +57,8 @@ MESSAGES = {
 }
 """Command -> the message that it prints with ``-w protobuf``."""
 
-TERM = "terms of Raft count elections, which are chance"
-SPEED = "how quick a system is on this machine is measured elsewhere"
+TERM = "Raft terms depend on the random number of elections"
+SPEED = "speed depends on the machine, and is measured by the benchmarks"
 
 HASHES = re.compile(r'("hash":|"Hash" : |^URL\d, |^\| URL\d \| )(\d+)', re.MULTILINE)
 """Matches store hashes. They differ between the systems, so equal ones are replaced by equal names."""
@@ -72,11 +72,11 @@ RULES: tuple[Rule, ...] = (
         r"SIZE | \1 | \2 | TERM | N | N",
         f"{OWN_SIZE}; {TERM}; {OWN_LOG}",
     ),
-    Rule(r"(?m)^Member +", "Member ", "an id of fewer digits than others has spaces before it"),
-    Rule(r"\b(mutex|captain)/[0-9a-f]{12,16}\b", r"\1/LEASE", "ids of leases are chance"),
+    Rule(r"(?m)^Member +", "Member ", "shorter ids are padded with spaces"),
+    Rule(r"\b(mutex|captain)/[0-9a-f]{12,16}\b", r"\1/LEASE", "lease ids are random"),
     Rule(r'("ttl":|"TTL" : )\d+([,\n]"(?:granted-ttl":|GrantedTTL" : ))', r"\1LEFT\2", TIME),
     Rule(r'(took = |"took":"|\| |"Took" : )[\d.]+(?:µ|m)?s', r"\1T", TIME),
-    Rule(r"\r[ \d./%ms]*\n?", "", "how far it is, told again and again"),
+    Rule(r"\r[ \d./%ms]*\n?", "", "a progress bar"),
     Rule(r"(?:(?:PASS|FAIL): )?(Throughput|Slowest|Stddev).*", r"\1", SPEED),
     Rule(r"(?<=Stddev\n)(PASS|FAIL)\n", "VERDICT\n", SPEED),
     Rule(r"(PASS: Approximate system memory used :) -?[\d.]+", r"\1 N", OWN_SIZE),

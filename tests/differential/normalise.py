@@ -17,10 +17,10 @@ class Rule(NamedTuple):
     reason: str
 
 
-OWN_SIZE = "a file of bbolt pages there, the bytes of keys and values and their history here"
-OWN_LOG = "each system writes entries of its own (its name, its version) to its log, besides the requests"
+OWN_SIZE = "etcd counts bbolt pages; raftkv counts the bytes of keys, values and their history"
+OWN_LOG = "each system adds its own entries (name, version) to the log"
 
-TIME = "time goes on between two requests: only that no more is left than was granted is the same"
+TIME = "time passes between requests, so a TTL is only checked against the granted one"
 
 
 def _left(match: re.Match[str]) -> str:
@@ -40,27 +40,23 @@ BODY: tuple[Rule, ...] = (
     Rule(r'("raft(?:Applied)?Index"):"\d+"', r'\1:"N"', OWN_LOG),
     Rule(r'(?:"TTL":"(\d+)",)?"grantedTTL":"(\d+)"', _left, TIME),
     Rule(r'"keys":\[([^]]*)\]', _sorted, "etcd lists the keys of a lease in no fixed order"),
-    Rule(r'("hash"):\d+', r"\1:N", "a checksum of what each system keeps in its own form"),
+    Rule(r'("hash"):\d+', r"\1:N", "each system hashes its own storage format"),
     Rule(
         r"(?s)^\n(?:etcd|raftkv) received your request, but the Host header was unrecognized.*",
         "a help text",
-        "the text names the program and its flags, for people",
+        "the help text names the program and its flags",
     ),
-    Rule(r',"raftkv":"[^"]+"', "", "raftkv tells its own version beside that of the API, in /version only"),
+    Rule(r',"raftkv":"[^"]+"', "", "in /version, raftkv adds its own version to that of the API"),
 )
 
 REVISIONS = ("revision", "create_revision", "mod_revision", "compact_revision", "rev")
 REVISIONS_REASON = (
-    "told relative to the revision at which the case began, so that one case that differs does not make "
-    "all that come after it differ too"
+    "relative to the start of the case, so that one differing case does not affect all later ones"
 )
 _REVISION = re.compile(rf'("(?:{"|".join(REVISIONS)})"):"(-?\d+)"')
 
 _MEMBERS = re.compile(r'"members":\[([^{}]*(?:\{[^{}]*\},?)*)\]')
-MEMBERS_REASON = (
-    "the id of a member that was added follows from the second in which that was, and so does its place in a "
-    "list: sorted again, in cases that save an id"
-)
+MEMBERS_REASON = "an added member's id depends on the time, so cases that save an id sort the member list"
 
 
 def in_order(text: str) -> str:
@@ -74,25 +70,24 @@ def _in_order(match: re.Match[str]) -> str:
     return f'"members":[{",".join(members)}]'
 
 
-SAVED_REASON = "an id that the server picks, for a lease or an added member, is compared by its saved name"
+SAVED_REASON = "an id that the server chooses, for a lease or an added member, is replaced by its name"
 
 HEADERS: dict[str, str] = {
     "date": "the time",
     "server": "raftkv names itself; etcd does not",
-    "content-length": "told as whether it is the length of the body, which is compared by itself",
+    "content-length": "only checked against the length of the body, which is compared separately",
 }
 
 LONG_BYTES = 2048
 LONG_REASON = (
-    "a body longer than this goes out in chunks where Go's server has no more room to wait for its end; "
-    "raftkv sends it with its length while it is encoded in one step"
+    "Go's server sends a longer body in chunks; raftkv sends a Content-Length if it encodes it in one step"
 )
 
 
-HEAD_REASON = "a reply to HEAD may tell the length that the body would have (RFC 9110 §8.6): Go's does not"
+HEAD_REASON = "a response to HEAD may give the length of the body (RFC 9110 §8.6); Go's does not"
 
 
-REFUSED_REASON = "a stream that is refused is one short reply: etcd sends it in one chunk or with its length"
+REFUSED_REASON = "a refused stream is one short response, which etcd sends chunked or with a length"
 
 
 def headers(pairs: list[tuple[str, str]], size: int | None, method: str = "POST") -> tuple[str, ...]:

@@ -148,7 +148,7 @@ def test_any_truncation_is_detected(snapshot: bytes, write: Callable[[bytes], Pa
 
 def test_unsealed_snapshot_needs_skip_hash_check(snapshot: bytes, write: Callable[[bytes], Path]) -> None:
     path = write(snapshot)
-    with pytest.raises(BackupNotSealed, match="taken with --skip-hash-check"):
+    with pytest.raises(BackupNotSealed, match="with --skip-hash-check"):
         load_backup(path)
     assert load_backup(path, skip_hash_check=True).digest() == machine_with_data().digest()
 

@@ -28,17 +28,17 @@ from tests.server.api.auth_matrix import BODIES
 
 LINES = "4.11.management 4.11.tokens 4.11.permissions 4.11.root"
 FLAGS = (("bcrypt_cost", "4"),)
-DIFFERS = "as later versions of etcd"
+DIFFERS = "raftkv follows later versions of etcd"
 SECRET = b"a secret that both know, of many bytes, for it signs tokens here"
 
 
-def as_user(step: Call, who: str = "") -> Call:
+def as_user(step: Call, caller: str = "") -> Call:
     """Return the call with this user's token."""
-    return step._replace(headers=(("Authorization", f"@{{{who}}}"),)) if who else step
+    return step._replace(headers=(("Authorization", f"@{{{caller}}}"),)) if caller else step
 
 
-def auth(path: str, who: str = "", **fields: Any) -> Call:
-    return as_user(call(f"auth/{path}", fields), who)
+def auth(path: str, caller: str = "", **fields: Any) -> Call:
+    return as_user(call(f"auth/{path}", fields), caller)
 
 
 def login(name: str, password: str) -> Call:
@@ -356,26 +356,26 @@ CLOSED: dict[str, tuple[str, ...]] = {
 """Caller -> the calls that raftkv refuses, but that etcd 3.5.1 allows or gives no error code."""
 
 
-def calls_of(who: str) -> Iterator[tuple[str, Call]]:
+def calls_of(caller: str) -> Iterator[tuple[str, Call]]:
     """Yield the path and the request of each API call, made by this caller."""
     for number, path in enumerate({**PATHS, **CONCURRENCY_PATHS}):
         short = path.removeprefix("/v3/")
-        if short.startswith(NOT_ASKED) or (who == "root" and short in NOT_FOR_ROOT):
+        if short.startswith(NOT_ASKED) or (caller == "root" and short in NOT_FOR_ROOT):
             continue
-        lease = {"ID": 1000 * (1 + len(who)) + number} if short == "lease/grant" else {}
+        lease = {"ID": 1000 * (1 + len(caller)) + number} if short == "lease/grant" else {}
         step = call(short, BODIES.get(path, {}) | lease)
         junk = step._replace(headers=(("Authorization", JUNK),))
-        yield short, junk if who == JUNK else as_user(step, who)
+        yield short, junk if caller == JUNK else as_user(step, caller)
 
 
 def every_call() -> Case:
     """Return a case in which every caller makes every call."""
     steps = list(RIGHTS[: RIGHTS.index(login("ann", "a")) + 1])
     ours = []
-    for who, closed in CLOSED.items():
-        for path, step in calls_of(who):
+    for caller, closed in CLOSED.items():
+        for path, step in calls_of(caller):
             if path in closed:
-                ours.append((len(steps), REFUSALS[who]))
+                ours.append((len(steps), REFUSALS[caller]))
             steps.append(step)
     return Case(LINES, tuple(steps), FRESH, FLAGS, DIFFERS, tuple(ours))
 

@@ -56,7 +56,7 @@ CASES = [
         "1.status-errors 2.6.health",
         *STEPS,
         where=FRESH,
-        differs="a write that found no leader has an unknown outcome, like one whose leader was lost",
+        differs="a write that finds no leader times out with an unknown outcome, as if the leader was lost",
         ours=tuple((STEPS.index(End(name)), TIMED_OUT) for name in PROPOSALS),
     ),
 ]

@@ -291,7 +291,7 @@ def refused(text: str, code: int = 3) -> str:
 
 
 ESCAPED = "an escape in a quoted number means what it means in every string"
-MISTAKES = "of several errors, the first in the request is reported; etcd reports the first in field order"
+MISTAKES = "of several errors, raftkv reports the first in the request and etcd the first in field order"
 
 DIFFERENT = [
     case(

@@ -178,7 +178,7 @@ HISTORY = [
         *STORY,
         compact("@{r+4}", physical=True),
         opened(past(4, prev_kv=True), lines=2),
-        differs="a deletion at the compact revision itself is kept, as by 3.5.16 and later",
+        differs="a deletion at exactly the compact revision is kept, as in etcd 3.5.16 and later",
         ours=((7, '"events":[{"type":"DELETE","kv":{"key":"Yg==","mod_revision":"r+4"}},'),),
     ),
     *(
@@ -240,7 +240,7 @@ LARGE = [
         "4.6.batches",
         *(put("a", f"{n}{BIG}") for n in range(4)),
         opened(past(1), lines=2),
-        differs="a reply of history is bounded in bytes too, and goes on with the next revision",
+        differs="a response with past events is limited in bytes too; the next one continues it",
         ours=((4, '"mod_revision":"r+2"'),),
     ),
 ]
