@@ -18,6 +18,7 @@ from raftkv.raft import Role
 from raftkv.server.config import Config
 from raftkv.server.main import EventLog, Server, build
 from raftkv.server.node import outbound
+from raftkv.server.storage import disk
 from tests.server.api.http.client import encode
 from tests.server.test_main import free_port
 
@@ -53,7 +54,9 @@ def config_of(directory: Path, names: dict[str, str], name: str) -> Config:
 
 
 @pytest.fixture
-async def cluster(tmp_path: Path) -> AsyncIterator[list[Server]]:
+async def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[list[Server]]:
+    # A slow fsync moves writes to a worker thread, which adds calls; the counts must not depend on the disk.
+    monkeypatch.setattr(disk, "FAST_SYNC_SECONDS", 3600.0)
     names = {f"n{number}": f"http://127.0.0.1:{free_port()}" for number in range(MEMBERS)}
     async with AsyncExitStack() as stack:
         servers = []
