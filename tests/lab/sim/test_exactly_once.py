@@ -52,10 +52,10 @@ def test_log_that_matches_the_history_passes(history: list[Operation], writes: W
         ([PUT], {2: {("k", "a")}, 3: {("k", "a")}}, "again at 3"),
         ([unknown("put", "k", "a")], {2: {("k", "a")}, 4: {("k", "a")}}, "again at 4"),
         ([failed("put", "k", "a")], {2: {("k", "a")}}, "had failed"),
-        ([PUT], {2: {("k", "a")}, 3: {("k", "z")}}, "nobody asked"),
-        ([PUT], {2: {("k", "a"), ("l", None)}}, "told: k=a"),
-        ([PUT, MOVE], {2: {("k", "a")}, 3: {("l", "b")}}, "told: k=nothing, l=b"),
-        ([done(2, "delete", "k", result=1)], {2: {("l", None)}}, "told: k=nothing"),
+        ([PUT], {2: {("k", "a")}, 3: {("k", "z")}}, "no client requested"),
+        ([PUT], {2: {("k", "a"), ("l", None)}}, "reported k=a"),
+        ([PUT, MOVE], {2: {("k", "a")}, 3: {("l", "b")}}, "reported k=nothing, l=b"),
+        ([done(2, "delete", "k", result=1)], {2: {("l", None)}}, "reported k=nothing"),
     ],
 )
 def test_mismatch_between_log_and_history_is_reported(
