@@ -7,22 +7,12 @@ snapshot.
 """
 
 import sys
-from typing import Any
 
 from raftkv.cli.main import main
+from raftkv.server import hooks
 from raftkv.server.node.snapshots import retention
-from raftkv.server.storage.wal import Wal
-
-
-def use_small_segments(size: int) -> None:
-    """Set the default segment size of every WAL that this process creates or opens."""
-    for method in (Wal.create, Wal.open):
-        defaults: dict[str, Any] = method.__func__.__kwdefaults__  # type: ignore[attr-defined]
-        assert "segment_bytes" in defaults
-        defaults["segment_bytes"] = size
-
 
 if __name__ == "__main__":
-    use_small_segments(int(sys.argv.pop(1)))
+    hooks.SEGMENT_BYTES = int(sys.argv.pop(1))
     retention.TAIL_ENTRIES = int(sys.argv.pop(1))
     sys.exit(main())

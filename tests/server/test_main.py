@@ -100,9 +100,9 @@ async def test_trace_endpoint_streams_the_members_events(make_config: Callable[.
         assert await reply.content.readline() == b": events of n1\n"
         running.server.node.latency.took("a slow step", 3.0)
         told = [await reply.content.readline() for _ in range(3)]
-        assert b"a slow step held the loop for 3000 ms" in told[2]
+        assert b"a slow step blocked the event loop for 3000 ms" in told[2]
         await running.stop()
-    assert "a slow step held the loop" in running.lines.getvalue()
+    assert "a slow step blocked the event loop" in running.lines.getvalue()
 
 
 async def test_metrics_are_served_on_the_metrics_urls(make_config: Callable[..., Config]) -> None:

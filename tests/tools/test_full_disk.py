@@ -13,7 +13,6 @@ from raftkv.lab.member import build
 from raftkv.server import main as server_module
 from raftkv.server.config import Config
 from raftkv.server.main import EventLog, Server
-from raftkv.server.storage.wal import Wal
 from tests.e2e.limited_disk import Volume
 from tests.e2e.processes import HOST, MIB
 from tests.tools.full_disk import NAMES, run_scenario
@@ -75,9 +74,7 @@ class InProcessCluster:
 
 @pytest.fixture
 async def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[InProcessCluster]:
-    for method in (Wal.create, Wal.open):
-        defaults = method.__func__.__kwdefaults__  # type: ignore[attr-defined]
-        monkeypatch.setitem(defaults, "segment_bytes", InProcessCluster.segment_bytes)
+    monkeypatch.setattr("raftkv.server.hooks.SEGMENT_BYTES", InProcessCluster.segment_bytes)
     cluster = InProcessCluster(tmp_path, monkeypatch)
     yield cluster
     await cluster.end()
