@@ -21,6 +21,7 @@ LONG_FUNCTIONS: dict[str, int] = {}
 
 NOT_IMPORTED = {
     "raftkv.__main__": "started, not imported",
+    "raftkv.cli.etcd": "the script raftkv-etcd",
     "raftkv.testing.plugin": "pytest imports it",
     "raftkv.classroom.rehearse": "started, not imported",
     "raftkv.classroom.grading.worker": "started, not imported",

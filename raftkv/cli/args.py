@@ -81,7 +81,8 @@ class Parser(argparse.ArgumentParser):
     With ``intermixed``, options may come before, between and after the positional arguments. With
     ``takes_program``, the words after ``--`` are a command to run, stored as ``program``. ``overview``
     replaces the generated help. ``overrides`` holds subcommands that take the place of the first positional
-    argument, as ``check`` does in ``raftkv history check``.
+    argument, as ``check`` does in ``raftkv history check``. With ``single_dash``, ``-name`` means
+    ``--name``, as in Go programs.
     """
 
     def __init__(
@@ -89,6 +90,7 @@ class Parser(argparse.ArgumentParser):
         *args: Any,
         intermixed: bool = False,
         takes_program: bool = False,
+        single_dash: bool = False,
         overview: str = "",
         **options: Any,
     ) -> None:
@@ -96,6 +98,7 @@ class Parser(argparse.ArgumentParser):
         self.overrides: dict[str, Parser] = {}
         self._intermixed = intermixed
         self._takes_program = takes_program
+        self._single_dash = single_dash
         self._overview = overview
 
     def subcommands(self) -> dict[str, "Parser"]:
@@ -136,6 +139,9 @@ class Parser(argparse.ArgumentParser):
             namespace = argparse.Namespace() if namespace is None else namespace
             split = words.index("--") if "--" in words else len(words)
             words, namespace.program = words[:split], words[split + 1 :]
+        if self._single_dash:
+            known = self._option_string_actions
+            words = [f"-{word}" if f"-{word.partition('=')[0]}" in known else word for word in words]
         ordered = self._options_first(words) if self._intermixed else words
         namespace, unknown = super().parse_known_args(ordered, namespace)
         # In `history chek FILE` the typo is a valid key, so only the leftover words reveal it.
@@ -245,6 +251,13 @@ def positive(text: str) -> int:
     return int(text)
 
 
+def non_negative(text: str) -> int:
+    """Parse an integer that is 0 or more. This is an argument type for argparse."""
+    if not text.isdecimal():
+        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number, 0 or more")
+    return int(text)
+
+
 def whole_seconds(text: str) -> int:
     """Parse a TTL into whole seconds. This is an argument type for argparse."""
     seconds = int(text) if text.isdecimal() else whole_duration(text)
@@ -282,10 +295,47 @@ _CLIENT_OPTIONS: dict[str, dict[str, Any]] = {
         "metavar": "PASSWORD",
         "help": "password for --user; visible in ps (default: $RAFTKV_PASSWORD, else a prompt)",
     },
+    "--auth-jwt-token": {
+        "metavar": "TOKEN",
+        "help": "token to authenticate with instead of --user; visible in ps",
+    },
     "--cacert": {"metavar": "FILE", "help": "CA certificates used to verify members at https:// URLs"},
     "--cert": {"metavar": "FILE", "help": "client certificate to present to members"},
     "--key": {"dest": "cert_key", "metavar": "FILE", "help": "private key for --cert"},
     "--insecure-skip-tls-verify": {"action": "store_true", "help": "do not verify members' certificates"},
+    # Go's booleans take a value only after "=", so each value is an option of its own.
+    "--insecure-transport=false": {
+        "dest": "secure_transport",
+        "action": "store_true",
+        "help": "use TLS for endpoints without a scheme, also without --cacert",
+    },
+    "--insecure-transport --insecure-transport=true": {
+        "dest": "insecure_transport",
+        "action": "store_true",
+        "help": argparse.SUPPRESS,
+    },
+    "--keepalive-time": {
+        "metavar": "DURATION",
+        "help": "idle time before a watch or lock probes its connection",
+    },
+    "--keepalive-timeout": {"metavar": "DURATION", "help": "time to wait for the reply to that probe"},
+    "--max-request-bytes": {
+        "dest": "max_send_bytes",
+        "type": non_negative,
+        "metavar": "N",
+        "help": "refuse to send a request with more than N bytes of JSON",
+    },
+    "--max-recv-bytes": {
+        "type": non_negative,
+        "metavar": "N",
+        "help": "refuse a response, other than a stream, with more than N bytes of JSON",
+    },
+    "--discovery-srv --discovery-srv-name": {"dest": "discovery", "help": argparse.SUPPRESS},
+    "--insecure-discovery --insecure-discovery=true --insecure-discovery=false": {
+        "dest": "insecure_discovery",
+        "action": "store_true",
+        "help": argparse.SUPPRESS,
+    },
     "-w --write-out": {"choices": OUTPUT_FORMATS, "help": "output format (default: simple)"},
     "--hex": {"action": "store_true", "help": "print keys and values as hexadecimal escapes"},
     "--debug": {"action": "store_true", "help": "print each request on stderr as a curl command"},
@@ -305,7 +355,8 @@ CLIENT_OPTIONS = frozenset(
 CLIENT_VARIABLES = frozenset(
     {
         *("RAFTKV_ENDPOINTS", "RAFTKV_COMMAND_TIMEOUT", "RAFTKV_DIAL_TIMEOUT", "RAFTKV_WRITE_OUT"),
-        *("RAFTKV_USER", "RAFTKV_PASSWORD"),
+        *("RAFTKV_USER", "RAFTKV_PASSWORD", "RAFTKV_AUTH_JWT_TOKEN"),
+        *("RAFTKV_KEEPALIVE_TIME", "RAFTKV_KEEPALIVE_TIMEOUT", "RAFTKV_INSECURE_TRANSPORT"),
         *("RAFTKV_CACERT", "RAFTKV_CERT", "RAFTKV_KEY", "RAFTKV_INSECURE_SKIP_TLS_VERIFY"),
         *("RAFTKV_HEX", "RAFTKV_DEBUG", "RAFTKV_WATCH_KEY", "RAFTKV_WATCH_RANGE_END"),
     }
@@ -313,8 +364,8 @@ CLIENT_VARIABLES = frozenset(
 """The environment variables that client subcommands read."""
 
 CLIENT_OPTIONS_NOTE = (
-    "These may also come before the subcommand. Each except --json can be set in the environment: "
-    "--dial-timeout is RAFTKV_DIAL_TIMEOUT. A flag overrides its variable."
+    "These may also come before the subcommand. Each except --json and --max-* can be set in the "
+    "environment: --dial-timeout is RAFTKV_DIAL_TIMEOUT. A flag overrides its variable."
 )
 
 
@@ -328,6 +379,19 @@ def add_client_options(parser: argparse.ArgumentParser, *, with_defaults: bool) 
     for names, options in _CLIENT_OPTIONS.items():
         default = False if options.get("action") == "store_true" else None
         group.add_argument(*names.split(), default=default if with_defaults else argparse.SUPPRESS, **options)
+
+
+def client_option_words(arguments: argparse.Namespace) -> list[str]:
+    """Return command-line words that repeat the client options in ``arguments``."""
+    words = []
+    for names, options in _CLIENT_OPTIONS.items():
+        name = names.split()[-1]
+        value = getattr(arguments, options.get("dest", name.removeprefix("--").replace("-", "_")))
+        if value is True:
+            words.append(name)
+        elif value:
+            words += [f"{name}={one}" for one in (value if isinstance(value, list) else [value])]
+    return words
 
 
 _CLIENT = argparse.ArgumentParser(add_help=False, formatter_class=HelpFormatter)

@@ -12,9 +12,11 @@ from typing import TYPE_CHECKING
 
 from raftkv.cli.args import OUTPUT_FORMATS, parse_seconds
 from raftkv.errors import ConfigError
+from raftkv.text.switches import parse_switch
 from raftkv.tls.trust import Tls
 
 if TYPE_CHECKING:
+    from raftkv.cli.transport import ConnectionOptions
     from raftkv.client import SyncClient
     from raftkv.lab.cluster.layout import MemberPlace
 
@@ -48,23 +50,75 @@ def connect(
     ``slow`` marks a call that processes the whole store: its default timeout is minutes instead of seconds.
     ``seconds`` caps both timeouts, even given ones. Raises ConfigError for an invalid URL or duration.
     """
-    from raftkv.client import SyncClient  # imported late: some subcommands never contact a member
+    urls, options = urls or endpoints(arguments), connection_options(arguments)
+    login, tls = credentials(arguments), tls_settings(arguments)
+    return _client(arguments, urls, options, login, tls, slow=slow, seconds=seconds)
+
+
+def _client(
+    arguments: argparse.Namespace,
+    urls: list[str],
+    options: "ConnectionOptions",
+    login: tuple[str, str] | None,
+    tls: Tls | None,
+    *,
+    slow: bool = False,
+    seconds: float = math.inf,
+) -> "SyncClient":
+    from raftkv.cli.transport import CommandClient  # imported late: some subcommands never contact a member
 
     wanted = _timeout_seconds(arguments, "command_timeout") or (
         MAINTENANCE_TIMEOUT_SECONDS if slow else COMMAND_TIMEOUT_SECONDS
     )
     try:
-        return SyncClient(
-            urls or endpoints(arguments),
+        return CommandClient(
+            urls,
+            options,
             min(_timeout_seconds(arguments, "dial_timeout") or DIAL_TIMEOUT_SECONDS, seconds),
             min(wanted, seconds),
             clock=time.monotonic,
             watcher=_print_request if arguments.debug or _is_on("RAFTKV_DEBUG") else None,
-            login=credentials(arguments),
-            tls=tls_settings(arguments),
+            login=login,
+            tls=tls,
         )
     except ValueError as error:
         raise ConfigError(str(error)) from error
+
+
+def connect_to_destination(arguments: argparse.Namespace) -> "SyncClient":
+    """Return the client for the destination of ``make-mirror``. Raises ConfigError.
+
+    Without ``--dest-*`` options for TLS, or for the user, the source's apply.
+    """
+    tls: Tls | None = Tls(arguments.dest_cacert or "", arguments.dest_cert or "", arguments.dest_key or "")
+    if not (arguments.dest_cacert or arguments.dest_cert or arguments.dest_key or arguments.dest_tls):
+        tls = tls_settings(arguments) if arguments.dest_tls is None else None
+    options = connection_options(arguments)._replace(token="")  # the source's token is not the other's
+    if arguments.dest_user:
+        login = _login(arguments.dest_user, arguments.dest_password, "give --dest-password")
+    elif arguments.dest_password:
+        raise ConfigError("--dest-password needs --dest-user")
+    else:
+        login = credentials(arguments)
+    return _client(arguments, arguments.destination.split(","), options, login, tls)
+
+
+def connection_options(arguments: argparse.Namespace) -> "ConnectionOptions":
+    """Return the options that apply to every connection. Raises ConfigError."""
+    from raftkv.cli.transport import ConnectionOptions
+
+    token = (arguments.auth_jwt_token or os.environ.get("RAFTKV_AUTH_JWT_TOKEN", "")).strip()
+    if token and (arguments.user or os.environ.get("RAFTKV_USER")):
+        raise ConfigError("--auth-jwt-token and --user: choose one")
+    if not (token.isascii() and token.isprintable()):
+        raise ConfigError("--auth-jwt-token: a token is one line of ASCII characters")
+    return ConnectionOptions(
+        token,
+        _timeout_seconds(arguments, "keepalive_time", allow_zero=True),
+        _timeout_seconds(arguments, "keepalive_timeout", allow_zero=True),
+        arguments.max_send_bytes or 0,
+        arguments.max_recv_bytes or 0,
+    )
 
 
 def tls_settings(arguments: argparse.Namespace) -> Tls | None:
@@ -83,7 +137,9 @@ def _given_tls(arguments: argparse.Namespace) -> Tls | None:
         arguments.cert_key or os.environ.get("RAFTKV_KEY", ""),
         trusts_all=arguments.insecure_skip_tls_verify or _is_on("RAFTKV_INSECURE_SKIP_TLS_VERIFY"),
     )
-    return found if any(found) else None
+    variable = parse_switch(os.environ.get("RAFTKV_INSECURE_TRANSPORT", ""))
+    is_secure = arguments.secure_transport or (variable is False and not arguments.insecure_transport)
+    return found if any(found) or is_secure else None
 
 
 def credentials(arguments: argparse.Namespace) -> tuple[str, str] | None:
@@ -91,22 +147,50 @@ def credentials(arguments: argparse.Namespace) -> tuple[str, str] | None:
 
     Prompts for a missing password. Raises ConfigError if the prompt gets no input.
     """
-    name, colon, password = (arguments.user or os.environ.get("RAFTKV_USER", "")).partition(":")
+    user = arguments.user or os.environ.get("RAFTKV_USER", "")
+    password = arguments.password or os.environ.get("RAFTKV_PASSWORD")
+    return _login(user, password, "set RAFTKV_PASSWORD, or give --password")
+
+
+def _login(user: str, separate_password: str | None, advice: str) -> tuple[str, str] | None:
+    name, colon, password = user.partition(":")
     if not name:
         return None
-    given = password if colon else arguments.password or os.environ.get("RAFTKV_PASSWORD")
+    given = password if colon else separate_password
     if given is None:
         from getpass import getpass
 
         try:
             given = getpass(f"password for {name}: ")
         except EOFError as error:
-            raise ConfigError(f"no password for {name}: set RAFTKV_PASSWORD, or give --password") from error
+            raise ConfigError(f"no password for {name}: {advice}") from error
     return name, given
 
 
 def endpoints(arguments: argparse.Namespace) -> list[str]:
-    """Return the given client URLs, or else the local cluster's, or else the default URL."""
+    """Return the given client URLs, or else the local cluster's, or else the default URL.
+
+    The first call warns about etcdctl's variables, since the user may expect another cluster.
+    """
+    if arguments.discovery:
+        raise ConfigError("--discovery-srv is not supported: list the members in --endpoints")
+    urls = _chosen_endpoints(arguments)
+    ignored = sorted(
+        name
+        for name, value in os.environ.items()
+        if name.startswith("ETCDCTL_") and value and (name, value) != ("ETCDCTL_API", "3")
+    )
+    if ignored and not getattr(arguments, "has_warned", False):
+        arguments.has_warned = True
+        print(
+            f"raftkv: warning: ignoring {', '.join(ignored)} (raftkv reads RAFTKV_* variables); "
+            f"using {','.join(urls)}",
+            file=sys.stderr,
+        )
+    return urls
+
+
+def _chosen_endpoints(arguments: argparse.Namespace) -> list[str]:
     if given := _given_endpoints(arguments):
         return given
     if members := _local_members(arguments.data):
@@ -138,19 +222,20 @@ def _local_members(data: str | None) -> "Sequence[MemberPlace]":
         return []
 
 
-def _timeout_seconds(arguments: argparse.Namespace, name: str) -> float:
+def _timeout_seconds(arguments: argparse.Namespace, name: str, *, allow_zero: bool = False) -> float:
     """Return a timeout in seconds from its flag or variable, or 0 if neither is set. Raises ConfigError."""
     flag, variable = f"--{name.replace('_', '-')}", f"RAFTKV_{name.upper()}"
     if given := getattr(arguments, name):
-        return parse_timeout(given, flag)
-    return parse_timeout(os.environ[variable], variable) if os.environ.get(variable) else 0.0
+        return parse_timeout(given, flag, allow_zero=allow_zero)
+    given = os.environ.get(variable)
+    return parse_timeout(given, variable, allow_zero=allow_zero) if given else 0.0
 
 
-def parse_timeout(text: str, name: str) -> float:
+def parse_timeout(text: str, name: str, *, allow_zero: bool = False) -> float:
     """Parse a timeout such as 5s, 1m30s, 500ms or 5 into seconds. A ConfigError names the option ``name``."""
     if re.fullmatch(r"[\d.hmsu]+[hs][\d.]+", text):  # a trailing bare number is seconds: 1h30
         text += "s"
-    return parse_seconds(text, name, example="5s")
+    return parse_seconds(text, name, allow_zero=allow_zero, example="5s")
 
 
 def _is_on(variable: str) -> bool:

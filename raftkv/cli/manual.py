@@ -57,7 +57,8 @@ def sections(parser: Parser) -> Iterator[Section]:
 
 
 def _shared_options(parser: Parser) -> tuple[Argument, ...]:
-    return tuple(_argument(action, parser) for action in parser.arguments() if action.dest in CLIENT_OPTIONS)
+    shown = (action for action in parser.arguments() if action.help != argparse.SUPPRESS)
+    return tuple(_argument(action, parser) for action in shown if action.dest in CLIENT_OPTIONS)
 
 
 def _is_shared(action: argparse.Action) -> bool:

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from raftkv.cli.args import Parser
+from raftkv.cli.args import Parser, client_option_words
 from raftkv.cli.completion import candidates, subcommand_at
 from raftkv.cli.connection import connect
 from raftkv.cli.encoding import from_base64, to_base64
@@ -37,7 +37,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _run_lines(arguments: argparse.Namespace, parser: Parser) -> int:
-    options, code = _client_options(arguments), int(Exit.OK)
+    options, code = client_option_words(arguments), int(Exit.OK)
     for line in _prompt_lines(arguments, parser) if sys.stdin.isatty() else sys.stdin:
         try:
             words = shlex.split(line)
@@ -56,15 +56,6 @@ def _run_lines(arguments: argparse.Namespace, parser: Parser) -> int:
         except SystemExit as ended:  # help or a usage error
             code = ended.code if isinstance(ended.code, int) else Exit.USAGE
     return int(code)
-
-
-def _client_options(arguments: argparse.Namespace) -> list[str]:
-    """Return the shell's own client options, to be passed on to each subcommand."""
-    words = [word for url in arguments.endpoint or () for word in ("--endpoints", url)]
-    for name in ("command_timeout", "dial_timeout", "user", "password", "data", "write_out"):
-        if value := getattr(arguments, name):
-            words += [f"--{name.replace('_', '-')}", value]
-    return words + [f"--{name}" for name in ("hex", "debug") if getattr(arguments, name)]
 
 
 def _prompt_lines(arguments: argparse.Namespace, parser: Parser) -> Iterator[str]:

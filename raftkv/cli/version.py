@@ -2,6 +2,7 @@
 
 import argparse
 import platform
+import sys
 
 from raftkv import __version__
 from raftkv.cli.exits import Exit
@@ -9,6 +10,18 @@ from raftkv.cli.output import print_json
 
 API_VERSION = "3.5.1"
 """The etcd version whose API raftkv implements."""
+
+
+def etcd_version_text() -> str:
+    """Return the four lines of ``etcd --version``, which installers parse, with raftkv's details."""
+    machine = platform.machine().lower()
+    architecture = {"x86_64": "amd64", "aarch64": "arm64"}.get(machine, machine)
+    return (
+        f"etcd Version: {API_VERSION}\n"
+        f"Git SHA: Not provided (raftkv {__version__})\n"
+        f"Go Version: none (Python {platform.python_version()})\n"
+        f"Go OS/Arch: {sys.platform}/{architecture}"
+    )
 
 
 def run(arguments: argparse.Namespace) -> int:

@@ -74,7 +74,7 @@ class FaultHooks(CoreHooks):
     def __init__(self, config: Config) -> None:
         """Raise ConfigError if there is no token, or if other machines could reach the endpoint."""
         super().__init__(config)
-        for url in config.listen_client_urls:
+        for url in config.all_client_urls:
             if not is_local_url(url):
                 raise ConfigError(
                     f"--listen-client-urls {url}: with --chaos clients are served on this machine only; "

@@ -6,6 +6,7 @@ peer URLs and the cluster token, and the cluster's id from the ids of its initia
 
 import hashlib
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from ipaddress import ip_address
 from math import ceil
@@ -17,7 +18,9 @@ from raftkv.server.auth.jwt import parse_token_options
 from raftkv.server.compaction_policy import policy_of
 from raftkv.server.state.dedup import WINDOW
 from raftkv.text.durations import parse_duration, whole_duration
-from raftkv.tls.config import TlsConfig
+from raftkv.text.switches import parse_switch
+from raftkv.text.urls import unix_path, uses_tls
+from raftkv.tls.config import TlsConfig, check_versions
 from raftkv.tls.contexts import Allowed, Files
 from raftkv.tls.suites import check as check_suites
 
@@ -47,6 +50,7 @@ NUMBERS = frozenset(
         "max_connections",
         "max_header_bytes",
         "max_header_seconds",
+        "max_learners",
         "max_leases",
         "max_message_seconds",
         "max_pending_writes",
@@ -73,6 +77,7 @@ LISTS = frozenset(
         "client_cert_allowed_hostname",
         "cors",
         "host_whitelist",
+        "log_outputs",
         "peer_cert_allowed_cn",
         "peer_cert_allowed_hostname",
     }
@@ -94,9 +99,38 @@ SWITCHES = frozenset(
         "peer_auto_tls",
         "peer_client_cert_auth",
         "strict_reconfig_check",
+        "unsafe_no_fsync",
     }
 )
 """Boolean fields."""
+
+DEFAULT_IF_EMPTY = frozenset(
+    {
+        "auth_token",
+        "auto_compaction_mode",
+        "auto_compaction_retention",
+        "initial_cluster",
+        "log_format",
+        "log_level",
+        "log_outputs",
+        "tls_min_version",
+    }
+)
+DEFAULT_IF_ZERO = frozenset(
+    {
+        "auth_token_ttl",
+        "experimental_watch_progress_notify_interval",
+        "max_concurrent_streams",
+        "snapshot_count",
+    }
+)
+"""Fields for which etcd takes an empty value, or 0, to mean the default."""
+
+ETCD_SPELLINGS = {
+    "log_level": {"warn": "warning", "dpanic": "error", "panic": "error", "fatal": "error"},
+    "log_format": {"console": "text"},
+}
+"""etcd's values of a field, and ours with the same meaning."""
 
 OWN = "own"
 """The value of --cors and --host-whitelist that stands for this cluster's own URLs and host names."""
@@ -117,6 +151,7 @@ class Config:
     name: str = "default"
     data_dir: str = ""
     listen_client_urls: tuple[str, ...] = ("http://localhost:2379",)
+    listen_client_http_urls: tuple[str, ...] = ()
     advertise_client_urls: tuple[str, ...] = ("http://localhost:2379",)
     listen_peer_urls: tuple[str, ...] = ("http://localhost:2380",)
     initial_advertise_peer_urls: tuple[str, ...] = ("http://localhost:2380",)
@@ -130,6 +165,8 @@ class Config:
     auto_tls: bool = False
     peer_cert_file: str = ""
     peer_key_file: str = ""
+    peer_client_cert_file: str = ""
+    peer_client_key_file: str = ""
     peer_trusted_ca_file: str = ""
     peer_client_cert_auth: bool = False
     peer_cert_allowed_cn: tuple[str, ...] = ()
@@ -138,12 +175,15 @@ class Config:
     peer_auto_tls: bool = False
     self_signed_cert_validity: int = 1
     cipher_suites: tuple[str, ...] = ()
+    tls_min_version: str = "TLS1.2"
+    tls_max_version: str = ""
     initial_cluster: Mapping[str, tuple[str, ...]] = field(
         default_factory=lambda: {"default": ("http://localhost:2380",)}
     )
     initial_cluster_state: str = "new"
     initial_cluster_token: str = "etcd-cluster"  # noqa: S105 - a name, no secret
     force_new_cluster: bool = False
+    unsafe_no_fsync: bool = False
     heartbeat_interval: int = 100
     election_timeout: int = 1000
     max_request_bytes: int = 1_572_864
@@ -195,6 +235,7 @@ class Config:
     chaos_token: str = field(default="", repr=False)  # from the environment: ps shows a command line
     log_level: str = "info"
     log_format: str = "text"
+    log_outputs: tuple[str, ...] = ("stderr",)
 
     def __post_init__(self) -> None:
         """Raise ConfigError, naming the flag, for an invalid value or combination."""
@@ -254,18 +295,8 @@ class Config:
         for name, text in given.items():
             if name not in cls.__dataclass_fields__:
                 raise ConfigError(f"--{name.replace('_', '-')}: there is no such flag")
-            if name == "initial_cluster":
-                values[name] = parse_initial_cluster(text)
-            elif name.endswith("_urls"):
-                values[name] = parse_urls(text)
-            elif name in LISTS:
-                values[name] = tuple(part for part in text.split(",") if part)
-            elif name in NUMBERS:
-                values[name] = _parse_number(name, text)
-            elif name in SWITCHES:
-                values[name] = _parse_switch(name, text)
-            else:
-                values[name] = text
+            if not _means_default(name, text):
+                values[name] = _parse_field(name, text)
         if "initial_cluster" not in values:
             default = cls.__dataclass_fields__["initial_advertise_peer_urls"].default
             urls = values.get("initial_advertise_peer_urls", default)
@@ -276,6 +307,11 @@ class Config:
     def needs_lab(self) -> bool:
         """Whether an option is set that only the hooks of ``raftkv.lab.member`` implement."""
         return bool(self.chaos or self.core or self.check_rules or self.record_core)
+
+    @property
+    def all_client_urls(self) -> tuple[str, ...]:
+        """Every URL on which clients are served."""
+        return (*self.listen_client_urls, *self.listen_client_http_urls)
 
     @property
     def data_folder(self) -> str:
@@ -323,6 +359,8 @@ class Config:
                 raise ConfigError(f"--{flag} {choice!r}: use one of {', '.join(choices)}")
         if self.bcrypt_cost not in BCRYPT_COSTS:
             raise ConfigError(f"--bcrypt-cost {self.bcrypt_cost}: it must be from 4 to 31")
+        if self.max_learners < 0:
+            raise ConfigError(f"--max-learners {self.max_learners}: it must be 0 or more")
 
     def _check_keepalive(self) -> None:
         for flag, text in (
@@ -330,7 +368,7 @@ class Config:
             ("interval", self.grpc_keepalive_interval),
             ("timeout", self.grpc_keepalive_timeout),
         ):
-            if not parse_duration(text):
+            if parse_duration(text) is None:
                 raise ConfigError(f"--grpc-keepalive-{flag} {text!r}: use a duration such as 20s")
 
     def _check_progress_interval(self) -> None:
@@ -361,6 +399,7 @@ class Config:
             Allowed(self.client_cert_allowed_cn, self.client_cert_allowed_hostname),
             auto=self.auto_tls and not self.cert_file,
             suites=self.cipher_suites,
+            versions=(self.tls_min_version, self.tls_max_version),
         )
 
     @property
@@ -380,16 +419,19 @@ class Config:
             Allowed(self.peer_cert_allowed_cn, self.peer_cert_allowed_hostname),
             auto=self.peer_auto_tls and not self.peer_cert_file,
             suites=self.cipher_suites,
+            versions=(self.tls_min_version, self.tls_max_version),
+            outgoing=(self.peer_client_cert_file, self.peer_client_key_file),
         )
 
     def _check_urls(self) -> None:
         check_suites(self.cipher_suites)
+        check_versions(self.tls_min_version, self.tls_max_version, self.cipher_suites)
         clients, peers = self.client_side, self.peer_side
-        clients.check(self.listen_client_urls)
+        clients.check(self._urls_that_need_tls())
         peers.check(self.listen_peer_urls)
         for flag, urls, side in (
             ("listen-client-urls", self.listen_client_urls, clients),
-            ("advertise-client-urls", self.advertise_client_urls, clients),
+            ("advertise-client-urls", self.advertise_client_urls, None),  # a proxy may terminate TLS
             ("listen-peer-urls", self.listen_peer_urls, peers),
             # ``snapshot restore`` takes this flag too and has no certificates, so ``serve`` checks those
             ("initial-advertise-peer-urls", self.initial_advertise_peer_urls, None),
@@ -399,12 +441,22 @@ class Config:
             for url in urls:
                 if side is not None:
                     side.check_scheme(flag, url)
-                check_url(flag, url)
-        for url in self.listen_metrics_urls:
-            clients.check_scheme("listen-metrics-urls", url)
-            check_url("listen-metrics-urls", url)
+                (check_url if "peer" in flag else check_client_url)(flag, url)
+        for flag, urls in (
+            ("listen-client-http-urls", self.listen_client_http_urls),
+            ("listen-metrics-urls", self.listen_metrics_urls),
+        ):
+            for url in urls:
+                clients.check_scheme(flag, url)
+                check_client_url(flag, url)
         for origin in self.cors:
             check_origin(origin)
+
+    def _urls_that_need_tls(self) -> list[str]:
+        """Return the client URLs that certificate checks must cover. A local one beside https is exempt."""
+        urls = self.all_client_urls
+        has_tls = any(map(uses_tls, urls))
+        return [url for url in urls if uses_tls(url) or not (has_tls and is_local_url(url))]
 
     def _check_cluster(self) -> None:
         if self.initial_cluster_state not in ("new", "existing"):
@@ -461,11 +513,32 @@ DURATION_UNITS = {
 """Whole-number fields that also take a duration, with the unit of a bare number."""
 
 
+def _means_default(name: str, text: str) -> bool:
+    return (name in DEFAULT_IF_EMPTY and not text) or (name in DEFAULT_IF_ZERO and parse_duration(text) == 0)
+
+
+def _parse_field(name: str, text: str) -> object:
+    if name == "initial_cluster":
+        return parse_initial_cluster(text)
+    if name.endswith("_urls"):
+        urls = parse_urls(text)
+        return tuple(dict.fromkeys(urls)) if name.startswith("listen_") else urls
+    if name in LISTS:
+        return tuple(part for part in text.split(",") if part)
+    if name in NUMBERS:
+        return _parse_number(name, text)
+    if name in SWITCHES:
+        if (value := parse_switch(text)) is None:
+            raise ConfigError(f"--{name.replace('_', '-')} {text!r}: use true or false")
+        return value
+    return ETCD_SPELLINGS.get(name, {}).get(text.lower(), text)
+
+
 def _parse_number(name: str, text: str) -> int:
-    try:
-        return int(text)
-    except ValueError:
-        wanted = "a whole number"
+    for base in (10, 0):  # 0: also 0x10, as in Go
+        with suppress(ValueError):
+            return int(text, base)
+    wanted = "a whole number"
     if unit := DURATION_UNITS.get(name):
         if (duration := whole_duration(text, unit)) is not None:
             return duration
@@ -473,10 +546,13 @@ def _parse_number(name: str, text: str) -> int:
     raise ConfigError(f"--{name.replace('_', '-')} {text!r}: it must be {wanted}")
 
 
-def _parse_switch(name: str, text: str) -> bool:
-    if text not in ("true", "false"):
-        raise ConfigError(f"--{name.replace('_', '-')} {text!r}: use true or false")
-    return text == "true"
+def check_client_url(flag: str, url: str) -> None:
+    """Raise ConfigError unless ``url`` is a unix socket's, or passes ``check_url``."""
+    path = unix_path(url)
+    if not path:
+        check_url(flag, url)
+    elif not (path.isascii() and path.isprintable()) or {"[", "]"} & {*path}:
+        raise ConfigError(f"--{flag} {url!r}: use printable ASCII without brackets for the socket's path")
 
 
 def check_url(flag: str, url: str) -> None:
@@ -515,7 +591,7 @@ def parse_urls(text: str) -> tuple[str, ...]:
 def parse_initial_cluster(text: str) -> dict[str, tuple[str, ...]]:
     """Parse ``n1=URL,n2=URL,...`` into peer URLs by name. A name may occur several times."""
     cluster: dict[str, tuple[str, ...]] = {}
-    for part in text.split(","):
+    for part in text.strip().removesuffix(",").split(","):
         name, equals, url = part.strip().partition("=")
         if not (name and equals and url):
             raise ConfigError(f"--initial-cluster: {part!r} is not NAME=URL")
@@ -550,4 +626,7 @@ def is_loopback(host: str) -> bool:
 
 def is_local_url(url: str) -> bool:
     """Whether only this machine can reach what listens on a URL."""
-    return is_loopback(urlsplit(url).hostname or "")
+    try:
+        return bool(unix_path(url)) or is_loopback(urlsplit(url).hostname or "")
+    except ValueError:
+        return False

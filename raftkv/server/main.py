@@ -32,17 +32,19 @@ from raftkv.server.datadir.layout import DataDir
 from raftkv.server.datadir.opening import check_flags, open_log
 from raftkv.server.hooks import LOG, SNAPSHOTS, Hooks
 from raftkv.server.logs.events import EventLog
-from raftkv.server.logs.sink import nonblocking_stderr
+from raftkv.server.logs.sink import log_streams
 from raftkv.server.node.background import standard_tasks
 from raftkv.server.node.node import Identity, Node
 from raftkv.server.node.snapshots.restore import Restored, restore
 from raftkv.server.peer.transport import PeerTransport
 from raftkv.server.runtime.event_bus import EventBus
+from raftkv.server.runtime.sockets import notify_ready
 from raftkv.server.service.maintenance import CLUSTER_VERSION, ETCD_VERSION
 from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.records import Metadata
 from raftkv.server.storage.snapshots import SnapshotDirectory
 from raftkv.server.storage.wal import Recovered
+from raftkv.text.urls import unix_path, uses_tls
 from raftkv.tls.config import TlsConfig, TlsContexts
 from raftkv.tls.contexts import Context
 from raftkv.tls.reload import ReloadingContext
@@ -98,11 +100,14 @@ class Server:
                 self.config.listen_metrics_urls, "listen-metrics-urls", tls=self.client_tls
             )
             if await self._unless_stopped(self._ready(), node, stopping):
-                await self.clients.start(self.config.listen_client_urls, tls=self.client_tls)
+                urls, http_urls = self.config.listen_client_urls, self.config.listen_client_http_urls
+                await self.clients.start(urls, tls=self.client_tls, http_urls=http_urls)
                 if not self.config.force_new_cluster:
                     DataDir(self.config.data_folder).remove_force_guard()
                 self.log.emit(self._started())
                 self._warn_if_open()
+                self._warn_of_unsafe_flags()
+                self._notify_ready()
                 await asyncio.wait({node, stopping}, return_when=asyncio.FIRST_COMPLETED)
         finally:
             stopping.cancel()
@@ -146,7 +151,7 @@ class Server:
 
     def _warn_if_open(self) -> None:
         """Warn if the client or peer port is reachable from the network without authentication."""
-        open_urls = [url for url in self.config.listen_client_urls if not is_local_url(url)]
+        open_urls = [url for url in self.config.all_client_urls if not is_local_url(url)]
         authenticates = self.node.machine.auth.enabled or self.config.client_side.requires_certificate
         is_protected = authenticates and all(url.startswith("https:") for url in open_urls)
         if open_urls and not is_protected:
@@ -154,6 +159,19 @@ class Server:
         peer_urls = [url for url in self.config.listen_peer_urls if not is_local_url(url)]
         if peer_urls and not self.config.peer_side.requires_certificate:
             self.log.emit(OpenToAll(",".join(peer_urls), "members"))
+
+    def _warn_of_unsafe_flags(self) -> None:
+        if self.config.unsafe_no_fsync:
+            self.log.emit(FlagMismatch("--unsafe-no-fsync: a power failure can lose or corrupt the data"))
+        plain = [url for url in self.config.all_client_urls if not uses_tls(url)]
+        if plain and self.config.client_side.requires_certificate:
+            self.log.emit(FlagMismatch(f"clients of {','.join(plain)} are served without a certificate"))
+
+    def _notify_ready(self) -> None:
+        try:
+            notify_ready()
+        except OSError as error:
+            self.log.emit(FlagMismatch(f"cannot send READY=1 to $NOTIFY_SOCKET: {error.strerror or error}"))
 
     def _started(self) -> Started:
         status = self.node.status()
@@ -163,7 +181,7 @@ class Server:
             self.node.cluster_id,
             status.term,
             status.log.last_index,
-            ",".join(self.config.listen_client_urls),
+            ",".join(self.config.all_client_urls),
         )
 
 
@@ -181,7 +199,7 @@ async def build(config: Config, log: EventLog, make_hooks: type[Hooks] = Hooks) 
     events = EventBus(log.emit, hooks.now)
     tls = read_certificates(config, events.emit)
     async with AsyncExitStack() as resources:
-        disk = hooks.disk(LOG, FileDisk())
+        disk = hooks.disk(LOG, FileDisk(durable=not config.unsafe_no_fsync))
         resources.push_async_callback(disk.close)
         wal, recovered = await open_log(
             config, disk, resources, tls.peers, events.emit, segment_bytes=hooks.segment_bytes
@@ -267,11 +285,11 @@ class Certificates(NamedTuple):
 
 def read_certificates(config: Config, emit: Emit) -> Certificates:
     """Read or generate the certificates. Raises ConfigError."""
-    clients = with_self_signed(config.client_side, config, "client", config.listen_client_urls)
+    clients = with_self_signed(config.client_side, config, "client", config.all_client_urls)
     peers = with_self_signed(config.peer_side, config, "peer", config.listen_peer_urls)
     return Certificates(
         ReloadingContext(clients.server, clients.files.paths(), emit) if clients.serves else None,
-        ReloadingContext(peers.both, peers.files.paths(), emit) if peers.files.paths() else None,
+        ReloadingContext(peers.both, peers.paths(), emit) if peers.paths() else None,
     )
 
 
@@ -281,7 +299,7 @@ def with_self_signed(side: TlsConfig, config: Config, name: str, urls: Sequence[
         return side
     from raftkv.tls.generate import self_signed
 
-    hosts = sorted({urlsplit(url).hostname or "" for url in urls})
+    hosts = sorted({"localhost" if unix_path(url) else urlsplit(url).hostname or "" for url in urls})
     directory = Path(config.data_folder) / "fixtures" / name
     certificate, key = self_signed(directory, hosts, config.self_signed_cert_validity)
     return side._replace(files=side.files._replace(certificate=certificate, key=key))
@@ -301,7 +319,7 @@ def names_of(node: Node, named: Mapping[int, str]) -> dict[int, str]:
 
 async def open_snapshots(config: Config, hooks: Hooks, resources: AsyncExitStack) -> SnapshotDirectory:
     """Open the snapshot directory with its own disk thread, so that the WAL never waits for large files."""
-    disk = hooks.disk(SNAPSHOTS, FileDisk())
+    disk = hooks.disk(SNAPSHOTS, FileDisk(durable=not config.unsafe_no_fsync))
     resources.push_async_callback(disk.close)
     directory = SnapshotDirectory(disk, DataDir(config.data_folder).snap)
     resources.push_async_callback(directory.close)
@@ -334,10 +352,12 @@ def run(config: Config, make_hooks: type[Hooks] = Hooks) -> int:
     Raises ConfigError, before anything is written, for flags that a first start cannot use.
     """
     check_flags(config)
-    with nonblocking_stderr():
-        log = EventLog(config, sys.stderr)
+    with log_streams(config.log_outputs) as streams:
+        log = EventLog(config, *streams)
         stopped = _run_until_stopped(config, log, make_hooks)
         log.emit(stopped)
+        if stopped.failed and sys.stderr not in streams:
+            EventLog(config, sys.stderr).emit(stopped)
     return 1 if stopped.failed else 0
 
 

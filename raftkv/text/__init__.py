@@ -4,7 +4,7 @@ UTF-16 and UTF-32 are recognized by their BOM, or by the zero bytes of an ASCII 
 else is UTF-8, except that a line which is not valid UTF-8 is Windows-1252. The choice is made line by line,
 so it is the same for a stream and for a whole file, and lines appended in another editor are read correctly.
 
-``decode`` reads a whole file and ``LineReader`` a stream. The submodules parse durations and format values.
+``decode`` reads a whole file and ``LineReader`` a stream. The submodules parse and format single values.
 """
 
 import codecs

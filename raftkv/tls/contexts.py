@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from raftkv.errors import ConfigError
-from raftkv.tls.x509 import Certificate, common_name, matches_host, not_after
+from raftkv.tls.x509 import Certificate, common_name, crl_to_pem, matches_host, not_after
 
 PROTOCOLS: Final = ("h2", "http/1.1")
 """Protocols offered by ALPN (RFC 7301). The listener detects the actual one from the first bytes."""
@@ -191,7 +191,7 @@ def _trust(context: Context, files: Files, purpose: ssl.Purpose) -> None:
             raise ConfigError(
                 f"{revoked} {files.revoked}: the file also contains a certificate, which would become trusted"
             )
-        _read(context, revoked, files.revoked)
+        _read_revoked(context, revoked, files.revoked)
         context.verify_flags |= ssl.VERIFY_CRL_CHECK_LEAF
 
 
@@ -202,10 +202,32 @@ def _read(context: Context, flag: str, path: str) -> None:
         raise ConfigError(f"{flag} {path}: {error}") from error
 
 
+def _read_revoked(context: Context, flag: str, path: str) -> None:
+    """Load a revocation list in PEM or DER. The ``ssl`` module takes one only from a PEM file."""
+    from tempfile import NamedTemporaryFile
+
+    try:
+        if (pem := crl_to_pem(Path(path).read_bytes())) is None:
+            context.load_verify_locations(path)
+            return
+        with NamedTemporaryFile("w", encoding="ascii") as converted:
+            converted.write(pem)
+            converted.flush()
+            context.load_verify_locations(converted.name)
+    except (OSError, ValueError) as error:
+        raise ConfigError(f"{flag} {path}: {error}") from error
+
+
+def _pem_text(path: str) -> str:
+    """Return a file's text, with a DER revocation list converted to PEM. Raises OSError."""
+    data = Path(path).read_bytes()
+    return crl_to_pem(data) or data.decode("ascii", "replace")
+
+
 def _check(flag: str, path: str, mark: str, what: str) -> str:
     """Return a PEM file's text. Raises ConfigError naming the file, where OpenSSL would give only a code."""
     try:
-        text = Path(path).read_text("ascii", "replace")
+        text = _pem_text(path)
     except OSError as error:
         raise ConfigError(f"{flag} {path}: {error.strerror}; {ADVICE}") from error
     if mark not in text:
@@ -220,7 +242,7 @@ def _no_password() -> str:
 def expiry_warning(path: str, now: datetime) -> str:
     """Return a message if the certificate or revocation list has expired, else the empty string."""
     try:
-        text = Path(path).read_text("ascii", "replace")
+        text = _pem_text(path)
         end = not_after(text)
     except (OSError, ValueError, IndexError):
         return ""  # unreadable files are reported when they are loaded

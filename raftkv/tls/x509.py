@@ -1,7 +1,7 @@
 """Reading a certificate's common name, host names and expiry time (RFC 5280)."""
 
 import re
-from base64 import b64decode
+from base64 import b64decode, encodebytes
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
 from ipaddress import ip_address
@@ -68,6 +68,22 @@ def not_after(pem: str) -> datetime:
     if kind == UTC_TIME:  # a two-digit year, from 1950 to 2049
         written = ("19" if written >= "50" else "20") + written
     return datetime.strptime(written, "%Y%m%d%H%M%SZ").replace(tzinfo=UTC)
+
+
+def crl_to_pem(data: bytes) -> str | None:
+    """Return a DER revocation list as PEM, or None if ``data`` is anything else.
+
+    Unlike a certificate or a key, a list has a time among its top-level fields (RFC 5280 §5.1).
+    """
+    try:
+        ((tag, whole),) = _parts(data)
+        (_, signed), *_ = _parts(whole)
+        is_list = tag == SEQUENCE and any(kind in (UTC_TIME, GENERALIZED_TIME) for kind, _ in _parts(signed))
+    except (ValueError, IndexError):
+        return None
+    return (
+        f"-----BEGIN X509 CRL-----\n{encodebytes(data).decode()}-----END X509 CRL-----\n" if is_list else None
+    )
 
 
 def _parts(data: bytes) -> Iterator[tuple[int, bytes]]:

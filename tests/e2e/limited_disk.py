@@ -30,9 +30,9 @@ class Volume:
             self.refusals += 1
             raise NoSpace(f"{path}: no space left on device")
 
-    def disk(self) -> "LimitedDisk":
+    def disk(self, **options) -> "LimitedDisk":
         """Return a disk whose files count against this volume."""
-        return LimitedDisk(FileDisk(), self)
+        return LimitedDisk(FileDisk(**options), self)
 
 
 class LimitedDisk:

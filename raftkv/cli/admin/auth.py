@@ -64,9 +64,11 @@ def _change(
 
 
 def add_user(arguments: argparse.Namespace) -> int:
-    """Add a user. The password comes from NAME:PASSWORD, a prompt or stdin, unless --no-password is given."""
-    name, password = arguments.name, ""
-    if not arguments.no_password:
+    """Add a user. The password comes from a flag, NAME:PASSWORD, a prompt or stdin, or there is none."""
+    name, password = arguments.name, arguments.new_user_password or ""
+    if password and arguments.no_password:
+        raise ConfigError("--new-user-password and --no-password: choose one")
+    if not (password or arguments.no_password):
         name, colon, password = name.partition(":")
         if not name:
             raise ConfigError("the user name is empty; give NAME or NAME:PASSWORD")

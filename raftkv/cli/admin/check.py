@@ -16,12 +16,13 @@ from multiprocessing.synchronize import Event
 from typing import NamedTuple
 
 from raftkv.cli.args import parse_seconds
-from raftkv.cli.connection import connect, endpoints, tls_settings
+from raftkv.cli.connection import connect, connection_options, endpoints, tls_settings
 from raftkv.cli.encoding import revision_of, to_base64
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import Summary, print_result, print_stderr
 from raftkv.cli.progress import Progress
-from raftkv.client import Endpoint, SyncClient
+from raftkv.cli.transport import Connection, ConnectionOptions, parse_endpoint
+from raftkv.client import SyncClient
 from raftkv.client.keys import prefix_of
 from raftkv.errors import ConfigError, RaftKvError
 from raftkv.tls.trust import Tls
@@ -65,6 +66,7 @@ class Load(NamedTuple):
     seconds: float = 0.0
     keys: int = 0
     tls: Tls | None = None
+    token: str = ""
 
 
 class LoadResult(NamedTuple):
@@ -79,7 +81,7 @@ def perf(arguments: argparse.Namespace) -> int:
     load_size, seconds = LOAD_SIZES[arguments.load], parse_seconds(arguments.time)
     load = Load(
         _urls(arguments), arguments.prefix, 256, 1024, load_size.clients, rate=load_size.rate, seconds=seconds
-    )._replace(tls=tls_settings(arguments))
+    )._replace(tls=tls_settings(arguments), token=connection_options(arguments).token)
     with _ScratchPrefix(arguments), Progress(sys.stderr, None, seconds) as bar:
         writes, elapsed = run_load(load, lambda elapsed: bar.show(int(elapsed), "seconds"))
     rate = len(writes.latencies) / elapsed
@@ -123,7 +125,7 @@ def data_scale(arguments: argparse.Namespace) -> int:
     with _ScratchPrefix(arguments), Progress(sys.stderr, None, None) as bar:
         before = _memory(connect(arguments, [urls[0]]))
         load = Load(urls, arguments.prefix, 512, 512, min(load_size.clients, keys), keys=keys)
-        load = load._replace(tls=tls_settings(arguments))
+        load = load._replace(tls=tls_settings(arguments), token=connection_options(arguments).token)
         writes, elapsed = run_load(load, lambda elapsed: bar.show(int(elapsed), "seconds"))
         used = _memory(connect(arguments, [urls[0]])) - before
     values = {
@@ -282,18 +284,10 @@ class _Connection:
     """One client's persistent HTTP connection."""
 
     def __init__(self, load: Load, client: int) -> None:
-        endpoint = Endpoint.parse(load.urls[client % len(load.urls)], "http" if load.tls is None else "https")
-        if endpoint.scheme == "https":
-            self._connection: http.client.HTTPConnection = http.client.HTTPSConnection(
-                endpoint.host,
-                endpoint.port,
-                timeout=RESPONSE_TIMEOUT_SECONDS,
-                context=(load.tls or Tls()).context(),
-            )
-        else:
-            self._connection = http.client.HTTPConnection(
-                endpoint.host, endpoint.port, timeout=RESPONSE_TIMEOUT_SECONDS
-            )
+        endpoint = parse_endpoint(load.urls[client % len(load.urls)], "http" if load.tls is None else "https")
+        context = (load.tls or Tls()).context() if endpoint.scheme == "https" else None
+        options = ConnectionOptions(load.token)
+        self._connection = Connection(endpoint, RESPONSE_TIMEOUT_SECONDS, context, options)
         self._value = to_base64(bytes(load.value_bytes))
 
     def put(self, key: str) -> str:

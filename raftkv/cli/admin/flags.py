@@ -15,6 +15,10 @@ CHAOS_TOKEN = "RAFTKV_CHAOS_TOKEN"  # noqa: S105 - the variable's name, not a se
 """This variable has no flag, because every user of the machine can see a command line."""
 
 
+ETCD_FLAG_VARIABLES = {"config-file": "RAFTKV_CONFIG_FILE", "feature-gates": "RAFTKV_FEATURE_GATES"}
+"""Variables of the flags that set other flags, and so are not in ``FLAGS``."""
+
+
 class Flag(NamedTuple):
     """A flag of ``serve``. ``default`` is only the text for the help; ``Config`` holds the real default."""
 
@@ -54,7 +58,16 @@ class Flag(NamedTuple):
 FLAGS = (
     Flag("name", "default", "this member's name"),
     Flag("data-dir", "NAME.raftkv", "data directory for the WAL and snapshots; one per member"),
-    Flag("listen-client-urls", "http://localhost:2379", "comma-separated URLs to listen on for clients"),
+    Flag(
+        "listen-client-urls",
+        "http://localhost:2379",
+        "comma-separated URLs to listen on for clients: http(s)://HOST:PORT or unix(s)://PATH",
+    ),
+    Flag(
+        "listen-client-http-urls",
+        "(none)",
+        "URLs for JSON and all other HTTP requests; --listen-client-urls then serves only gRPC",
+    ),
     Flag("advertise-client-urls", "http://localhost:2379", "client URLs to publish in the member list"),
     Flag("cert-file", "(none)", "server certificate and its chain, for https:// client URLs"),
     Flag("key-file", "(none)", "private key for --cert-file"),
@@ -87,6 +100,8 @@ FLAGS = (
         "certificate for https:// peer URLs; also presented when connecting to peers",
     ),
     Flag("peer-key-file", "(none)", "private key for --peer-cert-file"),
+    Flag("peer-client-cert-file", "(none)", "separate certificate to present when connecting to peers"),
+    Flag("peer-client-key-file", "(none)", "private key for --peer-client-cert-file"),
     Flag("peer-trusted-ca-file", "(none)", "CA certificates used to verify peer certificates"),
     Flag("peer-client-cert-auth", "false", "require peers to present a certificate", implied="true"),
     Flag("peer-cert-allowed-cn", "(all)", "Common Names allowed in peer certificates"),
@@ -102,6 +117,8 @@ FLAGS = (
     ),
     Flag("self-signed-cert-validity", "1", "validity in years of generated self-signed certificates"),
     Flag("cipher-suites", "(all secure ones)", "comma-separated TLS 1.2 cipher suites, by their Go names"),
+    Flag("tls-min-version", "TLS1.2", "oldest TLS version for clients and peers: TLS1.2 or TLS1.3"),
+    Flag("tls-max-version", "(none)", "newest TLS version for clients and peers: TLS1.2 or TLS1.3"),
     Flag(
         "initial-advertise-peer-urls",
         "http://localhost:2380",
@@ -128,6 +145,13 @@ FLAGS = (
         "strict-reconfig-check",
         "true",
         "reject membership changes that could cause a loss of quorum",
+        implied="true",
+    ),
+    Flag("max-learners", "1", "maximum number of learners in the cluster"),
+    Flag(
+        "unsafe-no-fsync",
+        "false",
+        "never sync files, so that a power failure can lose or corrupt the data; for tests only",
         implied="true",
     ),
     Flag("heartbeat-interval", "100", "milliseconds between the leader's heartbeats"),
@@ -157,7 +181,7 @@ FLAGS = (
     Flag("max-waiting-logins", "100", "maximum number of queued logins per user and client address"),
     Flag("max-leases", "1000000", "maximum number of leases"),
     Flag("grpc-keepalive-min-time", "5s", "minimum interval that a gRPC client must leave between pings"),
-    Flag("grpc-keepalive-interval", "2h", "idle time after which the server pings a gRPC client"),
+    Flag("grpc-keepalive-interval", "2h", "idle time after which the server pings a gRPC client; 0: never"),
     Flag(
         "grpc-keepalive-timeout",
         "20s",
@@ -247,6 +271,7 @@ FLAGS = (
     Flag("chaos-token-file", "(none)", "file with the token for --chaos; must be readable only by its owner"),
     Flag("log-level", "info", "debug, info, warning or error"),
     Flag("log-format", "text", "text or json"),
+    Flag("log-outputs", "stderr", "comma-separated log destinations: stderr, stdout or files to append to"),
 )
 
 
@@ -277,18 +302,19 @@ def settings(arguments: argparse.Namespace, environ: Mapping[str, str]) -> dict[
     for flag in FLAGS:
         value: str | None = getattr(arguments, flag.field)
         if value is not None and flag.variable in environ:
-            raise ConfigError(
-                f"--{flag.name} is given and {flag.variable} is set in the environment; use one of them"
-            )
+            raise given_twice(flag.name, flag.variable)
         value = environ.get(flag.variable) if value is None else value
         if value is not None:
             given[flag.field] = value
-    if CHAOS_TOKEN in environ:
-        given["chaos_token"] = environ[CHAOS_TOKEN]
     return given
+
+
+def given_twice(name: str, variable: str) -> ConfigError:
+    """Return the error for a flag whose variable is set too."""
+    return ConfigError(f"--{name} is given and {variable} is set in the environment; use one of them")
 
 
 def unknown_variables(environ: Mapping[str, str]) -> list[str]:
     """Return the ``RAFTKV_*`` variables that raftkv does not read. They are probably misspelt."""
-    known = {flag.variable for flag in FLAGS} | OTHER_VARIABLES | {CHAOS_TOKEN}
+    known = {flag.variable for flag in FLAGS} | OTHER_VARIABLES | {CHAOS_TOKEN, *ETCD_FLAG_VARIABLES.values()}
     return sorted(name for name in environ if name.startswith(PREFIX) and name not in known)

@@ -6,6 +6,7 @@ from typing import Any
 
 from raftkv.cli.connection import connect
 from raftkv.cli.exits import Exit
+from raftkv.cli.kv.keys import IS_SERIALIZABLE
 from raftkv.cli.output import Summary, print_result
 from raftkv.client import SyncClient
 from raftkv.errors import ConfigError
@@ -13,7 +14,8 @@ from raftkv.errors import ConfigError
 
 def list_members(arguments: argparse.Namespace) -> int:
     """Print the members, one per line."""
-    raw = connect(arguments).members(serializable=arguments.serializable)
+    serializable = arguments.serializable or IS_SERIALIZABLE[arguments.consistency]
+    raw = connect(arguments).members(serializable=serializable)
     members = [_fields(member) for member in raw]
     lines = []
     for member in members:

@@ -14,7 +14,7 @@ from raftkv.cli.args import (
     positive,
     subcommand,
 )
-from raftkv.cli.kv.parser import add_range_arguments
+from raftkv.cli.kv.parser import CONSISTENCY_LEVELS, add_range_arguments
 
 _MEMBER = parent("member", metavar="MEMBER", help="member name or hexadecimal ID")
 _CLUSTER = parent("--cluster", action="store_true", help="use all members' endpoints, not only those given")
@@ -32,6 +32,8 @@ def _add_member(subparsers: Any) -> None:
     parser = client_subcommand(member, "list", "list the members", Later("admin.members.list_members"))
     text = "read one member's local list, which works without a leader but may be stale"
     parser.add_argument("--serializable", action="store_true", help=text)
+    text = "l: linearizable; s: same as --serializable (default: l)"
+    parser.add_argument("--consistency", choices=CONSISTENCY_LEVELS, default="l", metavar="LEVEL", help=text)
     text = "add a member, and print the settings to start it with"
     parser = client_subcommand(member, "add", text, Later("admin.members.add"), urls)
     parser.add_argument("name", metavar="NAME", help="name of the new member")
@@ -155,6 +157,8 @@ def _add_user(subparsers: Any) -> None:
     add.add_argument("name", metavar="NAME[:PASSWORD]", help=text)
     text = "create a user that can authenticate only with a client certificate"
     add.add_argument("--no-password", action="store_true", help=text)
+    text = "the new user's password, which is visible in ps; NAME may then contain a colon"
+    add.add_argument("--new-user-password", metavar="PASSWORD", help=text)
     client_subcommand(user, "delete", "delete a user", Later("admin.auth.delete_user"), name)
     get = client_subcommand(user, "get", "print a user's roles", Later("admin.auth.get_user"), name)
     get.add_argument("--detail", action="store_true", help="also print the permissions of each role")
@@ -199,9 +203,13 @@ def _add_role(subparsers: Any) -> None:
 
 
 def _add_serve(subparsers: Any) -> None:
+    from raftkv.cli.admin.etcd_flags import add_other_flags
     from raftkv.cli.admin.flags import add_flags
 
-    add_flags(subcommand(subparsers, "serve", "run one member in the foreground", Later("admin.serve.run")))
+    text = "run one member in the foreground"
+    parser = subcommand(subparsers, "serve", text, Later("admin.serve.run"), single_dash=True)
+    add_flags(parser)
+    add_other_flags(parser)
 
 
 def _add_certs(subparsers: Any) -> None:

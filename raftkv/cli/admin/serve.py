@@ -1,31 +1,97 @@
-"""``raftkv serve``: run one member in the foreground."""
+"""``raftkv serve``: run one member in the foreground. ``raftkv-etcd`` shares all but the command line."""
 
 import argparse
 import io
 import os
+import re
 import sys
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 
-from raftkv.cli.admin.flags import settings, unknown_variables
+from raftkv.cli.admin.etcd_flags import ALL_FLAGS, config_fields
+from raftkv.cli.admin.flags import CHAOS_TOKEN, ETCD_FLAG_VARIABLES, given_twice, settings, unknown_variables
+from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_stderr
+from raftkv.cli.version import etcd_version_text
 from raftkv.errors import ConfigError
 from raftkv.server.logs.sink import nonblocking_stderr
 from raftkv.server.runtime.gc import gc_suspended
+from raftkv.text.switches import parse_switch
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Run a member until it stops, and return its exit code."""
+    others = dict(arguments.etcd_flags)
+    if parse_switch(others.pop("version", "")):
+        print(etcd_version_text())
+        return Exit.OK
+    with serving():
+        _warn_of_variables(os.environ)
+        given = {field.replace("_", "-"): value for field, value in settings(arguments, os.environ).items()}
+        for name, variable in ETCD_FLAG_VARIABLES.items():
+            if value := os.environ.get(variable):
+                if name in others:
+                    raise given_twice(name, variable)
+                others[name] = value
+        return run_member(given | others, {})
+
+
+def warn(text: str) -> None:
+    """Print a warning about the configuration."""
+    print_stderr(f"raftkv: warning: {text}")
+
+
+def _warn_of_variables(environ: Mapping[str, str]) -> None:
+    for name in unknown_variables(environ):
+        warn(f"ignoring unknown environment variable {name}")
+    if ignored := sorted(name for name, value in environ.items() if name.startswith("ETCD_") and value):
+        warn(
+            f"ignoring {', '.join(ignored)}: `raftkv serve` reads RAFTKV_* variables, "
+            f"and `raftkv-etcd` reads ETCD_* variables"
+        )
+
+
+@contextmanager
+def serving() -> Iterator[None]:
+    """Prepare the process to be a member. Raises ConfigError."""
     if not __debug__:
         raise ConfigError("python -O disables the assertions that protect the data; run without -O")
     with nonblocking_stderr():
         # Python sets sys.stdout to None if it was closed at startup, and the caller flushes it.
         sys.stdout = sys.stdout or io.StringIO()
-        return _serve(arguments)
+        yield
 
 
-def _serve(arguments: argparse.Namespace) -> int:
-    for name in unknown_variables(os.environ):
-        print_stderr(f"raftkv: warning: ignoring unknown environment variable {name}")
-    given = settings(arguments, os.environ)
+def run_member(given: Mapping[str, str], origins: Mapping[str, str], *, data_dir_suffix: str = "") -> int:
+    """Run a member until it stops, and return its exit code. Raises ConfigError.
+
+    ``given`` holds the flags by their main names, and ``origins`` the source of those that are not from the
+    command line. ``data_dir_suffix`` replaces that of the default data directory, NAME.raftkv.
+    """
+    given = dict(given)
+    if path := given.pop("config-file", ""):
+        from raftkv.cli.admin.config_file import read_config_file  # importing YAML takes a while
+
+        if given:
+            names = ", ".join(origins.get(name, f"--{name}") for name in given)
+            warn(f"ignoring {names}: as in etcd, {path} replaces all flags and environment variables")
+        given, lines = read_config_file(path, warn)
+        origins = {name: f"{path}, line {line}" for name, line in lines.items()}
+    try:
+        fields = config_fields(given, warn)
+        if data_dir_suffix and not fields.get("data_dir"):
+            fields["data_dir"] = fields.get("name", "default") + data_dir_suffix
+        if CHAOS_TOKEN in os.environ:
+            fields["chaos_token"] = os.environ[CHAOS_TOKEN]
+        return _run(fields)
+    except ConfigError as error:
+        named = (ALL_FLAGS[name].name for name in re.findall(r"--([\w-]+)", str(error)) if name in ALL_FLAGS)
+        if origin := next((origins[name] for name in named if name in origins), ""):
+            raise ConfigError(f"{origin}: {error}") from error
+        raise
+
+
+def _run(fields: Mapping[str, str]) -> int:
     # Importing aiohttp loads the system's CA certificates, which is a tenth of a member's start-up time. Hide
     # them during the import; code that needs them loads them itself.
     found = os.environ.get("SSL_CERT_FILE")
@@ -40,7 +106,7 @@ def _serve(arguments: argparse.Namespace) -> int:
         os.environ["SSL_CERT_FILE"] = found
     from raftkv.server.config import Config
 
-    config = Config.from_flags(given)
+    config = Config.from_flags(fields)
     if config.needs_lab:
         from raftkv.lab import member
 

@@ -7,11 +7,12 @@ import sys
 from typing import Any
 
 from raftkv.cli.connection import connect
-from raftkv.cli.encoding import revision_of, to_base64
+from raftkv.cli.encoding import from_base64, revision_of, to_base64
 from raftkv.cli.exits import Exit
 from raftkv.cli.kv.printers import DeletePrinter, PutPrinter, RangePrinter
+from raftkv.cli.kv.ranges import PAGE_KEYS
 from raftkv.cli.output import print_result, print_stderr
-from raftkv.client import SyncClient
+from raftkv.client import SyncClient, WrongAnswer
 from raftkv.client.keys import prefix_of, range_of
 from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.cluster.errors import command_hint
@@ -21,14 +22,24 @@ IS_SERIALIZABLE = {"l": False, "linearizable": False, "s": True, "serializable":
 
 SORT_TARGETS = {"CREATE": "CREATE", "KEY": "KEY", "MODIFY": "MOD", "VALUE": "VALUE", "VERSION": "VERSION"}
 
+_FILTERS = {
+    name: f"{name}ision" for name in ("min_mod_rev", "max_mod_rev", "min_create_rev", "max_create_rev")
+}
+"""The RangeRequest field for each revision filter."""
+
 
 def get(arguments: argparse.Namespace) -> int:
     """Print a key or a range with the values. A missing single key exits with ``NOT_FOUND``."""
     body = range_body(arguments)
-    response = RangePrinter(connect(arguments).read("/v3/kv/range", body), arguments)
+    client = connect(arguments)
+    raw = _read_in_pages(client, body) if arguments.stream else client.read("/v3/kv/range", body)
+    response = RangePrinter(raw, arguments)
     print_result(response, arguments)
     if response.pairs or arguments.count_only:
         return Exit.OK
+    if body.keys() & _FILTERS.values():
+        print_stderr("raftkv: no key matches the revision filters")
+        return Exit.NOT_FOUND if is_one_key(arguments) else Exit.OK
     if not is_one_key(arguments):
         print_stderr(
             f"raftkv: there is no key {'with the prefix' if arguments.prefix else 'from'} {arguments.key!r}"
@@ -37,6 +48,33 @@ def get(arguments: argparse.Namespace) -> int:
     at = f" at revision {arguments.rev}" if arguments.rev else ""
     print_stderr(f"raftkv: there is no key {arguments.key!r}{at}")
     return Exit.NOT_FOUND
+
+
+def _read_in_pages(client: SyncClient, body: dict[str, Any]) -> dict[str, Any]:
+    """Return the response to a RangeRequest, merged from pages at one revision. Raises ConfigError."""
+    if body["sort_target"] != "KEY" or body["sort_order"] == "DESCEND" or body.keys() & _FILTERS.values():
+        raise ConfigError("--stream returns keys in ascending order, without revision filters, as in etcd")
+    limit, merged, found = body["limit"], None, list[dict[str, str]]()
+    page_keys = PAGE_KEYS
+    while True:
+        wanted = min(page_keys, limit - len(found)) if limit > 0 else page_keys
+        try:
+            page = client.read("/v3/kv/range", {**body, "limit": wanted})
+        except WrongAnswer:  # the response may have been too long
+            if page_keys == 1:
+                raise
+            page_keys //= 10
+            continue
+        merged = merged or page
+        found += page.get("kvs", [])
+        if not page.get("more") or len(found) == limit or not page.get("kvs"):
+            return {**merged, "kvs": found, "more": bool(page.get("more"))}
+        start = to_base64(from_base64(found[-1]["key"]) + b"\0")
+        body = {
+            **body,
+            "key": start,
+            "revision": body["revision"] if body["revision"] > 0 else revision_of(merged),
+        }
 
 
 def put(arguments: argparse.Namespace) -> int:
@@ -95,6 +133,7 @@ def range_body(arguments: argparse.Namespace) -> dict[str, Any]:
         "sort_target": SORT_TARGETS[arguments.sort_by or "KEY"],
         "keys_only": arguments.keys_only,
         "count_only": arguments.count_only,
+        **{field: getattr(arguments, name) for name, field in _FILTERS.items() if getattr(arguments, name)},
     }
 
 

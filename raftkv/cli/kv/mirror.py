@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from itertools import groupby
 from typing import Any
 
-from raftkv.cli.connection import connect
+from raftkv.cli.connection import connect, connect_to_destination
 from raftkv.cli.encoding import from_base64, to_base64
 from raftkv.cli.kv.ranges import pages
 from raftkv.client import Refused, SyncClient, Unreachable
@@ -84,7 +84,7 @@ def run(arguments: argparse.Namespace) -> int:
         raise ConfigError("--dest-prefix and --no-dest-prefix: choose one")
     prefix = os.fsencode(arguments.prefix)
     moved = b"" if arguments.no_dest_prefix else os.fsencode(arguments.dest_prefix) or prefix
-    source, destination = connect(arguments), connect(arguments, arguments.destination.split(","))
+    source, destination = connect(arguments), connect_to_destination(arguments)
     mirror = Mirror(destination, arguments.max_txn_ops, (prefix, moved))
     threading.Thread(target=_report, args=(mirror,), daemon=True).start()
     revision = arguments.rev

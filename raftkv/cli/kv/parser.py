@@ -31,6 +31,10 @@ def add_get_arguments(parser: ArgumentParser) -> None:
     add = parser.add_argument
     add("--rev", type=int, default=0, metavar="N", help="read at revision N (default: the current one)")
     add("--limit", type=int, default=0, metavar="N", help="return at most N keys")
+    for bound, compared in (("min", "N or later"), ("max", "N or earlier")):
+        for kind, done in (("mod", "last modified"), ("create", "created")):
+            text = f"only keys {done} at revision {compared}"
+            add(f"--{bound}-{kind}-rev", type=int, default=0, metavar="N", help=text)
     add("--keys-only", action="store_true", help="print keys without their values")
     add("--count-only", action="store_true", help="print only the number of keys")
     add("--print-value-only", action="store_true", help="print values without their keys")
@@ -59,6 +63,8 @@ def add_delete_arguments(parser: ArgumentParser) -> None:
     """Add the arguments of ``del``, as a subcommand or as a line of a txn."""
     add_range_arguments(parser)
     parser.add_argument("--prev-kv", action="store_true", help="print the deleted key-value pairs")
+    text = "confirm a deletion up to RANGE_END, as in etcdctl; raftkv does not need it"
+    parser.add_argument("--range", action="store_true", help=text)
 
 
 def add_watch_arguments(parser: ArgumentParser) -> None:
@@ -84,7 +90,10 @@ def _add_put(subparsers: Any) -> None:
 
 def _add_get(subparsers: Any) -> None:
     text = "read a key or a range of keys"
-    add_get_arguments(client_subcommand(subparsers, "get", text, Later("kv.keys.get")))
+    parser = client_subcommand(subparsers, "get", text, Later("kv.keys.get"))
+    add_get_arguments(parser)
+    text = "fetch a large range in several requests, all at one revision"
+    parser.add_argument("--stream", action="store_true", help=text)
 
 
 def _add_del(subparsers: Any) -> None:
@@ -152,6 +161,18 @@ def _add_mirror(subparsers: Any) -> None:
     add("--dest-prefix", default="", metavar="PREFIX", help="replace --prefix with this at the destination")
     add("--no-dest-prefix", action="store_true", help="strip --prefix from the keys at the destination")
     add("--rev", type=int, default=0, metavar="N", help="skip the copy, and mirror changes from revision N")
+    text = "if any is given, they replace all TLS options, or all user options, for the destination"
+    add = parser.add_argument_group("destination options", text).add_argument
+    add("--dest-cacert", metavar="FILE", help="CA certificates used to verify the destination")
+    add("--dest-cert", metavar="FILE", help="client certificate to present to the destination")
+    add("--dest-key", metavar="FILE", help="private key for --dest-cert")
+    text = "use TLS for destination URLs without a scheme"
+    add("--dest-insecure-transport=false", dest="dest_tls", action="store_const", const=True, help=text)
+    names = ("--dest-insecure-transport", "--dest-insecure-transport=true")
+    text = "do not use the source's TLS options for the destination"
+    add(*names, dest="dest_tls", action="store_const", const=False, help=text)
+    add("--dest-user", metavar="NAME[:PASSWORD]", help="user to authenticate as at the destination")
+    add("--dest-password", metavar="PASSWORD", help="password for --dest-user (default: a prompt)")
     _add_max_txn_ops(parser)
 
 

@@ -1,5 +1,6 @@
 """Limits on client connections."""
 
+import math
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
@@ -53,11 +54,12 @@ DEFAULT: Final = ConnectionLimits()
 def limits_of(config: Config, metrics: Metrics, scheduler: Scheduler) -> ConnectionLimits:
     """Return the limits set by a member's configuration."""
     times = config.grpc_keepalive_min_time, config.grpc_keepalive_interval, config.grpc_keepalive_timeout
+    min_time, interval, timeout = (parse_duration(time) or 0.0 for time in times)
     return ConnectionLimits(
         config.max_connections,
-        config.max_concurrent_streams,
+        min(config.max_concurrent_streams, 2**32 - 1),  # an HTTP/2 setting has 32 bits
         config.max_header_bytes,
-        KeepaliveTimes(*(parse_duration(time) or 0.0 for time in times)),
+        KeepaliveTimes(min_time, interval if interval and timeout else math.inf, timeout),  # 0: no pings
         metrics.refuse,
         scheduler,
         config.max_header_seconds,

@@ -6,11 +6,14 @@ size of request headers, and the time that a client may take to send them.
 """
 
 import asyncio
+import json
 import os
 import resource
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from socket import socket
+from enum import Flag, auto
+from functools import partial
+from socket import AF_UNIX, socket
 from ssl import SSLContext
 from typing import cast
 from urllib.parse import urlsplit
@@ -28,6 +31,8 @@ from raftkv.server.api.http.connection import HttpConnection
 from raftkv.server.api.http.fast_path import FastPathConnection, HeaderCache
 from raftkv.server.api.limits import DEFAULT, ConnectionLimits
 from raftkv.server.api.status import status_of
+from raftkv.server.runtime.sockets import bind_unix, listen_on_other_family, remove_unix
+from raftkv.text.urls import unix_path, uses_tls
 from raftkv.tls.acceptor import HANDSHAKE_SECONDS, TlsAcceptor, stop_accepting
 from raftkv.tls.x509 import common_name
 
@@ -47,12 +52,31 @@ would wait one iteration for each client before it, and some iterations are long
 
 HTTP_PORT = 80
 
+Accept = Callable[[], asyncio.Protocol]
+
 RESERVED_FILES = 512
 """File descriptors that clients can never take, because a member exits if it cannot open its WAL.
 
 They cover the WAL, the metrics listener, the peer listener (where unknown peers may hold 256) and all other
 files.
 """
+
+
+_USE_HTTP_URL = "this URL serves only gRPC; use one of the member's --listen-client-http-urls"
+GRPC_ONLY = json.dumps({"error": _USE_HTTP_URL, "code": 12, "message": _USE_HTTP_URL}).encode()
+"""Body of the response to other requests on a gRPC URL: the JSON gateway's error for Unimplemented."""
+
+
+class Serves(Flag):
+    """The protocols served on a URL. ``--listen-client-http-urls`` separates the two."""
+
+    HTTP = auto()
+    GRPC = auto()
+    BOTH = HTTP | GRPC
+
+
+async def _reject_http(request: web.BaseRequest) -> web.StreamResponse:
+    return web.Response(status=501, body=GRPC_ONLY, content_type="application/json")
 
 
 def connection_limit() -> int:
@@ -64,9 +88,11 @@ def connection_limit() -> int:
 class ProtocolDetector(asyncio.Protocol):
     """A new connection whose protocol is not known yet."""
 
-    def __init__(self, port: "ClientListener", now: float) -> None:
+    def __init__(self, port: "ClientListener", now: float, serves: Serves = Serves.BOTH) -> None:
         self._listener = port
+        self._serves = serves
         self._data = b""
+        self._is_rejected = False
         self.opened = now
         self.transport: asyncio.Transport | None = None
 
@@ -83,15 +109,23 @@ class ProtocolDetector(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Buffer data until it identifies the protocol, then hand the connection over."""
+        if self._is_rejected:
+            return
         self._data += data
         if len(self._data) < len(PREFACE) and PREFACE.startswith(self._data):
             return
-        self._listener.forget(self)
         assert self.transport is not None
         if self._data.startswith(PREFACE):
-            self._listener.serve_http2(self.transport, self._data)
-        else:
+            self._listener.forget(self)
+            self._listener.serve_http2(self.transport, self._data, self._serves)
+        elif Serves.HTTP in self._serves:
+            self._listener.forget(self)
             self._listener.serve_http(self.transport, self._data)
+        else:  # closing now would reset a client that is still sending, so leave that to it or the sweeper
+            self.transport.write(
+                b"HTTP/1.0 501 Not Implemented\r\nContent-Length: %d\r\n\r\n%s" % (len(GRPC_ONLY), GRPC_ONLY)
+            )
+            self._is_rejected = True
 
 
 class ClientListener:
@@ -120,6 +154,7 @@ class ClientListener:
         self._max_connections = min(limits.connections or limit, limit)
         self._handshake_seconds = min(limits.header_seconds, HANDSHAKE_SECONDS)
         self._servers: list[asyncio.Server] = []
+        self._socket_files: list[str] = []
         self._undecided: dict[ProtocolDetector, None] = {}
         self._http: web.Server | None = None
         self._calls = calls
@@ -136,8 +171,9 @@ class ClientListener:
 
     @property
     def addresses(self) -> list[tuple[str, int]]:
-        """The bound addresses, as (host, port)."""
-        bound = (one.getsockname()[:2] for server in self._servers for one in server.sockets)
+        """The bound TCP addresses, as (host, port)."""
+        sockets = (one for server in self._servers for one in server.sockets)
+        bound = (one.getsockname()[:2] for one in sockets if one.family != AF_UNIX)
         return list(dict.fromkeys(bound))
 
     @property
@@ -152,30 +188,51 @@ class ClientListener:
         flag: str = "listen-client-urls",
         *,
         tls: Callable[[], SSLContext] | None = None,
+        http_urls: Sequence[str] = (),
     ) -> None:
-        """Listen on ``urls`` (``http://HOST:PORT``, or ``https`` with ``tls``).
+        """Listen on ``urls`` (``http://HOST:PORT`` or ``unix://PATH``; ``https`` or ``unixs`` with ``tls``).
 
-        ``tls`` is called for every connection, so that renewed certificates take effect. Raises ConfigError,
-        naming ``flag``, if a URL cannot be bound.
+        With ``http_urls``, those serve everything except gRPC, and ``urls`` only gRPC. ``tls`` is called for
+        every connection, so that renewed certificates take effect. Raises ConfigError, naming ``flag``, if a
+        URL cannot be bound.
         """
         self._http = web.Server(self._serve, handler_cancellation=True)
-        for url in urls:
+        wanted = [(flag, url, Serves.GRPC if http_urls else Serves.BOTH) for url in urls]
+        wanted += [("listen-client-http-urls", url, Serves.HTTP) for url in http_urls]
+        bound = []
+        for name, url, serves in wanted:
+            accept = self._acceptor(serves, tls if uses_tls(url) else None)
             try:
-                await self._listen(url, tls)
+                server = await self._bind(url, accept)
+                await self._add(server, accept)
             except OSError as error:
                 await self.stop()
-                raise ConfigError(f"--{flag} {url}: {error.strerror or error}") from error
+                raise ConfigError(f"--{name} {url}: {error.strerror or error}") from error
+            bound.append((server, accept))
+        for server, accept in bound:
+            if other := await listen_on_other_family(server, accept, BACKLOG):
+                await self._add(other, accept)
         self._sweeper = asyncio.create_task(self._sweep(), name="client-port-sweeper")
 
-    async def _listen(self, url: str, tls: Callable[[], SSLContext] | None) -> None:
+    def _acceptor(self, serves: Serves, tls: Callable[[], SSLContext] | None) -> Accept:
+        if tls is None:
+            return partial(self._new_detector, serves)
+        begin = partial(self._admit_before_tls, serves)
+        self._acceptors.append(TlsAcceptor(tls, begin, self._handshake_failed, self._handshake_seconds))
+        return self._acceptors[-1]
+
+    async def _bind(self, url: str, accept: Accept) -> asyncio.Server:
         loop = asyncio.get_running_loop()
+        if path := unix_path(url):
+            bound = bind_unix(path)
+            self._socket_files.append(path)
+            return await loop.create_server(accept, sock=bound, backlog=BACKLOG)
         parts = urlsplit(url)
-        accept: Callable[[], asyncio.Protocol] = self._new_detector
-        if parts.scheme == "https" and tls is not None:
-            accept = TlsAcceptor(tls, self._admit_before_tls, self._handshake_failed, self._handshake_seconds)
-            self._acceptors.append(accept)
         port = HTTP_PORT if parts.port is None else parts.port
-        server = await loop.create_server(accept, parts.hostname, port, backlog=BACKLOG)
+        return await loop.create_server(accept, parts.hostname, port, backlog=BACKLOG)
+
+    async def _add(self, server: asyncio.Server, accept: Accept) -> None:
+        loop = asyncio.get_running_loop()
         self._servers.append(server)
         for one in server.sockets * (ACCEPTS_PER_ITERATION - 1):
             same = socket(fileno=os.dup(one.fileno()))
@@ -183,6 +240,8 @@ class ClientListener:
 
     async def stop(self, seconds: float = STOP_SECONDS) -> None:
         """Stop accepting, give requests in flight up to ``seconds`` to finish, then close all connections."""
+        while self._socket_files:  # first, so that it cannot delete the socket of a successor
+            remove_unix(self._socket_files.pop())
         await stop_accepting(self._servers)
         if self._sweeper is not None:
             self._sweeper.cancel()
@@ -233,12 +292,12 @@ class ClientListener:
         """Unregister a connection that has closed or whose protocol is now known."""
         self._undecided.pop(connection, None)
 
-    def _new_detector(self) -> ProtocolDetector:
-        return ProtocolDetector(self, asyncio.get_running_loop().time())
+    def _new_detector(self, serves: Serves) -> ProtocolDetector:
+        return ProtocolDetector(self, asyncio.get_running_loop().time(), serves)
 
-    def _admit_before_tls(self) -> ProtocolDetector | None:
+    def _admit_before_tls(self, serves: Serves) -> ProtocolDetector | None:
         """Register a connection before its TLS handshake and return it, or None if there are too many."""
-        connection = self._new_detector()
+        connection = self._new_detector(serves)
         return connection if self.admit(connection) else None
 
     def _handshake_failed(self, connection: ProtocolDetector) -> None:
@@ -259,16 +318,18 @@ class ClientListener:
         connection.connection_made(transport)
         connection.data_received(data)
 
-    def serve_http2(self, transport: asyncio.Transport, data: bytes) -> None:
+    def serve_http2(self, transport: asyncio.Transport, data: bytes, serves: Serves = Serves.BOTH) -> None:
         """Serve a connection as HTTP/2, starting with ``data``, which has already been received."""
         loop = asyncio.get_running_loop()
         certificate = transport.get_extra_info("peercert")
         name = common_name(certificate) if certificate else None
-        requests = Http2Requests(self._handler, self._limits, self._budget_of)
+        handler = self._handler if Serves.HTTP in serves else _reject_http
+        requests = Http2Requests(handler, self._limits, self._budget_of)
+        calls = self._calls if Serves.GRPC in serves else None
 
         def begin(headers: Headers) -> StartCall:
-            if self._calls is not None and is_grpc(headers):
-                return self._calls(headers, name=name)
+            if calls is not None and is_grpc(headers):
+                return calls(headers, name=name)
             return requests.begin(headers)
 
         connection = Http2Connection(

@@ -140,7 +140,7 @@ class Router:
     def _client_urls(self) -> Iterator[str]:
         """Yield the client URLs of this member and of all other members."""
         config = self._node.config
-        yield from (*config.listen_client_urls, *config.advertise_client_urls)
+        yield from (*config.all_client_urls, *config.advertise_client_urls)
         for member in self._node.machine.membership.members():
             yield from member.client_urls
 

@@ -155,7 +155,8 @@ class JwtTokens:
 
     def _read_key(self, algorithm: Any, name: str, path: str) -> Any:
         try:
-            key = algorithm.prepare_key(Path(path).read_bytes())
+            data = Path(path).read_bytes()
+            key = algorithm.prepare_key(_public_key_in(data) if name == "pub-key" else data)
         except OSError as error:
             raise ConfigError(f"--auth-token: {name} {path}: {error.strerror or error}") from error
         except (self._jwt.PyJWTError, ValueError, TypeError) as error:
@@ -166,6 +167,17 @@ class JwtTokens:
         if is_private is not (name == "priv-key"):
             raise ConfigError(f"--auth-token: {path} is not a {name}")
         return key
+
+
+def _public_key_in(pem: bytes) -> bytes:
+    """Return the public key of a certificate, which etcd accepts as ``pub-key``; other PEM is unchanged."""
+    if b"-----BEGIN CERTIFICATE-----" not in pem:
+        return pem
+    from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+    from cryptography.x509 import load_pem_x509_certificate
+
+    key = load_pem_x509_certificate(pem).public_key()
+    return key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
 
 
 def _given(public: str, private: str) -> list[tuple[str, str]]:

@@ -55,13 +55,13 @@ LEVEL_OF: Mapping[type, str] = {
 
 
 class EventLog:
-    """Writes events as log lines: one readable line each, as text or as JSON, to standard error."""
+    """Writes events as log lines: one readable line each, as text or as JSON, to every stream."""
 
-    def __init__(self, config: Config, stream: TextIO | LogSink) -> None:
+    def __init__(self, config: Config, stream: TextIO | LogSink, *more: TextIO | LogSink) -> None:
         self._name = config.name
         self._json = config.log_format == "json"
         self._threshold = LOG_LEVELS.index(config.log_level)
-        self._stream = stream
+        self._streams = (stream, *more)
         self._failed_writes = 0
         self.member_names: Callable[[], Mapping[int, str]] = dict
         self.now: Callable[[], datetime] = lambda: datetime.now(UTC)
@@ -80,11 +80,13 @@ class EventLog:
             line = json.dumps({**fields, "msg": text, **event._asdict()})
         else:
             line = f"{at} {level:<7} {self._name}: {text}"
-        try:
-            print(line, file=self._stream, flush=True)
-        except (OSError, ValueError):  # ValueError: the stream is closed, or cannot encode the line
-            self._failed_writes += 1
+        for stream in self._streams:
+            try:
+                print(line, file=stream, flush=True)
+            except (OSError, ValueError):  # ValueError: the stream is closed, or cannot encode the line
+                self._failed_writes += 1
 
     def dropped_lines(self) -> int:
         """Return how many lines were lost because the stream failed or did not keep up."""
-        return self._failed_writes + (self._stream.dropped_lines if isinstance(self._stream, LogSink) else 0)
+        sinks = (stream for stream in self._streams if isinstance(stream, LogSink))
+        return self._failed_writes + sum(sink.dropped_lines for sink in sinks)

@@ -10,8 +10,11 @@ import select
 import sys
 import threading
 from collections import deque
-from collections.abc import Iterator
-from contextlib import contextmanager, redirect_stderr
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, redirect_stderr
+from typing import TextIO
+
+from raftkv.errors import ConfigError
 
 MAX_QUEUED_BYTES = 1 << 20
 """Bytes of log lines that may wait for the destination. Further lines are dropped."""
@@ -19,7 +22,10 @@ MAX_QUEUED_BYTES = 1 << 20
 DRAIN_SECONDS = 1.0
 """Seconds that an exiting member waits for queued lines to be written. The rest is lost."""
 
-STDERR = 2
+STDOUT, STDERR = 1, 2
+
+STDERR_NAMES = ("stderr", "default", "systemd/journal")
+"""Values of ``--log-outputs`` that mean standard error, which systemd connects to the journal."""
 
 
 class LogSink(io.TextIOBase):
@@ -121,6 +127,28 @@ def nonblocking_stderr() -> Iterator[None]:
     encoding = getattr(sys.stderr, "encoding", None) or "utf-8"
     with LogSink(descriptor, encoding) as sink, redirect_stderr(sink):
         yield
+
+
+@contextmanager
+def log_streams(targets: Sequence[str]) -> Iterator[list[TextIO | LogSink]]:
+    """Yield a non-blocking stream for each target of ``--log-outputs``. Raises ConfigError."""
+    with nonblocking_stderr(), ExitStack() as stack:
+        streams: list[TextIO | LogSink] = []
+        for target in dict.fromkeys("stderr" if name in STDERR_NAMES else name for name in targets):
+            if target == "stderr":
+                streams.append(sys.stderr)
+            else:
+                descriptor = STDOUT if target == "stdout" else _open_log_file(target)
+                streams.append(stack.enter_context(LogSink(descriptor)))
+        yield streams or [sys.stderr]
+
+
+def _open_log_file(path: str) -> int:
+    """Open a file for appending. It stays open until exit, since a blocked writer thread may still use it."""
+    try:
+        return os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_NONBLOCK, 0o644)
+    except OSError as error:
+        raise ConfigError(f"--log-outputs {path}: {error.strerror}; use stderr, stdout or a file") from error
 
 
 def _stderr_descriptor() -> int | None:

@@ -33,6 +33,7 @@ from raftkv.server.peer.listener import Listener
 from raftkv.server.peer.rpc import PING_PATH, RPC_PATH, RpcServer, serve_ping
 from raftkv.server.peer.snapshots import SNAPSHOT_PATH, SnapshotServer
 from raftkv.server.runtime.metrics import PeerTraffic
+from raftkv.server.runtime.sockets import listen_on_other_family
 from raftkv.server.state.membership import MemberInfo
 from raftkv.tls.acceptor import TlsAcceptor, stop_accepting
 
@@ -70,13 +71,17 @@ class PeerServer:
     async def listen(self, urls: Sequence[str]) -> list[str]:
         """Bind every URL and return the URLs with their actual ports. Raises OSError if a port is in use."""
         self._listener = Listener(self._handle, first_request_seconds=self._context.timing.connect)
-        bound = []
+        bound, acceptors = [], []
         for url in urls:
             parts = urlsplit(url)
             accept = self._with_tls(self._listener) if parts.scheme == "https" else self._listener
             server = await asyncio.get_running_loop().create_server(accept, parts.hostname, parts.port or 0)
             self._servers.append(server)
+            acceptors.append((server, accept))
             bound.append(f"{parts.scheme}://{parts.hostname}:{server.sockets[0].getsockname()[1]}")
+        for server, accept in acceptors:
+            if other := await listen_on_other_family(server, accept):
+                self._servers.append(other)
         return bound
 
     def _with_tls(self, listener: Listener) -> TlsAcceptor[web.RequestHandler]:

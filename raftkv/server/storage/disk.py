@@ -127,8 +127,14 @@ class Disk(Protocol):
 class FileDisk:
     """The real file system. With ``writable=False``, files and lock files are opened read-only."""
 
-    def __init__(self, *, writable: bool = True, stopwatch: Callable[[], float] = perf_counter) -> None:
-        """``stopwatch`` returns a time in seconds, and is used to measure synced writes."""
+    def __init__(
+        self, *, writable: bool = True, durable: bool = True, stopwatch: Callable[[], float] = perf_counter
+    ) -> None:
+        """``stopwatch`` returns a time in seconds, and is used to measure synced writes.
+
+        Without ``durable``, files are never synced (``--unsafe-no-fsync``).
+        """
+        self.durable = durable
         self._stopwatch = stopwatch
         self._open_flags = os.O_RDWR if writable else os.O_RDONLY
         self._worker = ThreadPoolExecutor(1, thread_name_prefix="raftkv-disk")
@@ -272,6 +278,8 @@ class _OpenFile:
         self._sync_with(_sync_everything)
 
     def _sync_with(self, sync: Callable[[int], None]) -> None:
+        if not self._disk.durable:
+            return
         try:
             sync(self._descriptor)
         except OSError:

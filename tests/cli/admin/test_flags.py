@@ -38,9 +38,8 @@ def test_lease_grant_takes_a_duration():
 
 
 def test_serve_flags_match_the_config_fields() -> None:
-    simulators = {"max_learners"}
     secrets = {"chaos_token"}  # only in the environment, because command lines are public
-    assert {flag.field for flag in FLAGS} == set(Config.__dataclass_fields__) - simulators - secrets
+    assert {flag.field for flag in FLAGS} == set(Config.__dataclass_fields__) - secrets
 
 
 def test_defaults_in_the_help_match_the_config() -> None:

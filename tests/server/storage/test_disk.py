@@ -379,3 +379,14 @@ async def test_large_write_runs_on_the_worker(tmp_path: Path, monkeypatch: pytes
     assert threads == [True, False]
     await file.close()
     await disk.close()
+
+
+@pytest.mark.parametrize(("durable", "syncs"), [(True, 2), (False, 0)])
+async def test_a_disk_that_is_not_durable_writes_without_syncing(tmp_path, durable, syncs):
+    disk = FileDisk(durable=durable)
+    file = await disk.create(str(tmp_path / "file"))
+    await file.write(0, b"data", sync=True)
+    await file.sync()
+    await file.close()
+    await disk.close()
+    assert (file.syncs, (tmp_path / "file").read_bytes()) == (syncs, b"data")

@@ -1,0 +1,305 @@
+"""Every flag of etcd 3.5 and 3.6, and what raftkv does with it.
+
+A flag is honoured, accepted with a notice, or refused with advice. A flag that asks for more security or
+durability than raftkv would otherwise give is never merely accepted.
+"""
+
+import argparse
+from collections.abc import Callable, Iterator, Mapping
+from enum import StrEnum
+from typing import Any, NamedTuple
+
+from raftkv.cli.admin.flags import FLAGS
+from raftkv.errors import ConfigError
+from raftkv.text.switches import parse_switch
+
+Warn = Callable[[str], None]
+"""Receives one line for the operator."""
+
+
+class Treatment(StrEnum):
+    """What raftkv does with a flag."""
+
+    HONOURED = "honoured"
+    NOTICE = "notice"
+    REFUSED = "refused"
+
+
+class Row(NamedTuple):
+    """Flags that are treated alike.
+
+    In ``flags``, the suffix ``?`` marks a boolean, and the prefix ``+`` a flag that etcd has both with and
+    without ``experimental-``. ``note`` is the notice, or the advice of a refusal. A refused flag is accepted
+    if its value is empty or ``harmless``.
+    """
+
+    treatment: Treatment
+    flags: str
+    note: str = ""
+    harmless: str = ""
+
+
+HONOURED, NOTICE, REFUSED = Treatment
+
+TABLE = (
+    Row(HONOURED, "name data-dir config-file version? feature-gates"),
+    Row(
+        HONOURED,
+        "listen-client-urls listen-client-http-urls advertise-client-urls listen-peer-urls "
+        "initial-advertise-peer-urls listen-metrics-urls cors host-whitelist",
+    ),
+    Row(
+        HONOURED,
+        "initial-cluster initial-cluster-state initial-cluster-token force-new-cluster? "
+        "strict-reconfig-check? max-learners heartbeat-interval election-timeout",
+    ),
+    Row(
+        HONOURED,
+        "cert-file key-file trusted-ca-file client-cert-auth? client-cert-allowed-hostname client-crl-file "
+        "auto-tls? self-signed-cert-validity cipher-suites tls-min-version tls-max-version",
+    ),
+    Row(
+        HONOURED,
+        "peer-cert-file peer-key-file peer-client-cert-file peer-client-key-file peer-trusted-ca-file "
+        "peer-client-cert-auth? peer-cert-allowed-cn peer-cert-allowed-hostname peer-crl-file peer-auto-tls?",
+    ),
+    Row(HONOURED, "auth-token auth-token-ttl bcrypt-cost"),
+    Row(
+        HONOURED,
+        "snapshot-count quota-backend-bytes auto-compaction-mode auto-compaction-retention unsafe-no-fsync? "
+        "+corrupt-check-time experimental-initial-corrupt-check? experimental-enable-lease-checkpoint? "
+        "experimental-enable-lease-checkpoint-persist?",
+    ),
+    Row(
+        HONOURED,
+        "max-txn-ops max-request-bytes max-concurrent-streams grpc-keepalive-min-time "
+        "grpc-keepalive-interval grpc-keepalive-timeout +watch-progress-notify-interval",
+    ),
+    Row(HONOURED, "metrics log-level log-format log-outputs"),
+    Row(
+        NOTICE,
+        "backend-batch-interval backend-batch-limit backend-bbolt-freelist-type +memory-mlock? "
+        "+bootstrap-defrag-threshold-megabytes experimental-stop-grpc-service-on-defrag? "
+        "experimental-txn-mode-write-with-shared-buffer?",
+        "it tunes etcd's bbolt database, and raftkv keeps its data in memory",
+    ),
+    Row(
+        NOTICE,
+        "max-snapshots max-wals",
+        "raftkv deletes the snapshots and WAL segments that it no longer needs",
+    ),
+    Row(NOTICE, "+snapshot-catchup-entries", "raftkv decides how much of the log to keep for slow followers"),
+    Row(NOTICE, "+compaction-batch-limit +compaction-sleep-interval", "raftkv paces a compaction by itself"),
+    Row(
+        NOTICE,
+        "experimental-compact-hash-check-enabled? +compact-hash-check-time",
+        "use --corrupt-check-time to compare the members' data periodically",
+    ),
+    Row(NOTICE, "raft-read-timeout raft-write-timeout", "raftkv's peer connections have their own timeouts"),
+    Row(
+        NOTICE,
+        "socket-reuse-address? socket-reuse-port?",
+        "raftkv always sets SO_REUSEADDR, and never SO_REUSEPORT",
+    ),
+    Row(
+        NOTICE,
+        "client-cert-file client-key-file",
+        "etcd's JSON gateway presents this certificate to etcd itself, and raftkv makes no such connection",
+    ),
+    Row(
+        NOTICE,
+        "+peer-skip-client-san-verification?",
+        "raftkv never compares a connecting peer's address with its certificate; "
+        "restrict peers with --peer-cert-allowed-cn or --peer-cert-allowed-hostname",
+    ),
+    Row(NOTICE, "logger", "raftkv has one logger; see --log-format"),
+    Row(
+        NOTICE,
+        "enable-log-rotation? log-rotation-config-json",
+        "raftkv does not rotate its log; use the journal, or logrotate with copytruncate",
+    ),
+    Row(
+        NOTICE,
+        "+warning-apply-duration +warning-unary-request-duration",
+        "raftkv does not log slow requests; use --metrics extensive",
+    ),
+    Row(
+        NOTICE,
+        "enable-pprof? +enable-distributed-tracing? +distributed-tracing-address "
+        "+distributed-tracing-service-name +distributed-tracing-instance-id "
+        "+distributed-tracing-sampling-rate",
+        "raftkv has neither Go's profiler nor OpenTelemetry tracing",
+    ),
+    Row(NOTICE, "+downgrade-check-time", "raftkv has no downgrades to check"),
+    Row(NOTICE, "enable-v2? experimental-enable-v2v3 v2-deprecation", "raftkv serves only the v3 API"),
+    Row(
+        NOTICE,
+        "proxy-failure-wait proxy-refresh-interval proxy-dial-timeout proxy-write-timeout proxy-read-timeout",
+        "raftkv has no v2 proxy",
+    ),
+    Row(
+        NOTICE,
+        "discovery-fallback discovery-dial-timeout discovery-request-timeout discovery-keepalive-time "
+        "discovery-keepalive-timeout discovery-insecure-transport? discovery-insecure-skip-tls-verify?",
+        "raftkv has no discovery",
+    ),
+    Row(
+        NOTICE,
+        "cluster-active-size? cluster-remove-delay? cluster-sync-interval? config? force? max-result-buffer? "
+        "max-retry-attempts? peer-heartbeat-interval? peer-election-timeout? retry-interval? "
+        "snapshot? v? vv?",
+        "it is obsolete, and etcd ignores it too",
+    ),
+    Row(REFUSED, "wal-dir", "raftkv keeps its WAL in the data directory; put --data-dir on that disk"),
+    Row(
+        REFUSED,
+        "discovery discovery-proxy discovery-srv discovery-srv-name discovery-endpoints discovery-token "
+        "discovery-cert discovery-key discovery-cacert discovery-user discovery-password",
+        "raftkv has no discovery; list the members in --initial-cluster",
+    ),
+    Row(REFUSED, "proxy", "raftkv has no v2 proxy; give clients the members' URLs", "off"),
+    Row(REFUSED, "pre-vote?", "raftkv always uses pre-vote; remove the flag", "true"),
+    Row(
+        REFUSED,
+        "initial-election-tick-advance?",
+        "the first election timeout is not configurable, and pre-vote keeps a restarted member from "
+        "disrupting the leader; remove the flag",
+        "true",
+    ),
+    Row(
+        REFUSED,
+        "enable-grpc-gateway?",
+        "raftkv always serves JSON; to keep it from other machines, give --listen-client-http-urls a "
+        "loopback URL instead",
+        "true",
+    ),
+)
+
+FEATURE_GATES = {
+    "InitialCorruptCheck": "experimental-initial-corrupt-check",
+    "LeaseCheckpoint": "experimental-enable-lease-checkpoint",
+    "LeaseCheckpointPersist": "experimental-enable-lease-checkpoint-persist",
+    "CompactHashCheck": "experimental-compact-hash-check-enabled",
+    "StopGRPCServiceOnDefrag": "experimental-stop-grpc-service-on-defrag",
+    "TxnModeWriteWithSharedBuffer": "experimental-txn-mode-write-with-shared-buffer",
+    "SetMemberLocalAddr": "",
+    "FastLeaseKeepAlive": "",
+    "PriorityRequest": "",
+}
+"""etcd's feature gates, each with the flag that means the same, if there is one."""
+
+
+class KnownFlag(NamedTuple):
+    """One flag. ``names[0]`` is its main name, and ``row`` is None for a flag that only raftkv has."""
+
+    names: tuple[str, ...]
+    is_switch: bool
+    row: Row | None
+
+    @property
+    def name(self) -> str:
+        """The main name, without dashes in front."""
+        return self.names[0]
+
+
+def flags_in(row: Row) -> Iterator[KnownFlag]:
+    """Yield the flags of a row."""
+    for word in row.flags.split():
+        name = word.strip("+?")
+        names = (f"experimental-{name}", name) if word.startswith("+") else (name,)
+        yield KnownFlag(names, word.endswith("?"), row)
+
+
+ETCD_FLAGS = {name: flag for row in TABLE for flag in flags_in(row) for name in flag.names}
+"""etcd's flags, by each of their names."""
+
+ALL_FLAGS = {
+    option.removeprefix("--"): ETCD_FLAGS.get(flag.name, KnownFlag((flag.name,), bool(flag.implied), None))
+    for flag in FLAGS
+    for option in flag.option_strings
+} | ETCD_FLAGS
+"""etcd's flags and raftkv's own, by each of their names."""
+
+
+class _Collect(argparse.Action):
+    """Adds a flag's main name and value to ``etcd_flags``. Repeated feature gates add up."""
+
+    def __call__(
+        self,
+        parser: argparse.ArgumentParser,
+        namespace: argparse.Namespace,
+        values: Any,
+        option: str | None = None,
+    ) -> None:
+        name, given = self.option_strings[0].removeprefix("--"), namespace.etcd_flags
+        is_repeated = name == "feature-gates" and name in given
+        namespace.etcd_flags = {**given, name: f"{given[name]},{values}" if is_repeated else values}
+
+
+def add_other_flags(parser: argparse.ArgumentParser) -> None:
+    """Add etcd's flags that are not ``Config`` fields. Parsing stores them in the mapping ``etcd_flags``."""
+    shown = {
+        "config-file": ("FILE", "read the flags from etcd's YAML file instead; all others are then ignored"),
+        "feature-gates": ("NAME=true|false,...", "etcd 3.6's feature gates, such as InitialCorruptCheck"),
+    }
+    text = (
+        "all other flags of etcd 3.5 and 3.6 are accepted with a notice, or refused; see raftkv-etcd --help"
+    )
+    group, fields = parser.add_argument_group("more flags of etcd", text), {flag.name for flag in FLAGS}
+    for name, flag in ETCD_FLAGS.items():
+        if name == flag.name and name not in fields:
+            metavar, text = shown.get(name, ("VALUE", argparse.SUPPRESS))
+            group.add_argument(
+                *(f"--{one}" for one in flag.names),
+                action=_Collect,
+                dest="etcd_flags",
+                default={},
+                metavar=metavar,
+                help=text,
+                nargs="?" if flag.is_switch else None,
+                const="true" if flag.is_switch else None,
+            )
+
+
+def config_fields(given: Mapping[str, str], warn: Warn) -> dict[str, str]:
+    """Return the ``Config`` fields for flags given by their main names, and report the ignored ones.
+
+    Raises ConfigError for a refused flag.
+    """
+    given = dict(given)
+    _apply_feature_gates(given.pop("feature-gates", ""), given, warn)
+    fields = {}
+    for name, value in given.items():
+        row = ALL_FLAGS[name].row
+        if row is None or row.treatment is HONOURED:
+            fields[name.replace("-", "_")] = value
+            continue
+        shown = ALL_FLAGS[name].names[-1]
+        if row.treatment is NOTICE:
+            warn(f"--{shown} has no effect: {row.note}")
+        elif value == row.harmless or (row.harmless == "true" and parse_switch(value)) or not value:
+            if value:
+                warn(f"--{shown}={value} has no effect: it is the only value that raftkv supports")
+        else:
+            # Other values are not shown, since one of them is a password.
+            raise ConfigError(f"--{shown}{f'={value}' if row.harmless else ''} is not supported: {row.note}")
+    return fields
+
+
+def _apply_feature_gates(text: str, given: dict[str, str], warn: Warn) -> None:
+    """Add the flags that ``--feature-gates`` stands for to ``given``."""
+    gates = {}
+    for part in filter(str.strip, text.split(",")):
+        gate, _, value = (piece.strip() for piece in part.partition("="))
+        if gate not in FEATURE_GATES:
+            raise ConfigError(f"--feature-gates: {gate!r} is unknown; choose from {', '.join(FEATURE_GATES)}")
+        gates[gate] = parse_switch(value)
+        if gates[gate] is None:
+            raise ConfigError(f"--feature-gates {part.strip()!r}: write {gate}=true or {gate}=false")
+    for gate, is_on in gates.items():
+        name = FEATURE_GATES[gate]
+        row = ETCD_FLAGS[name].row if name else None
+        if row is None or row.treatment is not HONOURED:
+            warn(f"--feature-gates {gate} has no effect: {row.note if row else 'raftkv has no such feature'}")
+        elif parse_switch(given.setdefault(name, str(is_on))) is not is_on:
+            raise ConfigError(f"--feature-gates {gate} contradicts --{name}; use one of them")

@@ -1,0 +1,137 @@
+"""The client of the subcommands: ``SyncClient`` with unix sockets and etcdctl's connection options."""
+
+import http.client
+import json
+import socket
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from raftkv.client import SyncClient, WrongAnswer
+from raftkv.client.endpoint import Endpoint
+from raftkv.errors import ConfigError
+from raftkv.text.urls import unix_path, uses_tls
+
+if TYPE_CHECKING:
+    from ssl import SSLContext
+
+UNIX_HOST = "localhost"
+"""The name in the ``Host`` header for a unix socket, and the name that its certificate must have."""
+
+
+class ConnectionOptions(NamedTuple):
+    """etcdctl's connection options. 0 means no limit, or the system's keepalive times, in seconds."""
+
+    token: str = ""
+    keepalive_time: float = 0
+    keepalive_timeout: float = 0
+    max_request_bytes: int = 0
+    max_response_bytes: int = 0
+
+
+NO_OPTIONS = ConnectionOptions()
+
+
+class UnixEndpoint(Endpoint):
+    """A unix socket; ``host`` is its path."""
+
+    __slots__ = ()
+
+    @property
+    def url(self) -> str:
+        """The address as a URL."""
+        return f"{'unixs' if self.scheme == 'https' else 'unix'}://{self.host}"
+
+
+def parse_endpoint(url: str, scheme: str) -> Endpoint:
+    """Parse a TCP or unix endpoint. ``scheme`` applies to a URL without one. Raises ValueError."""
+    if path := unix_path(url):
+        return UnixEndpoint(path, 0, "https" if uses_tls(url) else "http")
+    return Endpoint.parse(url, scheme)
+
+
+class Connection(http.client.HTTPConnection):
+    """An HTTP connection to an endpoint, over TLS with ``context`` if its scheme is https."""
+
+    def __init__(
+        self,
+        endpoint: Endpoint,
+        timeout: float,
+        context: "SSLContext | None",
+        options: ConnectionOptions = NO_OPTIONS,
+    ) -> None:
+        self._path = endpoint.host if isinstance(endpoint, UnixEndpoint) else ""
+        self.default_port = 443 if endpoint.scheme == "https" else 80
+        host, port = (UNIX_HOST, None) if self._path else (endpoint.host, endpoint.port)
+        super().__init__(host, port, timeout=timeout)
+        self._url = endpoint.url
+        self._tls = context if endpoint.scheme == "https" else None
+        self._options = options
+
+    def connect(self) -> None:
+        """Connect, and complete the TLS handshake. Raises OSError."""
+        if self._path:
+            self.sock = socket.socket(socket.AF_UNIX)
+            self.sock.settimeout(self.timeout)
+            self.sock.connect(self._path)
+        else:
+            super().connect()
+            _set_keepalive(self.sock, self._options)
+        if self._tls is not None:
+            self.sock = self._tls.wrap_socket(self.sock, server_hostname=self.host)
+
+    def request(self, method: str, url: str, body: Any = None, headers: Any = None, **more: Any) -> None:
+        """Send a request, with the token if there is one."""
+        authorization = {"Authorization": self._options.token} if self._options.token else {}
+        super().request(method, url, body, {**(headers or {}), **authorization}, **more)
+
+    def getresponse(self) -> http.client.HTTPResponse:
+        """Return the response. Raises WrongAnswer if it declares a size above the limit."""
+        response, limit = super().getresponse(), self._options.max_response_bytes
+        if limit and (size := response.length or 0) > limit:
+            response.close()
+            raise WrongAnswer(
+                f"{self._url}: the response has {size} bytes, more than --max-recv-bytes {limit}"
+            )
+        return response
+
+
+def _set_keepalive(connected: socket.socket, options: ConnectionOptions) -> None:
+    """Set the times of TCP keepalive, which the client enables while it waits without a timeout."""
+    idle = "TCP_KEEPIDLE" if hasattr(socket, "TCP_KEEPIDLE") else "TCP_KEEPALIVE"  # macOS
+    timeout = options.keepalive_timeout
+    for name, value in (
+        (idle, options.keepalive_time),
+        ("TCP_KEEPINTVL", timeout),
+        ("TCP_KEEPCNT", bool(timeout)),
+    ):
+        if value and hasattr(socket, name):
+            whole = min(max(round(value), 1), 32_767)  # Linux's range
+            connected.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), whole)
+
+
+class CommandClient(SyncClient):
+    """A ``SyncClient`` that connects through ``Connection``. Raises ValueError for an invalid URL."""
+
+    def __init__(self, urls: Sequence[str], options: ConnectionOptions, *times: float, **more: Any) -> None:
+        endpoints = tuple(parse_endpoint(url, "http" if more["tls"] is None else "https") for url in urls)
+        # The base class takes only TCP URLs, and needs only their schemes.
+        super().__init__([f"{one.scheme}://{UNIX_HOST}:1" for one in endpoints], *times, **more)
+        self._endpoints.all, self._first = endpoints, endpoints[0]
+        self._options = options
+
+    def read(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
+        """See ``SyncClient``. Raises ConfigError if the request is too large."""
+        return super().read(path, self._within_limit(body))
+
+    def write(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
+        """See ``SyncClient``. Raises ConfigError, and sends nothing, if the request is too large."""
+        return super().write(path, self._within_limit(body))
+
+    def _within_limit(self, body: dict[str, Any]) -> dict[str, Any]:
+        limit = self._options.max_request_bytes
+        if limit and (size := len(json.dumps(body))) > limit:
+            raise ConfigError(f"the request has {size} bytes, more than --max-request-bytes {limit}")
+        return body
+
+    def _connection(self, endpoint: Endpoint) -> http.client.HTTPConnection:
+        return Connection(endpoint, self._timeout, self._context, self._options)

@@ -1,0 +1,190 @@
+"""The table of etcd's flags, the values that etcd takes, and the table in the documentation."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from raftkv.cli.admin.etcd_flags import (
+    ALL_FLAGS,
+    ETCD_FLAGS,
+    FEATURE_GATES,
+    HONOURED,
+    NOTICE,
+    TABLE,
+    config_fields,
+    flags_in,
+)
+from raftkv.cli.admin.flags import FLAGS, settings
+from raftkv.cli.etcd import parse_flags
+from raftkv.cli.parser import build_parser
+from raftkv.errors import ConfigError
+from raftkv.server.api.limits import limits_of
+from raftkv.server.config import Config
+from raftkv.server.runtime.metrics import Metrics
+from tests.cli.command import ROOT
+
+DEFINED = [
+    line
+    for line in Path(__file__).with_name("etcd_flags.txt").read_text(encoding="utf-8").splitlines()
+    if not line.startswith("#")
+]
+TLS = "--cert-file c --key-file k"
+
+
+def configured(line):
+    """Return the configuration and the notices for a command line."""
+    notices = []
+    return Config.from_flags(config_fields(parse_flags(line.split()), notices.append)), notices
+
+
+def test_the_table_has_every_flag_of_etcd_once_and_invents_none():
+    listed = [
+        name + "?" * flag.is_switch
+        for row in TABLE
+        for flag in flags_in(row)
+        for name in flag.names
+        if "obsolete" not in row.note
+    ]
+    assert sorted(listed) == sorted(DEFINED)
+
+
+def test_honoured_flags_are_fields_of_the_configuration():
+    honoured = {flag.name for flag in ETCD_FLAGS.values() if flag.row.treatment is HONOURED}
+    own = {flag.name for flag in FLAGS}
+    assert honoured - own == {"config-file", "feature-gates", "version"}
+    assert own & ETCD_FLAGS.keys() <= honoured
+    assert all(ALL_FLAGS[flag.name].is_switch is bool(flag.implied) for flag in FLAGS)
+
+
+def test_no_flag_that_asks_for_security_or_durability_gets_only_a_notice():
+    pattern = "tls|cert|key|crl|cipher|auth|verif|cors|whitelist|sync|-dir|force-|password"
+    ignored = {name for name, flag in ETCD_FLAGS.items() if flag.row.treatment is NOTICE}
+    assert {name for name in ignored if re.search(pattern, name)} == {
+        *("client-cert-file", "client-key-file"),  # for a connection that raftkv does not make
+        *("peer-skip-client-san-verification", "experimental-peer-skip-client-san-verification"),  # less
+        *("discovery-insecure-skip-tls-verify", "cluster-sync-interval"),
+    }
+
+
+def test_serve_parses_every_flag_as_raftkv_etcd_does():
+    parser = build_parser("serve")
+    for name, flag in ALL_FLAGS.items():
+        for words in ([f"--{name}=x"], [f"-{name}"] if flag.is_switch else [f"-{name}", "x"]):
+            arguments = parser.parse_args(["serve", *words])
+            fields = {field.replace("_", "-"): value for field, value in settings(arguments, {}).items()}
+            assert fields | arguments.etcd_flags == parse_flags(words), words
+
+
+def test_a_flag_without_effect_gets_one_line_and_changes_nothing():
+    for name, flag in ETCD_FLAGS.items():
+        if flag.row.treatment is NOTICE:
+            notices = []
+            assert config_fields(parse_flags([f"--{name}=1"]), notices.append) == {}
+            assert notices == [f"--{flag.names[-1]} has no effect: {flag.row.note}"]
+
+
+@pytest.mark.parametrize(
+    ("line", "field", "value"),
+    [
+        ("--log-level warn", "log_level", "warning"),
+        ("--log-level fatal", "log_level", "error"),
+        ("--log-level panic", "log_level", "error"),
+        ("--log-format console", "log_format", "text"),
+        *((f"--auto-tls={text}", "auto_tls", True) for text in ("1", "t", "T", "TRUE", "True")),
+        *(
+            (f"--strict-reconfig-check={text}", "strict_reconfig_check", False)
+            for text in ("0", "F", "False")
+        ),
+        ("--snapshot-count 0", "snapshot_count", 100_000),
+        ("--quota-backend-bytes 0x100", "quota_backend_bytes", 256),
+        ("--quota-backend-bytes -1", "quota_backend_bytes", -1),
+        ("--watch-progress-notify-interval 0s", "progress_interval", 600),
+        ("--auto-compaction-mode=", "auto_compaction_mode", "periodic"),
+        ("--initial-cluster=a=http://h:1,", "initial_cluster", {"a": ("http://h:1",)}),
+        ("--name a --initial-cluster=", "initial_cluster", {"a": ("http://localhost:2380",)}),
+        ("--listen-client-urls http://h:1,http://h:1/", "listen_client_urls", ("http://h:1",)),
+        ("--advertise-client-urls https://proxy:443", "advertise_client_urls", ("https://proxy:443",)),
+        ("--advertise-client-urls unix:///run/e.sock", "advertise_client_urls", ("unix:///run/e.sock",)),
+        ("--max-learners 3", "max_learners", 3),
+        ("--name a --name b --", "name", "b"),
+        ("--feature-gates InitialCorruptCheck=true", "experimental_initial_corrupt_check", True),
+        (
+            "--feature-gates LeaseCheckpoint=true --feature-gates LeaseCheckpointPersist=true",
+            "experimental_enable_lease_checkpoint",
+            True,
+        ),
+        (
+            f"{TLS} --client-cert-auth --listen-client-urls https://h:1,http://127.0.0.1:2",
+            "client_cert_auth",
+            True,
+        ),
+        ("--wal-dir= --discovery= --proxy off --pre-vote --enable-grpc-gateway=1", "name", "default"),
+    ],
+)
+def test_values_that_etcd_takes(line, field, value):
+    assert getattr(configured(line)[0], field) == value
+
+
+@pytest.mark.parametrize("flag", ["interval", "timeout"])
+def test_a_keepalive_time_of_zero_turns_pings_off(flag):
+    config, _ = configured(f"--grpc-keepalive-{flag} 0")
+    assert limits_of(config, Metrics(lambda: 0.0), None).keepalive.interval == float("inf")
+
+
+def test_feature_gates_without_effect_get_a_notice():
+    notices = configured("--feature-gates CompactHashCheck=true,SetMemberLocalAddr=false")[1]
+    assert [line.split()[1] for line in notices] == ["CompactHashCheck", "SetMemberLocalAddr"]
+
+
+@pytest.mark.parametrize(
+    ("line", "text"),
+    [
+        ("--wal-dir /wal", "put --data-dir on that disk"),
+        ("--discovery-srv example.com", "list the members in --initial-cluster"),
+        ("--discovery-password secret", "^--discovery-password is not supported"),
+        ("--proxy on", "--proxy=on is not supported"),
+        ("--pre-vote=false", "always uses pre-vote"),
+        ("--enable-grpc-gateway=false", "--listen-client-http-urls"),
+        ("--feature-gates Nope=true", "'Nope' is unknown; choose from InitialCorruptCheck"),
+        ("--feature-gates LeaseCheckpoint", "write LeaseCheckpoint=true or"),
+        ("--feature-gates InitialCorruptCheck=false --experimental-initial-corrupt-check", "contradicts"),
+        ("--tls-min-version TLS1.1", "use TLS1.2 or TLS1.3"),
+        ("--tls-min-version TLS1.3 --tls-max-version TLS1.2", "is above"),
+        ("--tls-max-version TLS1.2 --cipher-suites TLS_AES_128_GCM_SHA256", "no suite of that version"),
+        ("--peer-client-cert-file c", "must be given together"),
+        ("--listen-peer-urls unix://localhost:1", "it must be http://HOST:PORT"),
+        ("--listen-client-urls unix://", "it must be http://HOST:PORT"),
+        ("--listen-client-urls unixs://s", "unixs needs --cert-file"),
+        ("--max-learners -1", "0 or more"),
+        ("--auto-tls=yes", "use true or false"),
+        (
+            f"{TLS} --client-cert-auth --listen-client-urls https://h:1,http://h:2",
+            "http://h:2 cannot present",
+        ),
+        (
+            f"{TLS} --client-cert-auth --listen-client-urls https://h:1 --listen-client-http-urls http://h:2",
+            "http://h:2 cannot present",
+        ),
+    ],
+)
+def test_refusals_say_what_to_do(line, text):
+    with pytest.raises(ConfigError, match=text):
+        configured(line)
+
+
+def documented_rows():
+    for row in TABLE:
+        names = ", ".join(
+            f"`--{'[experimental-]' * (len(flag.names) - 1)}{flag.names[-1]}`" for flag in flags_in(row)
+        )
+        unless = f", unless `{row.harmless}`" if row.harmless else ""
+        note = re.sub("(--[a-z-]+)", r"`\1`", row.note)
+        yield f"| {names} | {row.treatment}{unless} | {note} |"
+
+
+def test_the_documentation_has_the_same_table():
+    page = (ROOT / "docs" / "replace-etcd.md").read_text(encoding="utf-8")
+    table = page.partition("\n## All flags\n")[2]
+    assert [line for line in table.splitlines() if line.startswith("| `--")] == list(documented_rows())
+    assert [gate for gate in FEATURE_GATES if f"`{gate}`" not in page] == []
