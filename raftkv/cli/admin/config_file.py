@@ -13,7 +13,7 @@ from typing import Any
 
 import yaml
 
-from raftkv.cli.admin.etcd_flags import ALL_FLAGS, Warn
+from raftkv.cli.admin.etcd_flags import ALL_FLAGS, NOTICE, Warn
 from raftkv.errors import ConfigError
 from raftkv.text import TextError, decode
 
@@ -129,7 +129,8 @@ def _flags(root: Any, warn: Warn) -> tuple[dict[str, str], dict[str, int]]:
         flag = ALL_FLAGS[name]
         if not (value := _value(name, key.value, node)):
             continue  # as in etcd's sample file, a key without a value is not set
-        if flags.setdefault(flag.name, value) != value:
+        has_effect = flag.row is None or flag.row.treatment is not NOTICE
+        if flags.setdefault(flag.name, value) != value and has_effect:
             raise _BadLine(
                 key, f"{key.value} already has another value at line {lines[flag.name]}; remove one"
             )

@@ -18,7 +18,7 @@ Warn = Callable[[str], None]
 
 
 class Treatment(StrEnum):
-    """What raftkv does with a flag."""
+    """The three ways in which raftkv treats a flag."""
 
     HONOURED = "honoured"
     NOTICE = "notice"

@@ -171,7 +171,7 @@ def _add_mirror(subparsers: Any) -> None:
     names = ("--dest-insecure-transport", "--dest-insecure-transport=true")
     text = "do not use the source's TLS options for the destination"
     add(*names, dest="dest_tls", action="store_const", const=False, help=text)
-    add("--dest-user", metavar="NAME[:PASSWORD]", help="user to authenticate as at the destination")
+    add("--dest-user", metavar="NAME[:PASSWORD]", help="user at the destination")
     add("--dest-password", metavar="PASSWORD", help="password for --dest-user (default: a prompt)")
     _add_max_txn_ops(parser)
 
