@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests import guardian
+from tests import examples, guardian
 from tests.programs import SKIP_PREFIX
 
 if "CI" not in os.environ:  # in CI, Hypothesis does this by itself
@@ -46,8 +46,9 @@ def pytest_addoption(parser):
     parser.addoption("--long", action="store_true", help="add the tests marked long, and try many more seeds")
 
 
-def pytest_configure():
-    """Restore SIGINT, which a background job ignores and would pass on to the processes that tests start."""
+def pytest_configure(config):
+    examples.load_profile(long=config.getoption("--long"))
+    # A background job ignores SIGINT, and would pass that on to the processes that tests start.
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
 

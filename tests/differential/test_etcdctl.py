@@ -28,6 +28,14 @@ CLIENTS: dict[str, Callable[[], Path]] = {"3.5.1": lambda: PINNED, "3.4": instal
 LEFT_OUT = [(name, "3.4") for name in ("get", "formats of leases", "usage")]
 """Sessions that would add little if they also ran with the older client."""
 
+OLDER_BY_DEFAULT = ("formats", "watch", "auth")
+"""The other sessions are repeated with the older client only under ``--long``."""
+
+
+def session_case(name: str, version: str) -> object:
+    is_repeat = version == "3.4" and name not in OLDER_BY_DEFAULT
+    return pytest.param(name, version, marks=[pytest.mark.long] if is_repeat else [])
+
 
 @pytest.fixture(scope="module")
 def clusters(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Cluster]]:
@@ -42,7 +50,12 @@ def clusters(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Cluster]
 
 @pytest.mark.parametrize(
     ("name", "version"),
-    [(name, version) for name in SESSIONS for version in CLIENTS if (name, version) not in LEFT_OUT],
+    [
+        session_case(name, version)
+        for name in SESSIONS
+        for version in CLIENTS
+        if (name, version) not in LEFT_OUT
+    ],
 )
 def test_session_matches_etcd(name: str, version: str, clusters: list[Cluster]) -> None:
     check_alike(lines_of(SESSIONS[name]), version, clusters)

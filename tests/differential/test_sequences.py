@@ -18,8 +18,8 @@ from tests.differential.systems import Pair, Run, Seen
 pytestmark = pytest.mark.e2e
 
 LINES = "4.2.forms 4.4.nested 4.5.compact 4.6.start 4.7.revoke"
-EXAMPLES, STEPS = 50, 20
-LONG_FACTOR = 20
+EXAMPLES, STEPS = 20, 20
+LONG_FACTOR = 50
 
 KEYS = st.sampled_from(["a", "a", "ab", "b", "c"])
 ENDS = st.sampled_from([None, None, ALL, "b", "c", "d", "a"])

@@ -29,6 +29,11 @@ pytestmark = pytest.mark.e2e
 
 SECONDS = 60
 
+etcd_only_if_long = pytest.mark.parametrize(
+    "cluster", ["raftkv", pytest.param("etcd", marks=pytest.mark.long)], indirect=True
+)
+"""For faults that other tests also inject into etcd."""
+
 
 @pytest.fixture(params=["raftkv", "etcd"])
 async def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Cluster]:
@@ -81,6 +86,7 @@ async def happened(cluster: Cluster, fault: Fault, seed: int = 1) -> dict[str, f
     return dict(effects)
 
 
+@etcd_only_if_long
 async def test_isolated_leader_is_replaced_and_rejoins_as_follower(cluster: Cluster) -> None:
     await put(cluster, "before")
     old = await targets.leader_of(cluster)
@@ -94,6 +100,7 @@ async def test_isolated_leader_is_replaced_and_rejoins_as_follower(cluster: Clus
     assert await put(cluster, "after") == 3
 
 
+@etcd_only_if_long
 async def test_processes_are_killed_paused_and_restarted(cluster: Cluster) -> None:
     kill = Kill("kill-all", targets.everyone)
     await kill.begin(cluster, Random(1))

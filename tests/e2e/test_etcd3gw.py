@@ -1,4 +1,4 @@
-"""No write of the third-party client etcd3gw is lost while the leader is killed repeatedly."""
+"""No write of the third-party client etcd3gw is lost while the leader is killed."""
 
 import os
 import signal
@@ -21,8 +21,6 @@ from urllib3.exceptions import NewConnectionError
 from raftkv.lab.cluster import LocalCluster, free_ports
 from raftkv.lab.cluster.processes import wait_until
 
-KEYS = 10_000
-KILLS = 3
 THREADS_PER_ENDPOINT = 3
 
 
@@ -38,10 +36,11 @@ class Write(NamedTuple):
 class Writers:
     """Threads that write numbered keys, retrying only writes that were certainly not sent."""
 
-    def __init__(self, ports: list[int]) -> None:
+    def __init__(self, ports: list[int], keys: int) -> None:
+        self.keys = keys
         self.writes: list[Write] = []
         self.failures: list[BaseException] = []
-        self._keys = iter(range(KEYS))
+        self._keys = iter(range(keys))
         self._lock = threading.Lock()
         self._ports = ports
         self._threads = [
@@ -127,11 +126,11 @@ def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
     cluster.down()
 
 
-def kill_the_leader_again_and_again(cluster: LocalCluster, writers: Writers) -> list[tuple[float, float]]:
+def kill_leaders(cluster: LocalCluster, writers: Writers, times: int) -> list[tuple[float, float]]:
     """Return, for each kill, a time just before the signal and a time after the process exited."""
     kills = []
-    for number in range(1, KILLS + 1):
-        due = KEYS * number // (KILLS + 1)
+    for number in range(1, times + 1):
+        due = writers.keys * number // (times + 1)
         assert wait_until(lambda due=due: writers.acknowledged() >= due, 120)
         leader = cluster.wait_healthy().leader
         kills.append(kill(cluster, leader))
@@ -189,31 +188,32 @@ def equal_contents(ports: list[int]) -> list[dict[str, Any]]:
 
 
 @pytest.mark.e2e
-def test_no_acknowledged_write_is_lost_while_the_leader_is_killed_three_times(
-    cluster: LocalCluster, capsys: pytest.CaptureFixture[str]
+def test_no_acknowledged_write_is_lost_while_the_leader_is_killed(
+    cluster: LocalCluster, long: bool, capsys: pytest.CaptureFixture[str]
 ) -> None:
     ports = [member.client_port for member in cluster.layout.members]
-    writers = Writers(ports)
+    keys, times = (10_000, 3) if long else (3_000, 1)
+    writers = Writers(ports, keys)
     writers.start()
     try:
-        kills = kill_the_leader_again_and_again(cluster, writers)
+        kills = kill_leaders(cluster, writers, times)
     finally:
         writers.join()
     in_flight = [sum(was_in_flight(write, *moments) for write in writers.writes) for moments in kills]
     outcomes = Counter(write.outcome for write in writers.writes)
     with capsys.disabled():
         sys.stdout.write(
-            f"\n{KEYS} keys, {KILLS} kills: acknowledged {outcomes['acknowledged']}, "
+            f"\n{keys} keys, {times} kills: acknowledged {outcomes['acknowledged']}, "
             f"unknown {outcomes['unknown']}, refused {outcomes['refused']}; "
             f"in flight at each kill: {in_flight}\n"
         )
 
-    assert len(in_flight) == KILLS
+    assert len(in_flight) == times
     assert all(in_flight), "a kill hit no write in flight"
     acknowledged = {write.key for write in writers.writes if write.outcome == "acknowledged"}
     unknown = {write.key for write in writers.writes if write.outcome == "unknown"}
-    assert len(acknowledged | unknown) == KEYS
-    assert len(acknowledged) > 0.9 * KEYS
+    assert len(acknowledged | unknown) == keys
+    assert len(acknowledged) > 0.9 * keys
 
     cluster.wait_healthy()
     pairs = {_decode(pair["key"]).decode(): pair for pair in equal_contents(ports)}

@@ -20,7 +20,7 @@ HOLDERS = 6
 _numbers = count()
 
 
-@pytest.fixture(scope="module", params=list(SYSTEMS))
+@pytest.fixture(scope="module", params=["raftkv", pytest.param("etcd", marks=pytest.mark.long)])
 def ports(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[int]]:
     with SYSTEMS[request.param](tmp_path_factory.mktemp(request.param)) as urls:
         yield [port for url in urls if (port := urlsplit(url).port)]

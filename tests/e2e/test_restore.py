@@ -76,7 +76,7 @@ def fill(place: Place) -> int:
     return revision_of(post(place, "/v3/kv/deleterange", {"key": text(b"key-03")}))
 
 
-@pytest.mark.parametrize("size", [1, 3])
+@pytest.mark.parametrize("size", [pytest.param(1, marks=pytest.mark.long), 3])
 def test_a_restored_cluster_has_the_data_at_its_revisions_and_takes_writes(
     tmp_path: Path, stack: ExitStack, size: int
 ) -> None:

@@ -75,7 +75,9 @@ def wait_healthy(certs: Path, *places: Place) -> None:
         assert wait_until(lambda place=place: is_healthy(place), SECONDS), place  # type: ignore[misc]
 
 
-@pytest.mark.parametrize("program", [RAFTKV, ETCD], ids=["raftkv", "etcd"])
+@pytest.mark.parametrize(
+    "program", [RAFTKV, pytest.param(ETCD, marks=pytest.mark.long)], ids=["raftkv", "etcd"]
+)
 def test_client_certificate_determines_the_user(program: Sequence[str], tmp_path: Path, certs: Path) -> None:
     """Both systems get the same files and flags."""
     place = at_https(tmp_path, "n1")

@@ -14,6 +14,8 @@ from tests.raft.explore import SCOPES, Explorer, Report, Scope, main
 from tests.raft.explore_hosts import TICK, Hosts, clone, freeze
 from tests.raft.mutants import CATALOGUE
 
+pytestmark = pytest.mark.slow
+
 
 def explored(mutant: str, scope: str = "deep") -> Report:
     return Explorer(CATALOGUE[mutant], SCOPES[scope]).run()

@@ -54,6 +54,7 @@ CLAIMS = [
 ]
 
 
+@pytest.mark.slow
 def test_figure2_core_passes_the_tests_of_basic_raft() -> None:
     """None of the listed tests may be deselected for a missing feature."""
     core = f"{HERE.parent.parent}/raftkv/raft/figure2.py:Figure2"
@@ -74,8 +75,8 @@ def test_figure2_core_passes_the_tests_of_basic_raft() -> None:
 
 
 @pytest.mark.parametrize("size", [1, 2, 3, 4, 5])
-def test_figure2_core_is_safe_and_live_in_random_schedules(size: int) -> None:
-    for seed in range(15):
+def test_figure2_core_is_safe_and_live_in_random_schedules(size: int, long: bool) -> None:
+    for seed in range(150 if long else 6):
         schedule = Schedule(size, slow_disks=seed % 3 > 0, seed=seed, make=SHORT, parts=Figure2.parts)
         try:
             play(schedule, random_choices(Random(seed), 300))

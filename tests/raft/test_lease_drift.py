@@ -131,19 +131,21 @@ def stale_read(slowness: float, make: CoreMaker = make_core, faults: Sequence[Fa
 @pytest.mark.parametrize("slowness", [1 / BOUND, 1.0, BOUND])
 def test_within_the_bound_no_read_is_stale(slowness: float, long: bool) -> None:
     """The isolated leader does serve reads from its lease, so the runs exercise the critical period."""
-    for seed in range(300 if long else 10):
+    for seed in range(300 if long else 4):
         clocks = Clocks(slowness, seed)
         clocks.run(FAULTS)
         assert clocks.served_alone > 0
 
 
 @pytest.mark.parametrize("slowness", [2.5, 3.0])
+@pytest.mark.slow
 def test_beyond_the_bound_stale_reads_are_detected(slowness: float) -> None:
     """Control: in the same runs, a far too slow clock does violate the invariant."""
     assert stale_read(slowness)
 
 
 @pytest.mark.parametrize(("mutant", "fault"), [(R5, Clocks.pause), (R7, Clocks.restart_voter)])
+@pytest.mark.slow
 def test_lease_bugs_are_detected_without_clock_drift(mutant: type[Raft], fault: Fault) -> None:
     """The mutants ignore a pause, and forget the promise not to vote after a restart."""
     assert stale_read(1.0, mutant, [fault])

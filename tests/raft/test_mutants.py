@@ -10,11 +10,17 @@ from tests.raft.claims import ELSEWHERE
 from tests.raft.mutants import CATALOGUE, FURTHER, L1
 from tests.tools.matrix import SEEDS, failing_claims, failing_schedule, failing_stories, main
 
+pytestmark = pytest.mark.slow
+
 FIRST = 20
 """Random schedules to try before the claims. They take about as long as all claims together."""
 
 
-@pytest.mark.parametrize("mutant", [*CATALOGUE.values(), *FURTHER.values()], ids=lambda core: core.__name__)
+LISTED = [pytest.param(mutant, marks=pytest.mark.long) for mutant in CATALOGUE.values()]
+"""Mutants that ``test_claims.py`` already shows to fail a claim."""
+
+
+@pytest.mark.parametrize("mutant", [*LISTED, *FURTHER.values()], ids=lambda core: core.__name__)
 def test_mutant_is_caught(mutant: type[Raft]) -> None:
     assert (
         next(failing_stories(mutant), None)
@@ -24,9 +30,9 @@ def test_mutant_is_caught(mutant: type[Raft]) -> None:
     ), f"survived: {mutant.__doc__}"
 
 
-def test_reference_core_passes_the_same_search() -> None:
+def test_reference_core_passes_the_same_search(long: bool) -> None:
     assert list(failing_stories(Raft)) == []
-    assert failing_schedule(Raft) is None
+    assert failing_schedule(Raft, range(SEEDS if long else FIRST)) is None
 
 
 def test_table_names_the_claim_that_catches_a_mutant(capsys: pytest.CaptureFixture[str]) -> None:

@@ -17,6 +17,12 @@ from raftkv.raft import Part
 from tests.raft.mutants import E1, R2, TermOfOldAnswers
 
 
+@pytest.fixture
+def effort(request: pytest.FixtureRequest) -> int:
+    """Factor on the number of schedules. A student's core, given by ``--core``, gets more."""
+    return 5 if request.config.getoption("--core", default=None) else 1
+
+
 class Drawn:
     """A list of choices with a short repr, because the printed script is more useful."""
 
@@ -62,11 +68,13 @@ def run_schedule(make: CoreMaker, size: int, slow_disks: bool, seed: int, drawn:
         raise
 
 
-def test_hypothesis_schedules_are_safe_and_live(make: CoreMaker, long: bool) -> None:
+@pytest.mark.slow
+def test_hypothesis_schedules_are_safe_and_live(make: CoreMaker, effort: int, long: bool) -> None:
     """``--long`` generates different schedules on each run."""
-    try_schedules(make, 5000 if long else 250, choices(150, 300), derandomize=not long)
+    try_schedules(make, 5000 if long else 50 * effort, choices(150, 300), derandomize=not long)
 
 
+@pytest.mark.slow
 def test_failure_is_shrunk_to_a_short_reproducing_script() -> None:
     """The script printed with the error reproduces the same violation."""
     with pytest.raises(RuleViolated) as broken:
@@ -84,10 +92,10 @@ def test_failure_is_shrunk_to_a_short_reproducing_script() -> None:
 
 
 @pytest.mark.parametrize("size", [1, 2, 3, 4, 5])
-def test_seeded_schedules_are_safe_and_live(size: int, make: CoreMaker, long: bool) -> None:
+def test_seeded_schedules_are_safe_and_live(size: int, make: CoreMaker, effort: int, long: bool) -> None:
     """The same from plain seeds: many more steps in the same time, without shrinking."""
     parts = parts_of(make)
-    for seed in range(6000 if long else 120):
+    for seed in range(6000 if long else 24 * effort):
         lease_reads = Part.LEASE_READS in parts and seed % 4 == 3
         schedule = Schedule(
             size,
@@ -106,9 +114,11 @@ def test_seeded_schedules_are_safe_and_live(size: int, make: CoreMaker, long: bo
 
 @pytest.mark.needs(Part.PRE_VOTE, Part.CHECK_QUORUM)
 @pytest.mark.parametrize("size", [3, 4, 5])
-def test_partly_isolated_member_does_not_disrupt_the_others(size: int, make: CoreMaker, long: bool) -> None:
+def test_partly_isolated_member_does_not_disrupt_the_others(
+    size: int, make: CoreMaker, effort: int, long: bool
+) -> None:
     """§4.2.3, §6.2, §9.6: some of its links permanently drop all messages, in one direction or both."""
-    for seed in range(1000 if long else 12):
+    for seed in range(1000 if long else 4 * effort):
         schedule = Schedule(size, slow_disks=seed % 2 > 0, seed=seed, make=make, parts=parts_of(make))
         try:
             play_around(schedule, random_choices(Random(seed), 200), seed)
@@ -118,6 +128,7 @@ def test_partly_isolated_member_does_not_disrupt_the_others(size: int, make: Cor
 
 
 @pytest.mark.parametrize("mutant", [R2, TermOfOldAnswers])
+@pytest.mark.slow
 def test_script_of_a_failing_schedule_reproduces_the_violation(mutant: CoreMaker) -> None:
     schedule, broken = first_failure(mutant)
     replay = Story(mutant)

@@ -10,6 +10,7 @@ from raftkv.errors import InvalidRequest
 from raftkv.schema.go_errors import MAX_TOKENS, stream_error, text_error
 from raftkv.schema.json_decode import decode
 from raftkv.schema.kv import PutRequest
+from tests.examples import scaled
 
 CASES = {
     '{"key":"Zm9v"': "unexpected EOF",
@@ -77,7 +78,7 @@ json_values = st.recursive(
 
 
 @given(json_values)
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=scaled(100), deadline=None)
 def test_valid_json_has_no_error_and_truncated_json_has_one(value: object) -> None:
     text = json.dumps(value).encode()
     assert stream_error(text) is None

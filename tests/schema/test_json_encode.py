@@ -20,6 +20,7 @@ from raftkv.schema.kv import (
     TxnResponse,
 )
 from raftkv.schema.maintenance import StatusResponse
+from tests.examples import scaled
 
 HEADER = ResponseHeader(15118495548433857066, 13668033151171901709, 2, 2)
 HEADER_TEXT = (
@@ -112,6 +113,6 @@ requests = st.builds(
 
 
 @given(requests)
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=scaled(100), deadline=None)
 def test_encoding_round_trips(request: RangeRequest) -> None:
     assert decode(RangeRequest, encode(request)) == request

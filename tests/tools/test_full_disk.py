@@ -81,10 +81,11 @@ async def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncItera
 
 
 @pytest.mark.e2e
-@pytest.mark.parametrize("role", ["follower", "leader"])
+@pytest.mark.parametrize("role", [pytest.param("follower", marks=pytest.mark.long), "leader"])
 async def test_member_with_a_full_disk_refuses_writes_still_votes_and_recovers(
     cluster: InProcessCluster, role: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    """A full leader steps down, so its run also covers a full follower."""
     lines: list[str] = []
     await run_scenario(cluster, role, lines.append)
     with capsys.disabled():

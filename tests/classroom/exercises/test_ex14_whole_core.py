@@ -36,7 +36,9 @@ def variant(directory, *members):
     return file
 
 
-@pytest.mark.parametrize("choices", CHOICES)
+@pytest.mark.parametrize(
+    "choices", [CHOICES[0], pytest.param(CHOICES[1], marks=pytest.mark.long), CHOICES[2]]
+)
 def test_legal_choices_pass(choices, tmp_path):
     card = check(14, variant(tmp_path, choices))
     assert card is None, text(card)

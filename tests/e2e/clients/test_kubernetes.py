@@ -13,7 +13,7 @@ import pytest
 
 from tests.e2e.apiserver import Compactor, Leases, Object, Storage, TooOld, changes, prefix_of, watch
 from tests.e2e.grpc_api import Client
-from tests.e2e.kubernetes import SYSTEMS, Size, soak
+from tests.e2e.kubernetes import Size, soak
 
 pytestmark = pytest.mark.e2e
 
@@ -178,7 +178,7 @@ async def test_objects_with_the_same_ttl_share_a_lease(storages: list[Storage]) 
     await watching.end()
 
 
-@pytest.mark.parametrize("system", list(SYSTEMS))
+@pytest.mark.parametrize("system", ["raftkv", pytest.param("etcd", marks=pytest.mark.long)])
 def test_every_watcher_sees_every_change_once_and_in_order(system: str, tmp_path: Path, long: bool) -> None:
     found, done = soak(system, tmp_path, Size(10_000 if long else 200))
     assert found == [], done

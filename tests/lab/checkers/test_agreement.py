@@ -5,10 +5,11 @@ from hypothesis import HealthCheck, assume, event, given, settings
 from hypothesis import strategies as st
 
 from raftkv.lab.checkers import MvccKv, Operation, Outcome, Validity, check, parse_history, write_history
+from tests.examples import scaled
 from tests.lab.checkers.brute_force import linearizable
 from tests.lab.checkers.generated import MODELS, histories
 
-MANY = settings(max_examples=300, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+MANY = settings(max_examples=scaled(300), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 
 
 @pytest.mark.parametrize("name", sorted(MODELS))

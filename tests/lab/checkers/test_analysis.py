@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from raftkv.lab.checkers import CasRegister, Kv, KvAppend, MvccKv, Operation, Outcome, Validity, check
 from raftkv.lab.checkers.linearizability.check import FIRST_PORTION, relevant
 from raftkv.lab.checkers.linearizability.register_analysis import RegisterAnalysis
+from tests.examples import scaled
 from tests.lab.checkers.brute_force import linearizable
 from tests.lab.checkers.generated import histories
 
@@ -70,7 +71,7 @@ def test_a_wiped_register_is_invalid_among_many_indeterminate_writes():
 
 
 @given(history=histories("cas-register"), initial=st.sampled_from([None, 0]))
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=scaled(300), deadline=None)
 def test_a_stale_read_is_only_found_where_there_is_no_order(history, initial):
     model = CasRegister(initial)
     part = [one for one in relevant(history, model) if one.input[1] == "a"]
@@ -83,7 +84,7 @@ class OwnRegister(CasRegister):
 
 
 @given(history=histories("cas-register", most=20))
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=scaled(200), deadline=None)
 def test_the_analysis_does_not_change_the_verdict(history):
     assert check(history, CasRegister()).validity is check(history, OwnRegister()).validity
 

@@ -17,8 +17,9 @@ from raftkv.lab.checkers import (
     check_set,
     count_set,
 )
+from tests.examples import scaled
 
-MANY = settings(max_examples=300, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+MANY = settings(max_examples=scaled(300), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 LAGS = st.sampled_from([0, 0, 1, 2, 5, 9, 14])
 
 
@@ -195,7 +196,7 @@ def test_correct_counter_is_valid(history: list[Operation]) -> None:
 
 
 @given(data=st.data())
-@settings(MANY, max_examples=600)
+@settings(MANY, max_examples=scaled(600))
 def test_set_verdict_matches_brute_force(data: st.DataObject) -> None:
     history = data.draw(executions("set"))
     for _ in range(data.draw(st.sampled_from([0, 1, 1, 2]))):
@@ -234,7 +235,7 @@ def has_order(left: list[Operation], held: frozenset[int]) -> bool:
 
 @pytest.mark.parametrize("fault", ["lost", "resurrected", "twice"])
 @given(history=executions("set"), data=st.data())
-@settings(MANY, max_examples=40)
+@settings(MANY, max_examples=scaled(40))
 def test_every_injected_set_fault_is_found(fault: str, history: list[Operation], data: st.DataObject) -> None:
     elements: Any = history[-1].output
     if fault == "resurrected":
@@ -250,7 +251,7 @@ def test_every_injected_set_fault_is_found(fault: str, history: list[Operation],
 
 @pytest.mark.parametrize("change", [-1, 1])
 @given(history=executions("counter"))
-@settings(MANY, max_examples=40)
+@settings(MANY, max_examples=scaled(40))
 def test_a_lost_or_doubled_increment_is_found(change: int, history: list[Operation]) -> None:
     seen: Any = history[-1].output
     history = [*history, add(1, 70, 71), read(seen + 1, 80, 81), read(seen + 1 + change * 20, 90, 91)]

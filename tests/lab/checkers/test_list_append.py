@@ -8,9 +8,10 @@ from hypothesis import strategies as st
 
 from raftkv.lab.checkers import HistoryError, Operation, Outcome, Validity, check_list_append
 from raftkv.lab.checkers.elle.list_append import is_serializable
+from tests.examples import scaled
 from tests.lab.checkers.lists import KEYS, changed_executions, executions, has_order, txns
 
-MANY = settings(max_examples=200, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+MANY = settings(max_examples=scaled(200), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 
 FOUND = {
     "G0": ["0 0-9 x+1 y+1", "1 0-9 x+2 y+2", "2 0-9 x=1,2 y=2,1"],
@@ -168,7 +169,7 @@ def test_correct_system_is_valid(history: list[Operation]) -> None:
 
 
 @given(history=changed_executions())
-@settings(MANY, max_examples=600)
+@settings(MANY, max_examples=scaled(600))
 def test_verdict_matches_brute_force(history: list[Operation]) -> None:
     verdict = check_list_append(history)
     wanted = has_order(history, strict=True)
@@ -187,7 +188,7 @@ def read_again(history: list[Operation], key: str, elements: tuple[Any, ...]) ->
     "fault", ["lost", "stale", "doubled", "garbage", "turned", "failed", "half", "undone"]
 )
 @given(history=executions(most=8), data=st.data())
-@settings(MANY, max_examples=60)
+@settings(MANY, max_examples=scaled(60))
 def test_every_injected_fault_is_found(fault: str, history: list[Operation], data: st.DataObject) -> None:
     final: Any = history[-1].output
     lists = {key: elements for _, key, elements in final}

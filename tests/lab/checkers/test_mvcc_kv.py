@@ -18,6 +18,7 @@ from raftkv.schema.kv import (
     TxnRequest,
 )
 from raftkv.server.state.mvcc.store import Store as RealStore
+from tests.examples import scaled
 from tests.lab.checkers.generated import REQUESTS
 
 
@@ -47,7 +48,7 @@ def as_txn(request: tuple[Any, ...]) -> tuple[Any, ...]:
 
 
 @given(requests=st.lists(REQUESTS["mvcc-kv"], max_size=20))
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=scaled(150), deadline=None)
 def test_the_model_answers_as_the_store_does(requests: list[tuple[Any, ...]]) -> None:
     store, state = RealStore(), MvccKv().initial
     for request in map(as_txn, requests):

@@ -7,6 +7,7 @@ from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
 from raftkv.lab.checkers import Change, WatchEvent, WatchReply, WatchStream
+from tests.examples import scaled
 from tests.lab.checkers.watching import ALL, changes_of, check, events_of, names, note, refusal, watch
 
 KEYS = (b"a", b"b", b"ba", b"c")
@@ -83,7 +84,7 @@ def replies_of(draw: Draw, events: list[WatchEvent], start: int) -> tuple[list[W
     return replies, seen
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=scaled(150), deadline=None)
 @given(served())
 def test_correct_server_is_valid(case: Served) -> None:
     verdict = check(case.changes, *case.streams, compacted=case.compacted)
@@ -191,14 +192,14 @@ BUGS: dict[str, Callable[[Draw, Groups, list[Change]], list[WatchReply]]] = {
 }
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=scaled(200), deadline=None)
 @given(broken())
 def test_injected_fault_is_named(case: tuple[list[Change], Broken]) -> None:
     changes, (stream, guarantee) = case
     assert guarantee in names(check(changes, stream))
 
 
-@settings(max_examples=50, deadline=None)
+@settings(max_examples=scaled(50), deadline=None)
 @given(writes(), st.data())
 def test_another_value_is_not_reliable(done: Any, data: st.DataObject) -> None:
     changes = changes_of(done)

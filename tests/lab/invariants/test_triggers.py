@@ -52,8 +52,8 @@ def test_correct_core_violates_no_untriggered_invariant() -> None:
 
 
 @pytest.mark.parametrize("mutant", [*CATALOGUE.values(), *FURTHER.values()], ids=lambda core: core.__name__)
-def test_no_mutant_violates_an_untriggered_invariant(mutant: type[Raft]) -> None:
-    play_some(mutant, range(4))
+def test_no_mutant_violates_an_untriggered_invariant(mutant: type[Raft], long: bool) -> None:
+    play_some(mutant, range(8 if long else 2))
 
 
 def test_every_invariant_has_a_trigger() -> None:

@@ -17,6 +17,7 @@ from raftkv.lab.sim.scenario import (
     format_scenario,
     parse_scenario,
 )
+from tests.examples import scaled
 
 MEMBERS = st.integers(1, 9).map(lambda number: f"n{number}")
 TIMES = st.integers(0, 60_000).map(lambda milliseconds: milliseconds / 1000)
@@ -56,7 +57,7 @@ SCENARIOS = st.builds(
 
 
 @given(SCENARIOS)
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=scaled(150), deadline=None)
 def test_format_and_parse_round_trip(scenario: Scenario) -> None:
     assert parse_scenario(format_scenario(scenario)) == scenario
 

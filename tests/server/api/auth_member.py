@@ -1,7 +1,7 @@
 """A member with users and all endpoints, and the tokens that ``auth_matrix`` presents to it."""
 
 import tempfile
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from random import Random
@@ -13,17 +13,6 @@ from aiohttp import web
 
 from raftkv.lab.faults.control import FaultController
 from raftkv.lab.faults.endpoint import FaultEndpoint, Token
-from raftkv.schema.auth import (
-    AuthEnableRequest,
-    AuthRoleAddRequest,
-    AuthRoleGrantPermissionRequest,
-    AuthUserAddRequest,
-    AuthUserGrantRoleRequest,
-    Permission,
-    PermissionType,
-)
-from raftkv.schema.kv import PutRequest
-from raftkv.schema.lease import LeaseGrantRequest
 from raftkv.server import api
 from raftkv.server.api.call_metrics import PATHS
 from raftkv.server.api.debug.endpoints import DebugEndpoints
@@ -36,6 +25,7 @@ from raftkv.server.runtime.metrics import Traffic
 from raftkv.server.state.auth.store import MEMBER
 from raftkv.trace import discard
 from tests.server.service.fake_node import FakeNode
+from tests.server.state.auth.users import users
 
 SIMPLE, SIGNED = "simple", "JWT"
 """Token providers."""
@@ -141,20 +131,6 @@ def router_of(node: FakeNode, events: EventBus) -> api.Router:
     )
     router._endpoints |= dict.fromkeys(DebugEndpoints(node).routes, stub_endpoint)  # type: ignore[arg-type]
     return router
-
-
-def users() -> Iterable[Any]:
-    """Yield the requests that create the users and their test data."""
-    for name in ("root", "stranger", "ann", "operator"):
-        yield AuthUserAddRequest(name, hashedPassword="x")
-    yield AuthRoleAddRequest("a")
-    yield AuthRoleGrantPermissionRequest("a", Permission(PermissionType.READWRITE, b"a", b"b"))
-    yield AuthUserGrantRoleRequest("root", "root")
-    yield AuthUserGrantRoleRequest("operator", "root")
-    yield AuthUserGrantRoleRequest("ann", "a")
-    yield LeaseGrantRequest(60, 7)
-    yield PutRequest(b"a/7", b"1", 7)
-    yield AuthEnableRequest()
 
 
 @asynccontextmanager

@@ -13,8 +13,8 @@ from raftkv.server.service import LeaseService
 from raftkv.server.service import lease as lease_module
 from raftkv.server.state.auth.store import MEMBER, Principal
 from raftkv.server.state.mvcc.bounds import BoundsSet
-from tests.server.api.auth_member import users
 from tests.server.service.fake_node import FakeNode
+from tests.server.state.auth.users import users
 
 SLICE, KEYS = 10, 100
 

@@ -10,6 +10,7 @@ from raftkv.server.state import dedup as sessions
 from raftkv.server.state.commands import RequestId
 from raftkv.server.state.dedup import MAX_BOOTS, WINDOW, Sessions
 from raftkv.server.state.sections import unpack_block
+from tests.examples import scaled
 
 
 def admit(table: Sessions, *sequences: int, boot: int = 1, member: int = 1) -> list[bool]:
@@ -81,7 +82,7 @@ def test_numbers_skipped_after_a_full_window_are_admitted_when_they_arrive(start
     assert not any(admit(table, *range(last - 100, last + 21)))
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=scaled(300), deadline=None)
 @given(st.lists(st.tuples(st.integers(1, 3), st.integers(-9, 9)), max_size=60), st.integers(0, 9))
 def test_any_arrival_order_matches_a_model(arrivals: list[tuple[int, int]], start: int) -> None:
     """The model uses plain sets, with a window of 8 numbers and 2 boots."""

@@ -27,6 +27,7 @@ from raftkv.server.state.mvcc.txn import OpenTxn
 from raftkv.server.state.mvcc.versions import ChangeLog
 from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.state.watch.watchers import Watches
+from tests.examples import scaled
 from tests.server.state.auth.test_store import applier  # noqa: F401 - a fixture
 from tests.server.state.mvcc.test_store_model import DELETES, LEASES, PUTS, TXNS
 from tests.server.state.requests import EVERYTHING, delete, nested, put, read
@@ -122,7 +123,7 @@ def observed(machine):
     }
 
 
-@settings(max_examples=150, deadline=None, suppress_health_check=list(HealthCheck))
+@settings(max_examples=scaled(150), deadline=None, suppress_health_check=list(HealthCheck))
 @given(history=HISTORY, request=SLICED, slice_keys=st.integers(1, 3))
 @example(
     history=[DeleteRangeRequest(b"b"), CompactionRequest(10)],

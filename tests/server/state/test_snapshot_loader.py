@@ -18,6 +18,7 @@ from raftkv.server.state.membership import MemberInfo, encode_members
 from raftkv.server.state.mvcc.dump import CHANGES, HEADER, VERSIONS
 from raftkv.server.state.sections import Block, pack_block
 from raftkv.server.state.snapshot import SnapshotLoader
+from tests.examples import scaled
 from tests.server.state.snapshots import Recorded, load
 
 Version = tuple[Any, ...]
@@ -218,7 +219,7 @@ FIELDS = st.lists(
 LOOKALIKES = st.tuples(st.integers(-1, 3), st.lists(FIELDS | FIELDS.map(tuple), max_size=4))
 
 
-@settings(max_examples=400, deadline=None)
+@settings(max_examples=scaled(400), deadline=None)
 @given(st.data())
 def test_arbitrary_block_bytes_are_loaded_or_rejected(data: st.DataObject) -> None:
     """Only the two typed errors may be raised, and whatever loads must be readable."""

@@ -14,6 +14,7 @@ from raftkv.server.state.mvcc.versions import KEY, MOD
 from raftkv.server.state.sections import Block
 from raftkv.server.state.snapshot import SnapshotLoader, SnapshotView
 from raftkv.server.state.state import State
+from tests.examples import scaled
 from tests.server.state.requests import EVERYTHING, delete, put
 from tests.server.state.snapshots import (
     KEYS,
@@ -114,7 +115,7 @@ class SnapshotsOfALiveMachine(RuleBasedStateMachine):
 
 
 SnapshotsOfALiveMachine.TestCase.settings = settings(
-    max_examples=150,
+    max_examples=scaled(150),
     stateful_step_count=40,
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow, HealthCheck.filter_too_much],

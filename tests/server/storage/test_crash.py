@@ -27,6 +27,7 @@ from tests.server.storage.logs import (
 )
 
 
+@pytest.mark.slow
 async def test_power_loss_at_any_io_call_recovers_what_was_acknowledged() -> None:
     table = await check_power_losses(crash_points())
     assert set(table.points) == {*WRITE_CALLS, *READ_CALLS}, "every kind of I/O call is hit"
@@ -48,9 +49,9 @@ async def test_crash_script_covers_every_wal_operation() -> None:
     assert run.acknowledged.snapshots == (ref(312, 12),)
 
 
-async def test_data_of_a_killed_process_is_durable_after_open() -> None:
+async def test_data_of_a_killed_process_is_durable_after_open(long: bool) -> None:
     """Unsynced data is in the page cache. A power loss after ``open`` must not lose it."""
-    async for disk, run in crash_points():
+    async for disk, run in crash_points(stride=1 if long else 3):
         after = disk.kill()
         first = await recover(after, run)
         if first is None:
@@ -60,15 +61,15 @@ async def test_data_of_a_killed_process_is_durable_after_open() -> None:
         await recover(after.power_loss(Outcome.NOTHING), later)
 
 
-async def test_second_crash_during_recovery_changes_nothing() -> None:
+async def test_second_crash_during_recovery_changes_nothing(long: bool) -> None:
     chosen = cycle(OUTCOMES)
-    async for disk, run in crash_points(stride=5):
+    async for disk, run in crash_points(stride=5 if long else 17):
         outcome, seed = next(chosen)
         await crash_while_recovering(disk, run, outcome, seed)
 
 
-async def test_recovered_wal_accepts_new_saves() -> None:
-    async for disk, _ in crash_points(stride=3):
+async def test_recovered_wal_accepts_new_saves(long: bool) -> None:
+    async for disk, _ in crash_points(stride=3 if long else 11):
         after = disk.power_loss(Outcome.SECTORS, len(disk.steps))
         if not await Wal.exists(after, DIRECTORY):
             continue

@@ -12,6 +12,7 @@ from raftkv.server.storage import wal as wal_module
 from raftkv.server.storage.records import MARKER_BYTES, BatchHeader, encode_batch
 from raftkv.server.storage.segments import segment_name
 from raftkv.server.storage.wal import Wal
+from tests.examples import scaled
 from tests.server.storage.damage import (
     MARKED_STEPS,
     RELEASED_STEPS,
@@ -48,6 +49,7 @@ EVERYTHING = {
 
 
 @pytest.mark.parametrize("steps", [STEPS, RELEASED_STEPS], ids=["whole", "released"])
+@pytest.mark.slow
 async def test_bit_flip_is_refused_unless_it_is_in_the_last_batch(
     steps: tuple[Step, ...],
 ) -> None:
@@ -59,6 +61,7 @@ async def test_bit_flip_is_refused_unless_it_is_in_the_last_batch(
 
 
 @pytest.mark.parametrize("steps", [STEPS, RELEASED_STEPS], ids=["whole", "released"])
+@pytest.mark.slow
 async def test_zeroed_bytes_are_refused_unless_they_are_in_the_last_batch(
     steps: tuple[Step, ...],
 ) -> None:
@@ -217,6 +220,7 @@ async def test_every_prefix_of_the_last_batch_is_a_torn_tail() -> None:
 
 
 @pytest.mark.parametrize("steps", [STEPS, RELEASED_STEPS], ids=["whole", "released"])
+@pytest.mark.slow
 async def test_truncated_file_is_refused_unless_only_unused_space_is_lost(
     steps: tuple[Step, ...],
 ) -> None:
@@ -296,7 +300,7 @@ def _forge_version(disk: SimDisk, version: int) -> None:
     disk.settle()
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=scaled(150), deadline=None)
 @given(
     patches=st.lists(
         st.tuples(st.integers(0, SEGMENT - 1), st.binary(min_size=1, max_size=80)), min_size=1, max_size=6

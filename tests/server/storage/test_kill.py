@@ -10,6 +10,8 @@ from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.wal import Wal
 from tests.server.storage.logs import DIRECTORY, entry
 
+pytestmark = pytest.mark.slow
+
 SAVER = """
 import asyncio
 from tests.server.storage.logs import DIRECTORY, append, create

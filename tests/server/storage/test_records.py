@@ -30,6 +30,7 @@ from raftkv.server.storage.records import (
 )
 from raftkv.server.storage.replay import Replay
 from raftkv.server.storage.snapshot_format import SnapshotRef
+from tests.examples import scaled
 from tests.server.storage.logs import ref
 
 MARKER = b"\x01\x02\x03\x04\x05\x06\x07\x08"
@@ -221,7 +222,7 @@ RECORDS = st.one_of(
 )
 
 
-@settings(max_examples=500)
+@settings(max_examples=scaled(500))
 @given(st.one_of(st.binary(max_size=300), st.lists(RECORDS, max_size=8).map(b"".join)))
 def test_any_records_give_entries_in_order_or_a_typed_error(payload: bytes) -> None:
     try:

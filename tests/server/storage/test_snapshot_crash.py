@@ -13,6 +13,8 @@ from raftkv.server.storage.snapshots import SnapshotDirectory, UnpublishedSnapsh
 from tests.server.storage.crashes import OUTCOMES
 from tests.server.storage.snapshot_crashes import KINDS, check_crashes
 
+pytestmark = pytest.mark.slow
+
 Patch = pytest.MonkeyPatch
 
 

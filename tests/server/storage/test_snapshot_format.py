@@ -20,6 +20,7 @@ from raftkv.server.storage.snapshot_format import (
     SnapshotEncoder,
     SnapshotMeta,
 )
+from tests.examples import scaled
 
 META = SnapshotMeta(0xC1, Snapshot(10, 2, Configuration((1, 2), (3,), (9, 2**64 - 1))), 5, -1, 7)
 BLOCKS = [
@@ -81,7 +82,7 @@ ANY_BLOCKS = st.lists(
 )
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=scaled(200), deadline=None)
 @given(METAS, ANY_BLOCKS, st.integers(1, 300))
 def test_every_snapshot_reads_as_it_was_written(meta: SnapshotMeta, blocks: list[Block], step: int) -> None:
     assert decoded(b"".join(pieces(meta, blocks)), step) == (meta, blocks)
@@ -221,7 +222,7 @@ FRAGMENTS = st.one_of(
 )
 
 
-@settings(max_examples=400, deadline=None)
+@settings(max_examples=scaled(400), deadline=None)
 @given(st.sampled_from([b"", pieces()[0]]), st.lists(FRAGMENTS, max_size=5), st.integers(1, 60))
 def test_any_bytes_are_a_snapshot_or_refused(start: bytes, parts: list[bytes], step: int) -> None:
     """Valid frames in any order raise only the typed errors."""

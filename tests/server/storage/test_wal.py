@@ -13,6 +13,7 @@ from raftkv.raft.types import Entry, HardState
 from raftkv.server.storage.disk import Disk
 from raftkv.server.storage.segments import segment_name
 from raftkv.server.storage.wal import Recovered, Wal
+from tests.examples import scaled
 from tests.server.storage.logs import (
     DIRECTORY,
     FIRST_ENTRIES,
@@ -326,7 +327,7 @@ WRITES = st.one_of(
 )
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=scaled(150), deadline=None)
 @given(
     saves=st.lists(st.lists(WRITES, min_size=1, max_size=3), min_size=1, max_size=12),
     crash_at=st.integers(14, 80),

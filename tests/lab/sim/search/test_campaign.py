@@ -102,11 +102,13 @@ def test_dead_workers_end_the_campaign() -> None:
         next(run_seeds(FAST, count(), Lost(), 1))
 
 
-def test_worker_processes_give_the_same_digests() -> None:
+@pytest.mark.parametrize("job", [FAST, pytest.param(Job(), marks=pytest.mark.long)], ids=["short", "whole"])
+def test_worker_processes_give_the_same_digests(job: Job) -> None:
     """Each process has its own hash seed."""
-    here = {one.seed: one.digest for one in run_seeds(Job(), iter(range(2)), InlineExecutor(), 1)}
+    results = run_seeds(job, iter(range(2)), InlineExecutor(), 1, keep_going=True)
+    here = {one.seed: one.digest for one in results}
     with local_executor(2) as pool:
-        there = {one.seed: one.digest for one in run_seeds(Job(), iter(range(2)), pool, 3)}
+        there = {one.seed: one.digest for one in run_seeds(job, iter(range(2)), pool, 3, keep_going=True)}
     assert here == there
     assert len(set(here.values())) == 2
 

@@ -38,10 +38,11 @@ def test_same_seed_gives_the_same_scenario_and_other_seeds_differ() -> None:
     assert len({format_scenario(scenario) for scenario in generated()}) == len(generated())
 
 
-def test_every_scenario_round_trips_through_text() -> None:
+def test_every_scenario_round_trips_through_text(long: bool) -> None:
     driver = Driver(World(Scenario(), loop := SimLoop()))
     for scenario in generated():
         driver.check(scenario.faults)
+    for scenario in generated() if long else generated()[:40]:
         assert parse_scenario(format_scenario(scenario)) == scenario
     loop.close()
 
@@ -97,7 +98,7 @@ def test_bit_rot_hits_only_a_fixed_minority() -> None:
         assert len(corrupted) <= (scenario.nodes - 1) // 2
 
 
-def test_beyond_profile_corrupts_any_number_of_disks_in_every_way() -> None:
+def test_beyond_profile_corrupts_any_number_of_disks_in_every_way(long: bool) -> None:
     """The usual faults are generated as well, less often."""
     scenarios = [generate_scenario(seed, BEYOND, nodes) for seed in range(60) for nodes in (3, 5)]
     damages = [[fault for fault in one.faults if fault.kind == "damage"] for one in scenarios]
@@ -110,8 +111,9 @@ def test_beyond_profile_corrupts_any_number_of_disks_in_every_way() -> None:
     assert ways == {(where, way) for where in ("wal", "snapshot") for way in DAMAGE_KINDS}
     usual = {fault.kind for one in scenarios for fault in one.faults} - {"damage", "crash", "kill", "start"}
     assert len(usual) > 10 and "rot" not in usual
-    for scenario in scenarios:
-        assert scenario.beyond_repair and parse_scenario(format_scenario(scenario)) == scenario
+    assert all(scenario.beyond_repair for scenario in scenarios)
+    for scenario in scenarios if long else scenarios[:10]:
+        assert parse_scenario(format_scenario(scenario)) == scenario
     assert not any(scenario.beyond_repair for scenario in generated())
 
 

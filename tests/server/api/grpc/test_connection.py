@@ -33,6 +33,7 @@ from raftkv.server.api.grpc.receivers import DiscardReceiver
 from raftkv.server.api.grpc.stream import StartCall, Stream
 from raftkv.server.api.limits import DEFAULT_KEEPALIVE
 from raftkv.server.config import Config
+from tests.examples import scaled
 from tests.server.api.grpc.raw import HEADERS, RawConnection, answer_to, connected, framed
 from tests.server.service.fake_node import FakeNode
 
@@ -616,7 +617,7 @@ def test_pings_are_allowed_after_data_or_a_pause() -> None:
     assert pings(1, 0) == [False]
 
 
-@settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=scaled(60), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(
     pieces=st.lists(
         st.binary(max_size=40)

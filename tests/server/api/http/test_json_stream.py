@@ -11,6 +11,7 @@ from raftkv.errors import InvalidRequest
 from raftkv.schema.go_errors import stream_error
 from raftkv.server.api.http import json_stream
 from raftkv.server.api.http.json_stream import CHECKED_BYTES, MAX_BRACKETS, JsonSplitter
+from tests.examples import scaled
 
 VALUES = st.recursive(
     st.none() | st.booleans() | st.integers() | st.text(),
@@ -28,7 +29,7 @@ def values_of(*pieces: bytes) -> list[bytes]:
     return [*found, *([rest] if (rest := values.rest()) else [])]
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=scaled(300), deadline=None)
 @given(
     values=st.lists(VALUES, max_size=5),
     cuts=st.lists(st.integers(0, 400), max_size=8),

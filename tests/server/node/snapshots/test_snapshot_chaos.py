@@ -1,6 +1,10 @@
 """A short run of random crashes and partitions with frequent snapshots; see ``snapshot_chaos``."""
 
+import pytest
+
 from tests.server.node.snapshots.snapshot_chaos import Chaos
+
+pytestmark = pytest.mark.slow
 
 
 async def test_no_acknowledged_write_is_lost_under_crashes_and_partitions() -> None:

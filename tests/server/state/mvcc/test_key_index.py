@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from raftkv.server.state.mvcc import key_index, versions
 from raftkv.server.state.mvcc.key_index import KeyIndex, after
 from raftkv.server.state.mvcc.versions import ChangeLog, Version, deletion
+from tests.examples import scaled
 
 KEYS = st.binary(max_size=2)
 
@@ -26,7 +27,7 @@ def same(index: KeyIndex[int], model: dict[bytes, int], start: bytes, end: bytes
     assert index.get(start) == model.get(start)
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=scaled(200), deadline=None)
 @given(
     bulk=st.sets(KEYS),
     steps=st.lists(st.tuples(KEYS, st.booleans())),
@@ -109,7 +110,7 @@ def test_old_changes_are_dropped_in_bounded_steps() -> None:
     assert len(log.read((0, 0), 100, 100)) == 1
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=scaled(200), deadline=None)
 @given(
     before=st.lists(st.tuples(KEYS, st.booleans()), max_size=80),
     between=st.lists(st.tuples(KEYS, st.booleans()), max_size=30),

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Any
 
+import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invariant, rule
@@ -25,6 +26,7 @@ from raftkv.server.state.mvcc.range import RangeScan
 from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.mvcc.txn import OpenTxn
 from raftkv.server.state.mvcc.versions import KEY, MOD, VERSION
+from tests.examples import scaled
 from tests.server.state.model import Model
 from tests.server.state.requests import EVERYTHING
 
@@ -265,9 +267,9 @@ class StoreAgainstModel(RuleBasedStateMachine):
 
 
 StoreAgainstModel.TestCase.settings = settings(
-    max_examples=150,
+    max_examples=scaled(150),
     stateful_step_count=40,
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow, HealthCheck.filter_too_much],
 )
-TestStoreAgainstModel = StoreAgainstModel.TestCase
+TestStoreAgainstModel = pytest.mark.slow(StoreAgainstModel.TestCase)

@@ -5,12 +5,13 @@ from hypothesis import strategies as st
 
 from raftkv.server.state.mvcc.bounds import Bounds
 from raftkv.server.state.watch.interval_index import IntervalIndex
+from tests.examples import scaled
 
 KEYS = st.binary(max_size=2)
 BOUNDS = st.tuples(KEYS, KEYS | st.none()).filter(lambda b: b[1] is None or b[0] < b[1])
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=scaled(60), deadline=None)
 @given(
     added=st.lists(BOUNDS, unique=True, max_size=300),
     removed=st.sets(st.integers(0, 299)),
