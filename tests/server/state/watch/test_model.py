@@ -13,7 +13,6 @@ from raftkv.server.state.mvcc.versions import KEY, MOD, VERSION, Version
 from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.state.watch import unsynced
 from raftkv.server.state.watch.watchers import Watches
-from tests.examples import scaled
 from tests.server.state.model import inside
 from tests.server.state.snapshots import MEMBERS, Recorded, small_slices, some_request
 from tests.server.state.watchers import Recorder, settle
@@ -160,7 +159,7 @@ class World:
         assert not any(store._compactor.pinned for store in stores)
 
 
-@settings(max_examples=scaled(250), deadline=None)
+@settings(max_examples=250, deadline=None)
 @given(seed=st.integers(0, 2**32))
 def test_every_watcher_receives_its_changes_in_order(seed: int) -> None:
     with pytest.MonkeyPatch.context() as patch:
