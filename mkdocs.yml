@@ -68,6 +68,8 @@ nav:
       - cli.md
       - client.md
       - testing.md
+      - replace-etcd.md
+      - migrate.md
       - kubernetes.md
   - Operate:
       - deployment/index.md
