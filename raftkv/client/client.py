@@ -1,17 +1,30 @@
 """The asyncio client."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from functools import partial
 from types import TracebackType
 from typing import Self, Unpack
 
 from raftkv.client import ops
+from raftkv.client.arguments import (
+    LeaseRef,
+    credentials,
+    duration,
+    flag,
+    id_of_lease,
+    instance,
+    integer,
+    ttl_seconds,
+    wrong_type,
+)
 from raftkv.client.cluster import Cluster
 from raftkv.client.election import Election
 from raftkv.client.endpoint import Endpoints
+from raftkv.client.errors import Refused
 from raftkv.client.http import Http
 from raftkv.client.keys import Text, as_bytes, prefix_of, range_of
 from raftkv.client.lease import Leases, PendingLease
-from raftkv.client.lock import Acquisition, Held, lock
+from raftkv.client.lock import Acquisition, Held, lock, take_if_free
 from raftkv.client.ops import PutOptions, RangeOptions
 from raftkv.client.results import Deleted, Found, Written, deleted, found, revision_of, written
 from raftkv.client.txn import Txn
@@ -32,7 +45,7 @@ from raftkv.tls.trust import Tls
 class Client:
     """An asyncio client for a raftkv or etcd cluster, over the JSON gateway. Use it in ``async with``.
 
-    ``endpoints`` are the members' client URLs. A call goes to the member that responded last, and fails over
+    ``endpoints`` is one client URL or a list. A call goes to the member that responded last, and fails over
     to the next. ``timeout`` is in seconds, for one call including its retries. ``login`` is a user name and
     password. ``tls`` holds the certificates for https. Keys and values are bytes, or str encoded as UTF-8;
     results are bytes.
@@ -43,13 +56,16 @@ class Client:
 
     def __init__(
         self,
-        endpoints: Sequence[str],
+        endpoints: str | Sequence[str],
         *,
         timeout: float = 10.0,
         login: tuple[str, str] | None = None,
         tls: Tls | None = None,
     ) -> None:
-        self._http = Http(Endpoints(endpoints, "http" if tls is None else "https"), timeout, login, tls)
+        if tls is not None:
+            instance("tls", tls, Tls, "a raftkv.client.Tls")
+        members = Endpoints(endpoints, "http" if tls is None else "https")
+        self._http = Http(members, duration("timeout", timeout), credentials(login), tls)
         self._leases = Leases(self._http)
         self.cluster = Cluster(self._http)
         """The membership API."""
@@ -85,10 +101,29 @@ class Client:
         """Read the keys that begin with ``prefix``."""
         return await self._range(ops.get_prefix(prefix, **options))
 
-    async def put(self, key: Text, value: Text = b"", **options: Unpack[PutOptions]) -> Written:
-        """Write one key."""
+    async def put(
+        self, key: Text, value: Text = b"", *, ttl: int | None = None, **options: Unpack[PutOptions]
+    ) -> Written:
+        """Write one key.
+
+        With ``ttl``, the key gets a new lease that is not renewed, and is deleted after that many seconds.
+        """
         request = ops.put(key, value, **options).request_put
-        return written(await self._http.call("/v3/kv/put", request, PutResponse, repeatable=False))
+        assert request is not None
+        send = partial(self._http.call, "/v3/kv/put", request, PutResponse, repeatable=False)
+        if ttl is None:
+            return written(await send())
+        if request.lease or request.ignore_lease:
+            raise TypeError("ttl cannot be combined with lease or ignore_lease")
+        if (seconds := ttl_seconds(ttl)) <= 0:
+            raise ValueError(f"ttl must be above 0 seconds, not {ttl}")
+        lease = await self._leases.grant(seconds, renew=False)
+        request.lease = lease.id
+        try:
+            return written(await send())
+        except Refused:
+            await lease.release()
+            raise
 
     async def delete(self, key: Text, *, prev_kv: bool = False) -> Deleted:
         """Delete one key."""
@@ -111,7 +146,9 @@ class Client:
 
         With ``physical``, wait until the member has freed it. Raises Compacted if it is already discarded.
         """
-        request = CompactionRequest(revision=revision, physical=physical)
+        request = CompactionRequest(
+            revision=integer("revision", revision), physical=flag("physical", physical)
+        )
         reply = await self._http.call("/v3/kv/compaction", request, CompactionResponse, repeatable=False)
         return revision_of(reply.header)
 
@@ -130,30 +167,39 @@ class Client:
         ``start_revision`` is the first revision to deliver; 0 starts with the next change. ``prev_kv`` adds
         each key's previous pair. ``filters`` are event types to omit.
         """
-        first, last = as_bytes(key), b""
-        if prefix:
+        first, last = as_bytes("key", key), b""
+        if flag("prefix", prefix):
             first, last = prefix_of(key)
         elif end is not None:
             first, last = range_of(key, end)
         request = WatchCreateRequest(
-            key=first, range_end=last, start_revision=start_revision, prev_kv=prev_kv, filters=list(filters)
+            key=first,
+            range_end=last,
+            start_revision=integer("start_revision", start_revision),
+            prev_kv=flag("prev_kv", prev_kv),
+            filters=_filter_list(filters),
         )
         return Watch(self._http, request)
 
-    def lease(self, ttl: int, *, lease_id: int = 0) -> PendingLease:
+    def lease(self, ttl: int, *, lease_id: int | LeaseRef = 0) -> PendingLease:
         """Grant a lease of ``ttl`` seconds that is renewed in the background.
 
         Use ``await`` or ``async with``.
         If ``lease_id`` is 0, the server chooses one. The server may grant a longer TTL.
         """
-        return PendingLease(self._leases, ttl, lease_id)
+        return PendingLease(self._leases, ttl_seconds(ttl), id_of_lease("lease_id", lease_id))
 
-    def lock(self, name: Text, *, ttl: int = 10) -> Acquisition[Held]:
+    def lock(self, name: Text, *, ttl: int = 10, timeout: float | None = None) -> Acquisition[Held]:
         """Return a distributed lock for ``async with``.
 
-        If this client stops renewing the lock's lease, others can acquire it after ``ttl`` seconds.
+        If this client stops renewing the lock's lease, others can acquire it after ``ttl`` seconds. Entering
+        raises LockTimeout after ``timeout`` seconds; 0 succeeds only if the lock is free.
         """
-        return lock(self._http, self._leases, as_bytes(name), ttl)
+        return lock(self._http, self._leases, as_bytes("name", name), ttl, timeout)
+
+    def try_lock(self, name: Text, *, ttl: int = 10) -> Acquisition[Held | None]:
+        """Return a lock that does not wait: ``async with`` gives None if another client holds it."""
+        return Acquisition(self._leases, ttl, partial(take_if_free, self._http, as_bytes("name", name), b""))
 
     def election(self, name: Text) -> Election:
         """Return the election with this name."""
@@ -166,3 +212,9 @@ class Client:
     async def _delete(self, op: RequestOp) -> Deleted:
         request, path = op.request_delete_range, "/v3/kv/deleterange"
         return deleted(await self._http.call(path, request, DeleteRangeResponse, repeatable=False))
+
+
+def _filter_list(filters: object) -> list[int]:
+    if isinstance(filters, str | bytes) or not isinstance(filters, Iterable):
+        raise wrong_type("filters", "a list of FilterType", filters)
+    return [integer("each of filters", one, "a FilterType") for one in filters]

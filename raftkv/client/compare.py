@@ -3,6 +3,9 @@
 A missing key has version, revisions and lease 0, and every comparison of its value is false.
 """
 
+from typing import cast
+
+from raftkv.client.arguments import LeaseRef, id_of_lease, integer, wrong_type
 from raftkv.client.keys import Text, as_bytes
 from raftkv.schema.kv import Compare, CompareResult, CompareTarget
 
@@ -19,32 +22,36 @@ class Operand:
     """One field of a key, to be compared with a number or a value."""
 
     def __init__(self, key: Text, target: CompareTarget) -> None:
-        self._key = as_bytes(key)
+        self._key = as_bytes("key", key)
         self._target = target
 
-    def equals(self, other: Text | int) -> Compare:
+    def equals(self, other: Text | int | LeaseRef) -> Compare:
         """Return the condition that the field equals ``other``."""
         return self._compare(CompareResult.EQUAL, other)
 
-    def differs_from(self, other: Text | int) -> Compare:
+    def differs_from(self, other: Text | int | LeaseRef) -> Compare:
         """Return the condition that the field differs from ``other``."""
         return self._compare(CompareResult.NOT_EQUAL, other)
 
-    def greater_than(self, other: Text | int) -> Compare:
+    def greater_than(self, other: Text | int | LeaseRef) -> Compare:
         """Return the condition that the field is greater than ``other``. Values compare bytewise."""
         return self._compare(CompareResult.GREATER, other)
 
-    def less_than(self, other: Text | int) -> Compare:
+    def less_than(self, other: Text | int | LeaseRef) -> Compare:
         """Return the condition that the field is less than ``other``. Values compare bytewise."""
         return self._compare(CompareResult.LESS, other)
 
-    def _compare(self, result: CompareResult, other: Text | int) -> Compare:
-        is_number = isinstance(other, int)
-        if is_number is (self._target is CompareTarget.VALUE):
-            wanted = "bytes or str" if is_number else "a number"
-            raise TypeError(f"{_FIELDS[self._target]} is compared with {wanted}")
+    def _compare(self, result: CompareResult, other: object) -> Compare:
+        field = _FIELDS[self._target]
+        name = f"the {field} to compare with"
         compare = Compare(result=result, target=self._target, key=self._key)
-        setattr(compare, _FIELDS[self._target], other if isinstance(other, int) else as_bytes(other))
+        if self._target is CompareTarget.VALUE:
+            compare.value = as_bytes(name, cast("Text", other))
+        elif other is None:  # the checks below would take it for 0
+            raise wrong_type(name, "an int", other)
+        else:
+            check = id_of_lease if self._target is CompareTarget.LEASE else integer
+            setattr(compare, field, check(name, other))
         return compare
 
 

@@ -4,7 +4,7 @@ from raftkv.client.errors import Refused
 from raftkv.client.http import Http
 from raftkv.client.keys import Text, as_bytes
 from raftkv.client.lease import Lease, Leases
-from raftkv.client.lock import Acquisition, Held
+from raftkv.client.lock import Acquisition, Held, take_now
 from raftkv.client.subscription import Subscription
 from raftkv.schema.election import (
     CampaignRequest,
@@ -24,18 +24,13 @@ class Leadership(Held):
     """A won election, valid until ``lost`` is set."""
 
     def __init__(self, http: Http, lease: Lease, leader: LeaderKey) -> None:
-        super().__init__(lease, leader.key)
+        super().__init__(lease, leader.key, leader.rev)
         self._http = http
         self._leader = leader
 
-    @property
-    def revision(self) -> int:
-        """The revision at which this candidacy began. It exceeds that of every earlier leader."""
-        return self._leader.rev
-
     async def proclaim(self, value: Text) -> None:
         """Replace the leader's value. Raises Refused ("election: not leader") if leadership was lost."""
-        request = ProclaimRequest(leader=self._leader, value=as_bytes(value))
+        request = ProclaimRequest(leader=self._leader, value=as_bytes("value", value))
         await self._http.call("/v3/election/proclaim", request, ProclaimResponse, repeatable=False)
 
     async def resign(self) -> None:
@@ -82,22 +77,30 @@ class Election:
     """A named election, as returned by ``Client.election``."""
 
     def __init__(self, http: Http, leases: Leases, name: Text) -> None:
-        self.name = as_bytes(name)
+        self.name = as_bytes("name", name)
         self._http = http
         self._leases = leases
 
-    def campaign(self, value: Text, *, ttl: int = 10) -> Acquisition[Leadership]:
+    def campaign(
+        self, value: Text, *, ttl: int = 10, timeout: float | None = None
+    ) -> Acquisition[Leadership]:
         """Campaign for leadership. The ``async with`` block runs once this candidate is the leader.
 
         If this client stops renewing its lease, another candidate takes over after ``ttl`` seconds.
+        ``timeout`` is as for ``Client.lock``.
         """
+        proposal = as_bytes("value", value)
 
         async def attempt(lease: Lease) -> Leadership:
-            request = CampaignRequest(name=self.name, lease=lease.id, value=as_bytes(value))
+            if timeout == 0:
+                held = await take_now(self._http, self.name, proposal, lease)
+                leader = LeaderKey(name=self.name, key=held.key, rev=held.revision, lease=lease.id)
+                return Leadership(self._http, lease, leader)
+            request = CampaignRequest(name=self.name, lease=lease.id, value=proposal)
             reply = await self._http.wait("/v3/election/campaign", request, CampaignResponse, lease.lost)
             return Leadership(self._http, lease, reply.leader or LeaderKey())
 
-        return Acquisition(self._leases, ttl, attempt)
+        return Acquisition(self._leases, ttl, attempt, timeout)
 
     async def leader(self) -> KeyValue | None:
         """Return the leader's key and value, or None if there is no leader."""

@@ -4,6 +4,8 @@ from collections.abc import Sequence
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
+from raftkv.client.arguments import url_list
+
 
 class Endpoint(NamedTuple):
     """One member's client address."""
@@ -36,10 +38,10 @@ class Endpoints:
     ``scheme`` is the default for URLs without one.
     """
 
-    def __init__(self, urls: Sequence[str], scheme: str = "http") -> None:
-        if isinstance(urls, str) or not urls:
-            raise ValueError("a list of at least one endpoint is needed")
-        self.all = tuple(Endpoint.parse(url, scheme) for url in urls)
+    def __init__(self, urls: str | Sequence[str], scheme: str = "http") -> None:
+        self.all = tuple(Endpoint.parse(url, scheme) for url in url_list("endpoints", urls))
+        if not self.all:
+            raise ValueError("endpoints is empty: give at least one URL")
         self.first = 0
 
     def skip(self, index: int) -> None:

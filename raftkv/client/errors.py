@@ -66,6 +66,10 @@ class LeaseLost(RaftKvError):
     """The lease expired or was revoked, so another client may now hold the lock or leadership."""
 
 
+class LockTimeout(RaftKvError, TimeoutError):
+    """A lock or leadership was not acquired within its ``timeout``."""
+
+
 _BY_TEXT: dict[str, type[Refused]] = {
     COMPACTED: Compacted,
     "etcdserver: mvcc: required revision is a future revision": FutureRevision,

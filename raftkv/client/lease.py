@@ -1,9 +1,11 @@
 """Leases that are renewed in the background until they are revoked or lost, or the client closes."""
 
 import asyncio
+import threading
 from collections.abc import Generator
 from types import TracebackType
 
+from raftkv.client.arguments import LeaseRef, flag
 from raftkv.client.errors import LeaseNotFound
 from raftkv.client.http import Http
 from raftkv.client.retry import MIN_BACKOFF_SECONDS
@@ -23,7 +25,20 @@ RENEWALS_PER_TTL = 3
 """Renewals per TTL, as in etcd's client."""
 
 
-class Lease:
+class LostEvent(asyncio.Event):
+    """An asyncio event that also sets ``for_threads``, on which the blocking client's users wait."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.for_threads = threading.Event()
+
+    def set(self) -> None:
+        """Set both events."""
+        super().set()
+        self.for_threads.set()
+
+
+class Lease(LeaseRef):
     """A lease that is renewed in the background, as returned by ``Client.lease``.
 
     ``ttl`` is the granted TTL in seconds. ``lost`` is set when the lease is or may be gone: ``ttl`` seconds
@@ -34,15 +49,16 @@ class Lease:
     def __init__(self, http: Http, granted: LeaseGrantResponse, asked_at: float, *, picked: bool) -> None:
         self.id = granted.ID
         self.ttl = granted.TTL
-        self.lost = asyncio.Event()
+        self.lost = LostEvent()
         self._http = http
         self._picked = picked  # by the server, so no other lease reuses the id
         self._deadline = asked_at + granted.TTL
         self._renewer: asyncio.Task[None] | None = None
 
     def keep_alive(self) -> None:
-        """Start renewing the lease in the background."""
-        assert self._renewer is None, "already being renewed"
+        """Start renewing the lease in the background, unless that has been done."""
+        if self._renewer is not None:
+            return
         self._renewer = asyncio.get_running_loop().create_task(
             self._renew_forever(), name=f"lease {self.id:x}"
         )
@@ -72,7 +88,7 @@ class Lease:
 
     async def time_to_live(self, *, keys: bool = False) -> LeaseTimeToLiveResponse:
         """Return the remaining seconds (-1 if the lease is gone), and with ``keys`` the attached keys."""
-        request = LeaseTimeToLiveRequest(ID=self.id, keys=keys)
+        request = LeaseTimeToLiveRequest(ID=self.id, keys=flag("keys", keys))
         return await self._http.call(
             "/v3/lease/timetolive", request, LeaseTimeToLiveResponse, repeatable=True
         )
@@ -125,8 +141,8 @@ class Leases:
         self._http = http
         self._active: list[Lease] = []
 
-    async def grant(self, ttl: int, lease_id: int = 0) -> Lease:
-        """Grant a lease and start renewing it.
+    async def grant(self, ttl: int, lease_id: int = 0, *, renew: bool = True) -> Lease:
+        """Grant a lease and, with ``renew``, start renewing it.
 
         If the server chooses the id, an attempt with an unknown outcome is retried: an orphaned lease holds
         no keys and expires. With a chosen id, it is not.
@@ -137,9 +153,10 @@ class Leases:
             "/v3/lease/grant", request, LeaseGrantResponse, repeatable=lease_id == 0
         )
         lease = Lease(self._http, granted, asked_at, picked=lease_id == 0)
-        self._active = [active for active in self._active if not active.lost.is_set()]
-        self._active.append(lease)
-        lease.keep_alive()
+        if renew:
+            self._active = [active for active in self._active if not active.lost.is_set()]
+            self._active.append(lease)
+            lease.keep_alive()
         return lease
 
     async def close(self) -> None:

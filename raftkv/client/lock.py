@@ -8,25 +8,45 @@ makes the first attempt harmless, and the next attempt gets a new lease.
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from functools import partial
 from types import TracebackType
-from typing import Generic, TypeVar
+from typing import Generic, NoReturn, TypeVar
 
-from raftkv.client import compare
-from raftkv.client.errors import LeaseLost, LeaseNotFound, NoAnswer, OutcomeUnknown, Refused, WrongAnswer
+from raftkv.client import compare, ops
+from raftkv.client.arguments import duration, ttl_seconds
+from raftkv.client.errors import (
+    LeaseLost,
+    LeaseNotFound,
+    LockTimeout,
+    NoAnswer,
+    OutcomeUnknown,
+    Refused,
+    WrongAnswer,
+)
 from raftkv.client.http import Http
+from raftkv.client.keys import prefix_of
 from raftkv.client.lease import Lease, Leases
+from raftkv.client.results import revision_of
 from raftkv.client.retry import backoff, is_transient
+from raftkv.client.txn import Txn
 from raftkv.errors import RaftKvError
 from raftkv.schema.kv import Compare
 from raftkv.schema.lock import LockRequest, LockResponse
 
+IN_USE = "already in use: each block needs an object of its own"
+NOT_A_BOOL = "this lock is not acquired yet: use it in a with block, or call acquire()"
+
 
 class Held:
-    """An acquired lock or leadership. It is represented by ``key``, which is deleted when ``lease`` ends."""
+    """An acquired lock or leadership. It is represented by ``key``, which is deleted when ``lease`` ends.
 
-    def __init__(self, lease: Lease, key: bytes) -> None:
+    ``revision`` is a fencing token: it is greater than that of every earlier holder.
+    """
+
+    def __init__(self, lease: Lease, key: bytes, revision: int) -> None:
         self.lease = lease
         self.key = key
+        self.revision = revision
 
     @property
     def lost(self) -> asyncio.Event:
@@ -42,40 +62,43 @@ class Held:
         await self.lease.release()
 
 
-H = TypeVar("H", bound=Held)
+H = TypeVar("H", bound=Held | None)
 
 
 class Acquisition(Generic[H]):
-    """A context manager that waits for a lock or leadership, and releases it at the end of the block.
+    """A context manager that acquires a lock or leadership, and releases it at the end of the block.
 
-    ``attempt`` makes one attempt with a lease. An instance serves one block at a time, so tasks that exclude
-    each other need one each.
+    ``attempt`` makes one attempt with a lease, and may give up by returning None. An instance serves one
+    block at a time, so tasks that exclude each other need one each.
     """
 
-    def __init__(self, leases: Leases, ttl: int, attempt: Callable[[Lease], Awaitable[H]]) -> None:
+    def __init__(
+        self, leases: Leases, ttl: int, attempt: Callable[[Lease], Awaitable[H]], timeout: float | None = None
+    ) -> None:
         self._leases = leases
-        self._ttl = ttl
+        self._ttl = ttl_seconds(ttl)
         self._attempt = attempt
+        self._timeout = None if timeout is None else duration("timeout", timeout)
         self._held: H | None = None
         self._in_use = False
 
-    async def __aenter__(self) -> H:
-        if self._in_use:
-            raise RuntimeError("already in use: each block needs an object of its own")
-        self._in_use = True
+    async def acquire(self) -> H:
+        """Acquire without an ``async with`` block. The caller must call ``release`` on the result."""
         try:
-            self._held = await self._acquire()
-        except BaseException:
-            self._in_use = False
+            # With a timeout of 0, the attempt itself does not wait.
+            async with asyncio.timeout(self._timeout or None) as scope:
+                return await self._retry()
+        except TimeoutError:
+            if scope.expired():
+                raise LockTimeout(f"not acquired within {self._timeout:g} s") from None
             raise
-        return self._held
 
-    async def _acquire(self) -> H:
+    async def _retry(self) -> H:
         failures = 0
         while True:
             lease = await self._leases.grant(self._ttl)
             try:
-                return await self._attempt(lease)
+                held = await self._attempt(lease)
             except RaftKvError as error:
                 await lease.release()
                 if not _should_retry(error):
@@ -85,16 +108,35 @@ class Acquisition(Generic[H]):
             except BaseException:
                 await lease.release()
                 raise
+            else:
+                if held is None:
+                    await lease.release()
+                return held
+
+    async def __aenter__(self) -> H:
+        if self._in_use:
+            raise RuntimeError(IN_USE)
+        self._in_use = True
+        try:
+            held = self._held = await self.acquire()
+        except BaseException:
+            self._in_use = False
+            raise
+        return held
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        assert self._held is not None
         held, self._held = self._held, None
         try:
-            await held.release()
+            if held is not None:
+                await held.release()
         finally:
             self._in_use = False
+
+    def __bool__(self) -> NoReturn:
+        """Reject ``if client.try_lock(...)``, which would otherwise be true without taking the lock."""
+        raise TypeError(NOT_A_BOOL)
 
 
 def _should_retry(error: RaftKvError) -> bool:
@@ -104,12 +146,32 @@ def _should_retry(error: RaftKvError) -> bool:
     return isinstance(reason, LeaseLost | LeaseNotFound)
 
 
-def lock(http: Http, leases: Leases, name: bytes, ttl: int) -> Acquisition[Held]:
+async def take_if_free(http: Http, name: bytes, value: bytes, lease: Lease) -> Held | None:
+    """Take a lock or leadership if nobody holds it or waits for it; otherwise return None.
+
+    The server's services have no such call, so this writes the key that they would: ``NAME/<lease id>``.
+    """
+    key = b"%s/%x" % (name, lease.id)
+    queue_is_empty = compare.missing(name + b"/")
+    _, queue_is_empty.range_end = prefix_of(name + b"/")
+    done = await Txn(http).when(queue_is_empty).then(ops.put(key, value, lease=lease)).commit()
+    return Held(lease, key, done.revision) if done.succeeded else None
+
+
+async def take_now(http: Http, name: bytes, value: bytes, lease: Lease) -> Held:
+    """Like ``take_if_free``, but raise LockTimeout instead of returning None."""
+    held = await take_if_free(http, name, value, lease)
+    if held is None:
+        raise LockTimeout("not acquired within 0 s")
+    return held
+
+
+def lock(http: Http, leases: Leases, name: bytes, ttl: int, timeout: float | None) -> Acquisition[Held]:
     """Return a lock of the server's lock service, which is granted in the order of the requests."""
 
-    async def attempt(lease: Lease) -> Held:
+    async def wait(lease: Lease) -> Held:
         request = LockRequest(name=name, lease=lease.id)
         reply = await http.wait("/v3/lock/lock", request, LockResponse, lease.lost)
-        return Held(lease, reply.key)
+        return Held(lease, reply.key, revision_of(reply.header))
 
-    return Acquisition(leases, ttl, attempt)
+    return Acquisition(leases, ttl, partial(take_now, http, name, b"") if timeout == 0 else wait, timeout)

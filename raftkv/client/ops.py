@@ -1,7 +1,9 @@
 """Operations for a transaction. Each function corresponds to the ``Client`` method of the same name."""
 
-from typing import TypedDict, Unpack
+from collections.abc import Callable, Mapping
+from typing import Any, TypedDict, Unpack
 
+from raftkv.client.arguments import LeaseRef, flag, id_of_lease, integer
 from raftkv.client.keys import Text, as_bytes, prefix_of, range_of
 from raftkv.schema.kv import DeleteRangeRequest, PutRequest, RangeRequest, RequestOp
 
@@ -33,47 +35,68 @@ class PutOptions(TypedDict, total=False):
     ``ignore_lease`` keep the current value or lease; the key must exist.
     """
 
-    lease: int
+    lease: int | LeaseRef
     prev_kv: bool
     ignore_value: bool
     ignore_lease: bool
 
 
+_CHECKS: dict[object, Callable[[str, object], int]] = {int: integer, bool: flag, int | LeaseRef: id_of_lease}
+
+
 def get(key: Text, *, revision: int = 0, serializable: bool = False) -> RequestOp:
     """Read one key."""
-    request = RangeRequest(key=as_bytes(key), revision=revision, serializable=serializable)
-    return RequestOp(request_range=request)
+    return _range(as_bytes("key", key), b"", {"revision": revision, "serializable": serializable})
 
 
 def get_range(start: Text, end: Text | None = None, **options: Unpack[RangeOptions]) -> RequestOp:
     """Read the keys in [start, end), or all keys from ``start`` if ``end`` is None."""
-    first, last = range_of(start, end)
-    return RequestOp(request_range=RangeRequest(key=first, range_end=last, **options))
+    return _range(*range_of(start, end), options)
 
 
 def get_prefix(prefix: Text, **options: Unpack[RangeOptions]) -> RequestOp:
     """Read the keys that begin with ``prefix``."""
-    first, last = prefix_of(prefix)
-    return RequestOp(request_range=RangeRequest(key=first, range_end=last, **options))
+    return _range(*prefix_of(prefix), options)
 
 
 def put(key: Text, value: Text = b"", **options: Unpack[PutOptions]) -> RequestOp:
     """Write one key."""
-    return RequestOp(request_put=PutRequest(key=as_bytes(key), value=as_bytes(value), **options))
+    if "ttl" in options:
+        raise TypeError("ttl is not available in a transaction: grant a lease first and pass it as lease")
+    fields = _checked(options, PutOptions)
+    return RequestOp(
+        request_put=PutRequest(key=as_bytes("key", key), value=as_bytes("value", value), **fields)
+    )
 
 
 def delete(key: Text, *, prev_kv: bool = False) -> RequestOp:
     """Delete one key."""
-    return RequestOp(request_delete_range=DeleteRangeRequest(key=as_bytes(key), prev_kv=prev_kv))
+    return _delete(as_bytes("key", key), b"", prev_kv)
 
 
 def delete_range(start: Text, end: Text | None = None, *, prev_kv: bool = False) -> RequestOp:
     """Delete the keys in [start, end), or all keys from ``start`` if ``end`` is None."""
-    first, last = range_of(start, end)
-    return RequestOp(request_delete_range=DeleteRangeRequest(key=first, range_end=last, prev_kv=prev_kv))
+    return _delete(*range_of(start, end), prev_kv)
 
 
 def delete_prefix(prefix: Text, *, prev_kv: bool = False) -> RequestOp:
     """Delete the keys that begin with ``prefix``."""
-    first, last = prefix_of(prefix)
-    return RequestOp(request_delete_range=DeleteRangeRequest(key=first, range_end=last, prev_kv=prev_kv))
+    return _delete(*prefix_of(prefix), prev_kv)
+
+
+def _range(key: bytes, end: bytes, options: Mapping[str, object]) -> RequestOp:
+    return RequestOp(request_range=RangeRequest(key=key, range_end=end, **_checked(options, RangeOptions)))
+
+
+def _delete(key: bytes, end: bytes, prev_kv: object) -> RequestOp:
+    request = DeleteRangeRequest(key=key, range_end=end, prev_kv=flag("prev_kv", prev_kv))
+    return RequestOp(request_delete_range=request)
+
+
+def _checked(options: Mapping[str, object], declared: type) -> dict[str, Any]:
+    """Return options as request fields. Raises TypeError for an unknown option or a wrong type."""
+    types = declared.__annotations__
+    for name in options:
+        if name not in types:
+            raise TypeError(f"unknown option {name!r}; the options are {', '.join(types)}")
+    return {name: _CHECKS[types[name]](name, value) for name, value in options.items()}

@@ -3,8 +3,11 @@
 import asyncio
 import math
 from collections import deque
+from contextlib import suppress
 from typing import Any, Generic, Protocol, Self, TypeVar
 
+from raftkv.client.arguments import duration
+from raftkv.client.errors import NoAnswer
 from raftkv.client.http import Http, Silent, Stream
 from raftkv.client.retry import MAX_BACKOFF_SECONDS, Call
 from raftkv.errors import RaftKvError
@@ -62,10 +65,11 @@ class Subscription(Generic[M, T]):
         self._established = False
         self._opened_at = 0.0
         self._closed = False
+        self._opening: asyncio.Timeout | None = None
 
     async def __aenter__(self) -> Self:
         await self._first_call()
-        while not self._established:
+        while not self._established and not self._closed:
             await self._advance()
         return self
 
@@ -85,10 +89,21 @@ class Subscription(Generic[M, T]):
             await self._advance()
         return self._items.popleft()
 
+    async def next(self, timeout: float | None = None) -> T:  # noqa: ASYNC109 - as in the blocking client
+        """Return the next item. After ``timeout`` seconds, raise TimeoutError; the stream stays usable."""
+        async with asyncio.timeout(None if timeout is None else duration("timeout", timeout)):
+            return await anext(self)
+
+    def unread(self, item: T) -> None:
+        """Put an item back, so that it is returned next."""
+        self._items.appendleft(item)
+
     def close(self) -> None:
         """End the stream. Items that were already received can still be read."""
         self._closed = True
         self._drop()
+        if self._opening is not None and not self._opening.expired():
+            self._opening.reschedule(0)
 
     async def _prepare(self) -> None:
         """Do any work that must precede the first stream."""
@@ -121,10 +136,24 @@ class Subscription(Generic[M, T]):
         if self._stream is None:
             request = self._source.request()
             self._opened_at = asyncio.get_running_loop().time()
-            self._stream = await self._http.stream(
-                call.endpoint, self._path, request, self._reply, self._timeout()
-            )
+            self._stream = await self._open(call, request)
         return self._source.take(await self._next(self._stream, call))
+
+    async def _open(self, call: Call, request: Any) -> Stream[M]:
+        """Open a stream. ``close`` interrupts this: without a leader, an observation gets no response."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(None) as scope:
+                self._opening = scope
+                try:
+                    stream = await self._http.stream(
+                        call.endpoint, self._path, request, self._reply, self._timeout()
+                    )
+                finally:
+                    self._opening = None
+            if not self._closed:
+                return stream
+            stream.close()
+        raise NoAnswer("the stream was closed")
 
     async def _next(self, stream: Stream[M], call: Call) -> M:
         """Wait for the next response, through silent periods as long as the member serves reads."""

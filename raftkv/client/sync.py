@@ -23,6 +23,7 @@ from raftkv.client.errors import (
     WatchCanceled,
     WrongAnswer,
 )
+from raftkv.client.keys import Text, as_bytes
 from raftkv.client.responses import (
     AUTHENTICATE,
     MAX_REPLY_BYTES,
@@ -58,7 +59,7 @@ class SyncClient:
 
     def __init__(
         self,
-        endpoints: Sequence[str],
+        endpoints: str | Sequence[str],
         timeout: float = 10.0,
         patience: float | None = None,
         *,
@@ -123,13 +124,13 @@ class SyncClient:
                     raise refusal(reply.status, answer)
                 yield answer.get("result") or {}
 
-    def put(self, key: bytes, value: bytes) -> dict[str, Any]:
+    def put(self, key: Text, value: Text) -> dict[str, Any]:
         """Write one key. Raises OutcomeUnknown if the write may or may not have taken effect."""
-        return self.write("/v3/kv/put", {"key": _base64(key), "value": _base64(value)})
+        return self.write("/v3/kv/put", {"key": _base64("key", key), "value": _base64("value", value)})
 
-    def get(self, key: bytes, *, serializable: bool = False) -> bytes | None:
+    def get(self, key: Text, *, serializable: bool = False) -> bytes | None:
         """Return a key's value, or None if it does not exist. A serializable read may be stale."""
-        body = {"key": _base64(key), "serializable": serializable}
+        body = {"key": _base64("key", key), "serializable": serializable}
         kvs = self.read("/v3/kv/range", body).get("kvs", [])
         return base64.b64decode(kvs[0].get("value", "")) if kvs else None
 
@@ -348,8 +349,9 @@ def _blob(endpoint: Endpoint, answer: dict[str, Any]) -> bytes:
         raise WrongAnswer(f"{endpoint.url}: the response is not a backup") from None
 
 
-def _base64(data: bytes) -> str:
-    return base64.b64encode(data).decode("ascii")
+def _base64(name: str, data: Text | bytearray | memoryview) -> str:
+    buffer = data if isinstance(data, bytearray | memoryview) else as_bytes(name, data)
+    return base64.b64encode(buffer).decode("ascii")
 
 
 def watch(client: SyncClient, request: Message, pause: Callable[[float], object]) -> Iterator[Message]:

@@ -1,8 +1,20 @@
 """One member of a cluster: the Raft node, its storage and state machine, and etcd's API on top.
 
-``main.py`` puts the parts together.
+``main.py`` puts the parts together. ``EmbeddedMember`` runs a member inside another program.
 """
+
+from typing import TYPE_CHECKING, Any
 
 from raftkv._moved import renamed
 
-__getattr__ = renamed(__name__)
+if TYPE_CHECKING:
+    from raftkv.server.embedded import EmbeddedMember as EmbeddedMember
+
+
+def __getattr__(name: str) -> Any:
+    """Import on first use, so that importing a submodule does not load the whole server."""
+    if name != "EmbeddedMember":
+        return renamed(__name__)(name)
+    from raftkv.server.embedded import EmbeddedMember
+
+    return EmbeddedMember

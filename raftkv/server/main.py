@@ -7,6 +7,7 @@ around that (signals, the event loop, logging, the exit code).
 
 import asyncio
 import gc
+import logging
 import resource
 import signal
 import sys
@@ -367,13 +368,13 @@ def _run_until_stopped(config: Config, log: EventLog, make_hooks: type[Hooks]) -
         try:
             runner.run(_main(config, log, make_hooks))
         except* MemberRemoved as group:
-            reason = str(next(_leaves(group)))  # not a failure: a supervisor must not restart it
+            reason = str(next(leaves(group)))  # not a failure: a supervisor must not restart it
         except* (RaftKvError, OSError) as group:
-            reason, failed = "; ".join(map(_with_advice, _leaves(group))), True
+            reason, failed = "; ".join(map(_with_advice, leaves(group))), True
         except* KeyboardInterrupt:
             reason, failed = "interrupted during startup", True
         except* (Exception, SystemExit) as group:  # noqa: BLE001 - Python's own report could block on stderr
-            errors = list(_leaves(group))
+            errors = list(leaves(group))
             for error in errors:
                 traceback.print_exception(error)
             reason, failed = make_hooks.describe_bugs(config, errors), True
@@ -388,6 +389,8 @@ def _with_advice(error: BaseException) -> str:
 async def _main(config: Config, log: EventLog, make_hooks: type[Hooks]) -> None:
     loop = asyncio.get_running_loop()
     _raise_open_files()
+    # aiohttp warns when a client offers unknown subprotocols, which does not belong in the member's log
+    logging.getLogger("aiohttp.websocket").setLevel(logging.ERROR)
     gc.disable()  # collections would scan the growing store again and again while it loads
     server = await build(config, log, make_hooks)
     for number in (signal.SIGTERM, signal.SIGINT):
@@ -419,10 +422,11 @@ def _is_ours(error: BaseException) -> bool:
     return bool(frames) and Path(frames[-1].filename).is_relative_to(Path(__file__).parents[1])
 
 
-def _leaves(group: BaseExceptionGroup[Any]) -> Iterator[BaseException]:
+def leaves(group: BaseExceptionGroup[Any]) -> Iterator[BaseException]:
+    """Yield the exceptions in a group and in its nested groups."""
     for error in group.exceptions:
         if isinstance(error, BaseExceptionGroup):
-            yield from _leaves(error)
+            yield from leaves(error)
         else:
             yield error
 

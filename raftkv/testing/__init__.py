@@ -1,9 +1,9 @@
 """Clusters for your own tests: real member processes that a test can kill, pause and partition.
 
-``LocalCluster`` is an asynchronous context manager. The pytest fixture ``raftkv_cluster``, from
-``raftkv.testing.plugin``, is available wherever raftkv is installed.
+``LocalCluster`` is for asyncio, and ``BlockingCluster`` for all other code. The pytest fixtures of
+``raftkv.testing.plugin`` are available wherever raftkv is installed.
 """
 
-from raftkv.testing.cluster import LocalCluster
+from raftkv.testing.cluster import BlockingCluster, LocalCluster
 
-__all__ = ["LocalCluster"]
+__all__ = ["BlockingCluster", "LocalCluster"]

@@ -1,10 +1,12 @@
-"""A cluster that lives as long as one test."""
+"""Clusters of member processes for tests, with an asynchronous and a blocking interface."""
 
 import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from types import TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar
 
+from raftkv.client import LeaseNotFound, SyncClient
 from raftkv.lab import cluster as local
 from raftkv.lab.cluster import free_ports, launcher
 from raftkv.lab.cluster.errors import NotHealthy
@@ -14,7 +16,7 @@ from raftkv.lab.cluster.status import ClusterView
 from raftkv.lab.cluster.watchdog import CLUSTER, Watchdog
 
 if TYPE_CHECKING:
-    from raftkv.client import Client
+    from raftkv.client.blocking import DualClient
 
 T = TypeVar("T")
 
@@ -22,15 +24,15 @@ LEADER_SECONDS = 30.0
 """Seconds to wait for a leader. An election takes one or two election timeouts."""
 
 
-class LocalCluster:
+class BlockingCluster:
     """Member processes n1, n2, ... on this machine, on free ports and with temporary data.
 
     ::
 
-        async with LocalCluster(3) as cluster, cluster.client() as client:
-            await client.put("k", "v")
-            await cluster.kill(await cluster.leader())
-            assert (await client.get("k")).value == b"v"
+        with BlockingCluster(3) as cluster, cluster.client() as client:
+            client.put("k", "v")
+            cluster.kill(cluster.leader())
+            assert client.get("k").value == b"v"
 
     ``heartbeat`` and ``election`` are in milliseconds, and shorter than a server's defaults to keep tests
     fast. ``flags`` are extra flags for ``raftkv serve``, and ``core`` is its ``--core``. Members are named as
@@ -57,21 +59,12 @@ class LocalCluster:
 
     # ---------------------------------------------------------------- lifecycle
 
-    async def __aenter__(self) -> Self:
-        opening = asyncio.ensure_future(_in_thread(self.open))
-        try:
-            await asyncio.shield(opening)
-        except asyncio.CancelledError:
-            await asyncio.wait([opening])  # a thread cannot be cancelled, so let it finish and clean up
-            if opening.exception() is None:
-                await _in_thread(self.close)
-            raise
+    def __enter__(self) -> Self:
+        self.open()
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        await _in_thread(self.close)
+    def __exit__(self, *_: object) -> None:
+        self.close()
 
     def open(self) -> None:
         """Start all members and block until there is a leader. The caller must call ``close``."""
@@ -117,23 +110,26 @@ class LocalCluster:
         """Return the client URL of one member."""
         return self._running().layout.member(name).client_url
 
-    def client(self, *names: str, timeout: float = 10.0) -> "Client":
-        """Return a client for ``async with`` that tries the named members in order, or all members."""
-        from raftkv.client import Client
+    def client(self, *names: str, timeout: float = 10.0) -> "DualClient":
+        """Return a client that tries the named members in order, or all members.
+
+        ``async with`` gives a ``Client``, and ``with`` a ``BlockingClient``.
+        """
+        from raftkv.client.blocking import DualClient
 
         tls = self._running().layout.members[0].tls
-        return Client([self.url(name) for name in names or self.names], timeout=timeout, tls=tls)
+        return DualClient([self.url(name) for name in names or self.names], timeout=timeout, tls=tls)
 
     def log(self, name: str, lines: int = 50) -> str:
         """Return the last lines of a member's log."""
         layout = self._running().layout
         return "\n".join(launcher.tail(layout.log(layout.member(name)), lines).lines)
 
-    async def look(self) -> ClusterView:
+    def look(self) -> ClusterView:
         """Return the current status of every member."""
-        return await _in_thread(self._running().look)
+        return self._running().look()
 
-    async def leader(self) -> str:
+    def leader(self) -> str:
         """Wait for a leader that serves requests, and return its name. Raises ``NotHealthy`` after 30 s.
 
         An isolated leader keeps its role for a while, but serves nothing and is not returned.
@@ -145,68 +141,209 @@ class LocalCluster:
             found[:] = [member.name for member in members if member.role == "leader" and member.healthy]
             return bool(found)
 
-        if not await _in_thread(lambda: wait_until(is_led, LEADER_SECONDS, 0.05)):
+        if not wait_until(is_led, LEADER_SECONDS, 0.05):
             raise NotHealthy(f"no leader after {LEADER_SECONDS:g} s")
         return found[0]
 
-    async def wait_healthy(self) -> None:
+    def wait_healthy(self) -> None:
         """Wait until all members are healthy and follow one leader."""
-        await _in_thread(self._running().wait_healthy)
+        self._running().wait_healthy()
 
-    async def kill(self, name: str) -> None:
+    def kill(self, name: str) -> None:
         """Crash a member with SIGKILL."""
-        await _in_thread(lambda: self._running().kill(name))
+        self._running().kill(name)
 
-    async def stop(self, name: str) -> None:
+    def stop(self, name: str) -> None:
         """Stop a member with SIGTERM. A leader transfers its leadership first."""
-        await _in_thread(lambda: self._running().stop(name))
+        self._running().stop(name)
 
-    async def restart(self, name: str) -> bool:
+    def restart(self, name: str) -> bool:
         """Restart a member with its data, stopping it first if necessary. Return whether it has a leader."""
-        return await _in_thread(lambda: self._running().restart(name))
+        return self._running().restart(name)
 
-    async def pause(self, name: str) -> None:
+    def pause(self, name: str) -> None:
         """Pause a member, as an overloaded machine or a long garbage collection would."""
-        await _in_thread(lambda: self._running().pause(name))
+        self._running().pause(name)
 
-    async def resume(self, name: str) -> None:
+    def resume(self, name: str) -> None:
         """Resume a paused member."""
-        await _in_thread(lambda: self._running().resume(name))
+        self._running().resume(name)
 
-    async def transfer(self, name: str) -> None:
+    def transfer(self, name: str) -> None:
         """Transfer leadership to a member."""
-        await _in_thread(lambda: self._running().transfer(name))
+        self._running().transfer(name)
 
     # ---------------------------------------------------------------- faults
 
-    async def partition(self, groups: str, *, oneway: bool = False) -> None:
+    def partition(self, groups: str, *, oneway: bool = False) -> None:
         """Cut the links between groups, such as ``"1|2,3"``, replacing any earlier partition.
 
         With ``oneway``, only messages from earlier groups to later ones are lost.
         """
         cuts = cuts_between(parse_groups(groups, self.names), oneway=oneway)
-        await _in_thread(lambda: self._faults().partition(cuts))
+        self._faults().partition(cuts)
 
-    async def slow(self, link: str, seconds: float) -> None:
+    def slow(self, link: str, seconds: float) -> None:
         """Delay the messages on a link, such as ``"1-2"``. 0 removes the delay."""
         links = parse_links(link, self.names, oneway=False)
-        await _in_thread(lambda: self._faults().slow(links, seconds * 1000))
+        self._faults().slow(links, seconds * 1000)
 
-    async def drop(self, link: str, share: float) -> None:
+    def drop(self, link: str, share: float) -> None:
         """Drop this fraction (0 to 1) of the messages on a link."""
         links = parse_links(link, self.names, oneway=False)
-        await _in_thread(lambda: self._faults().drop(links, share))
+        self._faults().drop(links, share)
 
-    async def heal(self) -> None:
+    def heal(self) -> None:
         """Clear all faults."""
-        await _in_thread(lambda: self._faults().heal())
+        self._faults().heal()
+
+    def reset(self) -> None:
+        """Undo all faults, restart stopped members, and wait until the cluster is healthy."""
+        cluster = self._running()
+        for name in self.names:
+            cluster.resume(name)
+        self._faults().heal()
+        cluster.up()
+        cluster.wait_healthy()
+
+    def clear(self) -> None:
+        """Delete all keys and revoke all leases. Revisions and history are kept."""
+        client = SyncClient(self.urls, tls=self._running().layout.members[0].tls)
+        client.write("/v3/kv/deleterange", {"key": "AA==", "range_end": "AA=="})
+        for lease in client.read("/v3/lease/leases", {}).get("leases", []):
+            with suppress(LeaseNotFound):  # it has just expired
+                client.write("/v3/lease/revoke", lease)
 
     def _faults(self) -> ClusterFaults:
         return self._running().faults()
 
     def _running(self) -> local.LocalCluster:
-        assert self._cluster is not None, "the cluster is not open: use it in an async with block"
+        assert self._cluster is not None, "the cluster is not open: use it in a with block"
         return self._cluster
+
+
+class LocalCluster:
+    """``BlockingCluster`` for asyncio: use it in ``async with``, and await the methods that wait.
+
+    ``blocking`` is the same cluster with plain methods.
+    """
+
+    def __init__(
+        self,
+        size: int = 3,
+        *,
+        heartbeat: int = 50,
+        election: int = 500,
+        flags: Sequence[str] = (),
+        core: str = "",
+    ) -> None:
+        self.blocking = BlockingCluster(size, heartbeat=heartbeat, election=election, flags=flags, core=core)
+
+    async def __aenter__(self) -> Self:
+        opening = asyncio.ensure_future(_in_thread(self.open))
+        try:
+            await asyncio.shield(opening)
+        except asyncio.CancelledError:
+            await asyncio.wait([opening])  # a thread cannot be cancelled, so let it finish and clean up
+            if opening.exception() is None:
+                await _in_thread(self.close)
+            raise
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await _in_thread(self.close)
+
+    def open(self) -> None:
+        """Start all members and block until there is a leader. The caller must call ``close``."""
+        self.blocking.open()
+
+    def close(self) -> None:
+        """Stop all members and delete their data. Blocks; safe to call twice."""
+        self.blocking.close()
+
+    @property
+    def names(self) -> list[str]:
+        """The members' names, in order."""
+        return self.blocking.names
+
+    @property
+    def urls(self) -> list[str]:
+        """The members' client URLs, in the same order as ``names``."""
+        return self.blocking.urls
+
+    def url(self, name: str) -> str:
+        """Return the client URL of one member."""
+        return self.blocking.url(name)
+
+    def client(self, *names: str, timeout: float = 10.0) -> "DualClient":
+        """Return a client that tries the named members in order, or all members."""
+        return self.blocking.client(*names, timeout=timeout)
+
+    def log(self, name: str, lines: int = 50) -> str:
+        """Return the last lines of a member's log."""
+        return self.blocking.log(name, lines)
+
+    async def look(self) -> ClusterView:
+        """Return the current status of every member."""
+        return await _in_thread(self.blocking.look)
+
+    async def leader(self) -> str:
+        """Wait for a leader that serves requests, and return its name. Raises ``NotHealthy`` after 30 s."""
+        return await _in_thread(self.blocking.leader)
+
+    async def wait_healthy(self) -> None:
+        """Wait until all members are healthy and follow one leader."""
+        await _in_thread(self.blocking.wait_healthy)
+
+    async def kill(self, name: str) -> None:
+        """Crash a member with SIGKILL."""
+        await _in_thread(lambda: self.blocking.kill(name))
+
+    async def stop(self, name: str) -> None:
+        """Stop a member with SIGTERM. A leader transfers its leadership first."""
+        await _in_thread(lambda: self.blocking.stop(name))
+
+    async def restart(self, name: str) -> bool:
+        """Restart a member with its data, stopping it first if necessary. Return whether it has a leader."""
+        return await _in_thread(lambda: self.blocking.restart(name))
+
+    async def pause(self, name: str) -> None:
+        """Pause a member, as an overloaded machine or a long garbage collection would."""
+        await _in_thread(lambda: self.blocking.pause(name))
+
+    async def resume(self, name: str) -> None:
+        """Resume a paused member."""
+        await _in_thread(lambda: self.blocking.resume(name))
+
+    async def transfer(self, name: str) -> None:
+        """Transfer leadership to a member."""
+        await _in_thread(lambda: self.blocking.transfer(name))
+
+    async def partition(self, groups: str, *, oneway: bool = False) -> None:
+        """Cut the links between groups, such as ``"1|2,3"``, replacing any earlier partition."""
+        await _in_thread(lambda: self.blocking.partition(groups, oneway=oneway))
+
+    async def slow(self, link: str, seconds: float) -> None:
+        """Delay the messages on a link, such as ``"1-2"``. 0 removes the delay."""
+        await _in_thread(lambda: self.blocking.slow(link, seconds))
+
+    async def drop(self, link: str, share: float) -> None:
+        """Drop this fraction (0 to 1) of the messages on a link."""
+        await _in_thread(lambda: self.blocking.drop(link, share))
+
+    async def heal(self) -> None:
+        """Clear all faults."""
+        await _in_thread(self.blocking.heal)
+
+    async def reset(self) -> None:
+        """Undo all faults, restart stopped members, and wait until the cluster is healthy."""
+        await _in_thread(self.blocking.reset)
+
+    async def clear(self) -> None:
+        """Delete all keys and revoke all leases. Revisions and history are kept."""
+        await _in_thread(self.blocking.clear)
 
 
 async def _in_thread(call: Callable[[], T]) -> T:

@@ -1,39 +1,59 @@
-"""The pytest fixture ``raftkv_cluster``: a running ``LocalCluster`` for one test.
+"""The pytest fixtures. They work with any plugin for asynchronous tests or with none, and under pytest-xdist.
 
-It works with any plugin for asynchronous tests, or with none. A test configures its cluster with a marker
-that takes the arguments of ``LocalCluster``::
-
-    @pytest.mark.raftkv_cluster(1, flags=["--max-txn-ops", "10"])
-    async def test_mine(raftkv_cluster): ...
-
-When such a test fails, the report includes the last lines of each member's log.
+When a test with a cluster fails, its report includes the last lines of each member's log.
 """
 
 from collections.abc import Generator, Iterator
+from contextlib import closing
 
 import pytest
 
 from raftkv.testing.cluster import LocalCluster
+from raftkv.testing.fixture_cluster import FixtureCluster
 
-FIXTURE = "raftkv_cluster"
+MARKER = "raftkv_cluster"
+CLUSTER_FIXTURES = ("raftkv_cluster", "raftkv_session_cluster")
 SHOWN_LINES = 15
 
 
 def pytest_configure(config: pytest.Config) -> None:
     """Register the marker."""
-    config.addinivalue_line("markers", f"{FIXTURE}(size=3, ...): arguments of the LocalCluster of a test")
+    config.addinivalue_line("markers", f"{MARKER}(size=3, ...): arguments of the LocalCluster of a test")
+
+
+@pytest.fixture
+def raftkv_url() -> Iterator[str]:
+    """Provide the URL of a new, empty store that serves etcd's gRPC and JSON APIs for one test."""
+    from raftkv.server import EmbeddedMember  # not at the top: every run of pytest imports this module
+
+    with EmbeddedMember() as member:
+        yield member.url
 
 
 @pytest.fixture
 def raftkv_cluster(request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
-    """Run a private cluster of three raftkv members for one test."""
-    marker = request.node.get_closest_marker(FIXTURE)
-    cluster = LocalCluster(*marker.args, **marker.kwargs) if marker else LocalCluster()
-    cluster.open()
-    try:
+    """Run a private cluster for one test. The marker ``raftkv_cluster`` takes LocalCluster's arguments."""
+    marker = request.node.get_closest_marker(MARKER)
+    with closing(FixtureCluster(*marker.args, **marker.kwargs) if marker else FixtureCluster()) as cluster:
+        cluster.open()
         yield cluster
-    finally:
-        cluster.close()
+
+
+@pytest.fixture(scope="session")
+def raftkv_session_cluster() -> Iterator[LocalCluster]:
+    """Run one three-member cluster for the whole session, or for each xdist worker. Nothing resets it."""
+    with closing(FixtureCluster()) as cluster:
+        cluster.open()
+        yield cluster
+
+
+@pytest.fixture
+def raftkv_shared_cluster(raftkv_session_cluster: LocalCluster) -> Iterator[LocalCluster]:
+    """Provide the session's cluster without keys and leases, and undo the test's faults afterwards."""
+    raftkv_session_cluster.blocking.reset()
+    raftkv_session_cluster.blocking.clear()
+    yield raftkv_session_cluster
+    raftkv_session_cluster.blocking.reset()
 
 
 @pytest.hookimpl(wrapper=True)
@@ -42,7 +62,8 @@ def pytest_runtest_makereport(
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Add the members' last log lines to the report of a failed test."""
     report = yield
-    cluster = getattr(item, "funcargs", {}).get(FIXTURE)
-    if report.when == "call" and report.failed and isinstance(cluster, LocalCluster):
-        report.sections += [(f"raftkv {name}", cluster.log(name, SHOWN_LINES)) for name in cluster.names]
+    if report.when == "call" and report.failed:
+        for cluster in map(getattr(item, "funcargs", {}).get, CLUSTER_FIXTURES):
+            if isinstance(cluster, LocalCluster):
+                report.sections += [(f"raftkv {one}", cluster.log(one, SHOWN_LINES)) for one in cluster.names]
     return report

@@ -1,32 +1,58 @@
-"""Fixtures: a client of each system, and a key prefix per test."""
+"""Fixtures that run a test with both clients against both systems, each of which is started once.
 
-from collections.abc import AsyncIterator, Iterator
+By default each client meets one system, and ``--long`` adds the other two pairs. A test marked ``slow`` waits
+for a TTL, and by default runs on one pair only.
+"""
+
+from contextlib import ExitStack
+from functools import cache
 from itertools import count
 
 import pytest
 
-from raftkv.client import Client
-from tests.client.systems import etcd, raftkv
+from tests.client.systems import SYSTEMS
+from tests.client.threaded import CLIENTS
 
-SYSTEMS = {"etcd": etcd, "raftkv": raftkv}
-
+PAIRS = [("blocking", "raftkv"), ("asyncio", "etcd"), ("asyncio", "raftkv"), ("blocking", "etcd")]
 _numbers = count()
 
 
-@pytest.fixture(scope="session", params=[pytest.param(name, marks=pytest.mark.e2e) for name in SYSTEMS])
-def urls(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[str]]:
-    """Client URLs of a running system."""
-    with SYSTEMS[request.param](tmp_path_factory.mktemp(request.param)) as found:
-        yield found
+def pytest_generate_tests(metafunc):
+    if "pair" in metafunc.fixturenames:
+        e2e, long = pytest.mark.e2e, pytest.mark.long
+        default = 1 if metafunc.definition.get_closest_marker("slow") else 2
+        params = [
+            pytest.param(pair, id="-".join(pair), marks=[e2e] if n < default else [e2e, long])
+            for n, pair in enumerate(PAIRS)
+        ]
+        metafunc.parametrize("pair", params)
+
+
+@pytest.fixture(scope="session")
+def urls_of(tmp_path_factory):
+    """A function that starts a system on first use, and returns its client URLs."""
+    with ExitStack() as stack:
+        yield cache(lambda system: stack.enter_context(SYSTEMS[system](tmp_path_factory.mktemp(system))))
 
 
 @pytest.fixture
-async def client(urls: list[str]) -> AsyncIterator[Client]:
-    async with Client(urls) as client:
+def urls(pair, urls_of):
+    return urls_of(pair[1])
+
+
+@pytest.fixture
+def connect(pair):
+    """The constructor of the client under test, for ``async with``."""
+    return CLIENTS[pair[0]]
+
+
+@pytest.fixture
+async def client(connect, urls):
+    async with connect(urls) as client:
         yield client
 
 
 @pytest.fixture
-def name() -> str:
+def name():
     """A key prefix that no other test uses."""
     return f"test-{next(_numbers)}/"

@@ -34,3 +34,6 @@ def raftkv(directory: Path, *flags: str) -> Iterator[list[str]]:
         yield [member.client_url for member in cluster.layout.members]
     finally:
         cluster.down()
+
+
+SYSTEMS = {"etcd": etcd, "raftkv": raftkv}

@@ -63,20 +63,18 @@ def test_error_in_a_stream_is_raised() -> None:
         result_of(HERE, b'{"error":{"grpc_code":14,"message":"m"}}', RangeResponse)
 
 
-@pytest.mark.parametrize("step", range(1, len(STREAM) + 1))
-def test_lines_do_not_depend_on_chunk_size(step: int) -> None:
-    lines = Lines(HERE)
-    found = [
-        line for start in range(0, len(STREAM), step) for line in lines.feed(STREAM[start : start + step])
-    ]
-    found += lines.end()
-    assert list(lines.end()) == []
-    assert found == [line for line in STREAM.split(b"\n") if line]
+def test_lines_do_not_depend_on_chunk_size() -> None:
+    for step in range(1, len(STREAM) + 1):
+        lines = Lines(HERE)
+        chunks = [STREAM[start : start + step] for start in range(0, len(STREAM), step)]
+        found = [line for chunk in chunks for line in lines.feed(chunk)] + list(lines.end())
+        assert list(lines.end()) == []
+        assert found == [line for line in STREAM.split(b"\n") if line], step
 
 
-@pytest.mark.parametrize("cut", range(len(STREAM)))
-def test_truncated_line_is_not_delivered(cut: int) -> None:
-    lines = Lines(HERE)
-    found = [*lines.feed(STREAM[:cut]), *lines.end()]
+def test_truncated_line_is_not_delivered() -> None:
     whole = [line for line in STREAM.split(b"\n") if line]
-    assert found == whole[: len(found)]
+    for cut in range(len(STREAM)):
+        lines = Lines(HERE)
+        found = [*lines.feed(STREAM[:cut]), *lines.end()]
+        assert found == whole[: len(found)], cut

@@ -5,6 +5,7 @@ import pytest
 from raftkv.client import Client, Compacted, FutureRevision, KeyNotFound, LeaseNotFound, Refused, compare, ops
 from raftkv.client.results import Committed, Deleted, Found, Written
 from raftkv.schema.kv import Compare, SortOrder, SortTarget
+from tests.client.threaded import unwrap
 
 
 async def test_put_get_and_delete(client: Client, name: str) -> None:
@@ -97,7 +98,7 @@ async def test_nested_txn_and_every_result_type(client: Client, name: str) -> No
 
 async def test_every_comparison(client: Client, name: str) -> None:
     async with client.lease(60) as lease:
-        one = (await client.put(name, "m", lease=lease.id)).revision
+        one = (await client.put(name, "m", lease=lease)).revision
         two = (await client.put(name, "m", lease=lease.id)).revision
         true = [
             compare.version(name).equals(2),
@@ -110,6 +111,7 @@ async def test_every_comparison(client: Client, name: str) -> None:
             compare.value(name).less_than("z"),
             compare.value(name).differs_from(""),
             compare.lease(name).equals(lease.id),
+            compare.lease(name).equals(unwrap(lease)),
             compare.exists(name),
             compare.missing(name + "none"),
         ]
@@ -154,20 +156,6 @@ async def test_compacted_history_cannot_be_read(client: Client, name: str) -> No
         await client.compact(old)
 
 
-@pytest.mark.parametrize("wrong", [1, None, ["a"], bytearray(b"a")])
-async def test_key_must_be_bytes_or_str(wrong: object) -> None:
-    async with Client(["http://127.0.0.1:1"]) as client:
-        with pytest.raises(TypeError):
-            await client.put(wrong, "1")  # type: ignore[arg-type]
-
-
-def test_comparison_with_the_wrong_type_is_rejected() -> None:
-    with pytest.raises(TypeError, match="version is compared with a number"):
-        compare.version("k").equals("1")
-    with pytest.raises(TypeError, match="value is compared with bytes or str"):
-        compare.value("k").equals(1)
-
-
 async def test_member_list_and_status(client: Client, urls: list[str]) -> None:
     members = await client.cluster.members()
     assert sorted(url for member in members for url in member.clientURLs) == sorted(urls)
@@ -180,3 +168,8 @@ async def test_member_list_and_status(client: Client, urls: list[str]) -> None:
 async def test_unopened_client_raises() -> None:
     with pytest.raises(RuntimeError, match="async with"):
         await Client(["http://127.0.0.1:1"]).get("k")
+
+
+async def test_one_url_as_a_string(connect, urls, name):
+    async with connect(urls[0]) as client:
+        assert await client.get(name) is None

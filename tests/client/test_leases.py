@@ -5,25 +5,24 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from raftkv.client import Client, LeaseLost, LeaseNotFound, Refused, ops
+from raftkv.client import Client, LeaseNotFound, LockTimeout, Refused, SyncClient, ops
 from raftkv.client.lock import Held
+from raftkv.schema.watch import FilterType
 
 
 async def until(condition: asyncio.Event, seconds: float = 30) -> None:
     async with asyncio.timeout(seconds):
-        await condition.wait()
+        assert await condition.wait()
 
 
 # ---------------------------------------------------------------- leases
 
 
-async def test_lease_is_renewed_during_its_block_and_revoked_after_it(client: Client, name: str) -> None:
-    async with client.lease(2) as lease:
-        await client.put(name, "here", lease=lease.id)
-        await asyncio.sleep(2 * lease.ttl + 0.5)
+async def test_lease_is_revoked_at_the_end_of_its_block(client: Client, name: str) -> None:
+    async with client.lease(60) as lease:
+        await client.put(name, "here", lease=lease)
         left = await lease.time_to_live(keys=True)
         assert (left.grantedTTL, left.keys) == (lease.ttl, [name.encode()])
-        assert await client.get(name) is not None
         assert not lease.lost.is_set()
     assert lease.lost.is_set()
     assert await client.get(name) is None
@@ -43,51 +42,52 @@ async def test_awaited_lease_lives_until_revoked(client: Client, name: str) -> N
         await client.put(name, lease=lease.id)
 
 
+@pytest.mark.slow
 async def test_lease_revoked_by_another_client_is_lost(client: Client, urls: list[str]) -> None:
     lease = await client.lease(3)
-    async with Client(urls) as other:
-        other_lease = await other.lease(60)
-        assert other_lease.id != lease.id
-        await end(other, lease.id)
+    await revoke(urls, lease.id)
     await until(lease.lost)
 
 
-async def end(client: Client, lease_id: int) -> None:
+async def revoke(urls: list[str], lease_id: int) -> None:
     """Revoke a lease without its holder's knowledge."""
-    from raftkv.schema.lease import LeaseRevokeRequest, LeaseRevokeResponse
-
-    request = LeaseRevokeRequest(ID=lease_id)
-    await client._http.call("/v3/lease/revoke", request, LeaseRevokeResponse, repeatable=True)
+    await asyncio.to_thread(SyncClient(urls).write, "/v3/lease/revoke", {"ID": str(lease_id)})
 
 
-async def test_leases_of_a_closed_client_expire(client: Client, urls: list[str], name: str) -> None:
-    async with Client(urls) as other:
-        lease = await other.lease(2)
-        await other.put(name, lease=lease.id)
-    assert lease.lost.is_set()
-    assert await client.get(name) is not None
-    async with client.watch(name) as watch, asyncio.timeout(30):
-        if await client.get(name) is not None:
-            assert (await anext(watch)).is_delete
+@pytest.mark.slow
+async def test_only_the_leases_of_an_open_client_are_renewed(connect, client, urls, name):
+    kept = await asyncio.gather(*(client.lease(3) for _ in range(20)))
+    async with client.watch(name, prefix=True, filters=[FilterType.NOPUT]) as deletions:
+        await client.put(name + "kept", lease=kept[0])
+        await client.put(name + "ttl", ttl=4)
+        async with connect(urls) as other:
+            orphan = await other.lease(4)
+            await other.put(name + "orphan", lease=orphan)
+        assert orphan.lost.is_set()
+        assert (await client.get_prefix(name)).count == 3
+        expired = {(await deletions.next(30)).key.decode() for _ in range(2)}
+    assert expired == {name + "ttl", name + "orphan"}
+    assert not any(lease.lost.is_set() for lease in kept)
+    assert all(left.TTL >= 0 for left in await asyncio.gather(*(lease.time_to_live() for lease in kept)))
+    await asyncio.gather(*(lease.release() for lease in kept))
 
 
-async def test_many_leases_are_renewed_concurrently(client: Client) -> None:
-    leases = await asyncio.gather(*(client.lease(4) for _ in range(20)))
-    await asyncio.sleep(5)
-    assert [lease.lost.is_set() for lease in leases] == [False] * 20
-    left = await asyncio.gather(*(lease.time_to_live() for lease in leases))
-    assert all(each.TTL >= 0 for each in left)
-    await asyncio.gather(*(lease.release() for lease in leases))
+async def test_put_with_a_ttl_gives_each_key_its_own_lease(client, name):
+    await client.put(name + "a", "1", ttl=60)
+    written = await client.put(name + "a", "2", ttl=60, prev_kv=True)
+    pair = await client.get(name + "a")
+    assert (pair.value, written.prev_kv.value) == (b"2", b"1")
+    assert len({0, pair.lease, written.prev_kv.lease}) == 3
 
 
 # ---------------------------------------------------------------- locks
 
 
-async def test_lock_has_one_holder_at_a_time(client: Client, urls: list[str], name: str) -> None:
+async def test_lock_has_one_holder_at_a_time(connect, client: Client, urls: list[str], name: str) -> None:
     holders, turns = [], []
 
     async def work(number: int) -> None:
-        async with Client(urls) as own, own.lock(name, ttl=5) as held:
+        async with connect(urls) as own, own.lock(name, ttl=5) as held:
             holders.append(number)
             assert holders == [number]
             assert not held.lost.is_set()
@@ -100,14 +100,36 @@ async def test_lock_has_one_holder_at_a_time(client: Client, urls: list[str], na
     assert (await client.get_prefix(name)).count == 0
 
 
-async def test_cancelled_lock_wait_leaves_no_key(client: Client, name: str) -> None:
+@pytest.mark.parametrize("seconds", [0, 0.2])
+async def test_lock_timeout_leaves_no_key(client, name, seconds):
     async with client.lock(name) as held:
-        with pytest.raises(TimeoutError):
-            async with asyncio.timeout(0.3), client.lock(name):
-                raise AssertionError("locked twice")
+        with pytest.raises(LockTimeout, match=f"not acquired within {seconds} s") as raised:
+            await client.lock(name, timeout=seconds).acquire()
+        assert isinstance(raised.value, TimeoutError)
         assert [kv.key for kv in (await client.get_prefix(name)).kvs] == [held.key]
-    async with asyncio.timeout(10), client.lock(name):
+    async with client.lock(name, timeout=seconds and 30):
         pass
+
+
+async def test_try_lock_and_lock_exclude_each_other_with_growing_tokens(client, name):
+    async with client.lock(name) as first, client.try_lock(name) as refused:
+        assert refused is None
+        assert (await client.get_prefix(name)).count == 1
+    async with client.try_lock(name) as second:
+        waiting = asyncio.create_task(client.lock(name).acquire())
+        while (await client.get_prefix(name)).count < 2:
+            await asyncio.sleep(0.01)
+        assert not waiting.done()
+    third = await waiting
+    assert first.revision < second.revision < third.revision
+    await third.release()
+    assert (await client.get_prefix(name)).count == 0
+
+
+async def test_exactly_one_of_concurrent_try_locks_succeeds(client, name):
+    results = await asyncio.gather(*(client.try_lock(name).acquire() for _ in range(8)))
+    [held] = [one for one in results if one is not None]
+    await held.release()
 
 
 async def test_txn_can_require_the_lock(client: Client, name: str) -> None:
@@ -124,31 +146,31 @@ async def test_txn_can_require_the_lock(client: Client, name: str) -> None:
     assert pair.value == b"inside"
 
 
-async def test_lock_object_rejects_a_second_block(client: Client, name: str) -> None:
+async def test_lock_object_can_be_reused(client: Client, name: str) -> None:
     lock = client.lock(name)
     for _ in range(2):
         async with lock:
-            with pytest.raises(RuntimeError, match="an object of its own"):
-                async with lock:
-                    raise AssertionError("locked twice")
+            assert (await client.get_prefix(name)).count == 1
 
 
-async def test_lock_passes_on_when_its_lease_ends(client: Client, name: str) -> None:
+@pytest.mark.slow
+async def test_lock_passes_on_when_its_lease_ends(client: Client, urls: list[str], name: str) -> None:
     async with client.lock(name, ttl=3) as held:
-        await end(client, held.lease.id)
+        await revoke(urls, held.lease.id)
         async with asyncio.timeout(10), client.lock(name) as next_:
             assert next_.key != held.key
         await until(held.lost)
 
 
-async def test_waiter_whose_lease_ends_queues_again(client: Client, name: str) -> None:
+@pytest.mark.slow
+async def test_waiter_whose_lease_ends_queues_again(client: Client, urls: list[str], name: str) -> None:
     async with AsyncExitStack() as stack:
         first = await stack.enter_async_context(client.lock(name))
         waiting = asyncio.create_task(stack.enter_async_context(client.lock(name, ttl=2)))
         while len(found := (await client.get_prefix(name)).kvs) < 2:
             await asyncio.sleep(0.01)
         [waiter] = [kv for kv in found if kv.key != first.key]
-        await end(client, waiter.lease)
+        await revoke(urls, waiter.lease)
         while (await client.get(waiter.key)) is not None or (await client.get_prefix(name)).count < 2:
             await asyncio.sleep(0.05)
         assert not waiting.done()
@@ -213,14 +235,12 @@ async def test_observation_starts_without_a_leader(client: Client, name: str) ->
         assert (await anext(leaders)).value == b"one"
 
 
-async def test_lock_wait_ends_when_the_lease_is_lost(client: Client, name: str) -> None:
-    lost = asyncio.Event()
-    lost.set()
-    from raftkv.schema.lock import LockRequest, LockResponse
-
-    async with client.lock(name):
-        lease = await client.lease(60)
-        request = LockRequest(name=name.encode(), lease=lease.id)
-        with pytest.raises(LeaseLost):
-            await client._http.wait("/v3/lock/lock", request, LockResponse, lost)
-        await lease.revoke()
+async def test_campaign_with_a_timeout(client, name):
+    election = client.election(name)
+    async with election.campaign("one", timeout=0) as leadership:
+        await leadership.proclaim("first")
+        for timeout in (0, 0.1):
+            with pytest.raises(LockTimeout):
+                await election.campaign("two", timeout=timeout).acquire()
+        assert (await election.leader()).value == b"first"
+    assert await election.leader() is None

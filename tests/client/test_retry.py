@@ -163,9 +163,14 @@ def test_later_calls_start_at_the_endpoint_that_responded() -> None:
     assert Call(endpoints, 10.0, repeatable=True).endpoint.url == URLS[1]
 
 
-@pytest.mark.parametrize("urls", [[], "http://a:1"])
-def test_endpoints_are_a_list(urls: list[str]) -> None:
-    with pytest.raises(ValueError, match="list"):
+def test_endpoints_are_a_list_or_a_string() -> None:
+    assert Endpoints(URLS[0]).all == Endpoints(URLS[:1]).all
+    assert Endpoints(", ".join(URLS)).all == Endpoints(URLS).all
+
+
+@pytest.mark.parametrize("urls", [[], ""])
+def test_no_endpoint_is_rejected(urls: list[str]) -> None:
+    with pytest.raises(ValueError, match="at least one URL"):
         Endpoints(urls)
 
 

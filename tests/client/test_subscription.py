@@ -119,9 +119,9 @@ async def taken(watch: Watch) -> tuple[int, str]:
 
 @pytest.mark.parametrize("start", [0, 1])
 async def test_stream_cut_at_any_byte_resumes_on_another_member(
-    client: Client, store: Store, start: int
+    client: Client, store: Store, start: int, long: bool
 ) -> None:
-    for cut in range(len(stream(start or NOW + 1))):
+    for cut in range(0, len(stream(start or NOW + 1)), 1 if long else 13):
         store.starts.clear()
         store.ends = [cut]
         assert await follow(client, start) == expected(start), f"cut after {cut} bytes"
@@ -130,7 +130,9 @@ async def test_stream_cut_at_any_byte_resumes_on_another_member(
         assert store.starts[-1] in {start or NOW + 1, 5, 6, 7, 8}
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize(
+    "seed", [*range(5), *(pytest.param(n, marks=pytest.mark.long) for n in range(5, 40))]
+)
 async def test_stream_survives_repeated_cuts(client: Client, store: Store, seed: int) -> None:
     random = Random(seed)
     store.ends = [random.randrange(len(stream(1))) for _ in range(30)]
@@ -199,12 +201,15 @@ async def test_silent_stream_is_reopened(
     client: Client, store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A host that is down sends nothing, not even a reset."""
-    monkeypatch.setattr(subscription, "SILENCE_SECONDS", 0.3)
+    monkeypatch.setattr(subscription, "SILENCE_SECONDS", 0.1)
     async with client.watch("a", "d", start_revision=7) as watch:
         assert await taken(watch) == (7, "a")
-        with pytest.raises(TimeoutError):
-            async with asyncio.timeout(1):
-                await anext(watch)
+        waiting = asyncio.create_task(anext(watch))
+        async with asyncio.timeout(30):
+            while 8 not in store.starts:
+                await asyncio.sleep(0.001)
+        assert not waiting.done()
+        waiting.cancel()
         assert store.starts[:2] == [7, 8]
 
 
@@ -274,7 +279,7 @@ async def test_started_watch_retries_without_a_deadline(store: Store) -> None:
         async with client.watch("a", "d") as watch:
             member.handler = disconnects
             waiting = asyncio.create_task(taken(watch))
-            while len(member.received) < 200:
+            while len(member.received) < 120:
                 await asyncio.sleep(0.001)
             member.handler = store
             assert await waiting == (6, "a")

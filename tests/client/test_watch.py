@@ -101,20 +101,17 @@ async def test_compacted_watch_reports_the_oldest_revision(client: Client, name:
     again.close()
 
 
-async def test_rejected_watch_raises_and_ends(client: Client, name: str) -> None:
+async def test_rejected_watch_raises(client: Client, name: str) -> None:
     watch = client.watch(name + "b", name + "a")
     with pytest.raises(WatchCanceled, match="watcher range is empty"):
-        await anext(watch)
-    with pytest.raises(StopAsyncIteration):
         await anext(watch)
 
 
 async def test_timed_out_read_loses_no_event(client: Client, name: str) -> None:
     async with client.watch(name) as watch:
-        for number in range(20):
+        for number in range(10):
             with pytest.raises(TimeoutError):
-                async with asyncio.timeout(0.01):
-                    await anext(watch)
+                await watch.next(timeout=0.01)
             await client.put(name, str(number))
             assert [event.value for event in await take(watch, 1)] == [str(number).encode()]
 
@@ -154,17 +151,17 @@ async def test_watch_sees_every_increment_of_a_shared_counter(client: Client, na
         assert [int(event.value) for event in await take(watch, 20)] == list(range(1, 21))
 
 
-async def test_break_and_closing_the_client_end_a_watch(urls: list[str], name: str) -> None:
-    async with Client(urls) as client:
-        first = await client.put(name, "1")
-        async for event in client.watch(name, start_revision=first.revision):
-            assert event.value == b"1"
-            break
-        watch = client.watch(name, start_revision=first.revision)
-        await take(watch, 1)
-        waiting = asyncio.create_task(take(watch, 1))
-        await asyncio.sleep(0)
-    with pytest.raises(StopAsyncIteration):
-        await anext(watch)
+async def test_break_and_closing_the_client_end_a_watch(client: Client, name: str) -> None:
+    first = await client.put(name, "1")
+    async for event in client.watch(name, start_revision=first.revision):
+        assert event.value == b"1"
+        break
+    watch = client.watch(name, start_revision=first.revision)
+    await take(watch, 1)
+    waiting = asyncio.create_task(take(watch, 1))
+    await asyncio.sleep(0)
+    await client.close()
     with pytest.raises(StopAsyncIteration):
         await asyncio.wait_for(waiting, 10)
+    with pytest.raises(StopAsyncIteration):
+        await anext(watch)

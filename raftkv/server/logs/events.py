@@ -54,6 +54,12 @@ LEVEL_OF: Mapping[type, str] = {
 """Levels other than info."""
 
 
+def level_of(event: Event) -> str:
+    """Return the name of an event's log level."""
+    failed = isinstance(event, Stopped) and event.failed
+    return "error" if failed else LEVEL_OF.get(type(event), "info")
+
+
 class EventLog:
     """Writes events as log lines: one readable line each, as text or as JSON, to every stream."""
 
@@ -68,12 +74,10 @@ class EventLog:
 
     def emit(self, event: Event) -> None:
         """Write an event, if its level is wanted. A line that cannot be written is dropped and counted."""
-        failed = isinstance(event, Stopped) and event.failed
-        level = "error" if failed else LEVEL_OF.get(type(event), "info")
+        level = level_of(event)
         if LOG_LEVELS.index(level) < self._threshold:
             return
-        names = self.member_names()
-        text = describe(event, lambda member: names.get(member) or f"{member:x}")
+        text = self.describe(event)
         at = self.now().isoformat(timespec="milliseconds").replace("+00:00", "Z")
         if self._json:
             fields = {"ts": at, "level": level, "member": self._name, "event": type(event).__name__}
@@ -85,6 +89,11 @@ class EventLog:
                 print(line, file=stream, flush=True)
             except (OSError, ValueError):  # ValueError: the stream is closed, or cannot encode the line
                 self._failed_writes += 1
+
+    def describe(self, event: Event) -> str:
+        """Return an event as a sentence, with members' names in place of their ids."""
+        names = self.member_names()
+        return describe(event, lambda member: names.get(member) or f"{member:x}")
 
     def dropped_lines(self) -> int:
         """Return how many lines were lost because the stream failed or did not keep up."""

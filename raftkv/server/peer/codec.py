@@ -68,7 +68,8 @@ The pure-Python fallback also applies the limit to headers that are read one by 
 so a large limit is harmless there.
 """
 
-_pack = msgpack.Packer().pack
+# Embedded members share it across threads, which is safe only with the compiled packer.
+_pack = msgpack.Packer().pack if _COMPILED else msgpack.packb
 
 
 def encode_message(message: Message) -> bytes:

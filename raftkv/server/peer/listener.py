@@ -81,6 +81,4 @@ class Listener(web.Server):
 
 def _quiet_logger() -> logging.Logger:
     """Return a logger that keeps aiohttp from printing a traceback for each malformed request."""
-    logger = logging.getLogger("raftkv.server.peer.http")
-    logger.setLevel(logging.CRITICAL)
-    return logger
+    return logging.Logger("raftkv.server.peer.http", logging.CRITICAL)  # outside the application's hierarchy

@@ -5,6 +5,7 @@ all of them repeatedly as their number grows, and block the member each time.
 """
 
 import gc
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final, TypeVar
@@ -16,6 +17,17 @@ T = TypeVar("T")
 FREEZE_SLICES: Final = 200
 """Slices between two freezes: 100,000 keys. Freezing is rare because frozen cycles are never freed."""
 
+_thread = threading.local()
+
+
+def leave_untuned() -> None:
+    """Disable all tuning on this thread, whose member is a guest in another program's process."""
+    _thread.untuned = True
+
+
+def _may_tune() -> bool:
+    return gc.isenabled() and not getattr(_thread, "untuned", False)
+
 
 @contextmanager
 def gc_suspended() -> Iterator[None]:
@@ -23,7 +35,7 @@ def gc_suspended() -> Iterator[None]:
 
     Reference counting still frees them. If the collector is already disabled, this does nothing.
     """
-    if not gc.isenabled():
+    if not _may_tune():
         yield
         return
     gc.disable()
@@ -41,7 +53,7 @@ def freezing(work: Sliced[T]) -> Sliced[T]:
     """
     pauses = Pauses(work)
     for count, _ in enumerate(pauses, 1):
-        if count % FREEZE_SLICES == 0 and gc.isenabled():
+        if count % FREEZE_SLICES == 0 and _may_tune():
             gc.freeze()
         yield
     return pauses.result
@@ -53,5 +65,5 @@ def collect_young() -> None:
     The collector is triggered by allocations minus deallocations. While the two balance it does not run, and
     afterwards it scans everything allocated meanwhile in one pause: 100 ms after a compaction under load.
     """
-    if gc.isenabled():
+    if _may_tune():
         gc.collect(1)

@@ -195,7 +195,8 @@ _FIRST_KINDS = frozenset(
 _KINDS = {cls: int(kind) for kind, cls in _CLASSES.items()}
 
 _ENVELOPE: list[type] = [int, int, int, int, int, str, int]
-_pack = msgpack.Packer().pack
+# Embedded members share it across threads, which is safe only with the compiled packer.
+_pack = msgpack.packb if msgpack.Packer.__module__ == "msgpack.fallback" else msgpack.Packer().pack
 
 _STORAGE_RECORD_TAG = b"".join(map(_pack, (int(CommandKind.RECORD_STORAGE), *ANONYMOUS)))
 _MAX_STORAGE_RECORD_BYTES = 64

@@ -6,7 +6,6 @@ WebSocket proxy.
 """
 
 import asyncio
-import logging
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping
 from contextlib import aclosing
 from functools import partial
@@ -28,9 +27,6 @@ from raftkv.server.node.node import Node
 
 BEARER = "Bearer"
 """WebSocket subprotocol that marks the next subprotocol in the list as an auth token."""
-
-# aiohttp warns when a client offers other subprotocols, which does not belong in the member's log
-logging.getLogger("aiohttp.websocket").setLevel(logging.ERROR)
 
 CLOSE_SECONDS = 1.0
 """Time that a WebSocket client gets to complete the closing handshake."""

@@ -1,0 +1,473 @@
+"""The blocking client: ``Client`` on a private event loop, behind plain methods.
+
+Every class here wraps its asyncio counterpart and adds no protocol logic. The loop runs on its own thread, so
+leases are renewed while the caller computes, and the caller may itself be inside a running event loop.
+"""
+
+import asyncio
+import atexit
+import selectors
+import threading
+import weakref
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import ExitStack, suppress
+from functools import partial
+from typing import Any, Generic, NoReturn, Self, TypeVar, Unpack
+
+from raftkv.client.arguments import LeaseRef, duration
+from raftkv.client.client import Client
+from raftkv.client.cluster import Cluster
+from raftkv.client.election import Election, Leadership
+from raftkv.client.keys import Text
+from raftkv.client.lease import Lease
+from raftkv.client.lock import IN_USE, NOT_A_BOOL, Acquisition, Held
+from raftkv.client.loop_thread import LoopThread
+from raftkv.client.ops import PutOptions, RangeOptions
+from raftkv.client.results import Committed, Deleted, Found, Written
+from raftkv.client.subscription import Subscription
+from raftkv.client.txn import Txn
+from raftkv.client.watch import Event, Watch
+from raftkv.schema.cluster import Member
+from raftkv.schema.kv import Compare, KeyValue, RequestOp
+from raftkv.schema.lease import LeaseTimeToLiveResponse
+from raftkv.schema.maintenance import StatusResponse
+from raftkv.schema.watch import FilterType
+from raftkv.tls.trust import Tls
+
+T = TypeVar("T")
+B = TypeVar("B", bound="BlockingHeld | None")
+
+_threads: weakref.WeakSet[LoopThread] = weakref.WeakSet()
+
+
+@atexit.register
+def _close_all() -> None:
+    """Close the clients that are still open at exit, while their threads can still close connections."""
+    for thread in list(_threads):
+        with suppress(RuntimeError):  # asyncio cannot start its own cleanup thread during the exit
+            thread.close()
+
+
+class _Session:
+    """A client's loop thread, which stops once the client and all objects that it returned are garbage."""
+
+    def __init__(self, client: Client) -> None:
+        # Not epoll, which a forked child shares: when it exits, it would unregister the parent's sockets.
+        self.thread = LoopThread("client", client.close, selectors.PollSelector())
+        _threads.add(self.thread)
+        weakref.finalize(self, self.thread.stop).atexit = False
+
+    def run(self, call: Callable[[], Awaitable[T]], undo: Callable[[T], Awaitable[None]] | None = None) -> T:
+        return self.thread.run(call, undo)
+
+    def clean_up(self, call: Callable[[], Awaitable[None]]) -> None:
+        """Run a release or close, which has nothing left to do once the client is closed."""
+        try:
+            self.run(call)
+        except RuntimeError:
+            if self.thread.is_open:
+                raise
+
+
+class BlockingClient:
+    """A thread-safe client with the methods, results and errors of ``Client``, without ``await``.
+
+    It is usable as soon as it is created. Use it in a ``with`` block or call ``close``. It does not survive a
+    fork: create one in each process.
+    """
+
+    def __init__(
+        self,
+        endpoints: str | Sequence[str],
+        *,
+        timeout: float = 10.0,
+        login: tuple[str, str] | None = None,
+        tls: Tls | None = None,
+    ) -> None:
+        self._client = Client(endpoints, timeout=timeout, login=login, tls=tls)
+        self._session = _Session(self._client)
+        self.cluster = BlockingMembership(self._session, self._client.cluster)
+        """The membership API."""
+        try:
+            self._session.run(self._client.__aenter__)
+        except BaseException:
+            self.close()
+            raise
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close all connections and end the thread. Leases are no longer renewed, and expire."""
+        self._session.thread.close()
+
+    def get(self, key: Text, *, revision: int = 0, serializable: bool = False) -> KeyValue | None:
+        """Read one key, or return None if it does not exist. See ``Client.get``."""
+        return self._session.run(lambda: self._client.get(key, revision=revision, serializable=serializable))
+
+    def get_range(self, start: Text, end: Text | None = None, **options: Unpack[RangeOptions]) -> Found:
+        """Read the keys in [start, end), or all keys from ``start`` if ``end`` is None."""
+        return self._session.run(lambda: self._client.get_range(start, end, **options))
+
+    def get_prefix(self, prefix: Text, **options: Unpack[RangeOptions]) -> Found:
+        """Read the keys that begin with ``prefix``."""
+        return self._session.run(lambda: self._client.get_prefix(prefix, **options))
+
+    def put(
+        self, key: Text, value: Text = b"", *, ttl: int | None = None, **options: Unpack[PutOptions]
+    ) -> Written:
+        """Write one key. With ``ttl``, it is deleted after that many seconds."""
+        return self._session.run(lambda: self._client.put(key, value, ttl=ttl, **options))
+
+    def delete(self, key: Text, *, prev_kv: bool = False) -> Deleted:
+        """Delete one key."""
+        return self._session.run(lambda: self._client.delete(key, prev_kv=prev_kv))
+
+    def delete_range(self, start: Text, end: Text | None = None, *, prev_kv: bool = False) -> Deleted:
+        """Delete the keys in [start, end), or all keys from ``start`` if ``end`` is None."""
+        return self._session.run(lambda: self._client.delete_range(start, end, prev_kv=prev_kv))
+
+    def delete_prefix(self, prefix: Text, *, prev_kv: bool = False) -> Deleted:
+        """Delete the keys that begin with ``prefix``."""
+        return self._session.run(lambda: self._client.delete_prefix(prefix, prev_kv=prev_kv))
+
+    def txn(self) -> "BlockingTxn":
+        """Start building a transaction. Nothing is sent before its ``commit``."""
+        return BlockingTxn(self._session, self._client.txn())
+
+    def compact(self, revision: int, *, physical: bool = False) -> int:
+        """Discard the history before ``revision``, and return the current revision."""
+        return self._session.run(lambda: self._client.compact(revision, physical=physical))
+
+    def watch(
+        self,
+        key: Text,
+        end: Text | None = None,
+        *,
+        prefix: bool = False,
+        start_revision: int = 0,
+        prev_kv: bool = False,
+        filters: Sequence[FilterType] = (),
+    ) -> "BlockingWatch":
+        """Start a watch and return it once it is established. See ``Client.watch``."""
+        watch = self._client.watch(
+            key, end, prefix=prefix, start_revision=start_revision, prev_kv=prev_kv, filters=filters
+        )
+        return BlockingWatch(self._session, watch)
+
+    def lease(self, ttl: int, *, lease_id: int | LeaseRef = 0) -> "BlockingLease":
+        """Grant a lease of ``ttl`` seconds that is renewed in the background. See ``Client.lease``."""
+        pending = self._client.lease(ttl, lease_id=lease_id)
+        return BlockingLease(self._session, self._session.run(lambda: pending, undo=Lease.release))
+
+    def lock(
+        self, name: Text, *, ttl: int = 10, timeout: float | None = None
+    ) -> "BlockingAcquisition[BlockingHeld]":
+        """Return a distributed lock for ``with``. See ``Client.lock``."""
+        session = self._session
+        lock = self._client.lock(name, ttl=ttl, timeout=timeout)
+        return BlockingAcquisition(session, lock, lambda held: BlockingHeld(session, held))
+
+    def try_lock(self, name: Text, *, ttl: int = 10) -> "BlockingAcquisition[BlockingHeld | None]":
+        """Return a lock that does not wait: ``with`` gives None if another client holds it."""
+        session = self._session
+        lock = self._client.try_lock(name, ttl=ttl)
+        return BlockingAcquisition(session, lock, lambda held: held and BlockingHeld(session, held))
+
+    def election(self, name: Text) -> "BlockingElection":
+        """Return the election with this name."""
+        return BlockingElection(self._session, self._client.election(name))
+
+
+class DualClient(Client):
+    """A ``Client`` for ``async with`` that also works in a plain ``with``, which gives a ``BlockingClient``.
+
+    Embedded members and test clusters return it, because they serve both kinds of code.
+    """
+
+    def __init__(self, endpoints: str | Sequence[str], **options: Any) -> None:
+        super().__init__(endpoints, **options)
+        self._create_blocking = partial(BlockingClient, endpoints, **options)
+        self._blocking = ExitStack()
+
+    def __enter__(self) -> BlockingClient:
+        return self._blocking.enter_context(self._create_blocking())
+
+    def __exit__(self, *_: object) -> None:
+        self._blocking.close()
+
+
+class BlockingTxn:
+    """A transaction builder: ``client.txn().when(...).then(...).otherwise(...).commit()``."""
+
+    def __init__(self, session: _Session, txn: Txn) -> None:
+        self._session = session
+        self._txn = txn
+
+    def when(self, *guards: Compare) -> Self:
+        """Add conditions from ``compare``. The transaction succeeds if all of them hold."""
+        self._txn.when(*guards)
+        return self
+
+    def then(self, *ops: RequestOp) -> Self:
+        """Add operations from ``ops`` to run if all conditions hold."""
+        self._txn.then(*ops)
+        return self
+
+    def otherwise(self, *ops: RequestOp) -> Self:
+        """Add operations to run if a condition fails."""
+        self._txn.otherwise(*ops)
+        return self
+
+    def as_op(self) -> RequestOp:
+        """Return this transaction as an operation, to nest it in another."""
+        return self._txn.as_op()
+
+    def commit(self) -> Committed:
+        """Execute the transaction. Unless it only reads, this may raise OutcomeUnknown."""
+        return self._session.run(self._txn.commit)
+
+
+class BlockingSubscription(Generic[T]):
+    """An iterator over an established stream. Any thread may read it or close it."""
+
+    def __init__(self, session: _Session, subscription: Subscription[Any, T]) -> None:
+        async def close() -> None:
+            subscription.close()
+
+        self._session = session
+        self._subscription = subscription
+        self._close = close
+        self._reading = asyncio.Lock()
+        # A connection must be closed on its loop, not on the thread that drops the last reference.
+        weakref.finalize(self, session.thread.submit_if_open, close).atexit = False
+        session.run(subscription.__aenter__)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> T:
+        return self.next()
+
+    def next(self, timeout: float | None = None) -> T:
+        """Return the next item. Raises TimeoutError after ``timeout`` seconds, StopIteration at the end."""
+        seconds = None if timeout is None else duration("timeout", timeout)
+
+        async def read() -> T:
+            async with asyncio.timeout(seconds), self._reading:
+                return await anext(self._subscription)
+
+        async def unread(item: T) -> None:
+            self._subscription.unread(item)
+
+        try:
+            with suppress(StopAsyncIteration):
+                return self._session.run(read, undo=unread)
+        except RuntimeError:
+            if self._session.thread.is_open or self._session.thread.is_forked:
+                raise
+        raise StopIteration
+
+    def close(self) -> None:
+        """End the stream, and with it any loop that another thread runs over it."""
+        self._session.clean_up(self._close)
+
+
+class BlockingWatch(BlockingSubscription[Event]):
+    """An iterator over the events of a watch: ``for event in watch``."""
+
+    def __init__(self, session: _Session, watch: Watch) -> None:
+        super().__init__(session, watch)
+        self._watch = watch
+
+    @property
+    def next_revision(self) -> int:
+        """The ``start_revision`` for a new watch that misses none of the unread events."""
+
+        async def read() -> int:
+            return self._watch.next_revision
+
+        with suppress(RuntimeError):  # the client is closed, so the position no longer changes
+            return self._session.run(read)
+        return self._watch.next_revision
+
+
+class BlockingLease(LeaseRef):
+    """A lease that is renewed in the background. A ``with`` block revokes it at the end. See ``Lease``."""
+
+    def __init__(self, session: _Session, lease: Lease) -> None:
+        self.id = lease.id
+        self.ttl = lease.ttl
+        self.lost: threading.Event = lease.lost.for_threads
+        self._session = session
+        self._lease = lease
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.release()
+
+    def keep_alive(self) -> None:
+        """Start renewing the lease in the background, unless that has been done."""
+
+        async def start() -> None:
+            self._lease.keep_alive()
+
+        self._session.run(start)
+
+    def revoke(self) -> None:
+        """Revoke the lease and delete its keys. A lease that is already gone is not an error."""
+        self._session.run(self._lease.revoke)
+
+    def release(self) -> None:
+        """Revoke the lease if a member is reachable; otherwise let it expire."""
+        self._session.clean_up(self._lease.release)
+
+    def stop(self) -> None:
+        """Stop renewing and set ``lost``. The lease expires within ``ttl`` seconds."""
+        self._session.clean_up(self._lease.stop)
+
+    def time_to_live(self, *, keys: bool = False) -> LeaseTimeToLiveResponse:
+        """Return the remaining seconds (-1 if the lease is gone), and with ``keys`` the attached keys."""
+        return self._session.run(lambda: self._lease.time_to_live(keys=keys))
+
+
+class BlockingHeld:
+    """An acquired lock. ``revision`` is its fencing token, and ``lost`` is set if it may be gone."""
+
+    def __init__(self, session: _Session, held: Held) -> None:
+        self.key = held.key
+        self.revision = held.revision
+        self.lease = BlockingLease(session, held.lease)
+        self.lost = self.lease.lost
+        self._held = held
+
+    def is_held(self) -> Compare:
+        """Return a transaction condition that is true only while this is still held."""
+        return self._held.is_held()
+
+    def release(self) -> None:
+        """Release it now or, if no member is reachable, when the lease expires."""
+        self.lease.release()
+
+
+class BlockingLeadership(BlockingHeld):
+    """A won election, valid until ``lost`` is set."""
+
+    def __init__(self, session: _Session, leadership: Leadership) -> None:
+        super().__init__(session, leadership)
+        self._session = session
+        self._leadership = leadership
+
+    def proclaim(self, value: Text) -> None:
+        """Replace the leader's value. Raises Refused ("election: not leader") if leadership was lost."""
+        self._session.run(lambda: self._leadership.proclaim(value))
+
+    def resign(self) -> None:
+        """Resign, so that the next candidate becomes the leader."""
+        self.release()
+
+
+class BlockingAcquisition(Generic[B]):
+    """A context manager that acquires a lock or leadership, and releases it at the end of the block.
+
+    Threads may share one, and their blocks exclude each other. It is not reentrant.
+    """
+
+    def __init__(self, session: _Session, acquisition: Acquisition[Any], wrap: Callable[[Any], B]) -> None:
+        self._session = session
+        self._acquisition = acquisition
+        self._wrap = wrap
+        self._by_thread: dict[int, B] = {}
+
+    def acquire(self) -> B:
+        """Acquire without a ``with`` block. The caller must call ``release`` on the result."""
+
+        async def release(held: Held | None) -> None:
+            if held is not None:
+                await held.release()
+
+        return self._wrap(self._session.run(self._acquisition.acquire, undo=release))
+
+    def __enter__(self) -> B:
+        if threading.get_ident() in self._by_thread:
+            raise RuntimeError(IN_USE)
+        held = self._by_thread[threading.get_ident()] = self.acquire()
+        return held
+
+    def __exit__(self, *_: object) -> None:
+        thread = threading.get_ident()
+        if thread not in self._by_thread:  # web frameworks resume a generator on any thread of their pool
+            thread = next(iter(self._by_thread))
+        if (held := self._by_thread.pop(thread)) is not None:
+            held.release()
+
+    def __bool__(self) -> NoReturn:
+        raise TypeError(NOT_A_BOOL)
+
+
+class BlockingElection:
+    """A named election, as returned by ``BlockingClient.election``."""
+
+    def __init__(self, session: _Session, election: Election) -> None:
+        self.name = election.name
+        self._session = session
+        self._election = election
+
+    def campaign(
+        self, value: Text, *, ttl: int = 10, timeout: float | None = None
+    ) -> BlockingAcquisition[BlockingLeadership]:
+        """Campaign for leadership. The ``with`` block runs once this candidate is the leader."""
+        session = self._session
+        campaign = self._election.campaign(value, ttl=ttl, timeout=timeout)
+        return BlockingAcquisition(session, campaign, lambda won: BlockingLeadership(session, won))
+
+    def leader(self) -> KeyValue | None:
+        """Return the leader's key and value, or None if there is no leader."""
+        return self._session.run(self._election.leader)
+
+    def observe(self) -> BlockingSubscription[KeyValue]:
+        """Return an iterator over the current leader and all later ones."""
+        return BlockingSubscription(self._session, self._election.observe())
+
+
+class BlockingMembership:
+    """The type of ``BlockingClient.cluster``. Membership changes raise the same errors as writes."""
+
+    def __init__(self, session: _Session, cluster: Cluster) -> None:
+        self._session = session
+        self._cluster = cluster
+
+    def members(self, *, linearizable: bool = True) -> list[Member]:
+        """Return the members. Unless ``linearizable``, the list is one member's view and may be stale."""
+        return self._session.run(lambda: self._cluster.members(linearizable=linearizable))
+
+    def add(self, peer_urls: str | Sequence[str], *, learner: bool = False) -> Member:
+        """Add a member that will listen on ``peer_urls``, and return it."""
+        return self._session.run(lambda: self._cluster.add(peer_urls, learner=learner))
+
+    def remove(self, member_id: int) -> list[Member]:
+        """Remove a member permanently, and return the remaining members."""
+        return self._session.run(lambda: self._cluster.remove(member_id))
+
+    def update(self, member_id: int, peer_urls: str | Sequence[str]) -> list[Member]:
+        """Change a member's peer URLs, and return all members."""
+        return self._session.run(lambda: self._cluster.update(member_id, peer_urls))
+
+    def promote(self, member_id: int) -> list[Member]:
+        """Promote a learner to a voter, and return all members."""
+        return self._session.run(lambda: self._cluster.promote(member_id))
+
+    def status(self, endpoint: str) -> StatusResponse:
+        """Return the status of the member at any client URL."""
+        return self._session.run(lambda: self._cluster.status(endpoint))

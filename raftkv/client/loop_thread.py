@@ -1,0 +1,132 @@
+"""An event loop on a private thread, through which blocking code runs coroutines."""
+
+import asyncio
+import os
+import threading
+from collections.abc import Awaitable, Callable
+from concurrent.futures import CancelledError, Future
+from selectors import BaseSelector
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+
+DRAIN_SECONDS = 5.0
+"""Seconds that calls in flight get to end by themselves after the cleanup. Then they are cancelled."""
+
+
+class LoopThread:
+    """Runs an event loop until ``stop``. All methods are thread-safe.
+
+    ``name`` describes the owner in errors. ``cleanup`` runs on the loop before it closes, and ``finished``
+    gets its outcome. The thread is a daemon, so that an owner that was never closed does not block exit.
+    """
+
+    def __init__(
+        self, name: str, cleanup: Callable[[], Awaitable[None]], selector: BaseSelector | None = None
+    ) -> None:
+        self.finished: Future[None] = Future()
+        self.finished.set_running_or_notify_cancel()  # so that a waiter cannot cancel it
+        self._name = name
+        self._cleanup = cleanup
+        self._pid = os.getpid()
+        self._loop = asyncio.SelectorEventLoop(selector)  # independent of the application's loop policy
+        self._stop_requested = asyncio.Event()
+        self._calls: set[asyncio.Task[Any] | None] = set()
+        self._lock = threading.RLock()  # reentrant, because a finalizer can run at any point
+        self._stopping = False
+        self._thread = threading.Thread(target=self._main, name=f"raftkv {name}", daemon=True)
+        self._thread.start()
+
+    @property
+    def is_open(self) -> bool:
+        """Whether calls are accepted: not after ``stop``, and not in a forked child."""
+        return not self._stopping and not self.is_forked
+
+    @property
+    def is_forked(self) -> bool:
+        """Whether this is a forked child, in which the thread does not exist."""
+        return self._pid != os.getpid()
+
+    def submit(self, call: Callable[[], Awaitable[T]]) -> Future[T]:
+        """Start ``call()`` on the loop. Raises RuntimeError unless ``is_open``."""
+
+        async def tracked() -> T:
+            self._calls.add(asyncio.current_task())
+            try:
+                return await call()
+            finally:
+                self._calls.discard(asyncio.current_task())
+
+        if self.is_forked:
+            raise RuntimeError(f"the {self._name} was created before a fork: create one in each process")
+        with self._lock:
+            if self._stopping:
+                raise self._closed()
+            return asyncio.run_coroutine_threadsafe(tracked(), self._loop)
+
+    def run(self, call: Callable[[], Awaitable[T]], undo: Callable[[T], Awaitable[None]] | None = None) -> T:
+        """Run ``call()`` on the loop and return its result.
+
+        An interrupt such as Ctrl-C cancels the call. If it has already finished, ``undo`` gets the result
+        that the caller will never see, for example to release a lock.
+        """
+        results: list[T] = []
+
+        async def recorded() -> T:
+            results.append(await call())
+            return results[0]
+
+        async def abandon() -> None:
+            if results and undo is not None:
+                await undo(results[0])
+
+        future = self.submit(recorded)
+        try:
+            return future.result()
+        except CancelledError:
+            raise self._closed() from None
+        except BaseException:
+            future.cancel()
+            if undo is not None:
+                self.submit_if_open(abandon)
+            raise
+
+    def submit_if_open(self, call: Callable[[], Awaitable[object]]) -> None:
+        """Start ``call()`` without waiting for it, or do nothing if the loop is stopping."""
+        if self.is_open:  # checked first because a forked child may have inherited a held lock
+            with self._lock:
+                if self.is_open:
+                    self.submit(call)
+
+    def stop(self) -> None:
+        """Begin the shutdown without waiting for it. Idempotent."""
+        if self.is_open:
+            with self._lock:
+                if self.is_open:
+                    self._stopping = True
+                    self._loop.call_soon_threadsafe(self._stop_requested.set)
+
+    def close(self) -> None:
+        """Stop the loop and wait for the thread. Raises the exception of ``cleanup``, if any."""
+        if not self.is_forked:
+            self.stop()
+            self._thread.join()
+            self.finished.result()
+
+    def _closed(self) -> RuntimeError:
+        return RuntimeError(f"the {self._name} is closed")
+
+    def _main(self) -> None:
+        try:
+            with asyncio.Runner(loop_factory=lambda: self._loop) as runner:
+                runner.run(self._serve())
+        except BaseException as error:  # noqa: BLE001 - raised again by close
+            self.finished.set_exception(error)
+        else:
+            self.finished.set_result(None)
+
+    async def _serve(self) -> None:
+        await self._stop_requested.wait()
+        await self._cleanup()
+        if calls := [task for task in self._calls if task is not None]:
+            await asyncio.wait(calls, timeout=DRAIN_SECONDS)

@@ -1,0 +1,222 @@
+"""``EmbeddedMember``: a member inside another program, which it must leave undisturbed."""
+
+import asyncio
+import gc
+import logging
+import os
+import resource
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+from contextlib import AsyncExitStack
+
+import pytest
+
+from raftkv.client import BlockingClient, Client, Tls
+from raftkv.errors import ConfigError, DataDirInUse, StorageError
+from raftkv.lab.cluster import free_ports
+from raftkv.lab.cluster.processes import wait_until
+from raftkv.server import EmbeddedMember
+from raftkv.server.storage.disk import FileDisk
+from tests.authority import Authority
+
+SECONDS = 30
+
+
+@pytest.fixture(scope="module")
+def peer_urls():
+    """Free addresses. Reserving them opens files, so this precedes ``leaves_nothing``."""
+    return [f"http://127.0.0.1:{port}" for port in free_ports(3)]
+
+
+@pytest.fixture(autouse=True)
+def leaves_nothing(tmp_path_factory, monkeypatch):
+    """Fail a test after which a thread, a socket, an open file or a temporary directory remains."""
+    temporary = tmp_path_factory.mktemp("temporary")
+    monkeypatch.setattr(tempfile, "tempdir", str(temporary))
+    threads, files = set(threading.enumerate()), len(os.listdir("/dev/fd"))  # noqa: PTH208
+    yield
+    assert set(threading.enumerate()) <= threads
+    assert len(os.listdir("/dev/fd")) <= files  # noqa: PTH208
+    assert list(temporary.iterdir()) == []
+
+
+def process_state():
+    loggers = [logging.root, *logging.root.manager.loggerDict.values()]
+    return (
+        [signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)],
+        (gc.isenabled(), gc.get_threshold(), gc.get_freeze_count()),
+        {
+            one.name: (one.level, [*one.handlers])
+            for one in loggers
+            if getattr(one, "level", 0) or getattr(one, "handlers", ())
+        },
+        (sys.stdout, sys.stderr, dict(os.environ), resource.getrlimit(resource.RLIMIT_NOFILE)),
+    )
+
+
+async def test_async_with_serves_and_leaves_no_task():
+    loop, tasks = asyncio.get_running_loop(), asyncio.all_tasks()
+    async with EmbeddedMember() as member, member.client() as client:
+        assert isinstance(client, Client)
+        await client.put("k", "v")
+        assert (await client.get("k")).value == b"v"
+        assert [one.clientURLs for one in await client.cluster.members()] == [[member.url]]
+        assert member.is_running
+    assert not member.is_running
+    assert (asyncio.all_tasks(), loop.get_exception_handler()) == (tasks, None)
+
+
+def test_plain_with_gives_a_blocking_client_and_separate_stores():
+    with EmbeddedMember() as one, EmbeddedMember() as other, one.client() as client:
+        assert isinstance(client, BlockingClient)
+        assert client.put("k", "v").revision == 2
+        with other.client() as elsewhere:
+            assert elsewhere.get("k") is None
+
+
+def test_restart_from_a_snapshot_keeps_data_and_changes_nothing_global(tmp_path, caplog, capfd):
+    before = process_state()
+    member = EmbeddedMember(tmp_path / "data", snapshot_count=5)
+    with member, member.client() as client:
+        revisions = [client.put("k", str(number)).revision for number in range(20)]
+        client.compact(revisions[-1], physical=True)
+        assert wait_until(lambda: any(tmp_path.glob("data/member/snap/*.snap")), SECONDS)
+    with member, member.client() as client:
+        assert client.get("k").value == b"19"
+        assert process_state() == before
+    assert capfd.readouterr() == ("", "")
+    assert "peer address" not in caplog.text
+
+
+def test_events_go_to_logging(caplog):
+    with caplog.at_level(logging.INFO, "raftkv.server"), EmbeddedMember(name="mine"):
+        pass
+    assert any(line.startswith("mine: started") for line in caplog.messages)
+    assert "shutdown requested" in caplog.messages[-1]
+
+
+async def test_three_members_form_a_durable_cluster(tmp_path, peer_urls):
+    peers = dict(zip("abc", peer_urls, strict=True))
+    members = [EmbeddedMember(tmp_path / name, name=name, peers=peers) for name in peers]
+    for running, value in ((members, "1"), (members[1:], "2")):
+        async with AsyncExitStack() as stack:
+            for member in running:
+                await stack.enter_async_context(member)
+            async with running[0].client(timeout=60) as writer, running[1].client(timeout=60) as reader:
+                await writer.get("k")  # waits for a leader
+                await writer.put("k", value)
+                pair = await reader.get("k")
+                assert (pair.value, pair.version) == (value.encode(), int(value))
+
+
+def test_member_joins_a_running_cluster_and_stops_when_removed(tmp_path, peer_urls):
+    first, second, _ = peer_urls
+    with EmbeddedMember(tmp_path / "a", name="a", peers={"a": first}) as a, a.client(timeout=60) as client:
+        client.put("k", "v")
+        added = client.cluster.add(second, learner=True)
+        peers = {"a": first, "b": second}
+        with EmbeddedMember(tmp_path / "b", name="b", peers=peers, initial_cluster_state="existing") as b:
+            with b.client(timeout=60) as reader:
+                assert wait_until(lambda: reader.get("k", serializable=True) is not None, SECONDS)
+            client.cluster.remove(added.ID)
+            assert wait_until(lambda: not b.is_running, SECONDS)
+
+
+def test_settings_enable_tls(tmp_path):
+    authority = Authority(tmp_path)
+    files = authority.issue("server", "127.0.0.1")
+    with EmbeddedMember(cert_file=files.certificate, key_file=files.key) as member:
+        assert member.url.startswith("https://")
+        with member.client(tls=Tls(authority.path)) as client:
+            assert client.get("k") is None
+
+
+def test_failed_start_raises_and_releases_everything(tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        url = f"http://127.0.0.1:{taken.getsockname()[1]}"
+        for arguments in ({"client_url": url}, {"peers": {"default": url}}):
+            with pytest.raises(ConfigError, match="in use"):
+                EmbeddedMember(**arguments).open()
+    with EmbeddedMember(tmp_path), pytest.raises(DataDirInUse):
+        EmbeddedMember(tmp_path).open()
+    with pytest.raises(ConfigError, match="election-timeout"):
+        EmbeddedMember(election_timeout=1).open()
+
+
+@pytest.mark.parametrize("delay", [0, 0.01, 0.05])
+async def test_cancelled_start_releases_everything(delay):
+    member = EmbeddedMember()
+
+    async def run():
+        async with member:
+            await asyncio.Event().wait()
+
+    task = asyncio.create_task(run())
+    await asyncio.sleep(delay)
+    task.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await task
+    assert not member.is_running
+
+
+def test_failure_is_logged_and_raised_at_the_end(monkeypatch, caplog):
+    async def fails(*_):
+        raise StorageError("the disk is gone")
+
+    member = EmbeddedMember()
+    member.open()
+    monkeypatch.setattr(FileDisk, "run_synced", fails)
+    with member.client(timeout=2) as client, pytest.raises(Exception, match=r"stopped|happened"):
+        client.put("k", "v")
+    assert wait_until(lambda: not member.is_running, SECONDS)
+    assert "the disk is gone" in caplog.text
+    with pytest.raises(StorageError, match="the disk is gone"):
+        member.close()
+
+
+@pytest.mark.parametrize(
+    ("arguments", "error", "message"),
+    [
+        ({"data_dir": 1}, TypeError, "data_dir must be a path"),
+        ({"data_dir": ""}, ConfigError, "data_dir is empty"),
+        ({"client_url": 2379}, TypeError, "client_url must be a URL"),
+        ({"peers": ["http://a:1"]}, TypeError, "peers must be a dict"),
+        ({"peers": {"a": "http://a:1"}}, ConfigError, "'default' is not in peers"),
+        ({"name": "a", "peers": {"a": "http://a:1", "b": "http://b:1"}}, ConfigError, "needs a data_dir"),
+        ({"election_timeout": "1s"}, TypeError, "election_timeout must be an int"),
+        ({"lease_reads": "false"}, TypeError, "lease_reads must be a bool"),
+        ({"election": 5}, TypeError, "unknown setting 'election'"),
+        ({"chaos": True}, TypeError, "chaos is not available"),
+    ],
+)
+def test_wrong_argument_is_named(arguments, error, message):
+    with pytest.raises(error, match=message):
+        EmbeddedMember(**arguments)
+
+
+def test_url_before_the_start_and_a_second_start_raise():
+    member = EmbeddedMember()
+    with pytest.raises(RuntimeError, match="not started"):
+        _ = member.url
+    with member:
+        with pytest.raises(RuntimeError, match="already started"):
+            member.open()
+        assert member.is_running
+
+
+IMPORTS = """
+import logging, sys, raftkv.server
+assert not {"aiohttp", "asyncio", "raftkv.server.main"} & set(sys.modules)
+with raftkv.server.EmbeddedMember():
+    pass
+assert not [name for name in sys.modules if name.startswith("raftkv.lab")]
+assert not [name for name, one in logging.root.manager.loggerDict.items() if getattr(one, "level", 0)]
+"""
+
+
+def test_import_is_lazy_and_neither_loads_the_lab_nor_configures_logging():
+    subprocess.run([sys.executable, "-c", IMPORTS], check=True, timeout=120)

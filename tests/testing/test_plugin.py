@@ -1,0 +1,107 @@
+"""The pytest fixtures, used by an external test suite that includes the documented examples."""
+
+import asyncio
+import inspect
+import os
+import subprocess
+import sys
+
+import pytest
+
+from raftkv.lab.cluster.status import ClusterView
+from raftkv.testing import BlockingCluster, LocalCluster
+from raftkv.testing.fixture_cluster import FixtureCluster
+from tests.testing.examples import ROOT, examples
+
+SUITE = """
+import asyncio
+import aetcd, pytest
+from raftkv.client import BlockingClient, Endpoint
+
+@pytest.mark.parametrize("run", range(2))
+@pytest.mark.asyncio
+async def test_url_is_an_empty_store_for_a_grpc_client(raftkv_url, run):
+    endpoint = Endpoint.parse(raftkv_url)
+    async with aetcd.Client(endpoint.host, endpoint.port) as client:
+        assert (await client.put(b"k", b"v")).header.revision == 2
+
+@pytest.mark.parametrize("run", range(2))
+def test_shared_cluster_is_healthy_and_empty_after_faults(raftkv_shared_cluster, run):
+    cluster = raftkv_shared_cluster
+    assert cluster.look().healthy
+    with cluster.client() as client:
+        assert client.get_prefix("").count == 0
+        client.put("k", "v", lease=client.lease(600, lease_id=7))
+        client.put("other", "v")
+    if run == 0:
+        cluster.partition("1|2,3")
+        cluster.pause("n1")
+        asyncio.run(cluster.kill("n2"))
+        assert not cluster.look().healthy
+
+@pytest.mark.raftkv_cluster(1)
+def test_that_fails(raftkv_cluster):
+    assert len(raftkv_cluster.urls) != 1
+"""
+
+
+@pytest.mark.e2e
+@pytest.mark.parametrize(
+    "workers", [1, pytest.param(0, marks=pytest.mark.long), pytest.param(2, marks=pytest.mark.long)]
+)
+def test_fixtures_and_documented_tests_work_under_xdist(tmp_path, workers):
+    documented = [
+        code for page in ("testing.md", "recipes.md") for code in examples(page) if "def test_" in code
+    ]
+    for number, code in enumerate([SUITE, *documented]):
+        (tmp_path / f"test_{number}.py").write_text(code)
+    plugins = [f"-p{name}" for name in ("raftkv.testing.plugin", "pytest_asyncio.plugin", "xdist.plugin")]
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
+    done = subprocess.run(
+        [
+            sys.executable,
+            "-m",
+            "pytest",
+            *plugins,
+            "--strict-markers",
+            "-Werror::RuntimeWarning",
+            f"-n{workers}",
+        ],
+        cwd=tmp_path,
+        env=environment | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
+        capture_output=True,
+        text=True,
+        timeout=300,
+        check=False,
+    )
+    passed = 4 + "".join(documented).count("def test_")
+    assert f"1 failed, {passed} passed in" in done.stdout, done.stdout + done.stderr
+    assert "- raftkv n1 -" in done.stdout, "a failed test shows the members' logs"
+    assert "n1: started as n1" in done.stdout
+
+
+@pytest.mark.parametrize(
+    ("method", "result"), [("heal", None), ("leader", "n2"), ("restart", False), ("look", ClusterView(()))]
+)
+def test_fixture_cluster_acts_once_however_it_is_called(monkeypatch, method, result):
+    calls = []
+    monkeypatch.setattr(BlockingCluster, method, lambda *_: calls.append(method) or result)
+    arguments = ["n1"] * (method == "restart")
+    call = getattr(FixtureCluster(), method)
+
+    async def awaits():
+        return await call(*arguments)
+
+    plain = call(*arguments)
+    assert result is None or plain == result
+    assert asyncio.run(call(*arguments)) is result
+    assert asyncio.run(awaits()) is result
+    assert len(calls) == 3
+
+
+def test_both_clusters_have_the_same_methods():
+    def methods(cls):
+        found = inspect.getmembers(cls, inspect.isfunction)
+        return {name: inspect.signature(one) for name, one in found if name == "__init__" or name[0] != "_"}
+
+    assert methods(LocalCluster) == methods(BlockingCluster)
