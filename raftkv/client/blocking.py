@@ -263,8 +263,13 @@ class BlockingSubscription(Generic[T]):
         seconds = None if timeout is None else duration("timeout", timeout)
 
         async def read() -> T:
-            async with asyncio.timeout(seconds), self._reading:
-                return await anext(self._subscription)
+            async with asyncio.timeout(seconds) as scope:
+                await self._reading.acquire()
+            try:
+                deadline, now = scope.when(), asyncio.get_running_loop().time()
+                return await self._subscription.next(None if deadline is None else max(deadline - now, 0))
+            finally:
+                self._reading.release()
 
         async def unread(item: T) -> None:
             self._subscription.unread(item)

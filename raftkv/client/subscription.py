@@ -65,6 +65,7 @@ class Subscription(Generic[M, T]):
         self._established = False
         self._opened_at = 0.0
         self._closed = False
+        self._filling: asyncio.Task[None] | None = None
         self._opening: asyncio.Timeout | None = None
 
     async def __aenter__(self) -> Self:
@@ -83,16 +84,30 @@ class Subscription(Generic[M, T]):
         return self
 
     async def __anext__(self) -> T:
-        while not self._items:
-            if self._closed or self._http.closed:
-                raise StopAsyncIteration
-            await self._advance()
+        if (filling := self._filling) is not None:
+            await asyncio.wait({filling})
+            self._filling = None
+            filling.result()
+        await self._fill()
+        if not self._items:
+            raise StopAsyncIteration
         return self._items.popleft()
 
     async def next(self, timeout: float | None = None) -> T:  # noqa: ASYNC109 - as in the blocking client
-        """Return the next item. After ``timeout`` seconds, raise TimeoutError; the stream stays usable."""
-        async with asyncio.timeout(None if timeout is None else duration("timeout", timeout)):
-            return await anext(self)
+        """Return the next item, or raise TimeoutError after ``timeout`` seconds.
+
+        The read continues in the background, so that polling with a short timeout cannot prevent a reconnect.
+        """
+        seconds = None if timeout is None else duration("timeout", timeout)
+        if seconds is not None and not self._items:
+            if self._filling is None:
+                self._filling = asyncio.create_task(self._fill())
+                # Mark an error as retrieved: the next read raises it, but there may be none.
+                self._filling.add_done_callback(lambda task: task.cancelled() or task.exception())
+            done, _ = await asyncio.wait({self._filling}, timeout=seconds)
+            if not done:
+                raise TimeoutError("nothing arrived in time")
+        return await anext(self)
 
     def unread(self, item: T) -> None:
         """Put an item back, so that it is returned next."""
@@ -104,6 +119,11 @@ class Subscription(Generic[M, T]):
         self._drop()
         if self._opening is not None and not self._opening.expired():
             self._opening.reschedule(0)
+
+    async def _fill(self) -> None:
+        """Read until there is an item or the stream has ended."""
+        while not self._items and not self._closed and not self._http.closed:
+            await self._advance()
 
     async def _prepare(self) -> None:
         """Do any work that must precede the first stream."""

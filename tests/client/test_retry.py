@@ -66,7 +66,7 @@ FAILURES: list[tuple[RaftKvError, Effect, bool]] = [
     (Refused(500, 2, "election: not leader"), NOT_DONE, PERMANENT),
     # from another service, or a proxy
     (WrongAnswer("Not Found", 404), NOT_DONE, PERMANENT),
-    (WrongAnswer("a proxy's time-out", 408), IN_DOUBT, PERMANENT),
+    (WrongAnswer("a proxy's timeout", 408), IN_DOUBT, PERMANENT),
     (WrongAnswer("bad gateway", 502), IN_DOUBT, TRANSIENT),
     (WrongAnswer("a login page", 200), IN_DOUBT, PERMANENT),
 ]

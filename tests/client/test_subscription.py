@@ -4,7 +4,7 @@ import asyncio
 import base64
 import json
 from collections.abc import AsyncIterator, Iterator
-from contextlib import AsyncExitStack, closing
+from contextlib import AsyncExitStack, closing, suppress
 from random import Random
 from typing import Any
 
@@ -13,6 +13,7 @@ import pytest
 from raftkv.client import Client, NoAnswer, Refused, Unreachable, Watch, retry, subscription
 from raftkv.errors import RaftKvError
 from tests.client.fake import HEADER, Member, Reply, Request, disconnects, is_silent, succeeds
+from tests.client.threaded import CLIENTS
 
 HISTORY = [(2, "a"), (3, "a"), (3, "b"), (3, "c"), (4, "b"), (6, "a"), (6, "c"), (7, "a")]
 """The revision and key of every event. Some revisions have several events, and some none."""
@@ -283,3 +284,20 @@ async def test_started_watch_retries_without_a_deadline(store: Store) -> None:
                 await asyncio.sleep(0.001)
             member.handler = store
             assert await waiting == (6, "a")
+
+
+@pytest.mark.parametrize("kind", CLIENTS)
+async def test_polling_without_a_wait_still_reconnects(store: Store, kind: str) -> None:
+    store.ends = [len(HEAD + chunk(lines(1)[0])), b""]
+    found = []
+    async with (
+        Member(store).serving() as member,
+        CLIENTS[kind](member.url) as client,
+        client.watch("a", "d", start_revision=1) as watch,
+        asyncio.timeout(30),
+    ):
+        while len(found) < len(HISTORY):
+            with suppress(TimeoutError):
+                event = await watch.next(timeout=0)
+                found.append((event.revision, event.key.decode()))
+    assert found == HISTORY
