@@ -1,7 +1,7 @@
 """Fixtures that run a test with both clients against both systems, each of which is started once.
 
-By default each client meets one system, and ``--long`` adds the other two pairs. A test marked ``slow`` waits
-for a TTL, and by default runs on one pair only.
+By default each client meets one system, and ``--long`` adds the other two pairs. A test marked ``slow`` runs
+on only one pair by default.
 """
 
 from contextlib import ExitStack
