@@ -67,6 +67,7 @@ nav:
       - live-page.md
       - cli.md
       - client.md
+      - recipes.md
       - testing.md
       - replace-etcd.md
       - migrate.md
