@@ -984,6 +984,7 @@ class Raft(RenamedMethods):
             self.configurations.latest_index,
             self.transferee,
             {peer: progress.status() for peer, progress in self.progress.items()} if self.progress else {},
+            (self._election_elapsed, self._election_timeout),
         )
 
     def _gather(self) -> None:

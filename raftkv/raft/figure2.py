@@ -363,6 +363,7 @@ class Figure2:
             configuration_index=1,
             transferee=NO_NODE,
             peers=peers,
+            election_timer=(self._elapsed, self._timeout),
         )
 
     def _peers(self) -> list[int]:

@@ -142,6 +142,8 @@ class Status(NamedTuple):
     configuration_index: int
     transferee: int
     peers: Mapping[int, PeerStatus]
+    election_timer: tuple[int, int] = (0, 0)
+    """Ticks since the election timer was reset, and its timeout. Optional, and used only for display."""
 
 
 class PeerEvent(Enum):

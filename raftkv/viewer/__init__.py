@@ -1,4 +1,4 @@
-"""Viewer for a run: each member's steps over time, the messages between members, and their logs.
+"""Viewer for a run: the cluster view, and a timeline of each member's steps and messages.
 
 ``render(document)`` returns one self-contained HTML page that needs no server and no network. The viewer does
 not know where a document comes from. A document is plain JSON::
@@ -13,6 +13,7 @@ not know where a document comes from. A document is plain JSON::
       "entries": [[index, term, kind, text], ...]  each distinct log entry once
       "steps": [...], "messages": [...], "spans": [...], "cuts": [...], "operations": [...],
       "failure": {...} or null,
+      "chapters": [{"step": 7, "text": "..."}],    optional: narration, with the last step that it covers
       "checked": false                             optional: nothing was checked, so no verdict is shown
     }
 
@@ -24,7 +25,9 @@ step
     as a role change or a crash, 0 for a heartbeat, and 1 by default. ``message``? is the message that the
     step receives. ``set``? has the fields that changed: ``state`` (up, paused, down), ``role``, ``term``,
     ``vote`` and ``leader`` (names, or "" for none), and the indexes ``commit``, ``applied``, ``durable``,
-    ``first``, ``snapshot`` and ``last``. ``add``? lists entries that are now in the log, each replacing any
+    ``first``, ``snapshot`` and ``last``. It may also have the election timer in ticks (``elapsed`` and
+    ``timeout``, which is 0 if unknown) and a leader's ``progress`` (name -> [matchIndex, nextIndex]).
+    ``add``? lists entries that are now in the log, each replacing any
     entry at its index. Entries below ``first`` and above ``last`` are removed. ``rule``? describes the Raft
     rule behind the step. Steps are in the order in which they happened.
 message
@@ -49,6 +52,7 @@ A page has at most ``MAX_PAGE_BYTES``. A larger document is thinned out, and a n
 from the frames that the members stream (``raftkv.server.api.debug``).
 """
 
+from collections.abc import Iterable
 from typing import Any, NamedTuple
 
 from raftkv.viewer.frame import asset, csp_hash, fill, substitute, to_json
@@ -60,9 +64,12 @@ FORMAT = 1
 
 MAX_PAGE_BYTES = 2_000_000
 
-STYLES = ("style.css", "live.css")
-SCRIPTS = ("app.js", "recording.js", "store.js", "faults.js", "live.js")
-"""Assets of the live page. A recorded run uses only the first style and the first script."""
+STYLES = ("theme.css", "style.css", "cluster.css")
+SCRIPTS = ("common.js", "cluster.js", "app.js")
+"""Assets of a recorded run. They are joined into one style and one script."""
+
+LIVE_SCRIPTS = ("recording.js", "store.js", "faults.js", "live.js")
+"""Scripts that the live page adds."""
 
 Document = dict[str, Any]
 """A document in the format that the module's docstring describes."""
@@ -75,7 +82,7 @@ def render(document: Document, max_bytes: int = MAX_PAGE_BYTES) -> str:
     """
     if document.get("format") != FORMAT:
         raise ValueError(f"the page draws documents of format {FORMAT}, not {document.get('format')!r}")
-    frame, style, script = _recorded(), asset(__name__, "style.css"), asset(__name__, "app.js")
+    frame, style, script = _recorded(), joined(STYLES), joined(SCRIPTS)
     room = max_bytes - len(fill(frame, style, script, document["title"], ""))
     for smaller in thinned(document):
         data = to_json(smaller)
@@ -93,11 +100,15 @@ class LivePageText(NamedTuple):
 
 def live_page() -> LivePageText:
     """Return the page for a running cluster. It can save a recording in the form that ``render`` returns."""
-    parts = {name: asset(__name__, name) for name in ("drawing.html", *STYLES, *SCRIPTS)}
-    hashes = {"STYLE_HASH": csp_hash(parts["style.css"]), "SCRIPT_HASH": csp_hash(parts["app.js"])}
+    parts = {
+        name: asset(__name__, name) for name in ("cluster.html", "drawing.html", "live.css", *LIVE_SCRIPTS)
+    }
+    parts |= {"RECORDED_STYLE": joined(STYLES), "RECORDED_SCRIPT": joined(SCRIPTS)}
+    hashes = {"STYLE_HASH": csp_hash(joined(STYLES)), "SCRIPT_HASH": csp_hash(joined(SCRIPTS))}
     frame = to_json({"frame": substitute(_recorded(), hashes)})
     styles, scripts = (
-        " ".join(f"'{csp_hash(parts[name])}'" for name in names) for names in (STYLES, SCRIPTS)
+        " ".join(f"'{csp_hash(parts[name])}'" for name in names)
+        for names in (("RECORDED_STYLE", "live.css"), ("RECORDED_SCRIPT", *LIVE_SCRIPTS))
     )
     policy = (
         f"default-src 'none'; style-src {styles}; script-src {scripts}; img-src data:; "
@@ -108,6 +119,12 @@ def live_page() -> LivePageText:
     )
 
 
+def joined(names: Iterable[str]) -> str:
+    """Return the concatenation of the viewer's assets with these names."""
+    return "".join(asset(__name__, name) for name in names)
+
+
 def _recorded() -> str:
     """Return the HTML template for a recorded run."""
-    return substitute(asset(__name__, "index.html"), {"DRAWING": asset(__name__, "drawing.html")})
+    parts = {"CLUSTER": asset(__name__, "cluster.html"), "DRAWING": asset(__name__, "drawing.html")}
+    return substitute(asset(__name__, "index.html"), parts)

@@ -1,50 +1,73 @@
-"use strict";
-// Draws a viewer document; raftkv/viewer/__init__.py describes the format. Strings liveSeconds the page only as text nodes,
-// never as markup. A recorded run is in #trace. The live page changes its document in place and then calls `refresh`.
-// `onPaint` is called after each paint, and `onPause` when the user stops following a live run.
-const at = (id) => document.getElementById(id);
-const weight = (one) => one.weight ?? 1;
-
-function make(name, kind, ...children) {
-  const element = document.createElement(name);
-  if (kind) element.className = kind;
-  element.append(...children);
-  return element;
-}
-
-function drawRun(trace, onPaint = () => {}, onPause = () => {}) {
-const { lanes, steps, messages, entries, failure } = trace;
+// Draws a viewer document; raftkv/viewer/__init__.py describes the format.
 
 // ---------------------------------------------------------------- member states after each step
 
 const CHECKPOINT_EVERY = 200;
 const INITIAL_STATE = { state: "", role: "", term: 0, vote: "", leader: "", commit: 0, applied: 0, durable: 0, first: 1, last: 0, snapshot: 0 };
-const initialStates = () => lanes.map(() => ({ ...INITIAL_STATE, log: new Map() }));
-let checkpoints = [initialStates()];
-
 const copied = (states) => states.map((one) => ({ ...one, log: new Map(one.log) }));
 
-function apply(states, step) {
-  if (step.lane === null) return;
-  const state = states[step.lane], last = state.last;
-  Object.assign(state, step.set);
-  for (const entry of step.add ?? []) state.log.set(entries[entry][0], entry);
-  if (state.last < last) for (const index of state.log.keys()) if (index > state.last) state.log.delete(index);
+// Replays a document's steps. `invalidate(from)` must be called when the steps from number `from` on change.
+function replayOf({ lanes, steps, messages, entries }) {
+  const initialStates = () => lanes.map(() => ({ ...INITIAL_STATE, log: new Map() }));
+  let checkpoints = [initialStates()], cached = null;
+
+  function apply(states, step) {
+    if (step.lane === null) return;
+    const state = states[step.lane], last = state.last;
+    Object.assign(state, step.set);
+    for (const entry of step.add ?? []) state.log.set(entries[entry][0], entry);
+    if (state.last < last) for (const index of state.log.keys()) if (index > state.last) state.log.delete(index);
+  }
+
+  // Return the member states after step `number`, or the initial states for -1. Callers must not change them.
+  function statesAfter(number) {
+    if (cached?.number === number) return cached.states;
+    const passed = Math.floor((number + 1) / CHECKPOINT_EVERY);
+    while (checkpoints.length <= passed) {
+      const states = copied(checkpoints.at(-1));
+      const from = (checkpoints.length - 1) * CHECKPOINT_EVERY;
+      for (let i = from; i < from + CHECKPOINT_EVERY; i++) apply(states, steps[i]);
+      checkpoints.push(states);
+    }
+    const states = copied(checkpoints[passed]);
+    for (let i = passed * CHECKPOINT_EVERY; i <= number; i++) apply(states, steps[i]);
+    cached = { number, states };
+    return states;
+  }
+
+  function invalidate(from) {
+    cached = null;
+    checkpoints = checkpoints.slice(0, Math.floor(from / CHECKPOINT_EVERY) + 1);
+    if (checkpoints[0].length !== lanes.length) checkpoints = [initialStates()];
+  }
+
+  // Return the last step at or before time `t`, but no later than step `limit`.
+  function stepAt(t, limit) {
+    let number = limit;
+    while (number > 0 && steps[number].t > t) number--;
+    return number;
+  }
+
+  // Return the messages in flight at time `t`, each with the share of its link that it has covered. A lost
+  // message gets less than halfway. `received` is included although it has just arrived.
+  function flightsAt(t, minWeight, received) {
+    return messages.flatMap((one) => {
+      if (one === received) return [[one, 0.92]];
+      const end = one.arrived ?? one.lost ?? Infinity;
+      if (weight(one) < minWeight || one.sent > t || end <= t) return [];
+      const share = end === Infinity ? 0.5 : (t - one.sent) / (end - one.sent);
+      return [[one, 0.1 + share * (one.arrived === undefined ? 0.3 : 0.82)]];
+    });
+  }
+
+  return { statesAfter, invalidate, stepAt, flightsAt };
 }
 
-// Return the member states after step `number`, or the initial states for -1.
-function statesAfter(number) {
-  const passed = Math.floor((number + 1) / CHECKPOINT_EVERY);
-  while (checkpoints.length <= passed) {
-    const states = copied(checkpoints.at(-1));
-    const from = (checkpoints.length - 1) * CHECKPOINT_EVERY;
-    for (let i = from; i < from + CHECKPOINT_EVERY; i++) apply(states, steps[i]);
-    checkpoints.push(states);
-  }
-  const states = copied(checkpoints[passed]);
-  for (let i = passed * CHECKPOINT_EVERY; i <= number; i++) apply(states, steps[i]);
-  return states;
-}
+// Draw a run. The live page changes its document in place and then calls `refresh`. `onPaint` is called after
+// each paint, and `onPause` when the user stops following a live run. `actions` go to `clusterView`.
+function drawRun(trace, onPaint = () => {}, onPause = () => {}, actions = {}) {
+const { lanes, steps, messages, entries, failure, chapters } = trace;
+const replay = replayOf(trace), { statesAfter } = replay;
 
 // Return, for each lane, the intervals in which its state, role and term are constant.
 function roleIntervals() {
@@ -62,7 +85,6 @@ function roleIntervals() {
 }
 
 let byLane;
-const termClass = (term) => `t${term % 6}`;
 
 // ---------------------------------------------------------------- navigation
 
@@ -72,9 +94,12 @@ let current = 0;
 let stops = [];
 let following = false, liveSeconds = 20; // a live run shows its last `liveSeconds`
 
+const minWeight = () => (at("beats").checked ? 0 : 1);
+const byChapter = () => chapters && !at("detail").checked;
+
 function chooseStops() {
-  const minWeight = at("beats").checked ? 0 : 1;
-  stops = [...steps.keys()].filter((i) => weight(steps[i]) >= minWeight || i === failure?.step);
+  const ends = new Set([failure?.step, ...(chapters ?? []).map((one) => one.step)]);
+  stops = [...steps.keys()].filter((i) => ends.has(i) || (!byChapter() && weight(steps[i]) >= minWeight()));
   if (!stops.length) stops = [...steps.keys()];
   at("position").max = Math.max(0, stops.length - 1);
 }
@@ -89,8 +114,14 @@ function stopIndex(number) {
   return Math.max(0, low - 1);
 }
 
+// Jump to a step, and stop playing.
 function go(number) {
   if (number === undefined) return;
+  stopPlaying();
+  select(number);
+}
+
+function select(number) {
   leave();
   current = number;
   const t = steps[current].t, span = view.to - view.from;
@@ -98,7 +129,12 @@ function go(number) {
   paint();
 }
 
-const move = (by) => go(stops[Math.min(stops.length - 1, Math.max(0, stopIndex(current) + by))]);
+function move(by) {
+  const place = stopIndex(current);
+  if (by < 0) return go(stops[stops[place] < current ? place : Math.max(0, place - 1)]);
+  stopPlaying();
+  advance();
+}
 
 function moveToKeyStep(by) {
   for (let place = stopIndex(current) + by; place >= 0 && place < stops.length; place += by) {
@@ -130,6 +166,104 @@ function zoom(factor, around) {
   paint();
 }
 
+// ---------------------------------------------------------------- the cluster view and playback
+
+// Playback is paced by steps and not by the run's clock, on which a message takes about a millisecond.
+const STEP_MILLISECONDS = 500, MAX_CHAPTER_MILLISECONDS = 4000, READING_MILLISECONDS = 3000;
+const LIVE_FLIGHT_MILLISECONDS = 450;
+const paintCluster = clusterView(at("stage"), trace, actions);
+const firstSeen = new WeakMap(); // when each live message was first drawn
+let motion = null; // the animation towards `current`: its start time in the run, its duration, and how much has passed
+let playUntil = null; // while playing: the time in the run at which to stop
+let frameRequested = false;
+
+// Animate to the next stop. Return whether there is one.
+function advance() {
+  const next = stops.find((i) => i > current);
+  if (next === undefined) return false;
+  const duration = byChapter() ? clamp((next - current) * 160, STEP_MILLISECONDS, MAX_CHAPTER_MILLISECONDS) : STEP_MILLISECONDS;
+  motion = { from: steps[current].t, duration, passed: 0, clock: performance.now() };
+  select(next);
+  return true;
+}
+
+function stopPlaying() {
+  motion = playUntil = null;
+  paint();
+}
+
+// Start playing, or freeze the animation where it is.
+function togglePlay(until = Infinity) {
+  if (playUntil !== null) {
+    playUntil = null;
+    if (motion) motion.clock = null;
+  } else {
+    if (!motion && current >= stops.at(-1) && !following) select(stops[0]);
+    playUntil = until;
+    if (motion) motion.clock = performance.now(); else if (!advance()) playUntil = null;
+  }
+  paint();
+}
+
+// Move the animation on, and return the time in the run that it shows.
+function animate() {
+  if (!motion) return steps[current].t;
+  if (motion.clock !== null) {
+    motion.passed += (performance.now() - motion.clock) * Number(at("speed").value);
+    motion.clock = performance.now();
+  }
+  const share = matchMedia("(prefers-reduced-motion: reduce)").matches ? 1 : motion.passed / motion.duration;
+  const t = share >= 1 ? steps[current].t : motion.from + share * (steps[current].t - motion.from);
+  if (motion.clock !== null && motion.passed >= motion.duration + (playUntil !== null && byChapter() ? READING_MILLISECONDS : 0)) {
+    if (playUntil === null || steps[current].t >= playUntil || !advance()) stopPlaying();
+  }
+  return t;
+}
+
+// A live message has arrived before the page learns of it. Show it afterwards in slow motion, and its reply next.
+function liveFlights() {
+  const clock = performance.now(), flights = [];
+  for (let i = messages.length - 1; i >= 0 && messages[i].sent > trace.end - 1.5; i--) {
+    const one = messages[i];
+    if (weight(one) < minWeight()) continue;
+    if (!firstSeen.has(one)) firstSeen.set(one, clock + (isReply(one) ? LIVE_FLIGHT_MILLISECONDS : 0));
+    const share = (clock - firstSeen.get(one)) / LIVE_FLIGHT_MILLISECONDS;
+    if (share < 1) flights.unshift([one, share * (one.arrived === undefined ? 0.4 : 1)]);
+  }
+  return flights;
+}
+
+// Paint the cluster view, and keep repainting it while anything moves.
+function paintStage() {
+  let isMoving;
+  if (following) {
+    const flights = liveFlights();
+    paintCluster(statesAfter(steps.length - 1), trace.end, flights.filter(([, share]) => share >= 0));
+    isMoving = flights.length > 0;
+  } else {
+    const t = animate(), number = replay.stepAt(t, current), received = number === current ? messages[steps[current].message] : undefined;
+    const offence = number === failure?.step ? { lane: failure.lane ?? steps[number].lane, index: failure.index } : undefined;
+    paintCluster(statesAfter(number), t, replay.flightsAt(t, minWeight(), received), offence);
+    isMoving = Boolean(motion) && motion.clock !== null;
+  }
+  at("cluster").dataset.moving = isMoving;
+  if (!isMoving || frameRequested) return;
+  frameRequested = true;
+  requestAnimationFrame(() => {
+    frameRequested = false;
+    paintStage();
+  });
+}
+
+function writeCaption() {
+  const step = steps[current], chapter = chapters?.findIndex((one) => one.step >= current) ?? -1;
+  const isNarrated = chapter >= 0 && byChapter();
+  at("caption-count").textContent = chapter >= 0 ? `step ${chapter + 1} of ${chapters.length}` : `${step.t.toFixed(3)} s`;
+  at("caption-text").textContent = at("caption-text").title = isNarrated ? chapters[chapter].text : memberPrefix(step) + step.text;
+  at("caption").setAttribute("aria-live", isNarrated ? "polite" : "off");
+  at("play").textContent = playUntil === null ? "play" : "pause";
+}
+
 // ---------------------------------------------------------------- the space-time diagram
 
 const svg = at("picture");
@@ -140,17 +274,6 @@ let laneHeight, width = 800;
 const x = (t) => GUTTER + ((t - view.from) / (view.to - view.from)) * (width - GUTTER);
 const y = (lane) => AXIS + laneHeight * (lane + 0.5);
 const isVisible = (begin, end) => begin <= view.to && end >= view.from;
-
-function draw(name, attributes, text, title) {
-  const element = document.createElementNS(svg.namespaceURI, name);
-  for (const [key, value] of Object.entries(attributes)) element.setAttribute(key, value);
-  if (text !== undefined) element.textContent = text;
-  if (title !== undefined) element.append(draw("title", {}, title));
-  return element;
-}
-
-const clipped = (text, limit) => (text.length > limit ? `${text.slice(0, limit - 1)}\u2026` : text);
-const line = (x1, y1, x2, y2, kind) => draw("line", { x1, y1, x2, y2, class: kind });
 
 function box(begin, end, top, height, kind, title) {
   const left = Math.max(GUTTER - 2, x(begin)), right = Math.min(width + 2, x(end));
@@ -188,11 +311,6 @@ function drawLane(into, lane) {
   }
 }
 
-const FAMILIES = [
-  ["beat", /^Heartbeat/], ["vote", /Vote|TimeoutNow/], ["read", /^Read|Forward/], ["snap", /Snapshot/],
-];
-const family = (message) => FAMILIES.find(([, pattern]) => pattern.test(message.kind))?.[0] ?? "append";
-
 function arrowHead(x1, y1, x2, y2) {
   const angle = Math.atan2(y2 - y1, x2 - x1), length = 6;
   const side = (turn) => `M${x2} ${y2}L${x2 - length * Math.cos(angle + turn)} ${y2 - length * Math.sin(angle + turn)}`;
@@ -216,8 +334,7 @@ function drawMessage(into, message, isCurrent) {
 }
 
 function drawMessages(into) {
-  const minWeight = at("beats").checked ? 0 : 1;
-  let seen = messages.filter((one) => isVisible(one.sent, one.arrived ?? one.lost ?? trace.end) && weight(one) >= minWeight);
+  let seen = messages.filter((one) => isVisible(one.sent, one.arrived ?? one.lost ?? trace.end) && weight(one) >= minWeight());
   let hint = "";
   if (seen.length > MAX_MESSAGES) {
     const important = seen.filter((one) => weight(one) >= 2);
@@ -231,7 +348,7 @@ function drawMessages(into) {
 }
 
 function drawDots(into) {
-  const seen = stops.filter((i) => steps[i].lane !== null && isVisible(steps[i].t, steps[i].t));
+  const seen = (byChapter() ? [...steps.keys()] : stops).filter((i) => steps[i].lane !== null && weight(steps[i]) >= minWeight() && isVisible(steps[i].t, steps[i].t));
   const few = seen.length > MAX_DOTS ? seen.filter((i) => weight(steps[i]) >= 2) : seen;
   for (const i of few) {
     const big = weight(steps[i]) >= 2;
@@ -310,7 +427,7 @@ function drawRequests(into) {
 function drawGutter(into, states) {
   into.push(draw("rect", { x: 0, y: 0, width: GUTTER - 2, height, class: "gutter" }));
   lanes.forEach((name, lane) => {
-    const state = states[lane], what = state.state === "up" ? state.role || "starting" : state.state || "not started";
+    const state = states[lane], what = roleText(state);
     into.push(draw("text", { x: 2, y: y(lane) - 2, class: "name" }, clipped(name, 11)));
     into.push(draw("text", { x: 2, y: y(lane) + 12, class: "dim" }, clipped(state.term ? `${what} ${state.term}` : what, 16)));
   });
@@ -360,7 +477,8 @@ function messageText(message) {
 function changeTexts(step, before) {
   if (step.lane === null) return [];
   const old = before[step.lane];
-  const changes = Object.entries(step.set ?? {}).map(([name, value]) => `${name} ${old[name] || "\u2013"} \u2192 ${value || "\u2013"}`);
+  const changes = Object.entries(step.set ?? {}).filter(([name]) => !["progress", "elapsed", "timeout"].includes(name))
+    .map(([name, value]) => `${name} ${old[name] || "\u2013"} \u2192 ${value || "\u2013"}`);
   const added = (step.add ?? []).map((entry) => entries[entry][0]);
   if (added.length) changes.push(added.length > 1 ? `entries ${added[0]}\u2013${added.at(-1)}` : `entry ${added[0]}`);
   return changes;
@@ -392,7 +510,7 @@ function writeAround() {
 }
 
 function laneHead(lane, state) {
-  const what = state.state === "up" ? state.role || "starting" : state.state || "not started";
+  const what = roleText(state);
   const chip = make("span", `chip ${state.state === "up" ? state.role : state.state}`);
   const detail = `term ${state.term}, vote ${state.vote || "\u2013"}, follows ${state.leader || "\u2013"}`;
   const marks = `commit ${state.commit}, applied ${state.applied}, on disk ${state.durable}` + (state.snapshot ? `, snapshot ${state.snapshot}` : "");
@@ -492,26 +610,26 @@ function paint() {
 
 function paintNow() {
   if (!steps.length) return;
-  const before = statesAfter(current - 1), states = following ? statesAfter(steps.length - 1) : copied(before);
-  if (!following) apply(states, steps[current]);
+  const before = statesAfter(current - 1), states = statesAfter(following ? steps.length - 1 : current);
+  writeCaption();
   drawPicture(states);
   writeStep(before);
   writeIfNew(writeAround, [current, stops.length, stops.at(-1), steps[current].t].join(" "));
-  const shown = states.map(({ log, sees, revision, ...values }) => values);
+  const shown = states.map(({ log, sees, revision, elapsed, timeout, ...values }) => values);
   writeIfNew(writeLogs, JSON.stringify([current, following, shown]), states);
   writeClients();
   at("position").value = stopIndex(current);
   at("position").setAttribute("aria-valuetext", `step ${current + 1}`);
   document.body.dataset.step = current;
   onPaint(states, steps[current]);
+  paintStage();
 }
 
 // ---------------------------------------------------------------- live runs
 
 // Update the view after the steps from number `from` on have changed. `shown` is the current step's new number.
 function refresh(from = Infinity, shown = current) {
-  checkpoints = checkpoints.slice(0, Math.floor(from / CHECKPOINT_EVERY) + 1);
-  if (checkpoints[0].length !== lanes.length) checkpoints = [initialStates()];
+  replay.invalidate(from);
   measure();
   chooseStops();
   current = Math.max(0, following ? stops.at(-1) ?? 0 : shown);
@@ -519,7 +637,14 @@ function refresh(from = Infinity, shown = current) {
   paint();
 }
 
+// Play the steps between two times.
+function playBetween(begin, end) {
+  go(stops[stopIndex(replay.stepAt(begin, steps.length - 1))]);
+  togglePlay(Math.min(end, steps[stops[stopIndex(replay.stepAt(end, steps.length - 1))]].t));
+}
+
 function follow() {
+  stopPlaying();
   following = true;
   refresh();
 }
@@ -554,7 +679,17 @@ function writeLegend() {
     "\u2713 applied, ~ not on disk yet, S the snapshot ends here, \u2260 logs differ at this index, bright frame: new in this step.";
 }
 
+const darkRules = [...document.styleSheets].flatMap((sheet) => [...sheet.cssRules]).filter((rule) => rule.media?.mediaText.includes("dark"));
+let isDark = matchMedia("(prefers-color-scheme: dark)").matches;
+
+function toggleTheme() {
+  isDark = !isDark;
+  for (const rule of darkRules) rule.media.mediaText = isDark ? "all" : "not all";
+  document.documentElement.style.colorScheme = isDark ? "dark" : "light";
+}
+
 const KEYS = {
+  p: () => togglePlay(), d: toggleTheme, ...(at("trace") && { " ": () => togglePlay() }),
   ArrowLeft: () => move(-1), ArrowRight: () => move(1), PageUp: () => moveToKeyStep(-1), PageDown: () => moveToKeyStep(1),
   Home: () => go(stops[0]), End: () => go(stops.at(-1)), f: () => go(failure?.step),
   "+": () => zoom(0.5, steps[current].t), "=": () => zoom(0.5, steps[current].t), "-": () => zoom(2, steps[current].t),
@@ -565,14 +700,15 @@ function listenToKeys() {
   document.addEventListener("keydown", (event) => {
     const action = KEYS[event.key];
     const writes = event.target.matches?.("input:not([type=range], [type=checkbox]), select, textarea, dialog *");
-    if (!action || writes || event.ctrlKey || event.metaKey || event.altKey) return;
+    const presses = event.key === " " && event.target.matches?.("button, input, summary, a");
+    if (!action || writes || presses || event.ctrlKey || event.metaKey || event.altKey) return;
     event.preventDefault();
     action();
   });
-  const buttons = { first: "Home", "previous-big": "PageUp", previous: "ArrowLeft", next: "ArrowRight", "next-big": "PageDown", last: "End", failing: "f", out: "-", in: "+", all: "0" };
+  const buttons = { play: "p", theme: "d", first: "Home", "previous-big": "PageUp", previous: "ArrowLeft", next: "ArrowRight", "next-big": "PageDown", last: "End", failing: "f", out: "-", in: "+", all: "0" };
   for (const [id, key] of Object.entries(buttons)) at(id).addEventListener("click", KEYS[key]);
   at("position").addEventListener("input", (event) => go(stops[Number(event.target.value)]));
-  at("beats").addEventListener("change", () => { chooseStops(); paint(); });
+  for (const id of ["beats", "detail"]) at(id).addEventListener("change", () => { chooseStops(); paint(); });
 }
 
 function nearest(event) {
@@ -620,7 +756,8 @@ function listenToPointer() {
   svg.addEventListener("pointercancel", () => { drag = null; });
 }
 
-// Open at the failing step and the steps just before it, or on the whole run if nothing failed.
+// Open at the failing step and the steps just before it. If nothing failed, show the whole run and open at
+// the first chapter or the first election.
 function begin() {
   measure();
   chooseStops();
@@ -630,18 +767,23 @@ function begin() {
     current = failure.step;
     show(t - span, t + span / 8);
   } else {
+    current = chapters?.[0].step ?? Math.max(0, steps.findIndex((step) => step.set?.role === "leader"));
     show(trace.begin, trace.end);
   }
 }
 
 if (at("trace")) writeHead();
+at("detail-label").hidden = !chapters;
+document.body.classList.toggle("failing", Boolean(failure));
+document.body.classList.toggle("narrated", Boolean(chapters) && !failure);
+writeClusterLegend(Boolean(failure?.index));
 writeLegend();
 listenToKeys();
 listenToPointer();
 begin();
 paintNow();
 window.addEventListener("resize", paint);
-return { refresh, follow, leave, move, statesAfter, shown: () => current };
+return { refresh, follow, leave, playBetween, statesAfter, shown: () => current };
 }
 
 if (at("trace")) drawRun(JSON.parse(at("trace").textContent));

@@ -11,8 +11,9 @@ function showFaults(members) {
   at("token").value = token;
 
   function showCommand(command) {
-    at("command").textContent = `$ raftkv ${command}`;
-    at("copy").hidden = false;
+    at("member-commands").replaceChildren();
+    at("command").textContent = command && `$ raftkv ${command}`;
+    at("copy").hidden = !command;
     at("outcome").textContent = "";
   }
 
@@ -34,12 +35,12 @@ function showFaults(members) {
     return found;
   }
 
-  // Run `part` for every reachable member and show the outcome.
-  async function inject(command, part) {
+  // Run `part` for every reachable member and show the outcome, and the equivalent `command` if any.
+  async function inject(command, part, done = "applied") {
     showCommand(command);
     const names = members.reachable(), errors = [];
     await Promise.all(names.map((name) => part(name).catch((error) => errors.push(`${name}: ${error.message}`))));
-    at("outcome").textContent = errors.join("; ") || `applied by ${names.join(", ")}`;
+    at("outcome").textContent = errors.join("; ") || `${done} by ${names.join(", ")}`;
   }
 
   // Update a member's links. `edit` returns the fields to change, and the other fields are preserved.
@@ -97,15 +98,28 @@ function showFaults(members) {
     navigator.clipboard?.writeText(at("command").textContent.slice(2)); // plain HTTP has no clipboard API, only the selection
   });
 
-  // Return the process buttons for one member.
-  return (name) => PROCESS_COMMANDS.map((action) => {
-    const button = make("button", "", action);
-    button.title = `Show the command: raftkv ${action} ${name}`;
-    button.setAttribute("aria-label", `${action} ${name}`);
-    button.addEventListener("click", () => {
-      showCommand(`${action} ${name}`);
-      at("outcome").textContent = "Run this in a terminal; a page cannot control processes.";
+  // Cut a link in both directions, or restore it.
+  function toggleLink(a, b, isCut) {
+    const edit = (from, to) => ([a, b].includes(from) && [a, b].includes(to) ? { cut: !isCut } : {});
+    return inject("", (name) => updateLinks(name, edit), `link ${a}-${b} ${isCut ? "healed" : "cut"}`);
+  }
+
+  // Show the command that kills a member, with buttons for the other process commands.
+  function showMember(name) {
+    const buttons = PROCESS_COMMANDS.map((action) => {
+      const button = make("button", "", action);
+      button.setAttribute("aria-label", `${action} ${name}`);
+      button.addEventListener("click", () => {
+        at("command").textContent = `$ raftkv ${action} ${name}`;
+        for (const one of buttons) one.setAttribute("aria-pressed", one === button);
+      });
+      return button;
     });
-    return button;
-  });
+    showCommand(`kill ${name}`);
+    buttons[0].click();
+    at("member-commands").append(make("strong", "", name), ...buttons);
+    at("outcome").textContent = "Run it in a terminal; a page cannot control processes.";
+  }
+
+  return { toggleLink, showMember };
 }

@@ -3,10 +3,16 @@
 (() => {
 const DRAW_MILLISECONDS = 100, FIRST_MILLISECONDS = 400, SILENT_SECONDS = 2.5, RETRY_MILLISECONDS = 1000;
 
+const REPLICATION_SECONDS = 0.6; // after a response, until every member has reported the commit
+const HINTS = {
+  chaos: "Click a link to cut or heal it. Click a member for the commands that kill or pause it.",
+  plain: "Click a member for the commands that kill or pause it. To cut links, start the cluster with --chaos.",
+};
+
 const recording = new Recording();
 const cluster = new Map(); // name -> { name, urls, about, seen, source }
 const pendingUpdates = []; // applied at the next redraw, so that the document is constant between redraws
-let view, processButtons, store, drawing = 0, isPaused = false, rate = null;
+let view, faults, store, drawing = 0, isPaused = false, rate = null, hasFaults = null;
 
 const isReachable = (one) => one.about !== null && one.seen > now() - SILENT_SECONDS && one.source !== null;
 
@@ -97,10 +103,11 @@ function detectPauses() {
 
 function queueUpdate(update) {
   pendingUpdates.push(update);
-  drawing ||= setTimeout(draw, recording.trace.steps.length ? DRAW_MILLISECONDS : FIRST_MILLISECONDS);
+  drawing ||= setTimeout(redraw, recording.trace.steps.length ? DRAW_MILLISECONDS : FIRST_MILLISECONDS);
 }
 
-function draw() {
+function redraw() {
+  clearTimeout(drawing);
   drawing = 0;
   const { steps } = recording.trace, shown = steps[view.shown()];
   for (const update of pendingUpdates.splice(0)) update();
@@ -121,7 +128,7 @@ function time(seconds) {
 function rowOf(name) {
   const found = at("rows").querySelector(`[data-member="${CSS.escape(name)}"]`);
   if (found) return found;
-  const row = make("tr", "", make("th", "", name, make("div", "small")), ...Array.from({ length: 10 }, () => make("td", "")), make("td", "commands", ...processButtons(name)));
+  const row = make("tr", "", make("th", "", name, make("div", "small")), ...Array.from({ length: 10 }, () => make("td", "")));
   row.firstChild.scope = "row";
   row.dataset.member = name;
   for (const place of [4, 5, 6, 7, 8, 9]) row.children[place].className = "number";
@@ -140,7 +147,6 @@ function writeRow(name, state, maxCommit) {
   row.firstChild.lastChild.textContent = one.about?.core ? `runs ${one.about.core}` : "";
   row.className = isUp ? "" : "gone";
   row.children[1].className = isUp ? `role-${state.role}` : "";
-  row.lastChild.hidden = !isChaos();
   return row;
 }
 
@@ -164,15 +170,16 @@ function writeTable(states) {
   const rows = members.names().map((name) => writeRow(name, states[lanes.indexOf(name)], maxCommit));
   if (rows.some((row, place) => at("rows").children[place] !== row)) at("rows").replaceChildren(...rows);
   const opinions = opinionsOf(states);
-  if (at("opinions").textContent !== opinions) at("opinions").textContent = opinions;
+  if (at("opinions").textContent !== opinions) at("opinions").textContent = at("opinions").title = opinions;
   at("faults").hidden = !isChaos();
-  at("table").querySelector("th.commands").hidden = !isChaos();
+  if (hasFaults !== isChaos()) at("outcome").textContent = isChaos() ? HINTS.chaos : HINTS.plain;
+  hasFaults = isChaos();
 }
 
 function onPaint(states, step) {
   writeTable(states);
   if (!isPaused) return store.showRevisions(null);
-  at("note").textContent = `Showing ${step.t.toFixed(1)} s, ${time(now() - step.t)} ago. Space returns to live.`;
+  at("note").textContent = `Showing ${time(now() - step.t)} ago`;
   store.showRevisions(new Map(recording.trace.lanes.map((name, lane) => [name, states[lane].revision])));
 }
 
@@ -200,6 +207,14 @@ function setLive(isLive) {
   view.follow();
 }
 
+// Replay a completed request in slow motion, once the members' frames about it have arrived.
+function replayRequest({ begin, end }) {
+  setTimeout(() => {
+    redraw();
+    view.playBetween(begin, end + REPLICATION_SECONDS);
+  }, REPLICATION_SECONDS * 1000);
+}
+
 function record() {
   recording.since = recording.since === null ? now() : null;
   recording.trace.notes = [];
@@ -217,19 +232,10 @@ function save() {
   URL.revokeObjectURL(link.href);
 }
 
-// ---------------------------------------------------------------- theme and keyboard
-
-const darkRules = [...document.styleSheets].flatMap((sheet) => [...sheet.cssRules]).filter((rule) => rule.media?.mediaText.includes("dark"));
-let isDark = matchMedia("(prefers-color-scheme: dark)").matches;
-
-function toggleTheme() {
-  isDark = !isDark;
-  for (const rule of darkRules) rule.media.mediaText = isDark ? "all" : "not all";
-  document.documentElement.style.colorScheme = isDark ? "dark" : "light";
-}
+// ---------------------------------------------------------------- keyboard
 
 const KEYS = {
-  " ": () => (isPaused ? setLive(true) : view.leave()), "?": () => at("help").showModal(), r: record, s: save, d: toggleTheme,
+  " ": () => (isPaused ? setLive(true) : view.leave()), "?": () => at("help").showModal(), r: record, s: save,
   "/": () => at("filter").focus(),
 };
 
@@ -241,13 +247,13 @@ function listenToKeys() {
     event.preventDefault();
     KEYS[event.key]();
   });
-  const buttons = { live: " ", record: "r", save: "s", theme: "d", "show-help": "?" };
+  const buttons = { live: " ", record: "r", save: "s", "show-help": "?" };
   for (const [id, key] of Object.entries(buttons)) at(id).addEventListener("click", KEYS[key]);
 }
 
-store = showStore(members, recording);
-processButtons = showFaults(members);
-view = drawRun(recording.trace, onPaint, () => setLive(false));
+store = showStore(members, recording, replayRequest);
+faults = showFaults(members);
+view = drawRun(recording.trace, onPaint, () => setLive(false), { onMember: faults.showMember, onLink: faults.toggleLink, canCut: isChaos });
 listenToKeys();
 setLive(true);
 listen(home);

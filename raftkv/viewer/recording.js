@@ -98,7 +98,7 @@ class Recording {
     for (const event of frame.events ?? []) this.#event(lane, name, event);
     for (const message of frame.messages ?? []) this.#message(lane, name, message);
     const { sees, revision } = frame.about ?? {};
-    const entries = frame.entries ?? [], add = entries.map((entry) => this.#place(entry));
+    const entries = this.#addSingleEntry(lane, name, frame) ? [] : frame.entries ?? [], add = entries.map((entry) => this.#place(entry));
     const values = {
       ...frame.set, state: "up", ...(entries.length && { last: entries.at(-1)[0] }),
       ...(sees && { sees: sees.join(" ") }), ...(revision && { revision }),
@@ -111,11 +111,22 @@ class Recording {
     this.#add({ t, lane, text, weight, ...(set && { set }), ...(add.length && { add }) });
   }
 
+  // A frame does not say when its entries were appended. If it has only one, use the time of the AppendEntries
+  // that carried it, so that a replay shows replication in order. Return whether that was possible.
+  #addSingleEntry(lane, name, { entries, messages, events }) {
+    if (entries?.length !== 1 || events || this.#known[lane].state !== "up") return false;
+    const [index] = entries[0], carrier = messages?.find(([, , , kind, text]) => kind === "AppendEntries" && text.includes(` entry ${index} after`));
+    if (!carrier) return false;
+    const set = this.#different(lane, { last: index });
+    this.#add({ t: this.#timeOf(name, carrier[0]), lane, text: `appends entry ${index}`, weight: 1, ...(set && { set }), add: [this.#place(entries[0])] });
+    return true;
+  }
+
   #describe(set, entries) {
     const indexes = entries.map(([index]) => index);
     const parts = [];
     if (indexes.length) parts.push(indexes.length > 1 ? `has entries ${indexes[0]} to ${indexes.at(-1)}` : `has entry ${indexes[0]}`);
-    if (set.commit) parts.push(`commit index is ${set.commit}`);
+    if (set.commit) parts.push(`commits up to index ${set.commit}`);
     if (set.sees !== undefined) parts.push(`is connected to ${set.sees || "no peer"}`);
     return parts.join(", ") || "state changes";
   }
@@ -257,7 +268,7 @@ function dropBefore(trace, since, statesAfter) {
   const kept = allMessages.filter((one) => one.weight >= 0 && (one.arrived ?? one.lost ?? Infinity) >= since && !isOldBeat(one, one.sent));
   kept.sort((a, b) => a.sent - b.sent);
   const numbers = new Map(kept.map((one, number) => [one, number]));
-  const later = steps.slice(begin).filter((step) => step.set || step.add || !isOldBeat(step, step.t));
+  const later = steps.slice(begin).filter((step) => Object.keys(step.set ?? {}).some((name) => name !== "elapsed") || step.add || !isOldBeat(step, step.t));
   const summaries = before.flatMap(({ log, ...set }, lane) => {
     const add = [...log].sort((a, b) => a[0] - b[0]).slice(-KEPT_ENTRIES).map(([, entry]) => place(entry));
     return set.state ? [{ t: since, lane, text: "state at the start of the recording", set, add }] : [];

@@ -51,8 +51,8 @@ async function* watching(url, request, signal) {
 const changeText = ({ type, kv }) => `rev ${kv.mod_revision} ${type === "DELETE" ? "DELETE" : "PUT"} ${short(decoded(kv.key))} ${type === "DELETE" ? "" : short(decoded(kv.value))}`;
 
 // Set up the panel. `members` provides `urlOf(name)`, `about(name)` and `reachable()`. Requests are added to
-// `recording`.
-function showStore(members, recording) {
+// `recording`. `replay(request)` plays one back.
+function showStore(members, recording, replay) {
   const leases = new Map(); // id -> remaining TTL, and when it was fetched
   let shown = "", busy = false, stress = 0, count = 0;
   let pastRevisions = null; // while paused: each member's revision at the displayed step
@@ -75,6 +75,7 @@ function showStore(members, recording) {
     one.end = now();
     at("answer").textContent = `${name} after ${(performance.now() - begun).toFixed(1)} ms: ${one.answer}`;
     at("answer").title = `$ ${line}`;
+    return one;
   }
 
   const quoted = (text) => (/^[\w./:@%+-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
@@ -210,6 +211,10 @@ function showStore(members, recording) {
   // ----------------------------------------------------------------
 
   at("put").addEventListener("click", () => put(at("key").value, at("value").value));
+  at("put-replay").addEventListener("click", async () => {
+    const done = await put(at("key").value, at("value").value);
+    if (done) replay(done);
+  });
   at("get").addEventListener("click", get);
   at("stress").addEventListener("click", toggleStress);
   at("request").addEventListener("submit", (event) => { event.preventDefault(); get(); });

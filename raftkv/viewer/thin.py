@@ -26,8 +26,12 @@ class Interval(NamedTuple):
 
 
 def thinned(document: Document) -> Iterator[Document]:
-    """Yield the document, then smaller and smaller versions, each with a note on what it omits."""
+    """Yield the document, then smaller and smaller versions, each with a note on what it omits.
+
+    The smaller versions have no chapters and no reference run, because those refer to step numbers.
+    """
     yield document
+    document = {key: value for key, value in document.items() if key not in ("chapters", "reference")}
     for min_weight in (2, 3):
         for seconds in DETAIL_SECONDS:
             middle, begin, end = _focus_time(document), document["begin"], document["end"]

@@ -1,13 +1,13 @@
 """Fixtures for the browser tests: one shared browser, and a cluster of real processes."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import Browser, sync_playwright
+from playwright.sync_api import Browser, Page, sync_playwright
 
 from raftkv.lab.cluster import LocalCluster, free_ports
-from tests.page.tab import Tab
+from tests.page.tab import PROJECTOR, Tab, watch_errors
 from tests.programs import require
 
 CORE = "raftkv.raft.core:Raft"
@@ -39,9 +39,26 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
 @pytest.fixture
 def tab(browser: Browser, cluster: LocalCluster, tmp_path: Path) -> Iterator[Tab]:
     """The live page of n1, connected to all members. The test fails if the browser logs an error."""
-    context = browser.new_context(viewport={"width": 1024, "height": 768}, accept_downloads=True)
+    context = browser.new_context(viewport=PROJECTOR, accept_downloads=True)
     found = Tab(context.new_page(), cluster)
     found.open(f"#token={cluster.layout.token_file.read_text().strip()}")
     yield found
     context.close()
     assert found.errors == []
+
+
+@pytest.fixture
+def show(browser: Browser, tmp_path: Path) -> Iterator[Callable[[str], Page]]:
+    """A function that opens HTML as a file. The test fails if the browser logs an error."""
+    context = browser.new_context(viewport=PROJECTOR)
+    page = context.new_page()
+    errors = watch_errors(page)
+
+    def open_page(html: str) -> Page:
+        (tmp_path / "page.html").write_text(html, encoding="utf-8")
+        page.goto((tmp_path / "page.html").as_uri())
+        return page
+
+    yield open_page
+    context.close()
+    assert errors == []

@@ -1,8 +1,8 @@
-"""Page object for the live page."""
+"""Page object for the live page, and helpers for all browser tests."""
 
 import re
 
-from playwright.sync_api import ConsoleMessage, Locator, Page, Request, expect
+from playwright.sync_api import ConsoleMessage, Locator, Page, Request, ViewportSize, expect
 
 from raftkv.lab.cluster import LocalCluster
 
@@ -17,25 +17,42 @@ UNREACHABLE = re.compile(
 expect.set_options(timeout=TIMEOUT_SECONDS * 1000)
 
 
+PROJECTOR: ViewportSize = {"width": 1280, "height": 720}
+
+
+def watch_errors(page: Page) -> list[str]:
+    """Return a list that collects a page's console errors, warnings and requests to other hosts."""
+    errors: list[str] = []
+
+    def on_console(message: ConsoleMessage) -> None:
+        if message.type in ("error", "warning") and not UNREACHABLE.search(message.text):
+            errors.append(f"{message.text} {message.location}")
+
+    def on_request(request: Request) -> None:
+        if not request.url.startswith(("http://127.0.0.1:", "data:", "blob:", "file:")):
+            errors.append(f"requested {request.url}")
+
+    page.set_default_timeout(TIMEOUT_SECONDS * 1000)
+    page.on("console", on_console)
+    page.on("pageerror", lambda error: errors.append(str(error)))
+    page.on("request", on_request)
+    return errors
+
+
+def assert_on_first_screen(page: Page, *selectors: str) -> None:
+    """Check that the page does not scroll sideways, and that these elements are fully visible."""
+    assert page.evaluate("document.documentElement.scrollWidth - window.innerWidth") <= 0
+    for selector in selectors:
+        expect(page.locator(selector).first).to_be_in_viewport(ratio=0.99)
+
+
 class Tab:
-    """A browser tab. ``errors`` collects console errors, warnings and requests to other hosts."""
+    """A browser tab with the live page of a cluster."""
 
     def __init__(self, page: Page, cluster: LocalCluster) -> None:
         self.page = page
         self.cluster = cluster
-        self.errors: list[str] = []
-        page.set_default_timeout(TIMEOUT_SECONDS * 1000)
-        page.on("console", self._on_console)
-        page.on("pageerror", lambda error: self.errors.append(str(error)))
-        page.on("request", self._on_request)
-
-    def _on_console(self, message: ConsoleMessage) -> None:
-        if message.type in ("error", "warning") and not UNREACHABLE.search(message.text):
-            self.errors.append(f"{message.text} {message.location}")
-
-    def _on_request(self, request: Request) -> None:
-        if not request.url.startswith(("http://127.0.0.1:", "data:", "blob:", "file:")):
-            self.errors.append(f"requested {request.url}")
+        self.errors = watch_errors(page)
 
     def open(self, fragment: str = "") -> None:
         """Load the page of n1 and wait until every member has reported its role."""

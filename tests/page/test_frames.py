@@ -160,7 +160,7 @@ async def test_policy_allows_connections_to_members_only(tmp_path: Path) -> None
         headers, policy, text = await page_of(members[0], "/")
         assert policy["connect-src"] == policy["frame-src"] == "'self'"
         assert (policy["frame-ancestors"], headers["X-Frame-Options"]) == ("'none'", "DENY")
-        assert len(text) <= 100_000
+        assert len(text) <= 150_000
         headers, policy, text = await page_of(members[0], "/raftkv/v1/window")
         assert set(policy["connect-src"].split()) == {"'self'", *(member.url for member in members)}
         assert (policy["frame-ancestors"], headers["X-Frame-Options"]) == ("'self'", "SAMEORIGIN")

@@ -10,7 +10,7 @@ from playwright.sync_api import expect
 
 from raftkv.client import SyncClient
 from raftkv.lab.cluster import LocalCluster, free_ports
-from tests.page.tab import Tab
+from tests.page.tab import Tab, assert_on_first_screen
 
 pytestmark = pytest.mark.e2e
 
@@ -60,8 +60,37 @@ def test_partition_button_shows_the_state_of_each_side(tab: Tab) -> None:
     tab.leader()
 
 
+def test_link_is_cut_by_mouse_and_healed_by_keyboard(tab: Tab) -> None:
+    assert_on_first_screen(tab.page, "#stage", "#logs-legend", "#actions")
+    link = tab.page.locator("[data-link=n2-n3]")
+    link.click()
+    expect(link).to_have_attribute("aria-label", "link n2-n3: cut")
+    expect(tab.sees("n2")).to_have_text("n1")
+    link.press("Enter")
+    expect(link).to_have_attribute("aria-label", "link n2-n3: connected")
+    expect(tab.sees("n2")).to_have_text("n1 n3")
+    expect(tab.page.locator("#live")).to_have_text("live")
+
+
+def test_put_is_replayed_until_it_is_committed_everywhere(tab: Tab) -> None:
+    page = tab.page
+    tab.leader()
+    expect(page.locator("#stage .timer")).to_have_count(2)
+    expect(page.locator("#stage .match")).not_to_have_count(0)
+    page.get_by_label("value").fill("replayed")
+    tab.click("put and replay")
+    expect(page.locator("#live")).to_have_text("paused")
+    expect(page.locator("#stage .packet.append").first).to_be_attached()
+    page.keyboard.press("End")
+    page.locator("#live").click()
+    expect(page.locator("#stage .slot", has_text="greeting replayed").locator(".committed")).to_have_count(3)
+
+
 def test_killed_member_is_marked_and_the_new_leader_appears(tab: Tab, cluster: LocalCluster) -> None:
     leader = tab.leader()
+    tab.page.locator(f"#stage [data-member={leader}]").click()
+    tab.click(f"pause {leader}")
+    expect(tab.page.locator("#command")).to_have_text(f"$ raftkv pause {leader}")
     tab.click(f"kill {leader}")
     expect(tab.page.locator("#command")).to_have_text(f"$ raftkv kill {leader}")
     cluster.kill(leader)
@@ -70,6 +99,7 @@ def test_killed_member_is_marked_and_the_new_leader_appears(tab: Tab, cluster: L
     expect(tab.page.locator("#opinions")).to_have_text(
         re.compile(rf"^n\d, n\d report: (?!{leader})n\d leads")
     )
+    expect(tab.page.locator(f"#stage [data-member={leader}] .status")).to_have_text("down")
     cluster.restart(leader)
     tab.leader()
 

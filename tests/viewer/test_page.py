@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 import raftkv
-from raftkv.viewer import MAX_PAGE_BYTES, live_page, render, to_json
-from raftkv.viewer.frame import asset, substitute
+from raftkv.viewer import MAX_PAGE_BYTES, SCRIPTS, STYLES, joined, live_page, render, to_json
+from raftkv.viewer.frame import substitute
 from tests.viewer.documents import evil, long, small
 from tests.viewer.replay import states_after
 
@@ -107,7 +107,7 @@ def test_assets_are_packaged() -> None:
     named = settings["tool"]["setuptools"]["package-data"]
     files = (package / "viewer").iterdir()
     assets = {path for path in files if path.suffix in (".html", ".js", ".css")}
-    assert len(assets) == 10
+    assert len(assets) == 15
     assert assets <= {path for pattern in named["raftkv"] for path in package.glob(pattern)}
 
 
@@ -163,7 +163,7 @@ def test_thinning_keeps_the_last_seconds_and_earlier_key_steps(
     assert [text for text in kept if text != "changes made by omitted steps"] == expected
 
 
-@pytest.mark.parametrize("max_bytes", [2_000_000, 500_000, 120_000])
+@pytest.mark.parametrize("max_bytes", [2_000_000, 500_000, 150_000])
 def test_thinning_preserves_the_final_states(whole: dict[str, Any], max_bytes: int) -> None:
     document = Page(render(whole, max_bytes)).document
     expected = states_after(whole, len(whole["steps"]))
@@ -237,6 +237,6 @@ def test_every_element_id_used_by_the_live_page_exists() -> None:
 def test_live_page_embeds_the_template_of_a_recorded_page() -> None:
     text = live_page().html.decode("ascii")
     frame = json.loads(text.partition('id="frame">')[2].partition("</script>")[0])["frame"]
-    parts = {"TITLE": "a small run", "STYLE": asset("raftkv.viewer", "style.css")}
-    parts |= {"SCRIPT": asset("raftkv.viewer", "app.js"), "DATA": to_json(small())}
+    parts = {"TITLE": "a small run", "STYLE": joined(STYLES)}
+    parts |= {"SCRIPT": joined(SCRIPTS), "DATA": to_json(small())}
     assert substitute(frame, parts) == render(small())

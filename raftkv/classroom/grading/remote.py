@@ -156,6 +156,8 @@ class RemoteObject:
 # ---------------------------------------------------------------- status deltas
 
 LOG_FIELD = Status._fields.index("log")
+PEERS_FIELD = Status._fields.index("peers")
+"""Only the election timer follows it. That changes on every tick and no check reads it, so it is not sent."""
 
 UNKNOWN = object()
 """Sentinel for a field that has not been sent yet."""
@@ -193,7 +195,7 @@ class StatusEncoder:
             same = min(len(known), len(entries)) if same is None else same
             change = LogChange(first - 1, log.term(first - 1) or 0, same, tuple(entries[same:]))
             self._log = first, entries
-        plain = *status[:LOG_FIELD], None, *status[LOG_FIELD + 1 : -1], dict(status.peers)
+        plain = *status[:LOG_FIELD], None, *status[LOG_FIELD + 1 : PEERS_FIELD], dict(status.peers), (0, 0)
         different = tuple(
             (position, new)
             for position, (new, old) in enumerate(zip(plain, self._status, strict=True))

@@ -379,7 +379,8 @@ def digest_of(status: Status) -> bytes:
     bounds = log.first_index, log.last_index, log.term(log.last_index)
     peers = sorted((peer, *progress) for peer, progress in status.peers.items())
     state = status._replace(role=status.role.value, log=bounds, peers=peers)  # type: ignore[arg-type]
-    return blake2b(msgpack.packb(state), digest_size=DIGEST_BYTES).digest()
+    recorded = state[: Status._fields.index("election_timer")]  # the timer is not part of the record format
+    return blake2b(msgpack.packb(recorded), digest_size=DIGEST_BYTES).digest()
 
 
 def show(value: Any) -> str:

@@ -26,12 +26,11 @@ from raftkv.lab.sim.scenario import Scenario, member_name
 from raftkv.lab.sim.tracer import Link, Tracer
 from raftkv.lab.sim.world import describe_error
 from raftkv.raft import Entry, Message, Status, make_core
-from raftkv.raft.messages import Heartbeat, HeartbeatReply
 from raftkv.server.api.debug.format import (
+    MessageWeights,
     entry_row,
     event_weight,
     message_text,
-    message_weight,
     shortened,
     state_of,
 )
@@ -113,6 +112,7 @@ class Timeline(Tracer):
         self._operations: list[dict[str, Any]] = []
         self._violations: list[tuple[int, Violation]] = []
         self._stops: list[int] = []
+        self._weights = MessageWeights()
 
     # ---------------------------------------------------------------- members
 
@@ -182,7 +182,7 @@ class Timeline(Tracer):
             "text": message_text(message),
             "sent": _rounded(now),
         }
-        if (weight := message_weight(message)) != 1:
+        if (weight := self._weights.of(message)) != 1:
             found["weight"] = weight
         self._messages.append(found)
         return number
@@ -341,6 +341,7 @@ class Swimlane:
         self._log: dict[int, Entry] = {}
         self._last_event: object = None
         self._waiting: list[tuple[Message, int]] = []
+        self._weights = MessageWeights()
 
     def arrived(self, message: Message, number: int) -> None:
         """Remember a delivered message until the core steps it."""
@@ -364,13 +365,17 @@ class Swimlane:
         ``place`` returns an entry's position in the document's list of entries.
         """
         added = self._new_entries(step.after)
-        changed = self.set(**state_of(step.after, member_name))
+        state = state_of(step.after, member_name)
+        if state["elapsed"] == 1 and self.known.get("elapsed") == 0:
+            del state["elapsed"]  # a healthy follower would otherwise add a step for every tick
+        changed = self.set(**state)
         is_new = step.event is not self._last_event
         self._last_event = step.event
         if not (changed or added or self.event_texts or (is_new and isinstance(step.event, Received))):
             return None
         found: dict[str, Any] = {"lane": self.number, "text": self._text(step)}
-        if (weight := _weight(step, changed, has_events=bool(self.event_texts))) != 1:
+        is_beat = isinstance(step.event, Received) and self._weights.of(step.event.message) == 0
+        if (weight := _weight(step, changed, is_beat=is_beat, has_events=bool(self.event_texts))) != 1:
             found["weight"] = weight
         if is_new and (number := self._message(step)) is not None:
             found["message"] = number
@@ -411,12 +416,11 @@ class Swimlane:
         return None
 
 
-def _weight(step: Step, changed: dict[str, Any], *, has_events: bool) -> int:
+def _weight(step: Step, changed: dict[str, Any], *, is_beat: bool, has_events: bool) -> int:
     if any(name in changed for name in KEY_FIELDS):
         return 2
-    beat = isinstance(step.event, Received) and isinstance(step.event.message, Heartbeat | HeartbeatReply)
-    quiet = beat or isinstance(step.event, Reported | Ticked)
-    return 0 if quiet and not has_events and not set(changed) - {"applied"} else 1
+    quiet = is_beat or isinstance(step.event, Reported | Ticked)
+    return 0 if quiet and not has_events and not set(changed) - {"applied", "elapsed", "timeout"} else 1
 
 
 def _event_text(step: Step) -> str:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import fields
 from typing import Any
 
-from raftkv.raft import Configuration, Entry, EntryKind, Message, Status
+from raftkv.raft import Configuration, Entry, EntryKind, Message, Role, Status
 from raftkv.raft.messages import (
     AppendEntries,
     AppendEntriesReply,
@@ -64,6 +64,7 @@ def shortened(text: str, max_chars: int = MAX_TEXT_CHARS) -> str:
 
 def state_of(status: Status, name: NameOf) -> dict[str, Any]:
     """Return a core's state as the ``set`` object of a step in a viewer document."""
+    elapsed, timeout = (0, 0) if status.role is Role.LEADER else status.election_timer
     return {
         "role": status.role.value,
         "term": status.term,
@@ -75,6 +76,9 @@ def state_of(status: Status, name: NameOf) -> dict[str, Any]:
         "first": status.log.first_index,
         "last": status.log.last_index,
         "snapshot": status.snapshot.index if status.snapshot is not None else 0,
+        "elapsed": elapsed,
+        "timeout": timeout,
+        "progress": {name(peer): [one.match_index, one.next_index] for peer, one in status.peers.items()},
     }
 
 
@@ -136,6 +140,31 @@ def message_weight(message: Message) -> int:
         return 0
     elections = RequestPreVote | PreVoteReply | RequestVote | RequestVoteReply | TimeoutNow | InstallSnapshot
     return 2 if isinstance(message, elections) else 1
+
+
+class MessageWeights:
+    """Weights for a sequence of messages, which also recognizes the paper's kind of heartbeat.
+
+    That is an empty AppendEntries, or a successful reply, that adds nothing to the previous one on its link.
+    """
+
+    def __init__(self) -> None:
+        self._previous: dict[tuple[int, int], tuple[int, ...]] = {}
+
+    def of(self, message: Message) -> int:
+        """Return the weight of the next message."""
+        content: tuple[int, ...]
+        match message:
+            case AppendEntries():
+                content = message.term, message.prev_index + len(message.entries), message.commit
+                is_empty = not message.entries
+            case AppendEntriesReply(success=True):
+                content, is_empty = (message.term, message.index), True
+            case _:
+                return message_weight(message)
+        link = message.source, message.target
+        previous, self._previous[link] = self._previous.get(link), content
+        return 0 if is_empty and content == previous else 1
 
 
 def _range(entries: tuple[Entry, ...]) -> str:

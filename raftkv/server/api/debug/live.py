@@ -34,6 +34,7 @@ import raftkv
 from raftkv.raft import Message
 from raftkv.server.api.debug.endpoints import error_response
 from raftkv.server.api.debug.format import (
+    MessageWeights,
     entry_row,
     event_rule,
     event_state,
@@ -89,6 +90,7 @@ class LiveFrames:
         self._started_at = now()
         self._stack = ExitStack()
         self._messages: list[tuple[float, Message]] = []
+        self._weights = MessageWeights()
         self._elections = self._skipped = 0
         self._about: dict[str, Any] = {}
         self._state: dict[str, Any] = {}
@@ -223,7 +225,7 @@ class LiveFrames:
     def _message_row(self, at: float, message: Message) -> list[Any]:
         is_sent = message.source == self._node.member_id
         other = self._name(message.target if is_sent else message.source)
-        kind, weight = type(message).__name__, message_weight(message)
+        kind, weight = type(message).__name__, self._weights.of(message)
         return [round(at, 6), is_sent, other, kind, message_text(message), weight]
 
 

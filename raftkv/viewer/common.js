@@ -1,0 +1,24 @@
+"use strict";
+// DOM helpers for all scripts of the viewer. Strings reach the page only as text nodes, never as markup.
+const at = (id) => document.getElementById(id);
+const weight = (one) => one.weight ?? 1;
+const termClass = (term) => `t${term % 6}`;
+const clipped = (text, limit) => (text.length > limit ? `${text.slice(0, Math.max(0, limit - 1))}\u2026` : text);
+const clamp = (value, low, high) => Math.max(low, Math.min(high, value));
+
+function make(name, kind, ...children) {
+  const element = document.createElement(name);
+  if (kind) element.className = kind;
+  element.append(...children);
+  return element;
+}
+
+function draw(name, attributes, text, title) {
+  const element = document.createElementNS(at("picture").namespaceURI, name);
+  for (const [key, value] of Object.entries(attributes)) element.setAttribute(key, value);
+  if (text !== undefined) element.textContent = text;
+  if (title !== undefined) element.append(draw("title", {}, title));
+  return element;
+}
+
+const line = (x1, y1, x2, y2, kind) => draw("line", { x1, y1, x2, y2, class: kind });

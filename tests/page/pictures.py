@@ -1,0 +1,68 @@
+"""Takes the screenshots in docs/images: ``python -m tests.page.pictures [DIRECTORY]``. Needs ``chromium``."""
+
+import re
+import sys
+import tempfile
+from pathlib import Path
+
+from playwright.sync_api import Page, expect, sync_playwright
+
+from raftkv.lab.cluster import LocalCluster, free_ports
+from tests.page.tab import PROJECTOR, Tab
+from tests.programs import require
+
+IMAGES = Path(__file__).parents[2] / "docs" / "images"
+
+
+def live_pictures(page: Page, work: Path, images: Path) -> None:
+    """Photograph a real cluster while it is healthy, partitioned, and paused at an election."""
+    cluster = LocalCluster.open_or_create(work / "cluster", 3, free_ports(6), chaos=True)
+    cluster.up()
+    try:
+        tab = Tab(page, cluster)
+        tab.open(f"#token={cluster.layout.token_file.read_text().strip()}")
+        leader = tab.leader()
+        others = sorted({"n1", "n2", "n3"} - {leader})
+        put(tab, leader, "x", "1")
+        put(tab, leader, "y", "2")
+        page.screenshot(path=images / "page-light.png")
+        for other in others:
+            link = page.locator(f"[data-link={'-'.join(sorted([leader, other]))}]")
+            link.click()
+            expect(link).to_have_class("link cut")
+        expect(tab.follows(others[0])).to_have_text(re.compile("|".join(others)))
+        put(tab, others[0], "x", "3")
+        page.screenshot(path=images / "page-partition.png")
+        page.emulate_media(color_scheme="dark")
+        page.locator("h1").click()
+        while "RequestVote from" not in page.locator("#caption-text").inner_text():
+            shown = page.locator("body").get_attribute("data-step") or ""
+            page.keyboard.press("ArrowLeft")
+            expect(page.locator("body")).not_to_have_attribute("data-step", shown)
+        page.screenshot(path=images / "page-back.png")
+    finally:
+        cluster.down()
+
+
+def put(tab: Tab, member: str, key: str, value: str) -> None:
+    """Write a key through the page, and wait until a majority shows it as committed."""
+    tab.page.locator("#key").fill(key)
+    tab.page.locator("#value").fill(value)
+    tab.page.get_by_label("via").select_option(member)
+    tab.click("put")
+    expect(
+        tab.page.locator(".slot", has_text=f"put {key} {value}").locator(".committed").nth(1)
+    ).to_be_attached()
+
+
+def main() -> None:
+    """Write all pictures."""
+    images = Path(sys.argv[1]) if sys.argv[1:] else IMAGES
+    with tempfile.TemporaryDirectory() as work, sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=require("chromium"))
+        live_pictures(browser.new_page(viewport=PROJECTOR), Path(work), images)
+        browser.close()
+
+
+if __name__ == "__main__":
+    main()
