@@ -43,6 +43,8 @@ class Card(NamedTuple):
     steps: tuple[CardStep, ...] = ()
     origin: str = ""
     """How the failure was found: the name of a case, or a seed and how far its script was shrunk."""
+    logs: tuple[str, ...] = ()
+    """Lines that draw the members' logs at the failure, if it is about a cluster."""
 
 
 def text(card: Card) -> str:
@@ -54,7 +56,7 @@ def parts_of(card: Card) -> list[str]:
     """Render a report in parts: the violated property, each step, and how the failure was found."""
     parts = ["\n".join(_head(card)), *("\n".join(_step_lines(*one)) for one in enumerate(card.steps, 1))]
     if card.steps:
-        parts.append("     ^ the check fails here")
+        parts.append("\n".join(["     ^ the check fails here", *(f"  {line}" for line in card.logs)]))
     if card.origin:
         parts.append(f"  ({card.origin})")
     return parts

@@ -44,7 +44,13 @@ def verdict(file: Path, lesson: Lesson, effort: Effort) -> Card | None:
         importlib.import_module("pdb")  # import it first, so that its set_trace is disabled too
         with no_breakpoint():
             answer = load(path)
-            return answer if isinstance(answer, Card) else lesson.exercise.check(answer, effort)
+            if isinstance(answer, Card):
+                return answer
+            if (card := lesson.exercise.check(answer, effort)) is None or not card.steps:
+                return card
+            from raftkv.classroom.drawing import with_logs  # a slow import that only a failure needs
+
+            return with_logs(lesson, answer, card)
 
     with TemporaryFile() as result, TemporaryFile() as dump:
         status = _run(check, result, dump)

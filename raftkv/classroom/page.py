@@ -1,56 +1,64 @@
 """Renders a failure report as a self-contained HTML page, with the two implementations side by side."""
 
+import re
 from collections.abc import Sequence
 from html import escape
 
 from raftkv.classroom.card import Card, CardStep
 from raftkv.classroom.claims import cite
-from raftkv.viewer import Document, render
+from raftkv.viewer import Document, joined, render
 
 STYLE = """\
-body { font: 15px/1.5 system-ui, sans-serif; margin: 2em auto; max-width: 62em; padding: 0 1em; }
-h1 { font-size: 1.3em; } li { margin: .7em 0; } li > b { font-family: ui-monospace, monospace; }
-pre { margin: 0; white-space: pre-wrap; } .code { color: #0550ae; font-weight: 600; }
-.drawings { display: flex; flex-wrap: wrap; gap: 1em; margin: 2em calc(50% - 48vw); }
-.drawings > * { flex: 1 1 40em; } iframe { border: 1px solid #8885; height: 46em; width: 100%; }
+#report { margin: 8px 12px; font-size: 15px; } #report li { margin: .7em 0; }
+#report li > b { font-family: ui-monospace, monospace; } #report pre { margin: 0; white-space: pre-wrap; }
+.code { color: var(--accent); font-weight: 600; } .broken { color: var(--alarm); font-weight: 600; }
 .two { display: grid; grid-template-columns: 1fr 1fr; gap: 1em; } .two > * { padding: .4em .8em; }
-.yours { background: #ffebe9; } .own { background: #dafbe1; } .broken { color: #a40e26; font-weight: 600; }
-@media (prefers-color-scheme: dark) {
-  body { background: #0d1117; color: #e6edf3; } .code { color: #79c0ff; } .broken { color: #ff9492; }
-  .yours { background: #3c1618; } .own { background: #12261e; }
-}
+.yours { background: var(--alarm-back); } .own { background: var(--good-back); }
+.plain { max-width: 70em; margin: 0 auto; padding: 8px 12px; } .plain h1 { font-size: 17px; }
 """
 
 
-def page(card: Card, title: str, drawings: Sequence[Document] = ()) -> str:
-    """Return the HTML page for a report, with the timelines of its runs side by side."""
-    drawn = "\n".join(map(_drawing, drawings))
-    beside = f"<div class=drawings>\n{drawn}\n</div>" if drawings else ""
-    steps = "\n".join(map(_step, card.steps))
-    place = f"<p>Look at <span class=code>{escape(card.place)}</span>.</p>" if card.place else ""
-    broken = "<p class=broken>The check fails here.</p>" if card.steps else ""
+def page(card: Card, title: str, drawings: Sequence[Document] = (), source: str = "") -> str:
+    """Return the HTML page for a report. ``source`` is the text of the student's file.
+
+    With ``drawings`` (the student's run and the reference run), the page opens on their cluster views.
+    """
+    code = _line_at(card.place, source)
+    if drawings:
+        yours, own = drawings
+        document = {**yours, "title": title, "failure": {**yours["failure"], "code": code}, "reference": own}
+        return render(document, html=_steps(card), css=STYLE)
+    line = code and f" <code>{escape(code)}</code>"
+    place = card.place and f"<p>Look at {escape(card.place)}{line}</p>"
     return f"""\
 <!doctype html>
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">
 <title>{escape(title)}</title>
-<style>{STYLE}</style>
-<h1>{escape(card.claim.name)} ({escape(cite(card.claim.section))})</h1>
-<p>Required: {escape(card.claim.text)}</p>
+<style>{joined(["theme.css"])}{STYLE}</style>
+<main class=plain>
+<h1>{escape(title)}</h1>
+<div id=verdict class=failed>
+<p><strong>Violated: {escape(card.claim.text)}</strong>
+({escape(card.claim.name)}, {escape(cite(card.claim.section))})</p>
 <p>Observed: {escape(card.detail)}</p>
 {place}
-<ol>
-{steps}
-</ol>
-{broken}
-<p>{escape(card.origin)}</p>
-{beside}
+</div>
+{_steps(card)}
+</main>
 </html>
 """
 
 
-def _drawing(document: Document) -> str:
-    """Embed a timeline in an iframe. The arrow keys step through it."""
-    return f'<iframe title="{escape(document["title"])}" srcdoc="{escape(render(document))}"></iframe>'
+def _line_at(place: str, source: str) -> str:
+    """Return the line of ``source`` that a place such as ``file.py:12 name`` refers to, or ""."""
+    found, lines = re.search(r"\.py:(\d+)", place), source.split("\n")
+    return lines[int(found[1]) - 1].strip() if found and 0 < int(found[1]) <= len(lines) else ""
+
+
+def _steps(card: Card) -> str:
+    steps = "\n".join(map(_step, card.steps))
+    listed = steps and f"<h2>Steps</h2>\n<ol>\n{steps}\n</ol>\n<p class=broken>The check fails here.</p>\n"
+    return f"<section id=report>\n{listed}<p>{escape(card.origin)}</p>\n</section>\n"
 
 
 def _step(step: CardStep) -> str:

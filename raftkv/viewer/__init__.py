@@ -14,6 +14,7 @@ not know where a document comes from. A document is plain JSON::
       "steps": [...], "messages": [...], "spans": [...], "cuts": [...], "operations": [...],
       "failure": {...} or null,
       "chapters": [{"step": 7, "text": "..."}],    optional: narration, with the last step that it covers
+      "reference": {...},                          optional: a correct run with the same chapters, shown in step
       "checked": false                             optional: nothing was checked, so no verdict is shown
     }
 
@@ -44,7 +45,9 @@ operation
     answered), ``outcome`` (ok, fail, unknown, or "" while in flight) and ``answer`` (text).
 failure
     ``step``, ``check`` (the name of the failed check), ``rule`` (the invariant as a sentence, or ""),
-    ``source`` (for example a section of the thesis) and ``detail`` (what was observed).
+    ``source`` (for example a section of the thesis) and ``detail`` (what was observed). ``lane``? and
+    ``index``? locate the offending member and log entry. ``place``? is a location in a student's file, and
+    ``code``? the line there.
 
 A page has at most ``MAX_PAGE_BYTES``. A larger document is thinned out, and a note says so.
 
@@ -75,14 +78,15 @@ Document = dict[str, Any]
 """A document in the format that the module's docstring describes."""
 
 
-def render(document: Document, max_bytes: int = MAX_PAGE_BYTES) -> str:
+def render(document: Document, max_bytes: int = MAX_PAGE_BYTES, *, html: str = "", css: str = "") -> str:
     """Return the page for a document, as at most ``max_bytes`` ASCII characters.
 
+    ``html`` is trusted markup that is placed below the cluster view, and ``css`` is its style.
     Raises ValueError if the document has another format, or cannot be thinned out enough.
     """
     if document.get("format") != FORMAT:
         raise ValueError(f"the page draws documents of format {FORMAT}, not {document.get('format')!r}")
-    frame, style, script = _recorded(), joined(STYLES), joined(SCRIPTS)
+    frame, style, script = _recorded(html), joined(STYLES) + css, joined(SCRIPTS)
     room = max_bytes - len(fill(frame, style, script, document["title"], ""))
     for smaller in thinned(document):
         data = to_json(smaller)
@@ -124,7 +128,8 @@ def joined(names: Iterable[str]) -> str:
     return "".join(asset(__name__, name) for name in names)
 
 
-def _recorded() -> str:
+def _recorded(html: str = "") -> str:
     """Return the HTML template for a recorded run."""
-    parts = {"CLUSTER": asset(__name__, "cluster.html"), "DRAWING": asset(__name__, "drawing.html")}
+    html = html.replace("@", "&#64;").encode("ascii", "xmlcharrefreplace").decode()  # "@@" is a placeholder
+    parts = {"CLUSTER": asset(__name__, "cluster.html") + html, "DRAWING": asset(__name__, "drawing.html")}
     return substitute(asset(__name__, "index.html"), parts)

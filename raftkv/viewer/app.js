@@ -172,10 +172,27 @@ function zoom(factor, around) {
 const STEP_MILLISECONDS = 500, MAX_CHAPTER_MILLISECONDS = 4000, READING_MILLISECONDS = 3000;
 const LIVE_FLIGHT_MILLISECONDS = 450;
 const paintCluster = clusterView(at("stage"), trace, actions);
+const paintReference = trace.reference && referenceView(trace.reference);
 const firstSeen = new WeakMap(); // when each live message was first drawn
 let motion = null; // the animation towards `current`: its start time in the run, its duration, and how much has passed
 let playUntil = null; // while playing: the time in the run at which to stop
 let frameRequested = false;
+
+// Show a second run below this one. Return a function that paints it at the same point of the same chapter.
+function referenceView(reference) {
+  const own = replayOf(reference), paintOwn = clusterView(at("reference"), reference);
+  const endOf = (run, chapter) => (chapter < 0 ? run.begin : run.steps[run.chapters[chapter].step].t);
+  at("stage").append(make("h2", "", "Your code"));
+  at("reference").append(make("h2", "", "Reference solution"));
+  at("reference").hidden = false;
+  document.body.classList.add("compared");
+  return (t) => {
+    const chapter = Math.min(reference.chapters.length - 1, chapters.filter((one) => steps[one.step].t < t).length);
+    const share = (t - endOf(trace, chapter - 1)) / (endOf(trace, chapter) - endOf(trace, chapter - 1));
+    const time = share >= 1 ? endOf(reference, chapter) : endOf(reference, chapter - 1) * (1 - share) + endOf(reference, chapter) * share;
+    paintOwn(own.statesAfter(own.stepAt(time, reference.chapters[chapter].step)), time, own.flightsAt(time, minWeight()));
+  };
+}
 
 // Animate to the next stop. Return whether there is one.
 function advance() {
@@ -244,6 +261,7 @@ function paintStage() {
     const t = animate(), number = replay.stepAt(t, current), received = number === current ? messages[steps[current].message] : undefined;
     const offence = number === failure?.step ? { lane: failure.lane ?? steps[number].lane, index: failure.index } : undefined;
     paintCluster(statesAfter(number), t, replay.flightsAt(t, minWeight(), received), offence);
+    paintReference?.(t);
     isMoving = Boolean(motion) && motion.clock !== null;
   }
   at("cluster").dataset.moving = isMoving;
@@ -651,16 +669,22 @@ function follow() {
 
 // ---------------------------------------------------------------- static parts and input
 
+const MAX_DETAIL_CHARS = 280; // a longer text is folded, to keep the cluster view on the first screen
+
 function writeHead() {
   at("title").textContent = trace.title;
   at("facts").textContent = trace.facts.map(([label, text]) => `${label}: ${text}`).join(" \u00b7 ");
   at("notes").replaceChildren(...trace.notes.map((note) => make("li", "", note)));
   if (trace.checked === false) return;
   at("verdict").className = failure ? "failed" : "";
-  at("verdict").append(make("strong", "", failure ? `Failed: ${failure.check}. ` : "No check failed."));
-  if (!failure) return;
-  if (failure.rule) at("verdict").append(make("strong", "", `${failure.source} ${failure.rule} `));
-  at("verdict").append(failure.detail);
+  if (!failure) return at("verdict").append(make("strong", "", "No check failed."));
+  at("facts").prepend([failure.rule && `${failure.check} (${failure.source})`, trace.facts.length && " "].filter(Boolean).join(" \u00b7"));
+  at("verdict").append(
+    make("p", "", make("strong", "", failure.rule ? `Violated: ${failure.rule}` : `Failed: ${failure.check}.`)),
+    make("p", "", `Observed: ${clipped(failure.detail, MAX_DETAIL_CHARS)}`),
+  );
+  if (failure.place) at("verdict").append(make("p", "", `Look at ${failure.place} `, failure.code ? make("code", "", failure.code) : ""));
+  if (failure.detail.length > MAX_DETAIL_CHARS) at("verdict").append(make("details", "", make("summary", "", "full text"), failure.detail));
   at("failing").hidden = false;
 }
 

@@ -48,7 +48,7 @@ function along(from, to, share, aside = 0) {
 // Place the members and links. Their groups outlive a repaint, so that they keep the keyboard focus.
 function arrange(width, height, canCut) {
   const count = lanes.length, angles = lanes.map((_, lane) => (2 * Math.PI * (lane - (count % 2 ? 0 : 0.5))) / count);
-  radius = clamp(height / (count > 5 ? 13 : 10), 25, 40);
+  radius = clamp(height / (count > 5 ? 13 : 10), 28, 40);
   const margin = radius + 27, ys = angles.map((angle) => -Math.cos(angle)), top = Math.min(...ys), span = Math.max(...ys) - top;
   const widest = Math.max(0.1, ...angles.map(Math.sin)), half = Math.min(width / 2 - radius - 30, height * 0.7);
   centres = angles.map((angle, lane) => [
@@ -139,7 +139,7 @@ function paintLogs(states, offence, width, height) {
   const leader = states.filter((one) => one.state === "up" && one.role === "leader").sort((a, b) => b.term - a.term)[0];
   const columns = Math.max(2, Math.floor((width - LABEL - 6) / MIN_CELL)), end = Math.max(offence?.index ?? 0, ...states.map((one) => one.last)) + 1;
   const high = offence?.index ? Math.min(end, Math.max(columns, offence.index + (columns >> 1))) : end, low = Math.max(1, high - columns + 1);
-  const cell = Math.min(MAX_CELL, (width - LABEL - 6) / (high - low + 1)), row = Math.min(132, (height - HEAD) / states.length), box = Math.min(64, row - 16);
+  const cell = Math.min(MAX_CELL, (width - LABEL - 6) / (high - low + 1)), row = Math.min(132, (height - HEAD) / states.length), box = Math.min(64, row - 19);
   const x = (index) => LABEL + (index - low) * cell, isShown = (index) => index >= low && index <= high;
   const drawn = [draw("text", { x: 0, y: 15, class: "dim" }, "log index")];
   for (let index = high; index >= low; index -= high > 9999 ? 2 : 1) drawn.push(draw("text", { x: x(index + 0.5), y: 15, class: "dim middle" }, index));
@@ -149,16 +149,16 @@ function paintLogs(states, offence, width, height) {
     group.append(draw("text", { x: 0, y: y + box / 2 + 14, class: "dim" }, `commit ${state.commit}`));
     for (let index = low; index <= Math.min(high, state.last); index++) group.append(drawEntry(state, index, x(index), y, cell, box));
     if (state.last && state.last < low) group.append(draw("text", { x: LABEL + 4, y: y + box / 2 + 5, class: "dim" }, `\u2190 ends at index ${state.last}`));
-    if (isShown(state.commit)) group.append(line(x(state.commit + 1), y - 3, x(state.commit + 1), y + box + 3, "commit"));
     const [match, next] = leader?.progress?.[lanes[lane]] ?? [];
     if (isShown(match)) group.append(draw("circle", { cx: x(match + 0.5), cy: y + box + 7, r: 4.5, class: "match" }, undefined, `matchIndex ${match}`));
     if (isShown(next)) group.append(draw("path", { d: `M${x(next + 0.5)} ${y + box + 2}l7 10h-14z`, class: "next" }, undefined, `nextIndex ${next}`));
     if (offence?.index && offence.lane === lane) {
       const left = x(offence.index);
-      group.append(draw("rect", { x: left - 1, y: y - 3, width: cell + 2, height: box + 6, rx: 5, class: "offending", "data-index": offence.index }, undefined, "the offending entry"));
+      group.append(draw("rect", { x: left + 2, y: y - 1, width: cell - 6, height: box + 2, rx: 5, class: "offending", "data-index": offence.index }, undefined, "the offending entry"));
       if (offence.index > state.last) group.append(draw("text", { x: left + cell / 2, y: y + box / 2 + 4, class: "label alarm" }, "missing"));
-      group.append(draw("circle", { cx: left + cell - 2, cy: y, r: 9, class: "badge" }), draw("text", { x: left + cell - 2, y: y + 5, class: "badge" }, "!"));
+      group.append(draw("circle", { cx: left + 3, cy: y, r: 9, class: "badge" }), draw("text", { x: left + 3, y: y + 5, class: "badge" }, "!"));
     }
+    if (isShown(state.commit)) group.append(line(x(state.commit + 1), y - 3, x(state.commit + 1), y + box + 3, "commit"));
     drawn.push(group);
   });
   logs.replaceChildren(...drawn);
@@ -199,6 +199,6 @@ function writeClusterLegend(hasFailure) {
   at("logs-legend").append(
     make("li", "", "number: term"), item("committed", box("committed")), item("uncommitted", box("")), item("commitIndex", line(11, 1, 11, 21, "commit")),
     item("matchIndex", draw("circle", { cx: 11, cy: 11, r: 4.5, class: "match" })), item("nextIndex", draw("path", { d: "M11 6l7 10h-14z", class: "next" })),
-    ...(hasFailure ? [item("offending entry", draw("circle", { cx: 11, cy: 11, r: 9, class: "badge" }), draw("text", { x: 11, y: 16, class: "badge" }, "!"))] : []),
+    ...(hasFailure ? [item("offending", draw("circle", { cx: 11, cy: 11, r: 9, class: "badge" }), draw("text", { x: 11, y: 16, class: "badge" }, "!"))] : []),
   );
 }

@@ -2,7 +2,7 @@
 // DOM helpers for all scripts of the viewer. Strings reach the page only as text nodes, never as markup.
 const at = (id) => document.getElementById(id);
 const weight = (one) => one.weight ?? 1;
-const termClass = (term) => `t${term % 6}`;
+const termClass = (term) => `t${term % 8}`;
 const clipped = (text, limit) => (text.length > limit ? `${text.slice(0, Math.max(0, limit - 1))}\u2026` : text);
 const clamp = (value, low, high) => Math.max(low, Math.min(high, value));
 

@@ -100,11 +100,11 @@ def test_learn_show_and_learn_step_present_the_same_report(
     monkeypatch.setattr("builtins.input", lambda prompt: "")
     capsys.readouterr()
     assert main(["learn", "step", "2"]) == 0
-    output = [line.strip(" >|") for line in capsys.readouterr().out.splitlines()]
+    output = [line.strip(" >|") for line in capsys.readouterr().out.partition("Logs:")[0].splitlines()]
     assert "ex02_vote.py:10 grant_vote returned True" in output
     missing = [line for line in output if line[:1] == "n" and line not in drawn]
     assert missing == [], "the page has the same lines"
-    assert drawn.count("from here on the two runs differ") == 2, "once in each timeline"
+    assert drawn.count("from here on the two runs differ") == 4, "a step and a chapter in each run"
     assert '"kind":"RequestVote"' in html.unescape(drawn)
 
 
@@ -383,3 +383,12 @@ def test_a_task_mentions_the_learners_and_snapshots_of_its_cases(lesson):
     cases = "".join(file.read_text(encoding="utf-8") for file in lesson.folder.glob("*.txt"))
     for word in ("learner", "snapshot"):
         assert word not in cases or word in lesson.text.lower()
+
+
+def test_learn_check_draws_the_logs_at_the_failure(
+    workspace: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    wrong = VOTES_TWICE.parents[1] / "04" / "always_truncates.py"
+    (workspace / "ex04_log.py").write_text(wrong.read_text(encoding="utf-8"), encoding="utf-8")
+    assert main(["learn", "check", "4"]) == 1
+    assert "n2 follower, term 2  1   2 | 2  [ ]\n" in capsys.readouterr().out

@@ -122,16 +122,22 @@ def _failure(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> 
 
 
 def _show(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
-    import webbrowser  # slow imports that only this subcommand needs
-
-    from raftkv.classroom.drawing import drawings
+    from raftkv.classroom.drawing import drawings  # slow imports that only this subcommand needs
     from raftkv.classroom.page import page
 
     card = _failure(desk, lesson, arguments)
     answer = load(desk.file(lesson).resolve()) if card.steps else card
     drawn = () if isinstance(answer, Card) else drawings(lesson, answer, card)
     file = desk.file(lesson).with_suffix(".html")
-    file.write_text(page(card, f"Exercise {lesson.number}, {lesson.exercise.title}", drawn), encoding="utf-8")
+    source = desk.file(lesson).read_text(encoding="utf-8", errors="replace")
+    return _open_page(file, page(card, f"Exercise {lesson.number}, {lesson.exercise.title}", drawn, source))
+
+
+def _open_page(file: Path, html: str) -> int:
+    """Write a page, and open it in the browser if there is a display."""
+    import webbrowser  # a slow import
+
+    file.write_text(html, encoding="utf-8")
     url = file.resolve().as_uri()
     print(f"wrote {url}", flush=True)
     if sys.stdout.isatty() and _has_display():

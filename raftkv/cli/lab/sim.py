@@ -146,7 +146,8 @@ def _replay(arguments: argparse.Namespace) -> int:
         return _replay_record(arguments)
     job = _job(arguments)
     with _naming_file(arguments.target):
-        result = _run_once(_scenario(arguments.target, job), job, arguments.html)
+        scenario = _scenario(arguments.target, job)
+        result = _run_once(scenario, job, arguments.html)
     if arguments.json:
         print(json.dumps({**_as_object(result), **_run_details(result)}))
     elif result.passed:
@@ -154,6 +155,8 @@ def _replay(arguments: argparse.Namespace) -> int:
         print_note(result)
     else:
         print_failure(result, arguments.target, job)
+        if result.check.startswith("rule "):
+            _print_logs(scenario, job)
     return Exit.OK if result.passed else Exit.FAILED
 
 
@@ -166,6 +169,16 @@ def _run_once(scenario: Scenario, job: Job, page: str | None) -> Result:
     result = write_page(scenario, Path(page), core_named(job.core))
     print_stderr(f"wrote {page}")
     return result
+
+
+def _print_logs(scenario: Scenario, job: Job) -> None:
+    """Run a failing scenario again with a timeline, and print the logs at its violation."""
+    from raftkv.lab.sim.timeline import record_timeline
+    from raftkv.viewer.text import failure_logs
+
+    _, document = record_timeline(scenario, core_named(job.core))
+    if document["failure"] is not None:  # a core that is not deterministic may pass the second time
+        print("\n".join(f"  {line}" for line in failure_logs(document)))
 
 
 def _run_details(result: Result) -> dict[str, Any]:

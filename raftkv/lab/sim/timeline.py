@@ -1,6 +1,8 @@
 """Timeline of a run: records what happens as a ``raftkv.viewer`` document and writes it as a web page."""
 
+import re
 from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -50,6 +52,16 @@ MAX_PENDING_MESSAGES = 1000
 KEY_FIELDS = ("role", "term", "vote", "snapshot")
 """A step that changes one of these fields gets the highest weight."""
 
+LOG_INDEX = re.compile(
+    r"(?:\b(?:entry|entries|index|indexes|position|a change at)|commitIndex went from \d+ to"
+    r"|matchIndex of member \d+ is) \[?([1-9]\d*)"
+)
+"""Finds the offending log index in the detail of a violation (see ``raftkv.lab.invariants.rules``)."""
+
+OTHER_MEMBER = re.compile(r"(?:the log of leader|matchIndex of member) (\d+)")
+"""Finds the member whose log a detail is about, if that is not the member that took the step."""
+
+_ROW_OF = partial(entry_row, name=member_name)
 
 CRASHES: Mapping[str, str] = {
     "": "killed: written data survives",
@@ -98,9 +110,10 @@ class _Observer(TimedObserver):
 
 
 class Timeline(Tracer):
-    """Tracer that builds a ``raftkv.viewer`` document."""
+    """Tracer that builds a ``raftkv.viewer`` document. ``row_of`` formats a log entry."""
 
-    def __init__(self) -> None:
+    def __init__(self, row_of: Callable[[Entry], list[Any]] = _ROW_OF) -> None:
+        self._row_of = row_of
         self._lanes: dict[str, Swimlane] = {}
         self._entries: dict[Entry, int] = {}
         self._steps: list[dict[str, Any]] = []
@@ -263,7 +276,7 @@ class Timeline(Tracer):
             "lanes": list(self._lanes),
             "begin": 0.0,
             "end": end,
-            "entries": [entry_row(entry, member_name) for entry in self._entries],
+            "entries": list(map(self._row_of, self._entries)),
             "steps": self._steps,
             "messages": self._messages,
             "spans": [{**one, "end": min(one["end"], end)} for one in self._spans],
@@ -278,12 +291,20 @@ class Timeline(Tracer):
         for step, violation in self._violations:
             if str(violation) in result.detail:
                 rule = {"rule": violation.rule.text, "source": violation.rule.section}
-                return {"step": step, **found, **rule, "detail": violation.detail}
+                where = self.locate(member_name(violation.node_id), violation.detail)
+                return {"step": step, **found, **rule, **where, "detail": violation.detail}
         for step in self._stops:
             if result.detail.startswith(f"{list(self._lanes)[self._steps[step]['lane']]}: "):
                 return {"step": step, **found}
         self._add(result.simulated, "", f"{result.check}: {shortened(result.detail, 500)}", weight=2)
         return {"step": len(self._steps) - 1, **found}
+
+    def locate(self, member: str, detail: str) -> dict[str, int]:
+        """Return a failure's ``lane`` and ``index``, from a violation's detail and the member that caused it."""
+        if (other := OTHER_MEMBER.search(detail)) and member_name(int(other[1])) in self._lanes:
+            member = member_name(int(other[1]))
+        index = LOG_INDEX.search(detail)
+        return {"lane": self._lane(member).number, **({"index": int(index[1])} if index else {})}
 
     def noted(self, now: float, name: str, text: str) -> int:
         """Add a note to a member's lane, or to none if ``name`` is "". Return its step number."""

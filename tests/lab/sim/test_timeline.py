@@ -10,7 +10,7 @@ from raftkv.lab.invariants.ledger import Event, Received, Started, Step, Ticked
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import Scenario, parse_scenario
 from raftkv.lab.sim.search.generate import generate_scenario, profile_named
-from raftkv.lab.sim.timeline import Swimlane, record_timeline, write_page
+from raftkv.lab.sim.timeline import Swimlane, Timeline, record_timeline, write_page
 from raftkv.raft import Consensus, Entry, EntryKind, HardState, Message, bootstrap_entry, make_core
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import AppendEntries, Heartbeat, RequestVote
@@ -384,3 +384,21 @@ def test_stop_discards_pending_messages_and_events(member: Member) -> None:
     assert found is not None
     assert "message" not in found
     assert found["text"] == "receives Heartbeat from n2"
+
+
+@pytest.mark.parametrize(
+    ("detail", "where"),
+    [
+        ("entry 3 is from an older term, and was committed directly in term 4", {"lane": 0, "index": 3}),
+        ("the log of leader 2 lacks the committed entry 7 of term 3", {"lane": 1, "index": 7}),
+        ("commitIndex went from 2 to 9; the log ends at 4", {"lane": 0, "index": 9}),
+        ("matchIndex of member 2 is 5 before any reply", {"lane": 1, "index": 5}),
+        ("entries [4, 5] were applied but are not on its disk", {"lane": 0, "index": 4}),
+        ("voted for 2 and for 3 in term 4", {"lane": 0}),
+    ],
+)
+def test_violation_is_located_in_a_log(detail: str, where: dict[str, int]) -> None:
+    timeline = Timeline()
+    for name in ("n1", "n2"):
+        timeline.started(0.0, name)
+    assert timeline.locate("n1", detail) == where

@@ -3,8 +3,9 @@
 import pytest
 
 from raftkv.raft import Entry, EntryKind, bootstrap_entry
+from raftkv.raft.messages import AppendEntries, AppendEntriesReply
 from raftkv.schema.kv import PutRequest
-from raftkv.server.api.debug.format import entry_json, entry_row
+from raftkv.server.api.debug.format import MessageWeights, entry_json, entry_row
 from raftkv.server.state.commands import RequestId, encode_command
 
 
@@ -49,3 +50,21 @@ def test_entry_without_content_has_only_its_kind(kind: EntryKind, shown: str) ->
     entry = Entry(index=5, term=2, kind=kind, data=b"")
     assert entry_row(entry, name) == [5, 2, shown, ""]
     assert entry_json(entry) == {"index": 5, "term": 2, "bytes": 0, "kind": shown}
+
+
+def test_empty_append_entries_and_its_reply_are_heartbeats_when_nothing_is_new() -> None:
+    def append(prev: int, commit: int, *entries: Entry) -> AppendEntries:
+        fields = {"prev_index": prev, "prev_term": 2, "entries": entries, "commit": commit}
+        return AppendEntries(1, 2, 2, **fields)  # type: ignore[arg-type]
+
+    entry, reply = Entry(2, 4, EntryKind.COMMAND, b"x"), AppendEntriesReply(2, 1, 2, True, 4, 0, 0)
+    messages = [
+        append(3, 3, entry),
+        reply,
+        append(4, 3),
+        reply,
+        append(4, 4),
+        append(4, 4),
+        append(3, 4, entry),
+    ]
+    assert list(map(MessageWeights().of, messages)) == [1, 1, 0, 0, 1, 0, 1]
