@@ -6,12 +6,25 @@ import tempfile
 from pathlib import Path
 
 from playwright.sync_api import Page, expect, sync_playwright
+from raftkv.classroom.lecture import LECTURES, record_lecture
 
 from raftkv.lab.cluster import LocalCluster, free_ports
+from raftkv.viewer import render
 from tests.page.tab import PROJECTOR, Tab
 from tests.programs import require
 
 IMAGES = Path(__file__).parents[2] / "docs" / "images"
+
+
+def cluster_picture(page: Page, work: Path, images: Path) -> None:
+    """Photograph the guided scenario of a partitioned leader, for the README."""
+    (work / "scenario.html").write_text(
+        render(record_lecture(LECTURES["partitioned-leader"])), encoding="ascii"
+    )
+    page.goto((work / "scenario.html").as_uri())
+    page.locator("#position").fill("5")
+    expect(page.locator("#caption-text")).to_contain_text("n4 commits x=3")
+    page.locator("#cluster").screenshot(path=images / "cluster.png")
 
 
 def live_pictures(page: Page, work: Path, images: Path) -> None:
@@ -60,6 +73,7 @@ def main() -> None:
     images = Path(sys.argv[1]) if sys.argv[1:] else IMAGES
     with tempfile.TemporaryDirectory() as work, sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=require("chromium"))
+        cluster_picture(browser.new_page(viewport=PROJECTOR), Path(work), images)
         live_pictures(browser.new_page(viewport=PROJECTOR), Path(work), images)
         browser.close()
 

@@ -5,6 +5,7 @@ import re
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
+from raftkv.classroom.lecture import LECTURES, record_lecture
 
 from raftkv.lab.sim.scenario_file import parse_scenario
 from raftkv.lab.sim.timeline import record_timeline
@@ -127,3 +128,18 @@ def test_page_is_accessible_in_both_themes_and_fits_a_phone(show):
         page.keyboard.press("d")
     page.set_viewport_size({"width": 390, "height": 844})
     assert_on_first_screen(page)
+
+
+def test_guided_scenario_steps_by_narration_or_by_message(show):
+    lecture = LECTURES["election"]
+    page = show(render(record_lecture(lecture)))
+    page.emulate_media(reduced_motion="reduce")
+    assert_on_first_screen(page, "#caption", "#stage", "#logs-legend")
+    for _, narration in lecture.steps[1:5]:
+        page.keyboard.press("ArrowRight")
+        expect(page.locator("#caption-text")).to_have_text(narration)
+    expect(page.locator("#stage .is-candidate")).to_have_count(1)
+    expect(page.locator("#stage .packet.vote")).to_have_count(4)
+    page.get_by_label("every message").check()
+    page.keyboard.press("ArrowRight")
+    expect(page.locator("#caption-text")).to_contain_text("n2 receives RequestVote from n1")

@@ -36,6 +36,10 @@ def run(action: str, arguments: argparse.Namespace) -> int:
         return _report(desk)
     if action == "why":
         return _why(arguments.rule)
+    if action == "show" and (arguments.number is None) == (arguments.scenario is None):
+        raise ConfigError("give either an exercise number or --scenario NAME")
+    if action == "show" and arguments.scenario is not None:
+        return _show_scenario(arguments.scenario)
     lesson = lessons().get(arguments.number)
     if lesson is None:
         raise ConfigError(f"there is no exercise {arguments.number}: see {command_hint('learn list')}")
@@ -131,6 +135,15 @@ def _show(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int
     file = desk.file(lesson).with_suffix(".html")
     source = desk.file(lesson).read_text(encoding="utf-8", errors="replace")
     return _open_page(file, page(card, f"Exercise {lesson.number}, {lesson.exercise.title}", drawn, source))
+
+
+def _show_scenario(name: str) -> int:
+    from raftkv.classroom.lecture import LECTURES, record_lecture  # slow imports, as in _show
+    from raftkv.viewer import render
+
+    if name not in LECTURES:
+        raise ConfigError(f"there is no scenario {name}; available: {', '.join(LECTURES)}")
+    return _open_page(Path(f"scenario-{name}.html"), render(record_lecture(LECTURES[name])))
 
 
 def _open_page(file: Path, html: str) -> int:

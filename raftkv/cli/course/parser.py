@@ -41,7 +41,13 @@ def _add_learn(subparsers: Any) -> None:
     seed = parent(
         "--seed", type=int, default=0, metavar="SEED", help="the seed given to `check` (default: 0)"
     )
-    subcommand(learn, "show", "show the failure as a page in the browser", _learn("show"), _NUMBER, seed)
+    text = "show the failure, or a guided scenario, as a page in the browser"
+    add = subcommand(learn, "show", text, _learn("show"), seed).add_argument
+    add("number", type=int, nargs="?", metavar="N", help="exercise number")
+    text = (
+        "play a narrated scenario instead: election, split-vote, log-repair, figure-8 or partitioned-leader"
+    )
+    add("--scenario", metavar="NAME", help=text)
     subcommand(learn, "step", "go through the failure one step at a time", _learn("step"), _NUMBER, seed)
     pdb = subcommand(learn, "pdb", "debug your code at one step of the failure", _learn("pdb"), _NUMBER, seed)
     pdb.add_argument("step", type=positive, metavar="STEP", help="step number in the failure report")
