@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from raftkv.classroom.lecture import LECTURES, record_lecture
-from raftkv.cli import main
+from raftkv.cli.main import main
 from raftkv.viewer.text import states_after
 
 EXPECTED = {

@@ -1,12 +1,13 @@
 """The page of a recorded run in a real browser."""
 
 import re
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
-from raftkv.classroom.lecture import LECTURES, record_lecture
 
+from raftkv.classroom.lecture import LECTURES, record_lecture
 from raftkv.lab.sim.scenario_file import parse_scenario
 from raftkv.lab.sim.timeline import record_timeline
 from raftkv.viewer import render
@@ -31,7 +32,8 @@ SLOTS = """() => [...document.querySelectorAll("#stage [data-log]")].map((log) =
 
 @pytest.fixture(scope="module")
 def run():
-    return record_timeline(parse_scenario(SCRIPT))[1]
+    with ThreadPoolExecutor() as pool:  # Playwright's event loop occupies the main thread
+        return pool.submit(record_timeline, parse_scenario(SCRIPT)).result()[1]
 
 
 def expect_step(page, number):

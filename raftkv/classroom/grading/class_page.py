@@ -9,22 +9,31 @@ from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.judge import Grade
 from raftkv.classroom.grading.roster import Student, is_undecided
 from raftkv.classroom.grading.similarity import DISCLAIMER
+from raftkv.viewer import joined
 
 STYLE = """\
-body { font: 15px/1.5 system-ui, sans-serif; margin: 2em auto; max-width: 80em; padding: 0 1em; }
-h1 { font-size: 1.3em; } h2 { font-size: 1.1em; margin-top: 2em; }
+body { font-size: 15px; margin: 0 auto; max-width: 84em; padding: 8px 1em 8em; }
+h1 { font-size: 1.3em; margin: 0; } h2 { font-size: 1.1em; margin-top: 2em; }
 table { border-collapse: collapse; }
-th, td { border: 1px solid #8885; padding: .2em .6em; text-align: left; }
-td.number { text-align: right; } td.number, summary, .student { white-space: nowrap; }
-.student small { font-weight: normal; opacity: .7; }
-.right { background: #dafbe1; }
-.wrong { background: #ffebe9; } .none { opacity: .5; } .undecided { background: #fff8c5; }
-summary { cursor: pointer; } details p { width: 24em; margin: .3em 0; }
-@media (prefers-color-scheme: dark) {
-  body { background: #0d1117; color: #e6edf3; }
-  .right { background: #12261e; } .wrong { background: #3c1618; } .undecided { background: #3b2e0a; }
-}
+th, td { border: 1px solid var(--line); padding: .2em .6em; text-align: left; }
+td.number { text-align: right; white-space: nowrap; }
+#exercises { columns: 19em; list-style: none; margin: .4em 0; padding: 0; font-size: 14px; }
+#key { margin: .4em 0; color: var(--dim); }
+#grades { width: 100%; } #grades thead th { position: sticky; top: 0; z-index: 1; background: var(--panel); }
+#grades td, #grades thead th + th { padding: 0; width: 3.3em; text-align: center; position: relative; }
+#grades thead th + th { position: sticky; } #grades td.number { padding: 0 .6em; text-align: right; }
+#grades tfoot td { font-size: 12px; }
+.student { min-width: 12em; overflow-wrap: anywhere; line-height: 1.2; }
+.student small { display: inline-block; font-weight: normal; color: var(--dim); }
+.right { background: var(--good-back); } .wrong { background: var(--alarm-back); color: var(--alarm); }
+.none { color: var(--dim); } .undecided { background: var(--weak-back); }
+summary { cursor: pointer; list-style: none; padding: .25em 0; }
+details[open] summary { outline: 2px solid var(--accent); }
+details > div { position: absolute; right: 0; z-index: 2; width: 22em; padding: 0 .8em; text-align: left;
+  overflow-wrap: anywhere; color: var(--text); background: var(--back); border: 2px solid var(--accent); }
 """
+
+SYMBOLS = {"right": "\u2713", "wrong": "\u2717", "undecided": "?", "none": "\u2013"}
 
 Explained = Callable[[Grade], str]
 
@@ -34,10 +43,11 @@ def class_page(
 ) -> str:
     """Return the report as a self-contained HTML page."""
     titles = {grade.exercise: lessons()[grade.exercise].exercise.title for grade in students[0][1]}
-    exercises = "".join(f"<th>{number}. {escape(title)}</th>" for number, title in titles.items())
+    exercises = "".join(f'<th title="{escape(title)}">{number}</th>' for number, title in titles.items())
+    listed = "".join(f"<li>{number}. {escape(title)}</li>" for number, title in titles.items())
     rows = "\n".join(_row(student, own, explained) for student, own in students)
     right = "".join(
-        f"<td class=number>{sum(grade.points > 0 for grade in column)} of {len(students)}</td>"
+        f"<td>{sum(grade.points > 0 for grade in column)} of {len(students)}</td>"
         for column in zip(*(own for _, own in students), strict=True)
     )
     grades = [grade for _, own in students for grade in own]
@@ -45,12 +55,17 @@ def class_page(
 <!doctype html>
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">
 <title>Grades</title>
-<style>{STYLE}</style>
+<style>{joined(["theme.css"])}{STYLE}</style>
 <h1>Grades</h1>
-<table>
-<tr><th>student</th>{exercises}<th>points</th></tr>
+<ul id=exercises>{listed}</ul>
+<p id=key>{SYMBOLS["right"]} right, {SYMBOLS["wrong"]} wrong, {SYMBOLS["undecided"]} needs your decision,
+{SYMBOLS["none"]} nothing to grade. Click a cell for the reason or the follow-up questions.</p>
+<table id=grades>
+<thead><tr><th>student</th>{exercises}<th>points</th></tr></thead>
+<tbody>
 {rows}
-<tr><th>right</th>{right}<td></td></tr>
+</tbody>
+<tfoot><tr><th>right</th>{right}<td></td></tr></tfoot>
 </table>
 {_warnings(warnings)}<h2>Most common failures</h2>
 {_common_failures(grades)}
@@ -76,23 +91,20 @@ def _row(student: Student, own: Sequence[Grade], explained: Explained) -> str:
 
 
 def _cell(grade: Grade, why: str) -> str:
+    """Render a result as one symbol that opens its explanation, so that any number of exercises fits."""
+    text = f"<p>{escape(why)}</p>"
     if grade.points:
-        return f"<td class=right>{_questions(grade) or 'right'}</td>"
-    if is_undecided(grade.student, grade.exercise):
-        return (
-            f"<td class=undecided><details><summary>not graded</summary><p>{escape(why)}</p></details></td>"
-        )
-    if not grade.rule:
-        return f"<td class=none>{escape(why)}</td>"
-    return (
-        f"<td class=wrong><details><summary>{escape(grade.rule)}</summary><p>{escape(why)}</p></details></td>"
-    )
-
-
-def _questions(grade: Grade) -> str:
-    """Render the follow-up questions for a correct answer, with the expected responses."""
-    asked = "".join(f"<p>{escape(one.text)}<p><i>{escape(one.answer)}</i>" for one in grade.questions)
-    return asked and f"<details><summary>right</summary>{asked}</details>"
+        kind, label = "right", "right"
+        text = "".join(f"<p>{escape(one.text)}<p><i>{escape(one.answer)}</i>" for one in grade.questions)
+    elif is_undecided(grade.student, grade.exercise):
+        kind, label = "undecided", "not graded"
+    elif grade.rule:
+        kind, label = "wrong", escape(grade.rule)
+    else:
+        kind, label = "none", "nothing to grade"
+    summary = f'<summary title="{label}" aria-label="{label}">{SYMBOLS[kind]}</summary>'
+    heading = f"<p><strong>Exercise {grade.exercise}: {label}</strong></p>"
+    return f"<td class={kind}><details name=cell>{summary}<div>{heading}{text}</div></details></td>"
 
 
 def _similar_answers(grades: Sequence[Grade]) -> str:

@@ -290,7 +290,7 @@ class Timeline(Tracer):
         found = {"check": result.check, "rule": "", "source": "", "detail": result.detail}
         for step, violation in self._violations:
             if str(violation) in result.detail:
-                rule = {"rule": violation.rule.text, "source": violation.rule.section}
+                rule = {"rule": violation.rule.text, "source": violation.rule.citation}
                 where = self.locate(member_name(violation.node_id), violation.detail)
                 return {"step": step, **found, **rule, **where, "detail": violation.detail}
         for step in self._stops:

@@ -5,7 +5,9 @@ from typing import Any
 
 from raftkv.lab.chaos.record import ClientOperation, FinalState, Record, RunVerdict, Sample
 from raftkv.lab.chaos.system import Effect, FaultRecord, NodeState
+from raftkv.lab.checkers.etcd.lock import LockRun, check_locks
 from raftkv.lab.checkers.formats.history_jsonl import write_history
+from raftkv.lab.checkers.formats.runs_jsonl import write_locks
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
@@ -76,4 +78,17 @@ def a_failed_record(text: str = "wrong") -> Record:
         Finding("list-append", Verdict(Validity.INVALID, 9, text, anomalies=(anomaly,)), 41),
     ]
     record.verdict, record.reasons = RunVerdict.FAILED, [text]
+    return record
+
+
+def a_broken_lock_record() -> Record:
+    """The same run with a lock that clients 1 and 2 both hold from 1.5 s to 2 s."""
+    history = []
+    for process, begin, end in ((0, 0.2, 0.4), (1, 1.0, 2.0), (2, 1.5, 2.5)):
+        token = 10 + process
+        history.append(Operation(process, begin - 0.1, begin, ("acquire", b"l"), (token, b"l/1", token)))
+        history.append(Operation(process, end, end + 0.1, ("release", b"l", token), (token,)))
+    record, run = a_record(), LockRun(history, fenced=False)
+    record.histories = {"lock": list(write_locks(run))}
+    record.findings, record.verdict = [Finding("lock", check_locks(run), len(history))], RunVerdict.FAILED
     return record

@@ -1,12 +1,12 @@
 """Timelines of simulated runs: the document's content, and that recording does not change the run."""
 
 from pathlib import Path
-from random import Random
 from typing import Any
 
 import pytest
 
 from raftkv.lab.invariants.ledger import Event, Received, Started, Step, Ticked
+from raftkv.lab.rafttest.cluster import LongestTimeouts
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import Scenario, parse_scenario
 from raftkv.lab.sim.search.generate import generate_scenario, profile_named
@@ -267,7 +267,7 @@ class Member:
     """A follower, its swimlane, and the entries listed in the document so far."""
 
     def __init__(self) -> None:
-        self.core = make_core(1, [FIRST], HardState(term=1, commit=1), rng=Random(1))
+        self.core = make_core(1, [FIRST], HardState(term=1, commit=1), rng=LongestTimeouts())
         self.lane = Swimlane(0)
         self.entries: list[Entry] = []
 
@@ -305,6 +305,9 @@ def member() -> Member:
             "first": 1,
             "last": 1,
             "snapshot": 0,
+            "elapsed": 0,
+            "timeout": 19,
+            "progress": {},
         },
         "add": [0],
     }
@@ -367,6 +370,12 @@ def test_repeated_event_without_changes_is_not_a_step(member: Member) -> None:
 def test_tick_without_changes_is_not_a_step(member: Member) -> None:
     member.core.tick()
     assert member.show(Ticked()) is None
+
+
+def test_election_timer_is_recorded_once_a_heartbeat_is_overdue(member: Member) -> None:
+    member.core.tick()
+    member.core.tick()
+    assert member.show(Ticked()) == {"lane": 0, "text": "time passes", "weight": 0, "set": {"elapsed": 2}}
 
 
 def test_core_events_are_part_of_the_next_step(member: Member) -> None:

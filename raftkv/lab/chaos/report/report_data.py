@@ -1,5 +1,6 @@
 """Builds the JSON document that the report page draws. ``page`` describes its format."""
 
+import math
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
@@ -7,11 +8,14 @@ from typing import Any
 
 from raftkv.lab.chaos.record import ClientOperation, Record, RunVerdict, Sample
 from raftkv.lab.chaos.report.page import FORMAT
+from raftkv.lab.chaos.report.run_dir import HISTORY
 from raftkv.lab.chaos.system import FaultRecord, NodeState
+from raftkv.lab.checkers.etcd.lock import Hold, holds_of
+from raftkv.lab.checkers.formats.runs_jsonl import read_locks
 from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.cluster.errors import command_hint
-from raftkv.lab.workloads.lock import UNFENCED
+from raftkv.lab.workloads.lock import FENCED, UNFENCED
 from raftkv.lab.workloads.port import Finding
 from raftkv.lab.workloads.record import operation_text
 
@@ -34,6 +38,9 @@ ALL = "all"
 CONTEXT_SECONDS = 1.0
 """Seconds of context shown before and after the violating operations."""
 
+PLOT_COLUMNS, PLOT_ROWS_PER_DECADE = 600, 16
+"""Resolution of the latency plot. Operations that fall on the same spot share a point, which bounds its size."""
+
 MAX_OPERATIONS = 400
 MAX_TEXT_CHARS = 4000
 MAX_CYCLE_LENGTH = 12
@@ -47,6 +54,7 @@ def document(record: Record, directory: Path) -> dict[str, Any]:
     work = float(facts["time"])
     title = f"{facts['workload']} on {facts['system']} {facts.get('version', '')}".strip()
     first = first_violation(record.findings)
+    end = round(max([work, *(fault.ended for fault in record.faults)]), 3)
     return {
         "format": FORMAT,
         "title": title,
@@ -59,14 +67,16 @@ def document(record: Record, directory: Path) -> dict[str, Any]:
             ["check it again", command_hint(shlex.join(["chaos", "check", str(directory.absolute())]))],
         ],
         "work": work,
-        "end": _end(record, work),
+        "end": end,
         "findings": [_finding(one) for one in record.findings],
         "faults": _faults(record),
-        "series": series(record.operations, max([work, *(fault.ended for fault in record.faults)])),
+        "series": series(record.operations, end),
+        "points": latency_points(record.operations, end),
         "lanes": lanes(record.samples),
         "unavailable": record.figures.get("unavailable", []),
         "wrong": None if first is None else violation_context(record.operations, *first),
         "cycle": cycle(record.findings),
+        "holds": overlapping_holds(_holds_of_broken_lock(record, directory), first[1] if first else ()),
     }
 
 
@@ -100,12 +110,6 @@ def _facts(record: Record) -> list[list[str]]:
             ["kills of all nodes", str(figures["whole_cluster_kills"])],
         ]
     return [*found, ["started", str(facts.get("started", ""))], ["machine", str(facts.get("machine", ""))]]
-
-
-def _end(record: Record, work: float) -> float:
-    moments = [work, *(one.returned or one.call for one in record.operations)]
-    moments += [sample.time for sample in record.samples[-1:]] + [fault.ended for fault in record.faults]
-    return round(max(moments), 3)
 
 
 def _finding(finding: Finding) -> dict[str, Any]:
@@ -148,8 +152,25 @@ def series(operations: Iterable[ClientOperation], seconds: float) -> list[dict[s
     kinds: dict[str, list[ClientOperation]] = {ALL: []}
     for one in operations:
         kinds[ALL].append(one)
-        kinds.setdefault(one.words.partition(" ")[0] or "?", []).append(one)
+        kinds.setdefault(_kind(one), []).append(one)
     return [_series(name, found, size) for name, found in kinds.items()]
+
+
+def _kind(operation: ClientOperation) -> str:
+    return operation.words.partition(" ")[0] or "?"
+
+
+def latency_points(operations: Iterable[ClientOperation], seconds: float) -> list[list[Any]]:
+    """Return each operation's call time, latency (None without a response), outcome and kind."""
+    spots: dict[tuple[Any, ...], list[Any]] = {}
+    for one in operations:
+        if not 0 <= one.call < seconds:
+            continue
+        latency = None if one.returned is None else max(0.01, round((one.returned - one.call) * 1000, 2))
+        row = None if latency is None else round(math.log10(latency) * PLOT_ROWS_PER_DECADE)
+        spot = int(one.call / seconds * PLOT_COLUMNS), row, one.outcome, _kind(one)
+        spots.setdefault(spot, [round(one.call, 3), latency, one.outcome, _kind(one)])
+    return list(spots.values())
 
 
 def _series(name: str, operations: Sequence[ClientOperation], size: int) -> dict[str, Any]:
@@ -252,6 +273,49 @@ def _is_same(done: ClientOperation, operation: Operation) -> bool:
     """Return whether a history operation was part of this client operation."""
     returned = float("inf") if done.returned is None else done.returned
     return done.call - 1e-6 <= operation.call <= returned and done.process % 1000 == operation.process % 1000
+
+
+def _holds_of_broken_lock(record: Record, directory: Path) -> list[Hold]:
+    """Return the holds in the lock history if its check failed. A run that is checked again has only the file."""
+    if not any(one.model == FENCED and one.verdict.validity is Validity.INVALID for one in record.findings):
+        return []
+    file = directory / f"{HISTORY}{FENCED}.jsonl"
+    if FENCED in record.histories:
+        return holds_of(read_locks("\n".join(record.histories[FENCED])))
+    return holds_of(read_locks(file.read_text(encoding="utf-8"))) if file.exists() else []
+
+
+def overlapping_holds(holds: Sequence[Hold], named: Sequence[Operation]) -> dict[str, Any] | None:
+    """Return the holds around the overlap nearest to the ``named`` operations, or None if none overlap."""
+    pairs: list[tuple[Hold, Hold]] = []
+    longest: dict[bytes, Hold] = {}
+    for hold in holds:
+        earlier = longest.setdefault(hold.lock, hold)
+        if earlier is not hold and hold.begin < min(earlier.end, hold.end):
+            pairs.append((earlier, hold))
+        longest[hold.lock] = max(earlier, hold, key=lambda one: one.end)
+    if not pairs:
+        return None
+    when = max((one.returned or one.call for one in named), default=0.0)
+    first, second = min(pairs, key=lambda pair: abs(pair[1].begin - when))
+    last = max(one for one in (first.end, second.end, second.begin) if one < math.inf)
+    margin = max(0.01, (last - first.begin) / 8)
+    begin, end = first.begin - margin, last + margin
+    near = [one for one in holds if one.lock == first.lock and one.begin < end and one.end > begin]
+    near = sorted(near, key=lambda one: (one not in (first, second), abs(one.begin - second.begin)))
+    return {
+        "begin": begin,
+        "end": end,
+        "holds": [
+            {
+                "client": one.process % 1000,
+                "token": one.token,
+                "begin": round(one.begin, 6),
+                "end": round(min(one.end, end), 6),
+            }
+            for one in near[:MAX_OPERATIONS]
+        ],
+    }
 
 
 def cycle(findings: Iterable[Finding]) -> dict[str, Any] | None:

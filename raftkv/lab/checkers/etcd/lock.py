@@ -110,6 +110,36 @@ def _token(operation: Operation) -> int:
     return int(output_of(operation)[2] if operation.input[0] == "acquire" else operation.input[2])
 
 
+def _hold_ends(operations: Sequence[Operation], acquired: Sequence[Operation]) -> dict[int, float]:
+    """Return, for each token, when its holder stopped believing that it held the lock."""
+    ends = {_token(one): NEVER for one in acquired}
+    for one in operations:
+        if one.input[0] in ("release", "lost") or _refused(one):
+            end = returned(one) if _refused(one) else one.call
+            ends[_token(one)] = min(end, ends.get(_token(one), NEVER))
+    return ends
+
+
+class Hold(NamedTuple):
+    """An interval in which a client believed that it held a lock. ``end`` is infinite if it never stopped."""
+
+    lock: bytes
+    process: int
+    token: int
+    begin: float
+    end: float
+
+
+def holds_of(run: LockRun) -> list[Hold]:
+    """Return all holds, ordered by their beginning."""
+    found = []
+    for name, operations in _by_name(run.operations).items():
+        acquired = [one for one in operations if one.input[0] == "acquire" and one.outcome is Outcome.OK]
+        ends = _hold_ends(operations, acquired)
+        found += [Hold(name, one.process, _token(one), returned(one), ends[_token(one)]) for one in acquired]
+    return sorted(found, key=lambda hold: hold.begin)
+
+
 class _Check:
     def __init__(self, run: LockRun) -> None:
         self.findings = Findings()
@@ -177,11 +207,7 @@ class _Check:
 
     def overlap(self, operations: Sequence[Operation], acquired: Sequence[Operation]) -> None:
         """Find two clients that believed that they held the lock at the same time."""
-        ends = {_token(one): NEVER for one in acquired}
-        for one in operations:
-            if one.input[0] in ("release", "lost") or _refused(one):
-                end = returned(one) if _refused(one) else one.call
-                ends[_token(one)] = min(end, ends.get(_token(one), NEVER))
+        ends = _hold_ends(operations, acquired)
         longest: Operation | None = None
         for one in sorted(acquired, key=returned):
             if longest is not None and returned(one) < ends[_token(longest)]:

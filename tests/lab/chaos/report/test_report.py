@@ -12,13 +12,13 @@ import pytest
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report.page import render
 from raftkv.lab.chaos.report.report import junit, write_reports
-from raftkv.lab.chaos.report.report_data import document, lanes, quantile, series
+from raftkv.lab.chaos.report.report_data import document, lanes, latency_points, quantile, series
 from raftkv.lab.chaos.system import NodeState
 from raftkv.lab.checkers import Change, WatchRun, WatchStream, check_watches
 from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.verdict import Validity, Verdict
 from raftkv.lab.workloads.port import Finding
-from tests.lab.chaos.records import EVIL, a_failed_record, a_record
+from tests.lab.chaos.records import EVIL, a_broken_lock_record, a_failed_record, a_record
 
 
 class Page(HTMLParser):
@@ -175,3 +175,29 @@ def test_all_reports_are_written(tmp_path: Path) -> None:
     assert found["checks"] == {"cas-register": "invalid", "list-append": "invalid"}
     assert (tmp_path / "report.html").read_bytes().startswith(b"<!DOCTYPE html>")
     assert (tmp_path / "junit.xml").read_bytes().startswith(b"<?xml")
+
+
+def test_time_axis_ends_with_the_workload_and_not_with_the_final_checks() -> None:
+    record = a_record()
+    record.samples.append(record.samples[-1]._replace(time=30.0))
+    assert page_of(record)[1]["end"] == 4.0
+
+
+def test_latency_points_keep_every_outcome_and_merge_duplicates() -> None:
+    one = a_record().operations[2]
+    operations = [*[one] * 1000, one._replace(outcome="fail"), one._replace(outcome="unknown", returned=None)]
+    assert latency_points(operations, 4.0) == [
+        [0.2, 50.0, "ok", "write"],
+        [0.2, 50.0, "fail", "write"],
+        [0.2, None, "unknown", "write"],
+    ]
+
+
+def test_overlapping_holds_come_from_the_record_or_from_its_directory(tmp_path: Path) -> None:
+    record = a_broken_lock_record()
+    holds = document(record, tmp_path)["holds"]
+    assert [(one["client"], one["begin"], one["end"]) for one in holds["holds"]] == [(1, 1, 2), (2, 1.5, 2.5)]
+    (tmp_path / "history-lock.jsonl").write_text("\n".join(record.histories["lock"]), encoding="utf-8")
+    record.histories = {}
+    assert document(record, tmp_path)["holds"] == holds
+    assert document(a_record(), tmp_path)["holds"] is None

@@ -7,25 +7,29 @@ The data is a JSON document. Times are seconds since the clients started, and la
       "sentence": "explanation of the verdict", "facts": [[label, text], ...],
       "reasons": ["why the run is inconclusive, and other notes", ...],
       "commands": [[label, text], ...],                 how to repeat and re-check the run
-      "work": 60.0, "end": 65.2,                        end of the workload phase, end of the run
+      "work": 60.0, "end": 65.2,                        end of the workload phase, end of the last fault
       "findings": [{"model", "verdict", "operations", "text"}, ...],
       "faults": [{"kind", "targets", "detail", "begun", "ended", "effects", "error",
                   "during", "after", "covered"}, ...],  acknowledged operations, and whether they suffice
       "series": [{"name", "ok", "fail", "unknown", "p50", "p99", "max"}, ...],   one value or null per second
+      "points": [[call, latency or null, outcome, kind], ...],                   optional
       "lanes": [{"name", "stretches": [[begin, end, role, term], ...]}, ...],    role "down": not running
       "unavailable": [[begin, end], ...],
-      "wrong": {...} or null, "cycle": {...} or null
+      "wrong": {...} or null, "cycle": {...} or null,
+      "holds": {...} or null                            optional
     }
 
 The page shows the verdict "weak" as "inconclusive". ``wrong`` is the context of the first violation:
 ``title``, ``text``, ``begin``, ``end``, ``rows`` (one name per process) and ``operations``, each with
 ``row``, ``call``, ``returned`` (null if it never did), ``text``, ``outcome`` and ``wrong`` (whether the
 finding names it). ``cycle`` is a transaction cycle: ``name``, ``text`` and ``nodes`` (one text per
-transaction, each preceding the next, and the last preceding the first).
+transaction, each preceding the next, and the last preceding the first). ``holds`` shows a broken lock:
+``begin``, ``end`` and ``holds``, each with ``client``, ``token``, ``begin`` and ``end``. The first two overlap.
 """
 
 from typing import Any
 
+from raftkv.viewer import joined
 from raftkv.viewer.frame import asset, fill, to_json
 
 FORMAT = 1
@@ -34,4 +38,4 @@ FORMAT = 1
 def render(document: dict[str, Any]) -> str:
     """Return the page for a document, as ASCII."""
     frame, style, script = (asset(__name__, name) for name in ("page.html", "page.css", "page.js"))
-    return fill(frame, style, script, document["title"], to_json(document))
+    return fill(frame, joined(["theme.css"]) + style, script, document["title"], to_json(document))

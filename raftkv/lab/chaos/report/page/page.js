@@ -65,9 +65,10 @@ table("faults", ["fault", "targets", "from", "to", "ops during", "ops after", "c
 
 // ---------------------------------------------------------------- timeline
 
-const GUTTER = 136, RIGHT = 8, FAULT_ROW = 16, BAND = 90, LANE = 20, GAP = 22;
+const GUTTER = 150, RIGHT = 8, FAULT_ROW = 19, MAX_FAULT_ROWS = 8, BAND = 60, LATENCY_BAND = 170, LANE = 20, GAP = 16;
+const CHAR_PIXELS = 7; // generous width of a label's character
 let width = 900;
-const x = (t) => GUTTER + (Math.max(0, t) / (run.end || 1)) * (width - GUTTER - RIGHT);
+const x = (t) => GUTTER + (Math.min(Math.max(0, t), run.end) / (run.end || 1)) * (width - GUTTER - RIGHT);
 
 function ticks(begin, end, room) {
   const wanted = ((end - begin) / room) * 80;
@@ -79,28 +80,32 @@ function ticks(begin, end, room) {
   return found;
 }
 
-// Assign each fault a row, using as few rows as possible without overlaps.
-function packed(faults) {
+const kinds = [...new Set(run.faults.map((fault) => fault.kind))];
+
+// Place each fault and its label in the first row with space for both. If that takes too many rows, use one
+// row per kind instead, labelled in the gutter.
+function placeFaults() {
   const ends = [];
-  return faults.map((fault) => {
-    let row = ends.findIndex((end) => end <= fault.begun);
-    if (row < 0) row = ends.push(0) - 1;
-    ends[row] = fault.ended;
-    return row;
+  const placed = run.faults.map((fault) => {
+    const label = clipped(`${fault.kind} ${fault.targets}`, 40), length = label.length * CHAR_PIXELS;
+    const labelX = Math.min(x(fault.begun) + 3, width - RIGHT - length);
+    let row = ends.findIndex((end) => end <= Math.min(labelX, x(fault.begun)));
+    if (row < 0) row = ends.length;
+    ends[row] = Math.max(x(fault.ended), labelX + length);
+    return { fault, row, label, labelX };
   });
+  return ends.length <= Math.max(MAX_FAULT_ROWS, kinds.length) ? placed : run.faults.map((fault) => ({ fault, row: kinds.indexOf(fault.kind) }));
 }
 
-const kinds = [...new Set(run.faults.map((fault) => fault.kind))];
-const rows = packed(run.faults);
-
-function drawFaults(svg, top) {
-  run.faults.forEach((fault, i) => {
-    const left = x(fault.begun), long = Math.max(2, x(fault.ended) - left), y = top + rows[i] * FAULT_ROW;
-    const nothing = fault.effects ? "" : " nothing";
-    svg.append(draw("rect", { x: left, y, width: long, height: FAULT_ROW - 2, class: `fault f${kinds.indexOf(fault.kind) % 6}${nothing}` },
+function drawFaults(svg, top, placed) {
+  const byKind = placed.some((one) => !one.label);
+  (byKind ? kinds : ["faults"]).forEach((name, row) => svg.append(draw("text", { x: 4, y: top + row * FAULT_ROW + 13, class: byKind ? "fault-label" : "name" }, clipped(name, 21))));
+  for (const { fault, row, label, labelX } of placed) {
+    const left = x(fault.begun), y = top + row * FAULT_ROW, nothing = fault.effects ? "" : " nothing";
+    svg.append(draw("rect", { x: left, y, width: Math.max(2, x(fault.ended) - left), height: FAULT_ROW - 2, class: `fault f${kinds.indexOf(fault.kind) % 8}${nothing}` },
       undefined, `${fault.kind} ${fault.targets}: ${fault.detail}\n${fault.effects || fault.error || "no effect"}`));
-    if (long > 30) svg.append(draw("text", { x: left + 3, y: y + 11 }, clipped(`${fault.kind} ${fault.targets}`, long / 6.2)));
-  });
+    if (label) svg.append(draw("text", { x: labelX, y: y + 13, class: "fault-label" }, label));
+  }
 }
 
 function drawThroughput(svg, top, one) {
@@ -113,14 +118,26 @@ function drawThroughput(svg, top, one) {
       from += more;
     }
   });
-  frame(svg, top, "operations/s", [[most, y(most)], [0, y(0)]]);
+  frame(svg, top, BAND, "operations/s", [[most, y(most)], [0, y(0)]]);
 }
 
+const SYMBOLS = { ok: "h0", unknown: "m0 -4l4 7h-8z", fail: "m-3 -3l6 6m0 -6l-6 6" };
+
+// Plot each operation at its call time on a logarithmic scale, with a symbol for its outcome. An operation
+// without a response has no latency, so those get a row of their own on top.
 function drawLatency(svg, top, one) {
-  const values = [...one.p50, ...one.p99, ...one.max].filter((value) => value !== null && value > 0.5);
-  const low = Math.log10(Math.max(0.5, Math.min(...values, 1e9))), high = Math.log10(Math.max(1, ...values));
-  const y = (value) => top + BAND - ((Math.max(Math.log10(Math.max(value, 0.1)), low) - low) / (high - low || 1)) * BAND;
-  for (const name of ["max", "p99", "p50"]) {
+  const points = (run.points ?? []).filter(([, , , kind]) => one === run.series[0] || kind === one.name);
+  const values = [...points.map(([, latency]) => latency), ...one.p50, ...one.p99].filter((value) => value > 0);
+  const low = Math.floor(Math.log10(values.reduce((a, b) => Math.min(a, b), 10))), high = Math.log10(values.reduce((a, b) => Math.max(a, b), 100));
+  const y = (value) => (value === null ? top + 8 : top + LATENCY_BAND - (Math.max(0, Math.log10(value) - low) / (high - low)) * (LATENCY_BAND - 34));
+  const marks = [["no response", y(null)]];
+  for (let power = low; power <= high; power++) marks.push([`${Number((10 ** power).toPrecision(1))} ms`, y(10 ** power)]);
+  frame(svg, top, LATENCY_BAND, "latency", marks);
+  for (const [outcome, symbol] of Object.entries(SYMBOLS)) {
+    const d = points.filter((point) => point[2] === outcome).map(([t, latency]) => `M${x(t).toFixed(1)} ${y(latency).toFixed(1)}${symbol}`).join("");
+    if (d) svg.append(draw("path", { d, class: `point ${outcome}` }));
+  }
+  for (const name of ["p99", "p50"]) {
     let path = "", last = -2;
     one[name].forEach((value, i) => {
       if (value === null) return;
@@ -130,13 +147,10 @@ function drawLatency(svg, top, one) {
     });
     svg.append(draw("path", { d: path, class: name }));
   }
-  const marks = [];
-  for (let power = Math.ceil(low); power <= high; power++) marks.push([10 ** power, y(10 ** power)]);
-  frame(svg, top, "latency, ms", values.length ? marks : []);
 }
 
-function frame(svg, top, name, marks) {
-  svg.append(line(GUTTER, top + BAND, width - RIGHT, top + BAND, "edge"), draw("text", { x: 4, y: top + 12, class: "name" }, name));
+function frame(svg, top, height, name, marks) {
+  svg.append(line(GUTTER, top + height, width - RIGHT, top + height, "edge"), draw("text", { x: 4, y: top + 12, class: "name" }, name));
   for (const [value, y] of marks) {
     svg.append(line(GUTTER, y, width - RIGHT, y, "grid"), draw("text", { x: GUTTER - 6, y: y + 4, class: "dim end" }, String(value)));
   }
@@ -150,7 +164,8 @@ function drawLanes(svg, top) {
       const left = x(begin), long = Math.max(1, x(end) - left);
       const known = ["leader", "follower", "candidate", "learner", "down", "silent"].includes(role) ? role : "silent";
       svg.append(draw("rect", { x: left, y, width: long, height: LANE - 4, class: known }, undefined, `${lane.name}: ${role} in term ${term}, ${begin} s to ${end} s`));
-      if (long > 26 && term && role === "leader") svg.append(draw("text", { x: left + 3, y: y + 12 }, `term ${term}`));
+      const text = { leader: `leader ${term}`, candidate: "no leader", silent: "no response" }[known] ?? known;
+      if (long > text.length * CHAR_PIXELS + 4) svg.append(draw("text", { x: left + 3, y: y + 12 }, text));
     }
   });
 }
@@ -158,9 +173,9 @@ function drawLanes(svg, top) {
 function paint() {
   const svg = at("picture"), one = run.series[at("kind").selectedIndex] ?? run.series[0];
   width = Math.max(320, svg.clientWidth || 900);
-  const faultRows = Math.max(1, ...rows.map((row) => row + 1));
-  const faults = 18, throughput = faults + faultRows * FAULT_ROW + GAP, latency = throughput + BAND + GAP;
-  const lanes = latency + BAND + GAP, bottom = lanes + run.lanes.length * LANE;
+  const placed = placeFaults(), faultRows = placed.reduce((count, { row }) => Math.max(count, row + 1), 1);
+  const faults = 6, throughput = faults + faultRows * FAULT_ROW + GAP, latency = throughput + BAND + GAP;
+  const lanes = latency + LATENCY_BAND + GAP, bottom = lanes + run.lanes.length * LANE;
   svg.setAttribute("viewBox", `0 0 ${width} ${bottom + 22}`);
   svg.setAttribute("height", bottom + 22);
   svg.replaceChildren();
@@ -172,8 +187,7 @@ function paint() {
     svg.append(line(x(t), 14, x(t), bottom + 4, "grid"), draw("text", { x: x(t), y: bottom + 17, class: `dim ${edge}` }, label));
   }
   svg.append(line(x(run.work), 14, x(run.work), bottom + 4, "work"));
-  svg.append(draw("text", { x: 4, y: faults + 12, class: "name" }, "faults"));
-  drawFaults(svg, faults);
+  drawFaults(svg, faults, placed);
   drawThroughput(svg, throughput, one);
   drawLatency(svg, latency, one);
   drawLanes(svg, lanes);
@@ -199,12 +213,37 @@ function showReadout(t, one) {
 for (const one of run.series) at("kind").append(html("option", one.name));
 at("kind").addEventListener("change", paint);
 
-for (const [kind, text] of [["ok", "acknowledged"], ["unknown", "unknown"], ["fail", "failed"], ["p50", "p50"], ["p99", "p99"], ["max", "max"],
-  ["leader", "leader"], ["follower", "follower"], ["candidate", "knows no leader"], ["learner", "learner"], ["down", "not running"], ["silent", "no response"], ["gap", "nothing acknowledged for a second or more"]]) {
+for (const [kind, text] of [["ok", "acknowledged"], ["unknown", "outcome unknown"], ["fail", "failed"], ["p50", "p50"], ["p99", "p99"],
+  ["leader", "leader, with its term"], ["follower", "follower"], ["candidate", "no leader"], ["learner", "learner"], ["down", "down"], ["silent", "no response"], ["gap", "nothing acknowledged for 1 s or more"],
+  ["fault nothing", "fault without effect"], ["work", "end of the workload"]]) {
   const item = html("li"), sample = draw("svg", { viewBox: "0 0 18 10" });
-  sample.append(["p50", "p99", "max"].includes(kind) ? line(0, 5, 18, 5, kind) : draw("rect", { x: 1, y: 1, width: 16, height: 8, class: kind }));
+  sample.append(SYMBOLS[kind] ? draw("path", { d: `M9 5${SYMBOLS[kind]}`, class: `point ${kind}` }) : ["p50", "p99", "work"].includes(kind) ? line(0, 5, 18, 5, kind) : draw("rect", { x: 1, y: 1, width: 16, height: 8, class: kind }));
   item.append(sample, text);
   at("legend").append(item);
+}
+
+// ---------------------------------------------------------------- a broken lock
+
+function paintHolds() {
+  if (!run.holds) return;
+  const { begin, end, holds } = run.holds, [first, second] = holds, until = Math.min(first.end, second.end);
+  at("holds-section").hidden = false;
+  at("holds-text").textContent = `Client ${second.client} got the lock at ${second.begin.toFixed(3)} s, while client ${first.client} still believed that it held it. `
+    + `Both held it for ${((until - second.begin) * 1000).toFixed(1)} ms. Each bar is one hold.`;
+  const svg = at("holds"), clients = [...new Set(holds.map((one) => one.client))], row = 24, bottom = clients.length * row + 6;
+  const place = (t) => GUTTER + ((Math.max(t, begin) - begin) / (end - begin)) * (width - GUTTER - RIGHT);
+  svg.setAttribute("viewBox", `0 0 ${width} ${bottom + 20}`);
+  svg.setAttribute("height", bottom + 20);
+  svg.replaceChildren(draw("rect", { x: place(second.begin), y: 1, width: Math.max(2, place(until) - place(second.begin)), height: bottom, class: "overlap" }));
+  for (const [t, label] of ticks(begin, end, width - GUTTER)) {
+    svg.append(line(place(t), 0, place(t), bottom, "grid"), draw("text", { x: place(t), y: bottom + 15, class: `dim ${place(t) > width - 30 ? "end" : "middle"}` }, label));
+  }
+  clients.forEach((client, i) => svg.append(draw("text", { x: 4, y: 19 + i * row, class: "name" }, `client ${client}`)));
+  holds.forEach((one, i) => {
+    const left = place(one.begin), long = Math.max(2, place(one.end) - left), y = 5 + clients.indexOf(one.client) * row, label = `token ${one.token}`;
+    svg.append(draw("rect", { x: left, y, width: long, height: row - 5, class: i < 2 ? "hold broken" : "hold" }, undefined, `${label}, ${one.begin} s to ${one.end} s`));
+    if (long > label.length * CHAR_PIXELS) svg.append(draw("text", { x: left + 4, y: y + 14 }, label));
+  });
 }
 
 // ---------------------------------------------------------------- around the first violation
@@ -271,6 +310,7 @@ function paintCycle() {
 
 function paintAll() {
   paint();
+  paintHolds();
   paintWrong();
   paintCycle();
 }
