@@ -34,7 +34,7 @@ MAX_LABEL_BYTES = 12
 
 
 class ScriptTimeline(Tracer):
-    """Records a test cluster as a timeline with chapters. ``now`` is the current position on its time axis."""
+    """Records a test cluster as a timeline with chapters. ``now`` is its position on the time axis."""
 
     def __init__(self, group: Group) -> None:
         self.timeline = Timeline(_entry_row)

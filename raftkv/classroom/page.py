@@ -14,7 +14,7 @@ STYLE = """\
 .code { color: var(--accent); font-weight: 600; } .broken { color: var(--alarm); font-weight: 600; }
 .two { display: grid; grid-template-columns: 1fr 1fr; gap: 1em; } .two > * { padding: .4em .8em; }
 .yours { background: var(--alarm-back); } .own { background: var(--good-back); }
-.plain { max-width: 70em; margin: 0 auto; padding: 8px 12px; } .plain h1 { font-size: 17px; }
+.plain { max-width: 70em; margin: 0 auto; padding: 8px 12px; } .plain :is(h1, h2) { font-size: 17px; }
 """
 
 

@@ -14,7 +14,7 @@ not know where a document comes from. A document is plain JSON::
       "steps": [...], "messages": [...], "spans": [...], "cuts": [...], "operations": [...],
       "failure": {...} or null,
       "chapters": [{"step": 7, "text": "..."}],    optional: narration, with the last step that it covers
-      "reference": {...},                          optional: a correct run with the same chapters, shown in step
+      "reference": {...},                          optional: a correct run with the same chapters
       "checked": false                             optional: nothing was checked, so no verdict is shown
     }
 

@@ -109,7 +109,8 @@ function paintPackets(flights) {
   for (const [message, share] of flights) {
     const key = `${message.from} ${message.to}`, ahead = byLink.get(key) ?? [];
     if (message.from === message.to || ahead.length >= MAX_PER_LINK) continue;
-    const place = ahead.some((other) => Math.abs(other - share) < 0.12) ? Math.min(...ahead) - 0.12 : share;
+    const [x1, y1] = along(message.from, message.to, 0), [x2, y2] = along(message.from, message.to, 1), gap = 21 / Math.hypot(x2 - x1, y2 - y1);
+    const place = ahead.some((other) => Math.abs(other - share) < gap) ? Math.min(...ahead) - gap : share;
     byLink.set(key, [...ahead, place]);
     drawn.push(messageSymbol(message, ...along(message.from, message.to, Math.max(0, place), 9)));
   }
@@ -138,8 +139,9 @@ function drawEntry(state, index, x, y, width, height) {
 function paintLogs(states, offence, width, height) {
   const leader = states.filter((one) => one.state === "up" && one.role === "leader").sort((a, b) => b.term - a.term)[0];
   const columns = Math.max(2, Math.floor((width - LABEL - 6) / MIN_CELL)), end = Math.max(offence?.index ?? 0, ...states.map((one) => one.last)) + 1;
-  const high = offence?.index ? Math.min(end, Math.max(columns, offence.index + (columns >> 1))) : end, low = Math.max(1, high - columns + 1);
-  const cell = Math.min(MAX_CELL, (width - LABEL - 6) / (high - low + 1)), row = Math.min(132, (height - HEAD) / states.length), box = Math.min(64, row - 19);
+  const focus = offence?.index ?? states[offence?.lane]?.last ?? end;
+  const high = Math.min(end, Math.max(columns, focus + (columns >> 1))), low = Math.max(1, high - columns + 1);
+  const cell = clamp((width - LABEL - 6) / (high - low + 1), MIN_CELL, MAX_CELL), row = Math.min(132, (height - HEAD) / states.length), box = Math.min(64, row - 19);
   const x = (index) => LABEL + (index - low) * cell, isShown = (index) => index >= low && index <= high;
   const drawn = [draw("text", { x: 0, y: 15, class: "dim" }, "log index")];
   for (let index = high; index >= low; index -= high > 9999 ? 2 : 1) drawn.push(draw("text", { x: x(index + 0.5), y: 15, class: "dim middle" }, index));

@@ -30,8 +30,8 @@ def failure_logs(document: Document) -> list[str]:
     failure = document["failure"]
     states, marked = states_after(document, failure["step"]), failure.get("index", 0)
     high = max([marked, *(state["last"] for state in states)])
-    if marked:
-        high = min(high, max(MAX_COLUMNS, marked + MAX_COLUMNS // 2))
+    focus = marked or (states[failure["lane"]]["last"] if "lane" in failure else high)
+    high = min(high, max(MAX_COLUMNS, focus + MAX_COLUMNS // 2))
     indexes = range(max(1, high - MAX_COLUMNS + 1), high + 1)
     width = 2 + len(str(max([high, *(term for state in states for term in state["terms"].values())])))
     rows = [("index", "".join(f"{index} ".rjust(width) + " " for index in indexes))]
@@ -39,6 +39,8 @@ def failure_logs(document: Document) -> list[str]:
         role = state["role"] if state["state"] == "up" else state["state"] or "not started"
         own_mark = marked if lane == failure.get("lane") else 0
         cells = "".join(_cell(state, index, own_mark, width) for index in indexes)
+        if 0 < state["last"] < indexes.start and not own_mark:
+            cells = f"(ends at index {state['last']})"
         rows.append((f"{name} {role}, term {state['term']}", cells))
     label_width = max(len(label) for label, _ in rows)
     legend = LEGEND + (" [ ] marks the offending entry." if marked else "")

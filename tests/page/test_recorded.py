@@ -25,9 +25,13 @@ at 4 cut n1>n3 for 0.5
 heal at 5 with n1 n2 n3
 """
 
+VISIBLE_ENTRIES = 8
+"""Log entries that fit beside the ring on a projector."""
+
 SLOTS = """() => [...document.querySelectorAll("#stage [data-log]")].map((log) =>
     [...log.querySelectorAll(".slot")].map((slot) =>
-        [+slot.dataset.index, +slot.querySelector(".term").textContent, !!slot.querySelector(".committed")]))"""
+        [+slot.dataset.index, +slot.querySelector(".term").textContent,
+         !!slot.querySelector(".committed")]))"""
 
 
 @pytest.fixture(scope="module")
@@ -50,9 +54,11 @@ def test_keys_step_through_the_run_and_the_logs_match_a_replay(show, run):
     for key, number in [*moves, ("PageUp", max(one for one in key_steps if one < stops[-2]))]:
         page.keyboard.press(key)
         expect_step(page, number)
+        states = states_after(run, number)
+        hidden = max(state["last"] for state in states) - VISIBLE_ENTRIES
         assert page.evaluate(SLOTS) == [
-            [[index, entry[1], index <= state["commit"]] for index, entry in sorted(state["log"].items())]
-            for state in states_after(run, number)
+            [[i, entry[1], i <= state["commit"]] for i, entry in sorted(state["log"].items()) if i > hidden]
+            for state in states
         ]
     expect(page.locator("#stage .timer")).to_have_count(2)
     expect(page.locator("#stage .next")).to_have_count(2)

@@ -54,7 +54,7 @@ KEY_FIELDS = ("role", "term", "vote", "snapshot")
 
 LOG_INDEX = re.compile(
     r"(?:\b(?:entry|entries|index|indexes|position|a change at)|commitIndex went from \d+ to"
-    r"|matchIndex of member \d+ is) \[?([1-9]\d*)"
+    r"|matchIndex of member \d+ is|its own is \(\d+,) \[?([1-9]\d*)"
 )
 """Finds the offending log index in the detail of a violation (see ``raftkv.lab.invariants.rules``)."""
 
@@ -300,7 +300,7 @@ class Timeline(Tracer):
         return {"step": len(self._steps) - 1, **found}
 
     def locate(self, member: str, detail: str) -> dict[str, int]:
-        """Return a failure's ``lane`` and ``index``, from a violation's detail and the member that caused it."""
+        """Return a failure's ``lane`` and ``index``, given a violation's member and detail."""
         if (other := OTHER_MEMBER.search(detail)) and member_name(int(other[1])) in self._lanes:
             member = member_name(int(other[1]))
         index = LOG_INDEX.search(detail)

@@ -403,6 +403,7 @@ def test_stop_discards_pending_messages_and_events(member: Member) -> None:
         ("commitIndex went from 2 to 9; the log ends at 4", {"lane": 0, "index": 9}),
         ("matchIndex of member 2 is 5 before any reply", {"lane": 1, "index": 5}),
         ("entries [4, 5] were applied but are not on its disk", {"lane": 0, "index": 4}),
+        ("last (term, index) is (3, 196), although its own is (3, 215)", {"lane": 0, "index": 215}),
         ("voted for 2 and for 3 in term 4", {"lane": 0}),
     ],
 )

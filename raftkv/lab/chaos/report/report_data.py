@@ -39,7 +39,7 @@ CONTEXT_SECONDS = 1.0
 """Seconds of context shown before and after the violating operations."""
 
 PLOT_COLUMNS, PLOT_ROWS_PER_DECADE = 600, 16
-"""Resolution of the latency plot. Operations that fall on the same spot share a point, which bounds its size."""
+"""Resolution of the latency plot. Operations on the same spot share a point, which bounds its size."""
 
 MAX_OPERATIONS = 400
 MAX_TEXT_CHARS = 4000
@@ -276,7 +276,7 @@ def _is_same(done: ClientOperation, operation: Operation) -> bool:
 
 
 def _holds_of_broken_lock(record: Record, directory: Path) -> list[Hold]:
-    """Return the holds in the lock history if its check failed. A run that is checked again has only the file."""
+    """Return the holds in the lock history if its check failed. A rechecked run has only the file."""
     if not any(one.model == FENCED and one.verdict.validity is Validity.INVALID for one in record.findings):
         return []
     file = directory / f"{HISTORY}{FENCED}.jsonl"
@@ -302,7 +302,7 @@ def overlapping_holds(holds: Sequence[Hold], named: Sequence[Operation]) -> dict
     margin = max(0.01, (last - first.begin) / 8)
     begin, end = first.begin - margin, last + margin
     near = [one for one in holds if one.lock == first.lock and one.begin < end and one.end > begin]
-    near = sorted(near, key=lambda one: (one not in (first, second), abs(one.begin - second.begin)))
+    near.sort(key=lambda one: (one is not first, one is not second, abs(one.begin - second.begin)))
     return {
         "begin": begin,
         "end": end,

@@ -24,7 +24,8 @@ The page shows the verdict "weak" as "inconclusive". ``wrong`` is the context of
 ``row``, ``call``, ``returned`` (null if it never did), ``text``, ``outcome`` and ``wrong`` (whether the
 finding names it). ``cycle`` is a transaction cycle: ``name``, ``text`` and ``nodes`` (one text per
 transaction, each preceding the next, and the last preceding the first). ``holds`` shows a broken lock:
-``begin``, ``end`` and ``holds``, each with ``client``, ``token``, ``begin`` and ``end``. The first two overlap.
+``begin``, ``end`` and ``holds``, each with ``client``, ``token``, ``begin`` and ``end``. The first two
+overlap.
 """
 
 from typing import Any
