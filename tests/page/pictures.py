@@ -6,14 +6,19 @@ import tempfile
 from pathlib import Path
 
 from playwright.sync_api import Page, expect, sync_playwright
-from raftkv.classroom.lecture import LECTURES, record_lecture
 
+from raftkv.classroom.answer import Answer, load
+from raftkv.classroom.drawing import drawings
+from raftkv.classroom.exercise import Effort, lessons
+from raftkv.classroom.lecture import LECTURES, record_lecture
+from raftkv.classroom.page import page as failure_page
 from raftkv.lab.cluster import LocalCluster, free_ports
 from raftkv.viewer import render
 from tests.page.tab import PROJECTOR, Tab
 from tests.programs import require
 
 IMAGES = Path(__file__).parents[2] / "docs" / "images"
+WRONG = Path(__file__).parents[1] / "classroom" / "wrong" / "06" / "counts_older_terms.py"
 
 
 def cluster_picture(page: Page, work: Path, images: Path) -> None:
@@ -25,6 +30,18 @@ def cluster_picture(page: Page, work: Path, images: Path) -> None:
     page.locator("#position").fill("5")
     expect(page.locator("#caption-text")).to_contain_text("n4 commits x=3")
     page.locator("#cluster").screenshot(path=images / "cluster.png")
+
+
+def failure_picture(page: Page, work: Path, images: Path) -> None:
+    """Photograph the failure page of a wrong answer to exercise 6."""
+    lesson, answer = lessons()[6], load(WRONG)
+    assert isinstance(answer, Answer)
+    card = lesson.exercise.check(answer, Effort())
+    assert card is not None
+    title, drawn = f"Exercise 6, {lesson.exercise.title}", drawings(lesson, answer, card)
+    (work / "failure.html").write_text(failure_page(card, title, drawn, WRONG.read_text()), encoding="utf-8")
+    page.goto((work / "failure.html").as_uri())
+    page.screenshot(path=images / "card.png")
 
 
 def live_pictures(page: Page, work: Path, images: Path) -> None:
@@ -73,8 +90,8 @@ def main() -> None:
     images = Path(sys.argv[1]) if sys.argv[1:] else IMAGES
     with tempfile.TemporaryDirectory() as work, sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=require("chromium"))
-        cluster_picture(browser.new_page(viewport=PROJECTOR), Path(work), images)
-        live_pictures(browser.new_page(viewport=PROJECTOR), Path(work), images)
+        for take in (cluster_picture, failure_picture, live_pictures):
+            take(browser.new_page(viewport=PROJECTOR), Path(work), images)
         browser.close()
 
 
