@@ -3,7 +3,7 @@
 from functools import partial
 from typing import Any
 
-from raftkv.cli.args import Later, parent, positive, subcommand
+from raftkv.cli.args import JSON, Later, parent, positive, subcommand
 
 _NUMBER = parent("number", type=int, metavar="N", help="exercise number")
 _TWIST = parent("--twist", metavar="NAME", help="use this variant of the exercise from now on ('' for none)")
@@ -59,6 +59,22 @@ def _add_learn(subparsers: Any) -> None:
     text = "print the reference solution, once you have passed"
     solution = subcommand(learn, "solution", text, _learn("solution"), _NUMBER)
     solution.add_argument("--give-up", action="store_true", help="print it even if you have not passed")
+    _add_project(learn)
+
+
+def _add_project(learn: Any) -> None:
+    text = "build a whole Raft key-value store in any language; without options, print the task"
+    add = subcommand(learn, "project", text, Later("course.project.run"), JSON).add_argument
+    add("--starter", choices=("python", "go"), help="write node.py or node.go, a node without Raft")
+    add("--node", metavar="COMMAND", help="grade the node that this command starts")
+    text = "run only this stage, from 1 to 6; may be repeated (default: all, up to the first that fails)"
+    add("--stage", type=int, choices=range(1, 7), action="append", default=[], metavar="N", help=text)
+    add("--keep-going", action="store_true", help="continue after a stage fails")
+    add("--seed", type=int, default=0, metavar="N", help="seed for the requests and faults (default: 0)")
+    text = "how long nodes may take to start, or to acknowledge the next request (default: 30s)"
+    add("--timeout", default="30s", metavar="DURATION", help=text)
+    add("--out", metavar="DIR", help="a new directory for the results (default: project-run-N)")
+    add("--junit", metavar="FILE", help="also write the JUnit report to this file")
 
 
 def _add_grade(subparsers: Any) -> None:

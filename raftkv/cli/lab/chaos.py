@@ -19,10 +19,11 @@ from raftkv.lab.chaos import check, matrix
 from raftkv.lab.chaos.analysis.coverage import MIN_OPS
 from raftkv.lab.chaos.clients.credentials import Security
 from raftkv.lab.chaos.failover import FailoverTimes, measure_failover
+from raftkv.lab.chaos.maelstrom import run as maelstrom
 from raftkv.lab.chaos.options import RunOptions, execute
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report.report_data import repeat_command
-from raftkv.lab.chaos.report.run_dir import finding_object, make_run_directory, new_run_directory
+from raftkv.lab.chaos.report.run_dir import DIAGRAM, finding_object, make_run_directory, new_run_directory
 from raftkv.lab.chaos.runner import Progress
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.cluster.errors import command_hint
@@ -94,14 +95,38 @@ def _ignore_handshake_errors(loop: asyncio.AbstractEventLoop, context: dict[str,
 
 def _run(arguments: argparse.Namespace) -> int:
     out = new_run_directory() if arguments.out is None else Path(arguments.out)
-    order = _order(arguments, arguments.workload, arguments.faults, parse_seconds(arguments.time), out)
-    if arguments.junit and not Path(arguments.junit).absolute().parent.is_dir():
-        raise ConfigError(f"--junit {arguments.junit}: its directory does not exist")
-    record = run_with_cleanup(execute(order, _print_progress))
+    default = "mixed" if arguments.node is None else "lin-kv"
+    workload = default if arguments.workload is None else arguments.workload
+    order = _order(arguments, workload, arguments.faults, parse_seconds(arguments.time), out)
+    check_junit_path(arguments.junit)
+    record = run_with_cleanup(_execute(order, arguments))
     _print_run(record, order.out, as_json=arguments.json)
     if arguments.junit:
         shutil.copyfile(order.out / "junit.xml", arguments.junit)
     return EXITS[record.verdict]
+
+
+def check_junit_path(path: str | None) -> None:
+    """Raise ``ConfigError`` if ``--junit`` is given and its directory does not exist."""
+    if path and not Path(path).absolute().parent.is_dir():
+        raise ConfigError(f"--junit {path}: its directory does not exist")
+
+
+def _execute(order: RunOptions, arguments: argparse.Namespace) -> Coroutine[Any, Any, Record]:
+    if arguments.node is None:
+        if order.nodes not in (3, 5):
+            raise ConfigError(f"--nodes {order.nodes}: choose 3 or 5")
+        if arguments.timeout is not None:
+            raise ConfigError("--timeout applies only to --node")
+        return execute(order, _print_progress)
+    defaults = {"system": "raftkv", "through": "http", "tls": False, "auth": False, "core": ""}
+    for name, default in defaults.items():
+        if getattr(arguments, name) != default:
+            raise ConfigError(f"--{name} cannot be combined with --node")
+    timeout = maelstrom.TIMEOUT_SECONDS
+    if arguments.timeout is not None:
+        timeout = parse_seconds(arguments.timeout, "--timeout")
+    return maelstrom.execute(order, arguments.node, timeout, _print_progress)
 
 
 def _order(
@@ -233,7 +258,8 @@ def _row(one: FailoverTimes) -> Sequence[str]:
 def state_text(state: Progress) -> str:
     """Format a run's progress as one line."""
     faults = ", ".join(state.faults) or "no fault"
-    return f"{state.time:5.0f} s  {state.phase}: {state.acknowledged} ops/s, leader {state.leader}, {faults}"
+    leader = f"leader {state.leader}, " if state.leader else ""
+    return f"{state.time:5.0f} s  {state.phase}: {state.acknowledged} ops/s, {leader}{faults}"
 
 
 def figures_text(record: Record) -> str:
@@ -241,10 +267,12 @@ def figures_text(record: Record) -> str:
     figures = record.figures
     if not figures or not figures["operations"]:
         return "no operations ran"
+    last = f"{figures['leader_changes']} leader changes"
+    if messages := record.facts.get("messages"):
+        last = f"{messages['per_operation']} messages per operation"
     return (
         f"{figures['per_second']:.0f} ops/s, {figures['unknown_share']:.1%} unknown, "
-        f"{sum(figures['fired'].values())} faults for {figures['fault_share']:.0%} of the time, "
-        f"{figures['leader_changes']} leader changes"
+        f"{sum(figures['fired'].values())} faults for {figures['fault_share']:.0%} of the time, {last}"
     )
 
 
@@ -257,10 +285,13 @@ def verdict_lines(record: Record, directory: Path) -> Iterator[str]:
         yield f"  aborted: {record.error}"
     for finding in record.findings:
         if finding.verdict.validity is not Validity.VALID:
-            yield from _finding_lines(finding)
-    for reason in record.reasons if record.verdict is not RunVerdict.ERROR else ():
+            yield from (text.replace("\n", "\n      ") for text in _finding_lines(finding))
+    ended_early = "node" in facts and record.verdict is RunVerdict.FAILED
+    for reason in () if ended_early or record.verdict is RunVerdict.ERROR else record.reasons:
         yield f"  inconclusive: {reason}"
     yield f"  report: {directory / 'report.html'}"
+    if (directory / DIAGRAM).exists():
+        yield f"  message diagram: {directory / DIAGRAM}"
     if record.verdict is not RunVerdict.PASSED:
         yield f"  run it again: {repeat_command(record)}"
         yield f"  check it again: {command_hint(shlex.join(['chaos', 'check', str(directory)]))}"

@@ -97,9 +97,15 @@ def _add_sim_mutants(sim: Any) -> None:
 
 def _add_chaos_run(chaos: Any) -> None:
     text = "run one workload under faults"
-    parser = subcommand(chaos, "run", text, Later("lab.chaos.run", "run"), JSON, _NODES, _CORE)
+    parser = subcommand(chaos, "run", text, Later("lab.chaos.run", "run"), JSON, _CORE)
     add = parser.add_argument
-    add("--workload", default="mixed", metavar="NAME", help="the clients' workload (default: mixed)")
+    text = "initial number of nodes: 3 or 5, or 1 to 25 with --node (default: 3)"
+    add("--nodes", type=positive, default=3, metavar="N", help=text)
+    text = "test your own program: the command that starts one node, which speaks Maelstrom's protocol"
+    add("--node", metavar="COMMAND", help=text)
+    text = "with --node, how long nodes may take to start or to make progress without faults (default: 30s)"
+    add("--timeout", metavar="DURATION", help=text)
+    add("--workload", metavar="NAME", help="the clients' workload (default: mixed, or lin-kv with --node)")
     text = "all, none, or fault groups such as kill,pause (default: all)"
     add("--faults", default="all", metavar="LIST", help=text)
     add("--time", default="60s", metavar="DURATION", help="how long the workload runs (default: 60s)")

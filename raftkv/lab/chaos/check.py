@@ -57,7 +57,9 @@ def check_again(path: Path, min_ops: int | None = None) -> Record:
 def _thresholds(facts: Mapping[str, Any], min_ops: int | None) -> Thresholds:
     kinds = tuple((str(name), str(group)) for name, group in facts.get("kinds", ()))
     threshold = min_ops or int(facts.get("min_ops", MIN_OPS))
-    return Thresholds(kinds, float(facts["time"]), threshold, recovery="min_ops" in facts)
+    return Thresholds(
+        kinds, float(facts["time"]), threshold, recovery="min_ops" in facts, leaders="node" not in facts
+    )
 
 
 def _findings_from_files(directory: RunDirectory, record: Record) -> list[Finding]:
@@ -65,7 +67,9 @@ def _findings_from_files(directory: RunDirectory, record: Record) -> list[Findin
     observed = sorted(
         directory.read_lines("changes.jsonl", change_log.from_line), key=lambda one: one.revision
     )
-    changes = None if INCOMPLETE_CHANGE_LOG in record.reasons else change_log.complete_change_log(observed)
+    has_log = "node" not in record.facts
+    is_usable = has_log and INCOMPLETE_CHANGE_LOG not in record.reasons
+    changes = change_log.complete_change_log(observed) if is_usable else None
     found = []
     for model, file in _histories(directory).items():
         examined = examine_file(file, model)
@@ -73,7 +77,8 @@ def _findings_from_files(directory: RunDirectory, record: Record) -> list[Findin
         if changes is not None and verdict.validity is Validity.VALID:
             verdict = _check_against_change_log(changes, model, file) or verdict
         found.append(Finding(model, verdict, examined.operations))
-    found.append(change_log.agreement(observed))
+    if has_log:
+        found.append(change_log.agreement(observed))
     if record.ends:
         found.append(convergence.finding(record.ends, convergence.difference(record.ends)))
     return found

@@ -78,7 +78,7 @@ async def execute(options: RunOptions, on_progress: Callable[[Progress], None]) 
 
     Raises ``ConfigError`` or ``ChaosError``, before starting anything, if the options cannot be run.
     """
-    record = Record(_facts(options))
+    record = Record(run_facts(options))
     run = _prepare(options, record, on_progress)
     make_run_directory(options.out)
     try:
@@ -133,7 +133,8 @@ def _core_flags(options: RunOptions) -> Sequence[str]:
     return ("--core", options.core, "--check-rules", "true", *snapshots)
 
 
-def _facts(options: RunOptions) -> dict[str, Any]:
+def run_facts(options: RunOptions) -> dict[str, Any]:
+    """Return the facts of a run that is about to start."""
     return {
         "system": options.system,
         "version": "",

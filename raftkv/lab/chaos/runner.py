@@ -129,7 +129,7 @@ class Clock:
 
     def begin(self) -> None:
         """Set the clock to 0."""
-        self._zero = perf_counter()
+        self._zero, self._last = perf_counter(), 0.0
 
     def __call__(self) -> float:
         """Return the time."""
@@ -378,7 +378,7 @@ def judge(record: Record, thresholds: Thresholds, logs: Iterable[Path] = ()) -> 
 
 def unchecked(findings: Sequence[Finding]) -> list[str]:
     """Return a reason for each empty history, which would be valid whatever the system did."""
-    of_histories = [one for one in findings if one.model in MODELS]
+    of_histories = [one for one in findings if one.model in (*MODELS, "echo")]
     if not of_histories:
         return ["no client history was checked"]
     return [f"{one.model}: there was nothing to check" for one in of_histories if not one.operations]

@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from math import inf
 from random import Random
+from typing import Any
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.analysis.coverage import kinds_needed
@@ -17,7 +18,6 @@ from raftkv.lab.chaos.cluster import Cluster
 from raftkv.lab.chaos.errors import ChaosError, NotApplicable
 from raftkv.lab.chaos.nemesis.catalogue import Kind, Lane, kinds_for
 from raftkv.lab.chaos.system import Effect, Fault, FaultRecord
-from raftkv.lab.chaos.systems import External
 
 MAX_FAULT_SECONDS = 6.0
 """Longest duration of a fault in seconds, unless its kind needs longer."""
@@ -61,22 +61,24 @@ def ignore(record: FaultRecord) -> None:
 class Schedule:
     """The faults of one run. ``records`` lists the finished faults, and ``active`` names the current ones.
 
-    ``faults`` is the value of ``--faults``, and ``clock`` is the run's clock. ``safe_revision`` returns the
-    revision up to which the run has recorded all changes; compactions never pass it. ``on_record`` receives
-    each record. Raises ``ConfigError`` for faults that the system does not support.
+    ``faults`` is the value of ``--faults``, or kinds that act on ``system``. ``clock`` is the run's clock.
+    ``safe_revision`` returns the revision up to which the run has recorded all changes; compactions never
+    pass it. ``on_record`` receives each record.
+
+    Raises ``ConfigError`` for faults that the system does not support.
     """
 
     def __init__(
         self,
-        system: Cluster | External,
-        faults: str,
+        system: Any,
+        faults: str | Sequence[Kind],
         seed: int,
         *,
         clock: Callable[[], float],
         safe_revision: Callable[[], int],
         on_record: OnRecord = ignore,
     ) -> None:
-        self.kinds: Sequence[Kind] = kinds_for(faults, system)
+        self.kinds: Sequence[Kind] = kinds_for(faults, system) if isinstance(faults, str) else faults
         self.records: list[FaultRecord] = []
         self.active: list[str] = []
         self._system = system

@@ -13,6 +13,9 @@ Any other line is a JSON request to start a process::
 
 The response is ``{"pid", "started", "command"}`` or ``{"error": ...}``. Because the watchdog starts these
 processes itself, there is no moment at which one runs without its knowledge.
+
+``{"group": PID, "running": true}`` adds a process group that the owner started to those that are killed, and
+``"running": false`` removes it.
 """
 
 import json
@@ -83,6 +86,11 @@ class Watchdog:
             self._started.append(Process(response["pid"], response["started"], tuple(response["command"])))
             return self._started[-1]
 
+    def track_group(self, group: int, *, running: bool) -> None:
+        """Add or remove a process group to kill at the end. Raises ``LocalError``."""
+        with self._lock:
+            self._call({"group": group, "running": running})
+
     def close(self) -> None:
         """Stop all processes and delete the directory. Safe to call repeatedly."""
         with self._lock:
@@ -112,12 +120,19 @@ def main(directory: Path) -> None:
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     started: list[Process] = []
+    groups: dict[int, bool] = {}
     try:
         with suppress(BrokenPipeError):  # the owner exited before it read a response
             while line := sys.stdin.readline().strip():
-                sys.stdout.write(json.dumps(_start(json.loads(line), started)) + "\n")
+                request = json.loads(line)
+                if "group" in request:
+                    groups[request["group"]] = request["running"]
+                sys.stdout.write(json.dumps({} if "group" in request else _start(request, started)) + "\n")
                 sys.stdout.flush()
     finally:
+        for group in [group for group, running in groups.items() if running]:
+            with suppress(ProcessLookupError, PermissionError):
+                os.killpg(group, signal.SIGKILL)
         _clean_up(started, directory)
     os._exit(0)  # a normal exit would flush stdout, whose reader may be gone
 

@@ -57,12 +57,14 @@ class Thresholds(NamedTuple):
 
     ``recovery`` is False for a run that was recorded by a version whose clients stopped with the last fault.
     The last faults of such a run had no chance to be covered, so they only need to have had an effect.
+    ``leaders`` is False if the nodes do not reveal their roles, so that leader changes cannot be counted.
     """
 
     kinds: tuple[tuple[str, str], ...]
     seconds: float
     min_ops: int = MIN_OPS
     recovery: bool = True
+    leaders: bool = True
 
 
 class FaultCoverage(NamedTuple):
@@ -217,7 +219,7 @@ def _fault_shortcomings(statistics: Statistics, thresholds: Thresholds) -> list[
     reasons += _uncovered_kinds(statistics, thresholds)
     changes = int(MIN_LEADER_CHANGES * share)
     deposes = any(group in DEPOSING_GROUPS for _, group in thresholds.kinds)
-    if deposes and statistics.leader_changes < changes:
+    if deposes and thresholds.leaders and statistics.leader_changes < changes:
         reasons.append(f"{statistics.leader_changes} leader changes; at least {changes} needed")
     kills_all = any(kind == KILLS_ALL for kind, _ in thresholds.kinds)
     if kills_all and thresholds.seconds >= KILL_ALL_FROM_SECONDS and not statistics.whole_cluster_kills:

@@ -1,6 +1,7 @@
 """Writes the reports of a run: report.html, report.json and junit.xml."""
 
 import json
+from collections.abc import Sequence
 from pathlib import Path
 from xml.etree.ElementTree import Element, SubElement, tostring
 
@@ -39,7 +40,12 @@ def junit(record: Record) -> bytes:
     cases = [(one.model, _RESULTS[one.verdict.validity], one.verdict.reason) for one in record.findings]
     coverage = "error" if record.error else "skipped" if record.reasons else ""
     cases.append(("enough happened", coverage, record.error or "\n".join(record.reasons)))
-    suite = Element("testsuite", name=name, time=f"{facts['time']:g}", tests=str(len(cases)))
+    return junit_suite(name, facts["time"], cases)
+
+
+def junit_suite(name: str, seconds: float, cases: Sequence[tuple[str, str, str]]) -> bytes:
+    """Return a JUnit suite. A case is its name, its result (failure, error, skipped or "") and the reason."""
+    suite = Element("testsuite", name=name, time=f"{seconds:g}", tests=str(len(cases)))
     for total, result in (("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):
         suite.set(total, str(sum(case[1] == result for case in cases)))
     for check, result, reason in cases:

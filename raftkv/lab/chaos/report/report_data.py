@@ -8,7 +8,7 @@ from typing import Any
 
 from raftkv.lab.chaos.record import ClientOperation, Record, RunVerdict, Sample
 from raftkv.lab.chaos.report.page import FORMAT
-from raftkv.lab.chaos.report.run_dir import HISTORY
+from raftkv.lab.chaos.report.run_dir import DIAGRAM, HISTORY
 from raftkv.lab.chaos.system import FaultRecord, NodeState
 from raftkv.lab.checkers.etcd.lock import Hold, holds_of
 from raftkv.lab.checkers.formats.runs_jsonl import read_locks
@@ -43,6 +43,7 @@ PLOT_COLUMNS, PLOT_ROWS_PER_DECADE = 600, 16
 
 MAX_OPERATIONS = 400
 MAX_TEXT_CHARS = 4000
+MAX_LOG_LINES = 15
 MAX_CYCLE_LENGTH = 12
 CYCLES = ("G0", "G1c", "G-single", "G-nonadjacent", "G2")
 """Name prefixes of the anomalies that are transaction cycles."""
@@ -77,7 +78,18 @@ def document(record: Record, directory: Path) -> dict[str, Any]:
         "wrong": None if first is None else violation_context(record.operations, *first),
         "cycle": cycle(record.findings),
         "holds": overlapping_holds(_holds_of_broken_lock(record, directory), first[1] if first else ()),
+        "files": _files(directory) if "node" in facts else [],
     }
+
+
+def _files(directory: Path) -> list[dict[str, str]]:
+    """Return links to the message diagram and to each node's stderr, the latter with its last lines."""
+    found = [{"title": "Message diagram", "path": DIAGRAM, "text": ""}] * (directory / DIAGRAM).exists()
+    for log in sorted(directory.glob("logs/*.log")):
+        text = log.read_bytes()[-MAX_TEXT_CHARS:].decode(errors="replace")
+        text = "\n".join(text.splitlines()[-MAX_LOG_LINES:]) or "(empty)"
+        found.append({"title": f"stderr of {log.stem}", "path": f"logs/{log.name}", "text": text})
+    return found
 
 
 def repeat_command(record: Record) -> str:
@@ -109,6 +121,9 @@ def _facts(record: Record) -> list[list[str]]:
             ["leader changes", str(figures["leader_changes"])],
             ["kills of all nodes", str(figures["whole_cluster_kills"])],
         ]
+    if messages := facts.get("messages"):  # a run with --node, whose leaders are not known
+        found = [one for one in found if one[0] != "leader changes"]
+        found.append(["messages per operation", f"{messages['per_operation']} between nodes"])
     return [*found, ["started", str(facts.get("started", ""))], ["machine", str(facts.get("machine", ""))]]
 
 

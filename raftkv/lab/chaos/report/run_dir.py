@@ -8,6 +8,7 @@
     changes.jsonl          the changes of each revision, and the nodes that reported them
     operations.jsonl       one line per client operation
     logs/NODE.log          each node's stdout and stderr
+    messages.html          the message diagram of a failed run with --node
     report.html, report.json, junit.xml
 """
 
@@ -32,6 +33,7 @@ from raftkv.text.values import plain
 
 RUN = "run.json"
 HISTORY = "history-"
+DIAGRAM = "messages.html"
 INVALID_JSON = "invalid JSON: the file is truncated or corrupt"
 
 T = TypeVar("T")
@@ -50,9 +52,9 @@ def make_run_directory(directory: Path) -> None:
         raise ConfigError(f"--out {directory}: the directory is not writable")
 
 
-def new_run_directory() -> Path:
+def new_run_directory(prefix: str = "chaos-run") -> Path:
     """Return the first of chaos-run-1, chaos-run-2 ... that does not exist in the current directory."""
-    paths = (Path(f"chaos-run-{number}") for number in count(1))
+    paths = (Path(f"{prefix}-{number}") for number in count(1))
     return next(path for path in paths if not os.path.lexists(path))
 
 

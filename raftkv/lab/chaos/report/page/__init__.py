@@ -15,6 +15,7 @@ The data is a JSON document. Times are seconds since the clients started, and la
       "points": [[call, latency or null, outcome, kind], ...],                   optional
       "lanes": [{"name", "stretches": [[begin, end, role, term], ...]}, ...],    role "down": not running
       "unavailable": [[begin, end], ...],
+      "files": [{"title", "path", "text"}, ...],        links into the run directory, each with an excerpt
       "wrong": {...} or null, "cycle": {...} or null,
       "holds": {...} or null                            optional
     }

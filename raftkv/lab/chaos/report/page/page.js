@@ -54,6 +54,12 @@ at("sentence").textContent = run.sentence;
 at("reasons").append(...run.reasons.map((text) => html("li", text)));
 pairs("facts", run.facts);
 pairs("commands", run.commands);
+for (const file of run.files ?? []) {
+  const line = html("p");
+  line.append(Object.assign(html("a", file.title), { href: `./${file.path}` }));
+  at("files").append(line, ...(file.text ? [html("pre", file.text)] : []));
+  at("files").hidden = false;
+}
 const KINDS = { valid: "valid", invalid: "invalid", unknown: "doubt" };
 const badFirst = [...run.findings].sort((a, b) => (a.verdict === "valid") - (b.verdict === "valid"));
 table("findings", ["check", "verdict", "operations", "details"], badFirst.map((one) =>
