@@ -1,5 +1,6 @@
 """A solution of the Raft project: ``python raft_node.py [BUG]``. Each bug breaks one rule."""
 
+# ruff: noqa: T201
 import json
 import os
 import random
@@ -33,7 +34,7 @@ class Node:
             self.log[index:] = entries
 
     def save(self, index=None):
-        """Record the term, the vote, and the log from ``index``. Only processes crash, so fsync is omitted."""
+        """Record the term, the vote, and the log from ``index``. Only processes crash: no fsync."""
         index = index or len(self.log)
         self.wal.write(json.dumps([self.term, self.vote, index, self.log[index:]]).encode() + b"\n")
 

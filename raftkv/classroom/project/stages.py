@@ -74,7 +74,7 @@ async def _replication(trial: Trial) -> None:
 
 
 async def _leader_failure(trial: Trial) -> None:
-    """Fail leaders and followers alternately. A follower returns with a short log just as the leader fails."""
+    """Fail leaders and followers in turn. A follower returns with a short log just as the leader fails."""
     await trial.serve(trial.nodes)
     failed = ""
     for fail_leader in (True, False, True, False, True):
@@ -107,6 +107,15 @@ async def _partitions(trial: Trial) -> None:
 
 async def _unreliable_network(trial: Trial) -> None:
     await trial.serve(trial.nodes, 5)
+    for node in trial.nodes:  # the messages of a write arrive again after the next write
+        key, order = trial.new_key(), [node, *trial.without(node)]
+        with trial.network.copying() as copies:
+            await trial.insist(trial.write(key), order)
+        await trial.insist(trial.write(key), order)
+        trial.network.duplicate(copies)
+        trial.situation = "after old messages were delivered again"
+        await trial.insist({"type": "read", "key": key}, order)
+        trial.check()
     async with trial.under(BadLinks("unreliable-network", UNRELIABLE)):
         await trial.serve(trial.nodes, 40)
         async with trial.under(_pause(leader := trial.network.likely_leader())):
@@ -150,7 +159,8 @@ STAGES = {
         3,
         _leader_failure,
         "A new leader lacked a committed entry. Refuse a vote to a candidate whose log is less up to date "
-        "(paper §5.4.1). A new leader must commit an entry of its own term before it serves reads (paper §8).",
+        "(paper §5.4.1). A new leader must commit an entry of its own term before it serves reads "
+        "(paper §8).",
         "Followers must start an election when heartbeats stop, and any node must step down on seeing a "
         "higher term (paper §5.1, §5.2). The leader must lower nextIndex until a returning follower's log "
         "matches (paper §5.3).",

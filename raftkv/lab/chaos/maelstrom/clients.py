@@ -50,7 +50,7 @@ class Clients:
 
         def on_reply(reply: Body) -> None:
             call.complete(reply, network.clock())
-            value = request.get("value", request.get("to", call.output))
+            value = call.written or call.output
             if call.outcome is Outcome.OK and not call.error and type(value) is int and "key" in request:
                 self._seen[request["key"]] = value
             replied.set()

@@ -40,8 +40,8 @@ def diagram(record: Record, network: Network, calls: Sequence[Call], stopped: fl
     )
     traced = [one for one in traced if one.sent >= begin]
     calls = [call for call in calls if (call.returned or call.sent) >= begin]
-    detail = "\n".join(dict.fromkeys([finding.verdict.reason, *(a.text for a in finding.verdict.anomalies)]))
-    failure = {"t": moment, "lane": lane, "text": detail.partition("\n")[0], "weight": 2}
+    detail, *context = finding.verdict.anomalies[0].text.splitlines()
+    failure = {"t": moment, "lane": lane, "text": detail, "weight": 2}
     steps = sorted(
         [*_states(network, begin, end), *_arrivals(traced, lanes, end), failure], key=itemgetter("t")
     )
@@ -55,7 +55,7 @@ def diagram(record: Record, network: Network, calls: Sequence[Call], stopped: fl
         "format": FORMAT,
         "title": f"Messages before the violation: {record.facts['workload']} on {record.facts['system']}",
         "facts": [["seed", str(record.facts["seed"])]],
-        "notes": ["The nodes are observed from outside, so their roles, terms and logs are not known."],
+        "notes": [*context, "The nodes are seen from outside, so their roles, terms and logs are not known."],
         "lanes": lanes,
         "begin": begin,
         "end": end,

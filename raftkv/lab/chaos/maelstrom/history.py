@@ -45,7 +45,7 @@ class Call:
     error: str = "no reply"
 
     def complete(self, reply: Body, now: float) -> None:
-        """Record a well-formed reply. A missing key and a failed comparison are observations, not failures."""
+        """Record a well-formed reply. A missing key and a failed comparison count as observations."""
         kind, self.returned, self.error = self.request["type"], now, ""
         if reply["type"] != "error":
             self.outcome = Outcome.OK
@@ -60,6 +60,11 @@ class Call:
             self.outcome, self.output = Outcome.OK, False
         elif self.code in DEFINITE_ERRORS:
             self.outcome = Outcome.FAIL
+
+    @property
+    def written(self) -> int | None:
+        """The value that a write or cas stores if it succeeds."""
+        return self.request.get("value", self.request.get("to"))
 
     @property
     def words(self) -> str:
@@ -159,7 +164,7 @@ def _explain(wrong: Call, calls: Sequence[Call]) -> str:
     earlier.sort(key=_returned)
     changes = [one for one in earlier if one.request["type"] != "read" and one.output is not False]
     value = wrong.request.get("from", wrong.output)
-    sources = [one for one in calls if value == one.request.get("value", one.request.get("to", 0))]
-    shown = [*sources, *changes[-2:], *earlier[-CONTEXT_CALLS:]]
+    sources = [one for one in calls if one.written is not None and one.written == value]
+    shown = [*sources[-1:], *changes[-2:], *earlier[-CONTEXT_CALLS:]]
     lines = [f"  {one}" for one in calls if one in shown and one is not wrong]
     return "\n".join([str(wrong), *(["other requests on that key:", *lines] if lines else [])])

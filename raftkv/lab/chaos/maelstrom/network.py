@@ -3,11 +3,13 @@
 import asyncio
 import signal
 from collections import Counter, deque
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from random import Random
+from tempfile import mkdtemp
 from typing import Any, NamedTuple
 
 from raftkv.errors import RaftKvError
@@ -35,6 +37,11 @@ LATE_SECONDS = 0.3
 
 RECENT_MESSAGES = 40
 """Number of messages from which the leader is guessed."""
+
+MAX_COPIES, MAX_COPY_BYTES = 1000, 16 << 10
+"""``Network.copying`` keeps this many messages, the newest, and skips larger ones."""
+
+Copies = deque[tuple[str, Message]]
 
 
 class Violation(RaftKvError):
@@ -90,13 +97,14 @@ class Network:
         self.running: dict[str, Node] = {}
         self._command = command
         self._watchdog = watchdog
-        self._data = watchdog.directory / out.name
+        self._data = Path(mkdtemp(dir=watchdog.directory))
         self._random = Random(f"{seed}:network")  # noqa: S311
         self._logs = {name: Log(out / "logs" / f"{name}.log") for name in self.nodes}
         self._held: dict[str, list[bytes]] = {}
         self._held_bytes = Counter[str]()
         self._in_flight_bytes = Counter[str]()
         self._recent = deque[str](maxlen=RECENT_MESSAGES)
+        self._copies: Copies | None = None
         self._last_ids: dict[str, int] = {}
         self._waiting: dict[tuple[str, int], tuple[Body, Callable[[Body], None]]] = {}
         self._violation: asyncio.Future[Violation] = asyncio.get_running_loop().create_future()
@@ -149,7 +157,8 @@ class Network:
         init = {"type": "init", "node_id": name, "node_ids": self.nodes}
         node.write(self._numbered(self._expect("c0", name, init, on_reply)))
         try:
-            await asyncio.wait_for(ready.wait(), self.timeout)
+            async with asyncio.timeout(self.timeout):
+                await ready.wait()
         except TimeoutError:
             advice = "end each message with a newline, and flush stdout"
             node.fail(f"did not answer init within {self.timeout:g} s; {advice}")
@@ -225,6 +234,8 @@ class Network:
         self.counts["node"] += 1
         if message.src in self.nodes:
             self._recent.append(sender)
+            if self._copies is not None and len(message.line) <= MAX_COPY_BYTES:
+                self._copies.append((sender, message))
         conditions = self.conditions if sender != message.dest else Conditions()
         delay = conditions.delay
         self.counts["delayed"] += delay > 0
@@ -234,6 +245,20 @@ class Network:
         # Maelstrom's own Raft nodes forward a request with the client as "src", and expect it at most once.
         if message.src in self.nodes and self._happens("duplicated", conditions.duplication):
             self._send(sender, message, delay + self._random.uniform(0, LATE_SECONDS), lose=False)
+
+    @contextmanager
+    def copying(self) -> Iterator[Copies]:
+        """Collect the messages that nodes send each other during the block, for ``duplicate``."""
+        self._copies = deque(maxlen=MAX_COPIES)
+        try:
+            yield self._copies
+        finally:
+            self._copies = None
+
+    def duplicate(self, copies: Copies) -> None:
+        """Deliver old messages again, now."""
+        for sender, message in copies:
+            self._send(sender, message, 0.0, lose=False)
 
     def _happens(self, what: str, probability: float) -> bool:
         happens = self._random.random() < probability

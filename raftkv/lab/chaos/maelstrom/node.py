@@ -122,7 +122,8 @@ class Node(asyncio.SubprocessProtocol):
         if self._transport is not None:
             self.send_signal(signal.SIGKILL)
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._closed.wait(), EXIT_SECONDS)
+                async with asyncio.timeout(EXIT_SECONDS):
+                    await self._closed.wait()
             self._transport.close()
             await self._register(watchdog, running=False)
 

@@ -38,7 +38,7 @@ MAX_NODES = 25
 
 
 async def execute(
-    options: RunOptions, command: str, timeout: float, on_progress: Callable[[Progress], None]
+    options: RunOptions, command: str, timeout_seconds: float, on_progress: Callable[[Progress], None]
 ) -> Record:
     """Run the nodes that ``command`` starts, and write the run directory whatever the outcome.
 
@@ -52,11 +52,13 @@ async def execute(
     kinds = kinds_for(options.faults, 1 if options.workload == ECHO else options.nodes)
     names = tuple((kind.name, kind.group) for kind in kinds)
     thresholds = Thresholds(names, options.seconds, options.min_ops, leaders=False)
-    record = new_record(options, command, _repeat(options, command, timeout))
+    record = new_record(options, command, _repeat(options, command, timeout_seconds))
     record.facts |= {"clients": workers, "kinds": names}
     make_run_directory(options.out)
     async with watched() as watchdog:
-        network = Network(words, options.nodes, options.out, watchdog, seed=options.seed, timeout=timeout)
+        network = Network(
+            words, options.nodes, options.out, watchdog, seed=options.seed, timeout=timeout_seconds
+        )
         clients = Clients(network, options.workload, options.seed)
         schedule = RecoveringSchedule(network, kinds, options.seed, clock=network.clock, safe_revision=int)
         record.faults = schedule.records
@@ -92,7 +94,7 @@ async def watched() -> AsyncIterator[Watchdog]:
 async def record_run(
     work: Coroutine[Any, Any, None], clients: Clients, record: Record, out: Path, decide: Callable[[], None]
 ) -> None:
-    """Run ``work`` against the nodes, check the history, let ``decide`` set the verdict, and write ``out``."""
+    """Run ``work`` on the nodes, check the history, and write ``out``. ``decide`` sets the verdict."""
     network = clients.network
     try:
         await network.run(work)
