@@ -150,6 +150,8 @@ class Node:
         self.commit = max(self.commit, commit)
         while self.applied < self.commit:
             self.applied += 1
+            if BUG == "only-leader-applies" and self.role != "leader":
+                continue
             client, request = (self.log[self.applied].get(name) for name in ("client", "request"))
             if client and (request["msg_id"] > self.last_ids.get(client, 0) or BUG == "no-deduplication"):
                 self.last_ids[client] = request["msg_id"]

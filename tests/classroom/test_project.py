@@ -19,7 +19,7 @@ from tests.classroom import raft_node
 BUGS = {
     1: "blind-cas",
     2: "early-commit",
-    3: "any-log-wins",
+    3: "only-leader-applies",
     4: "local-reads",
     5: "no-deduplication",
     6: "no-persistence",
@@ -61,10 +61,16 @@ async def test_a_wrong_node_passes_the_earlier_stages(stage, bug, tmp_path):
 
 
 @pytest.mark.long
+async def test_stage_3_catches_votes_for_a_short_log(tmp_path):
+    (result,) = await run_concurrently(tmp_path, [(3, "any-log-wins")])
+    assert (result.status, result.check) == ("failed", "safety")
+
+
+@pytest.mark.long
 async def test_a_fixed_leader_fails_for_lack_of_progress(tmp_path):
     (result,) = await run_concurrently(tmp_path, [(3, "fixed-leader")])
     assert (result.check, result.cause) == ("progress", STAGES[3].stuck)
-    assert "no write was acknowledged for 30 s during the fault pause (n1 paused)" in result.observed
+    assert "no write was acknowledged for 30 s after the leader, n1, had failed" in result.observed
 
 
 def test_the_starter_passes_only_stage_1_and_autograders_get_every_stage(tmp_path, monkeypatch, capsys):

@@ -74,24 +74,30 @@ async def _replication(trial: Trial) -> None:
 
 
 async def _leader_failure(trial: Trial) -> None:
-    """Fail leaders and followers in turn. A follower returns with a short log just as the leader fails."""
-    await trial.serve(trial.nodes)
-    failed = ""
-    for fail_leader in (True, False, True, False, True):
+    """Twice: a follower misses some writes, and returns and campaigns just as the leader fails."""
+    for _ in range(2):
+        await trial.serve(trial.nodes)
+        behind = trial.without(trial.network.likely_leader())[0]
+        async with trial.under(_split([behind], trial.without(behind))):
+            await trial.insist(trial.write(trial.new_key()), trial.without(behind))
+            await trial.serve(trial.without(behind), 5)
+            await trial.await_message_from(behind)
         leader = trial.network.likely_leader()
-        failed = leader if fail_leader and leader != failed else trial.without(leader, failed)[0]
-        others = trial.without(failed)
-        async with trial.under(_split([failed], others)), trial.under(_pause(failed)):
-            await trial.insist(trial.write(trial.new_key()), others)
-            await trial.read_back(others)
-            await trial.serve(others, 5)
+        leader, voter = sorted(trial.without(behind), key=lambda node: node != leader)
+        async with trial.under(_split([leader], [behind, voter])), trial.under(_pause(leader)):
+            async with trial.under(_pause(voter)):  # so that the node with the short log asks for votes first
+                await trial.await_message_from(behind)
+            trial.situation = f"after the leader, {leader}, had failed"
+            await trial.insist(trial.write(trial.new_key()), [behind, voter])
+            await trial.read_back([behind, voter])
+    await trial.serve(trial.nodes)
     await trial.read_back(trial.nodes)
 
 
 async def _partitions(trial: Trial) -> None:
     key = trial.new_key()
     await trial.insist(trial.write(key), trial.nodes)
-    for size in (2, 1, 2):
+    for size in (1, 2, 1):
         await trial.serve(trial.nodes)
         leader = trial.network.likely_leader()
         minority = [leader, *trial.without(leader)][:size]
@@ -159,8 +165,8 @@ STAGES = {
         3,
         _leader_failure,
         "A new leader lacked a committed entry. Refuse a vote to a candidate whose log is less up to date "
-        "(paper §5.4.1). A new leader must commit an entry of its own term before it serves reads "
-        "(paper §8).",
+        "(paper §5.4.1). Followers must apply committed entries too (paper §5.3). A new leader must commit "
+        "an entry of its own term before it serves reads (paper §8).",
         "Followers must start an election when heartbeats stop, and any node must step down on seeing a "
         "higher term (paper §5.1, §5.2). The leader must lower nextIndex until a returning follower's log "
         "matches (paper §5.3).",

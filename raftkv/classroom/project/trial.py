@@ -7,7 +7,7 @@ from itertools import count, cycle
 from random import Random
 
 from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.maelstrom.clients import PAUSE_SECONDS, Clients
+from raftkv.lab.chaos.maelstrom.clients import PAUSE_SECONDS, POLL_SECONDS, Clients
 from raftkv.lab.chaos.maelstrom.history import Call
 from raftkv.lab.chaos.maelstrom.protocol import Body
 from raftkv.lab.chaos.system import Fault, FaultRecord
@@ -18,6 +18,9 @@ FIRST_KEY, FIRST_WORKER = 1000, 100
 """Scripted requests use keys and workers from these numbers up, apart from the random requests."""
 
 WORKERS_PER_NODE = 2
+
+CAMPAIGN_SECONDS = 5.0
+"""Seconds to wait for a node to start an election. If it does not, the stage continues anyway."""
 
 
 class NotLinearizable(RaftKvError):
@@ -69,6 +72,13 @@ class Trial:
         """Send requests to nodes that must not serve them, and give them half a second to do so anyway."""
         calls = (self.clients.call(FIRST_WORKER + n, *request, 0.5) for n, request in enumerate(requests))
         return await asyncio.gather(*calls)
+
+    async def await_message_from(self, name: str) -> None:
+        """Wait until a node that hears nothing sends a message, as it does when it starts an election."""
+        node, deadline = self.network.running[name], self.network.clock() + CAMPAIGN_SECONDS
+        before = node.lines
+        while node.lines == before and self.network.clock() < deadline:  # noqa: ASYNC110
+            await asyncio.sleep(POLL_SECONDS)
 
     async def serve(self, nodes: Sequence[str], needed: int = 10) -> None:
         """Run concurrent clients until ``needed`` reads and as many writes have been acknowledged."""
