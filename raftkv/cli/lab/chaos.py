@@ -95,8 +95,8 @@ def _ignore_handshake_errors(loop: asyncio.AbstractEventLoop, context: dict[str,
 
 def _run(arguments: argparse.Namespace) -> int:
     out = new_run_directory() if arguments.out is None else Path(arguments.out)
-    default = "mixed" if arguments.node is None else "lin-kv"
-    workload = default if arguments.workload is None else arguments.workload
+    is_lin_kv = arguments.node is not None and arguments.workload == "mixed"
+    workload = "lin-kv" if is_lin_kv else arguments.workload
     order = _order(arguments, workload, arguments.faults, parse_seconds(arguments.time), out)
     check_junit_path(arguments.junit)
     record = run_with_cleanup(_execute(order, arguments))

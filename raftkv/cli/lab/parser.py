@@ -105,7 +105,8 @@ def _add_chaos_run(chaos: Any) -> None:
     add("--node", metavar="COMMAND", help=text)
     text = "with --node, how long nodes may take to start or to make progress without faults (default: 30s)"
     add("--timeout", metavar="DURATION", help=text)
-    add("--workload", metavar="NAME", help="the clients' workload (default: mixed, or lin-kv with --node)")
+    text = "the clients' workload (default: mixed, which means lin-kv with --node)"
+    add("--workload", default="mixed", metavar="NAME", help=text)
     text = "all, none, or fault groups such as kill,pause (default: all)"
     add("--faults", default="all", metavar="LIST", help=text)
     add("--time", default="60s", metavar="DURATION", help="how long the workload runs (default: 60s)")
