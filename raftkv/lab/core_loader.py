@@ -1,4 +1,4 @@
-"""Loads the consensus core that ``--core`` names. A name, unlike a class, can be passed to a subprocess."""
+"""Loads the classes that ``--core``, ``--system`` and ``--model`` name. A name can go to a subprocess."""
 
 import functools
 import importlib
@@ -8,7 +8,7 @@ import sys
 import traceback
 from pathlib import Path
 from types import ModuleType
-from typing import cast
+from typing import Any, cast
 
 import raftkv
 from raftkv.errors import ConfigError
@@ -30,29 +30,50 @@ def core_named(name: str) -> CoreMaker:
     """
     if not name:
         return make_core
-    place, _, wanted = name.rpartition(":")
-    if not place or not wanted:
-        raise ConfigError(f"--core {name}: use FILE.py:CLASS")
-    if place.endswith(".py"):
-        if not Path(place).is_file():
-            raise ConfigError(f"--core {name}: there is no file {place}")
-        try:
-            module = _run_file(Path(place).absolute())
-        except Exception as error:
-            raise ConfigError(f"--core {name}: {in_words(error)}") from error
-    else:
-        try:
-            module = importlib.import_module(place)
-        except ImportError as error:
-            raise ConfigError(f"--core {name}: {error}") from error
-    if not callable(core := getattr(module, wanted, None)):
-        raise ConfigError(f"--core {name}: there is no class {wanted} in {place}")
+    core, wanted = load_class("--core", name), name.rpartition(":")[2]
     parts = getattr(core, "parts", NODE_PARTS)
     if not isinstance(parts, frozenset | set | tuple | list):
         raise ConfigError(f"--core {name}: `parts` must be a class attribute, a frozenset of Part")
     if problem := _missing(core):
         raise ConfigError(f"--core {name}: {wanted} {problem}; {CONTRACT_PAGE}")
     return cast("CoreMaker", core if NODE_PARTS.issubset(parts) else AdaptedMaker(core))
+
+
+def load_class(flag: str, name: str) -> Any:
+    """Load the ``FILE.py:CLASS`` or ``package.module:CLASS`` that a flag names. Raises ConfigError."""
+    place, _, wanted = name.rpartition(":")
+    if not place or not wanted:
+        raise ConfigError(f"{flag} {name}: use FILE.py:CLASS")
+    if place.endswith(".py"):
+        if not Path(place).is_file():
+            raise ConfigError(f"{flag} {name}: there is no file {place}")
+        try:
+            module = _run_file(Path(place).absolute())
+        except Exception as error:
+            raise ConfigError(f"{flag} {name}: {in_words(error)}") from error
+    else:
+        try:
+            module = importlib.import_module(place)
+        except ImportError as error:
+            raise ConfigError(f"{flag} {name}: {error}") from error
+    if not callable(found := getattr(module, wanted, None)):
+        raise ConfigError(f"{flag} {name}: there is no class {wanted} in {place}")
+    return found
+
+
+def load_instance(flag: str, name: str) -> Any:
+    """Load a class as ``load_class`` does, and call it without arguments. Raises ConfigError."""
+    found = load_class(flag, name)
+    try:
+        return found()
+    except Exception as error:
+        raise ConfigError(f"{flag} {name}: {in_words(error)}") from error
+
+
+def absolute(name: str) -> str:
+    """Return the name of a class in a form that is valid in any directory."""
+    place, _, wanted = name.rpartition(":")
+    return f"{Path(place).absolute()}:{wanted}" if place.endswith(".py") else name
 
 
 def _missing(core: object) -> str:
@@ -75,7 +96,7 @@ def _run_file(path: Path) -> ModuleType:
     module.__file__ = str(path)
     sys.modules.setdefault(path.stem, module)  # dataclasses look up string annotations there
     try:
-        exec(compile(source, str(path), "exec", dont_inherit=True), vars(module))  # noqa: S102 (running the file is the purpose of --core)
+        exec(compile(source, str(path), "exec", dont_inherit=True), vars(module))  # noqa: S102 (running the file is the purpose)
     finally:
         if sys.modules[path.stem] is module:
             del sys.modules[path.stem]

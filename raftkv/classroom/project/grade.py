@@ -17,12 +17,13 @@ from raftkv.lab.chaos.maelstrom.node import parse_command
 from raftkv.lab.chaos.maelstrom.run import TIMEOUT_SECONDS, new_record, record_run, watched
 from raftkv.lab.chaos.options import RunOptions
 from raftkv.lab.chaos.record import Record, RunVerdict
-from raftkv.lab.chaos.report.report import JUNIT, PAGE, junit_suite
+from raftkv.lab.chaos.report.report import JUNIT, PAGE
 from raftkv.lab.chaos.report.run_dir import make_run_directory
 from raftkv.lab.chaos.runner import verdict_of
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.cluster.watchdog import Watchdog
+from raftkv.lab.junit import Case, suite
 
 RESULTS = "results.json"
 
@@ -139,4 +140,4 @@ def _junit(results: Sequence[Result]) -> bytes:
         (f"stage {one.stage}: {one.title}", kinds[one.status], f"{one.observed}\n{one.cause}".strip())
         for one in results
     ]
-    return junit_suite("raft project", sum(one.seconds for one in results), cases)
+    return suite("raft project", sum(one.seconds for one in results), [Case(*one) for one in cases])

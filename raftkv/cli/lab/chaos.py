@@ -20,7 +20,7 @@ from raftkv.lab.chaos.analysis.coverage import MIN_OPS
 from raftkv.lab.chaos.clients.credentials import Security
 from raftkv.lab.chaos.failover import FailoverTimes, measure_failover
 from raftkv.lab.chaos.maelstrom import run as maelstrom
-from raftkv.lab.chaos.options import RunOptions, execute
+from raftkv.lab.chaos.options import RunOptions, execute, is_custom
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report.report_data import repeat_command
 from raftkv.lab.chaos.report.run_dir import DIAGRAM, finding_object, make_run_directory, new_run_directory
@@ -28,11 +28,14 @@ from raftkv.lab.chaos.runner import Progress
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.workloads.port import Finding
+from raftkv.lab.workloads.record import operation_text
 from raftkv.server.main import loop_factory
 
 MAX_FINDING_CHARS = 2000
 """The text of a finding is truncated to this many characters."""
 
+MAX_REFUSED = 3
+"""Operations that are printed of those that could not be linearized. The report has the others."""
 
 T = TypeVar("T")
 
@@ -95,15 +98,23 @@ def _ignore_handshake_errors(loop: asyncio.AbstractEventLoop, context: dict[str,
 
 def _run(arguments: argparse.Namespace) -> int:
     out = new_run_directory() if arguments.out is None else Path(arguments.out)
-    is_lin_kv = arguments.node is not None and arguments.workload == "mixed"
-    workload = "lin-kv" if is_lin_kv else arguments.workload
-    order = _order(arguments, workload, arguments.faults, parse_seconds(arguments.time), out)
+    order = _order(arguments, _workload(arguments), arguments.faults, parse_seconds(arguments.time), out)
     check_junit_path(arguments.junit)
-    record = run_with_cleanup(_execute(order, arguments))
+    record = run_with_cleanup(_execute(order._replace(model=arguments.model), arguments))
     _print_run(record, order.out, as_json=arguments.json)
     if arguments.junit:
         shutil.copyfile(order.out / "junit.xml", arguments.junit)
     return EXITS[record.verdict]
+
+
+def _workload(arguments: argparse.Namespace) -> str:
+    """Return the workload. The default, ``mixed``, needs etcd's API, so other systems get their own."""
+    workload: str = arguments.workload
+    if workload == "mixed" and arguments.node is not None:
+        return "lin-kv"
+    if workload == "mixed" and is_custom(arguments.system):
+        return "custom" if arguments.model else "register"
+    return workload
 
 
 def check_junit_path(path: str | None) -> None:
@@ -120,6 +131,8 @@ def _execute(order: RunOptions, arguments: argparse.Namespace) -> Coroutine[Any,
             raise ConfigError("--timeout applies only to --node")
         return execute(order, _print_progress)
     defaults = {"system": "raftkv", "through": "http", "tls": False, "auth": False, "core": ""}
+    if order.model:
+        raise ConfigError("--model cannot be combined with --node")
     for name, default in defaults.items():
         if getattr(arguments, name) != default:
             raise ConfigError(f"--{name} cannot be combined with --node")
@@ -300,6 +313,8 @@ def verdict_lines(record: Record, directory: Path) -> Iterator[str]:
 def _finding_lines(finding: Finding) -> Iterator[str]:
     verdict = finding.verdict
     yield f"  {finding.model}: {verdict.validity.value}: {verdict.reason[:MAX_FINDING_CHARS]}"
+    for operation in verdict.refused[:MAX_REFUSED]:
+        yield f"    could not be placed: {operation_text(operation)[:MAX_FINDING_CHARS]}"
     for anomaly in verdict.anomalies:
         if anomaly.text != verdict.reason:
             yield f"    {anomaly.name}: {anomaly.text[:MAX_FINDING_CHARS]}"

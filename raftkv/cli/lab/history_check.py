@@ -2,50 +2,114 @@
 
 import argparse
 import json
+import os
 import sys
 import time
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_verdict
 from raftkv.errors import ConfigError
-from raftkv.lab.checkers import Anomaly, HistoryError, KvAppend, Operation, Outcome, Validity, Verdict
+from raftkv.lab import junit
+from raftkv.lab.checkers import (
+    MODELS,
+    Anomaly,
+    HistoryError,
+    KvAppend,
+    Model,
+    Operation,
+    Outcome,
+    Validity,
+    Verdict,
+)
+from raftkv.lab.checkers.formats.records import LIST_APPEND
 from raftkv.lab.checkers.formats.sources import find_histories, read_text, to_text
 from raftkv.lab.checkers.history import NamedProcess
+from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.registry import WITH_INITIAL, named_model, report_text
 from raftkv.lab.checkers.report import Given, Report
 from raftkv.lab.checkers.values import show_name
+from raftkv.lab.picture import page
 from raftkv.server.runtime.gc import gc_suspended
 
-_WRITES = ("write", "put", "append")
+_WRITES = ("write", "put", "append", "acquire", "release")
+_HISTORY_SUFFIXES = (".edn", ".json", ".jsonl", ".log", ".txt", ".gz")
+"""A report never gets such a name: `--html *.edn` would overwrite the first history."""
+
 _STDIN = "-"
+
+
+class _Result(NamedTuple):
+    """The outcome for one file: its exit code, its JUnit case, and its part of the HTML page."""
+
+    code: Exit
+    case: junit.Case
+    html: str
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Check each file, continue after one that cannot be read, and return the worst exit code."""
-    if arguments.model is not None:
-        _given(arguments, arguments.model)  # reject an invalid --initial once, not for each file
-    codes = []
-    for word in arguments.files:
-        try:
-            is_directory = word != _STDIN and Path(word).is_dir()
-            files = list(map(str, find_histories(Path(word), arguments.model))) if is_directory else [word]
-        except (HistoryError, OSError) as error:
-            codes.append(_refuse(word, error, as_json=arguments.json))
-        else:
-            codes += [_check_file(file, arguments) for file in files]
-    return max(codes)
+    start, custom, model = time.process_time(), None, arguments.model
+    if model is not None and model not in MODELS:
+        from raftkv.lab.model_loader import model_named  # slow to import
+
+        custom, model = model_named(model), CUSTOM
+    if model is not None:
+        _given(arguments, model, custom)  # reject an invalid flag once, not for each file
+    inputs = [found for word in arguments.files for found in _inputs(word, model)]
+    _check_outputs(arguments, [file for file, _ in inputs])
+    results = [
+        _refuse(file, error, as_json=arguments.json) if error else _check_file(file, model, custom, arguments)
+        for file, error in inputs
+    ]
+    if arguments.html:
+        Path(arguments.html).write_text(page.page([one.html for one in results]), encoding="ascii")
+    if arguments.junit:
+        seconds = round(time.process_time() - start, 3)
+        cases = [one.case for one in results]
+        Path(arguments.junit).write_bytes(junit.suite("history check", seconds, cases))
+    return max(one.code for one in results)
 
 
-def _given(arguments: argparse.Namespace, model: str) -> Given:
+def _inputs(word: str, model: str | None) -> list[tuple[str, Exception | None]]:
+    """Return the files that an argument names, or the argument with the reason why it names none."""
+    try:
+        if word != _STDIN and Path(word).is_dir():
+            return [(str(file), None) for file in find_histories(Path(word), model)]
+    except (HistoryError, OSError) as error:
+        return [(word, error)]
+    return [(word, None)]
+
+
+def _check_outputs(arguments: argparse.Namespace, inputs: list[str]) -> None:
+    """Refuse, before any check runs, a report that cannot be written or would overwrite an input."""
+    in_use = {os.path.realpath(file) for file in (*inputs, (arguments.model or "").rpartition(":")[0])}
+    for flag, name in (("--html", arguments.html), ("--junit", arguments.junit)):
+        if not name:
+            continue
+        path = Path(os.path.realpath(name))
+        if path.is_dir() or not path.parent.is_dir():
+            raise ConfigError(f"{flag} {name}: give a file in a directory that exists")
+        if str(path) in in_use or path.suffix in _HISTORY_SUFFIXES:
+            raise ConfigError(f"{flag} {name}: that could overwrite another input or report; rename it")
+        in_use.add(str(path))
+
+
+def _given(arguments: argparse.Namespace, model: str, custom: Model | None) -> Given:
+    header = {} if arguments.initial is None else {"initial": _initial(arguments.initial, model)}
+    if arguments.consistency is not None:
+        if model != LIST_APPEND:
+            raise ConfigError(f"--consistency applies only to {LIST_APPEND}, not to {model}")
+        header["consistency"] = arguments.consistency
     return Given(
         arguments.max_steps,
-        {} if arguments.initial is None else {"initial": _initial(arguments.initial, model)},
+        header,
         ignore_null_reads=arguments.null_reads == "ignore",
         ignore_failed_cas=arguments.failed_cas == "ignore",
         order=arguments.order,
         suggest_flags=True,
+        custom=custom,
     )
 
 
@@ -63,32 +127,33 @@ def _initial(text: str, model: str) -> Any:
         return text
 
 
-def _check_file(file: str, arguments: argparse.Namespace) -> Exit:
+def _check_file(file: str, model: str | None, custom: Model | None, arguments: argparse.Namespace) -> _Result:
     start = time.process_time()
     name = "stdin" if file == _STDIN else file
     try:
         with gc_suspended():  # a history has no reference cycles, and GC took a quarter of the time
             text = to_text(sys.stdin.buffer.read(), name) if file == _STDIN else read_text(Path(file))
-            model = arguments.model or named_model(text, name)
-            report = report_text(text, name, _given(arguments, model), model)
+            model = model or named_model(text, name)
+            report = report_text(text, name, _given(arguments, model, custom), model)
     except (HistoryError, ConfigError, OSError) as error:
         return _refuse(name, error, as_json=arguments.json)
     seconds = time.process_time() - start
-    if arguments.json:
-        print_verdict(_line(_as_object(name, report, seconds)))
-    else:
-        print_verdict(_printable("\n".join(_as_text(name, report, seconds))))
-    return Exit.OK if report.examined.verdict.validity is Validity.VALID else Exit.FAILED
+    words = _printable("\n".join(_as_text(name, report, seconds)))
+    print_verdict(_line(_as_object(name, report, seconds)) if arguments.json else words)
+    validity = report.examined.verdict.validity
+    result = {Validity.VALID: "", Validity.INVALID: "failure", Validity.UNKNOWN: "error"}[validity]
+    html = page.article(name, report) if arguments.html else ""
+    return _Result(Exit.FAILED if result else Exit.OK, junit.Case(name, result, words), html)
 
 
-def _refuse(file: str, error: Exception, *, as_json: bool) -> Exit:
+def _refuse(file: str, error: Exception, *, as_json: bool) -> _Result:
     cause = error.strerror if isinstance(error, OSError) else None
     reason = str(error) if isinstance(error, HistoryError) else f"{file}: {cause or error}"
     if as_json:
         print_verdict(_line({"file": file, "error": reason}))
     else:
         print(_printable(f"raftkv: {reason}"), file=sys.stderr)
-    return Exit.USAGE
+    return _Result(Exit.USAGE, junit.Case(file, "error", reason), page.refusal(file, reason))
 
 
 def _printable(text: str) -> str:

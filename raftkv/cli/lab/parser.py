@@ -5,8 +5,19 @@ from typing import Any
 
 from raftkv.cli.args import JSON, Later, Parser, nested, parent, positive, subcommand
 
+
+class _OrClass(tuple[str, ...]):
+    """Choices that also accept ``FILE.py:CLASS``."""
+
+    __slots__ = ()
+
+    def __contains__(self, value: object) -> bool:
+        return super().__contains__(value) or ":" in str(value) or str(value).endswith(".py")
+
+
+_SYSTEMS = ("raftkv", "etcd", "external")
 _MODELS = (
-    *("cas-register", "kv-append", "mvcc-kv", "list-append", "bank", "set", "counter"),
+    *("cas-register", "kv-append", "mvcc-kv", "mutex", "list-append", "bank", "set", "counter"),
     *("watch", "lease", "lock", "election"),
 )
 """The checkers' model names, repeated here so that parsing does not import the checkers."""
@@ -112,7 +123,8 @@ def _add_chaos_run(chaos: Any) -> None:
     add("--time", default="60s", metavar="DURATION", help="how long the workload runs (default: 60s)")
     add("--out", metavar="DIR", help="a new directory for the results (default: chaos-run-N)")
     add("--junit", metavar="FILE", help="also write the JUnit report to this file")
-    _add_run_options(parser)
+    add("--model", default="", metavar="FILE.py:CLASS", help="your own checker model, for your own --system")
+    _add_run_options(parser, own_system=True)
 
 
 def _add_chaos_matrix(chaos: Any) -> None:
@@ -128,10 +140,11 @@ def _add_chaos_matrix(chaos: Any) -> None:
     _add_run_options(parser)
 
 
-def _add_run_options(parser: ArgumentParser) -> None:
+def _add_run_options(parser: ArgumentParser, *, own_system: bool = False) -> None:
     add = parser.add_argument
-    text = "system under test; external is a cluster already running at --endpoints (default: raftkv)"
-    add("--system", default="raftkv", choices=("raftkv", "etcd", "external"), help=text)
+    text = "system under test; external is a cluster already running at --endpoints"
+    text += f"{', and FILE.py:CLASS is your own' if own_system else ''} (default: raftkv)"
+    add("--system", default="raftkv", choices=_OrClass(_SYSTEMS) if own_system else _SYSTEMS, help=text)
     add(
         "--endpoints",
         action="append",
@@ -182,7 +195,12 @@ def history_check_parser(history: Parser) -> Parser:
     parser = type(history)(prog=f"{history.prog} check", description=description, parents=[JSON])
     parser.set_defaults(run=Later("lab.history_check.run"))
     add = parser.add_argument
-    add("--model", choices=_MODELS, help="the model to check against (default: the one in the file's header)")
+    text = "the model to check against, or your own as FILE.py:CLASS (default: the one in the file's header)"
+    add("--model", choices=_OrClass(_MODELS), help=text)
+    text = "the guarantee that list-append checks (default: the header's, or strict-serializable)"
+    add("--consistency", choices=("strict-serializable", "serializable"), help=text)
+    add("--html", metavar="FILE", help="draw the histories, and why they are invalid, on this HTML page")
+    add("--junit", metavar="FILE", help="also write a JUnit report, with a test case for each history")
     text = "search steps per file, after which the verdict is unknown (default: 2000000 + 50 per operation)"
     add("--max-steps", type=positive, metavar="N", help=text)
     text = "initial value for cas-register, kv-append and counter (default: the header's, or no value)"

@@ -14,6 +14,7 @@ from raftkv.lab.chaos.runner import INCOMPLETE_CHANGE_LOG, judge
 from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
 from raftkv.lab.checkers.formats.reader import read_history
 from raftkv.lab.checkers.history import HistoryError, Operation
+from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
 from raftkv.lab.checkers.registry import MODELS, examine_file
@@ -58,8 +59,13 @@ def _thresholds(facts: Mapping[str, Any], min_ops: int | None) -> Thresholds:
     kinds = tuple((str(name), str(group)) for name, group in facts.get("kinds", ()))
     threshold = min_ops or int(facts.get("min_ops", MIN_OPS))
     return Thresholds(
-        kinds, float(facts["time"]), threshold, recovery="min_ops" in facts, leaders="node" not in facts
+        kinds, float(facts["time"]), threshold, recovery="min_ops" in facts, leaders=_speaks_etcd(facts)
     )
+
+
+def _speaks_etcd(facts: Mapping[str, Any]) -> bool:
+    """Return whether the system was raftkv or etcd, whose roles and change log the harness can read."""
+    return "node" not in facts and "custom" not in facts
 
 
 def _findings_from_files(directory: RunDirectory, record: Record) -> list[Finding]:
@@ -67,13 +73,13 @@ def _findings_from_files(directory: RunDirectory, record: Record) -> list[Findin
     observed = sorted(
         directory.read_lines("changes.jsonl", change_log.from_line), key=lambda one: one.revision
     )
-    has_log = "node" not in record.facts
+    has_log = _speaks_etcd(record.facts)
     is_usable = has_log and INCOMPLETE_CHANGE_LOG not in record.reasons
     changes = change_log.complete_change_log(observed) if is_usable else None
     found = []
     for model, file in _histories(directory).items():
         examined = examine_file(file, model)
-        verdict = _timed(examined.verdict, times_of(file))
+        verdict = with_times(examined.verdict, times_of(file))
         if changes is not None and verdict.validity is Validity.VALID:
             verdict = _check_against_change_log(changes, model, file) or verdict
         found.append(Finding(model, verdict, examined.operations))
@@ -87,6 +93,7 @@ def _findings_from_files(directory: RunDirectory, record: Record) -> list[Findin
 def _histories(directory: RunDirectory) -> dict[str, Path]:
     """Return the history files by model. Raises ``HistoryError`` for an unknown model or a missing file."""
     files = directory.histories()
+    files.pop(CUSTOM, None)  # its recorded verdict is kept: a run directory must not choose code to execute
     for model, file in files.items():
         if model not in MODELS:
             raise HistoryError(str(file), f"no checker knows the model {model!r}")
@@ -158,7 +165,7 @@ def times_of(file: Path) -> list[float]:
     return times
 
 
-def _timed(verdict: Verdict, times: Sequence[float]) -> Verdict:
+def with_times(verdict: Verdict, times: Sequence[float]) -> Verdict:
     """Replace the event positions in a verdict's operations with times in seconds."""
 
     def timed(operations: tuple[Operation, ...]) -> tuple[Operation, ...]:

@@ -12,13 +12,14 @@ from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.chaos.analysis.coverage import MIN_OPS
 from raftkv.lab.chaos.clients.credentials import INSECURE, Security
 from raftkv.lab.chaos.cluster import Cluster
+from raftkv.lab.chaos.custom.run import CustomRun
 from raftkv.lab.chaos.record import Record
 from raftkv.lab.chaos.report.report import write_reports
 from raftkv.lab.chaos.report.run_dir import make_run_directory, write_run_directory
 from raftkv.lab.chaos.runner import Clock, Components, Progress, Run, Settings
 from raftkv.lab.chaos.schedule import Schedule
 from raftkv.lab.chaos.systems import make_system
-from raftkv.lab.core_loader import core_named
+from raftkv.lab.core_loader import absolute, core_named
 from raftkv.lab.workloads import make
 from raftkv.raft import Part
 
@@ -37,6 +38,7 @@ class RunOptions(NamedTuple):
 
     ``faults`` is all, none, or comma-separated groups. ``clients`` 0 chooses a number that suits the
     workload. ``core`` replaces raftkv's consensus core, as with ``raftkv serve --core``.
+    ``system`` may be a user's ``FILE.py:CLASS``, and then ``model`` may be one too.
     """
 
     system: str
@@ -52,10 +54,11 @@ class RunOptions(NamedTuple):
     security: Security = INSECURE
     core: str = ""
     min_ops: int = MIN_OPS
+    model: str = ""
 
     def command(self) -> list[str]:
         """Return the command that repeats the run, from any directory. It leaves out ``--out``."""
-        words = ["raftkv", "chaos", "run", "--system", self.system, "--nodes", str(self.nodes)]
+        words = ["raftkv", "chaos", "run", "--system", absolute(self.system), "--nodes", str(self.nodes)]
         words += ["--workload", self.workload, "--faults", self.faults, "--time", f"{self.seconds:.12g}s"]
         words += ["--seed", str(self.seed)]
         if self.through != "http":
@@ -64,8 +67,9 @@ class RunOptions(NamedTuple):
             words += ["--clients", str(self.clients)]
         words += [f"--{name}" for name, enabled in self.security._asdict().items() if enabled]
         if self.core:
-            place, _, name = self.core.rpartition(":")
-            words += ["--core", f"{Path(place).absolute()}:{name}" if place.endswith(".py") else self.core]
+            words += ["--core", absolute(self.core)]
+        if self.model:
+            words += ["--model", absolute(self.model)]
         if self.min_ops != MIN_OPS:
             words += ["--min-ops", str(self.min_ops)]
         for endpoint in self.endpoints:
@@ -91,7 +95,26 @@ async def execute(options: RunOptions, on_progress: Callable[[Progress], None]) 
     return record
 
 
+def is_custom(system: str) -> bool:
+    """Return whether ``--system`` names a user's class, or tries to."""
+    return ":" in system or system.endswith(".py")
+
+
 def _prepare(options: RunOptions, record: Record, on_progress: Callable[[Progress], None]) -> Run:
+    if is_custom(options.system):
+        if options.core or any(options.security) or options.through != "http":
+            raise ConfigError("--core, --tls, --auth and --through do not apply to your own --system")
+        settings = Settings(options.seconds, options.seed, options.clients, min_ops=options.min_ops)
+        return CustomRun(
+            options.system,
+            options.model,
+            directory=options.out,
+            settings=settings,
+            record=record,
+            on_progress=on_progress,
+        )
+    if options.model:
+        raise ConfigError("--model needs your own system: --system FILE.py:CLASS")
     clock = Clock()
     system = make_system(
         options.system,

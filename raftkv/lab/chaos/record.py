@@ -6,6 +6,7 @@ from enum import StrEnum
 from typing import Any, NamedTuple
 
 from raftkv.lab.chaos.system import FaultRecord, NodeState
+from raftkv.lab.checkers.report import Report
 from raftkv.lab.workloads.port import Finding
 
 FORMAT = "raftkv-chaos/1"
@@ -88,3 +89,5 @@ class Record:
     reasons: list[str] = field(default_factory=list)
     verdict: RunVerdict = RunVerdict.ERROR
     error: str = ""
+    report: Report | None = None
+    """The check of the history of a user's system, kept for the report's picture."""

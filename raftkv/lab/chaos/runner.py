@@ -27,6 +27,7 @@ from raftkv.lab.chaos.clients.workers import Workers, port_factory
 from raftkv.lab.chaos.errors import ChaosError
 from raftkv.lab.chaos.record import Record, RunVerdict, Sample
 from raftkv.lab.chaos.system import FaultRecord, System
+from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.registry import MODELS
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.port import Finding, Truth, Workload
@@ -378,7 +379,7 @@ def judge(record: Record, thresholds: Thresholds, logs: Iterable[Path] = ()) -> 
 
 def unchecked(findings: Sequence[Finding]) -> list[str]:
     """Return a reason for each empty history, which would be valid whatever the system did."""
-    of_histories = [one for one in findings if one.model in (*MODELS, "echo")]
+    of_histories = [one for one in findings if one.model in (*MODELS, "echo", CUSTOM)]
     if not of_histories:
         return ["no client history was checked"]
     return [f"{one.model}: there was nothing to check" for one in of_histories if not one.operations]

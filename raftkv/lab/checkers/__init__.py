@@ -37,7 +37,8 @@ from raftkv.lab.checkers.formats.runs_jsonl import (
 )
 from raftkv.lab.checkers.history import HistoryError, Operation, Outcome
 from raftkv.lab.checkers.linearizability.check import MAX_STEPS, check
-from raftkv.lab.checkers.linearizability.models import REFUSED, CasRegister, KvAppend, Model
+from raftkv.lab.checkers.linearizability.custom import UNKNOWN
+from raftkv.lab.checkers.linearizability.models import REFUSED, CasRegister, KvAppend, Model, Mutex
 from raftkv.lab.checkers.linearizability.mvcc_kv import Kv, MvccKv
 from raftkv.lab.checkers.registry import MODELS, examine_file
 from raftkv.lab.checkers.report import Examined
@@ -49,6 +50,7 @@ __all__ = [
     "MAX_STEPS",
     "MODELS",
     "REFUSED",
+    "UNKNOWN",
     "Anomaly",
     "CasRegister",
     "Change",
@@ -60,6 +62,7 @@ __all__ = [
     "LeaseRun",
     "LockRun",
     "Model",
+    "Mutex",
     "MvccKv",
     "Operation",
     "Outcome",

@@ -4,15 +4,19 @@ import re
 from collections.abc import Hashable, Iterator, Mapping
 from typing import Any
 
+from raftkv.lab.checkers.elle.list_append import SERIALIZABLE
 from raftkv.lab.checkers.formats.event_log import EventLog
 from raftkv.lab.checkers.formats.records import BANK, COUNTER, LIST_APPEND, SET, Records
 from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.values import show
 
 _PROPERTIES = {
     "cas-register": "each register should be linearizable",
     "kv-append": "each key should be linearizable",
     "mvcc-kv": "the store should be linearizable, and no other client changed it",
+    "mutex": "each lock should be linearizable; it starts free, and any process may release it",
+    CUSTOM: "each key should be linearizable under the given model, from its initial state",
     LIST_APPEND: "transactions should be strictly serializable",
     BANK: "each read should show the same accounts and total; single transfers are not traced",
     SET: "the set should be linearizable, not only eventually consistent",
@@ -24,7 +28,12 @@ _NOT_FOUND = re.compile(r"not.?found|not.exist", re.IGNORECASE)
 
 def of_model(model: str, header: Mapping[str, Any], *, ignore_nulls: bool) -> Iterator[str]:
     """Yield the property that is checked, the initial state and the meaning of null."""
-    yield _PROPERTIES[model]
+    if model == LIST_APPEND and header.get("consistency") == SERIALIZABLE:
+        yield "transactions should be serializable, in any order: real time and process order do not matter"
+    else:
+        yield _PROPERTIES[model]
+    if model in ("mutex", CUSTOM):
+        return
     yield _initial_state(model, header)
     if ignore_nulls and model not in (LIST_APPEND, "mvcc-kv"):
         yield "a read of null observed nothing, and is skipped (--null-reads ignore)"
@@ -96,7 +105,7 @@ def gaps(log: EventLog, records: Records, model: str) -> Iterator[str]:
     last_read: dict[Hashable, float] = {}
     writes: list[tuple[Hashable, float]] = []
     for key, operation in zip(records.keys, records.operations, strict=True):
-        if operation.outcome is not Outcome.OK or model in (BANK, "mvcc-kv"):
+        if operation.outcome is not Outcome.OK or model in (BANK, "mvcc-kv", "mutex", CUSTOM):
             continue
         for name, on, *_ in operation.input[1] if model == LIST_APPEND else [(operation.input[0], key)]:
             if name in ("read", "get", "r", "cas"):

@@ -9,12 +9,20 @@ from typing import Any
 from raftkv.lab.checkers import assumptions
 from raftkv.lab.checkers.bank import check_bank
 from raftkv.lab.checkers.counter import check_counter
-from raftkv.lab.checkers.elle.list_append import check_list_append, is_serializable
+from raftkv.lab.checkers.elle.list_append import (
+    SERIALIZABLE,
+    STRICT,
+    check_list_append,
+    is_serializable,
+    without_real_time,
+)
 from raftkv.lab.checkers.formats.event_log import EventLog, Order, read_events
 from raftkv.lab.checkers.formats.reader import is_null_read, make_model, read_operations
 from raftkv.lab.checkers.formats.records import BANK, COUNTER, LIST_APPEND, SET, Records
 from raftkv.lab.checkers.history import HistoryError, Operation, Outcome
 from raftkv.lab.checkers.linearizability.check import MAX_STEPS, check
+from raftkv.lab.checkers.linearizability.custom import CUSTOM
+from raftkv.lab.checkers.linearizability.models import Mutex
 from raftkv.lab.checkers.report import NOTHING_TO_CHECK, Examined, Given, Report, count_outcomes
 from raftkv.lab.checkers.sets import check_set, count_set
 from raftkv.lab.checkers.values import show, show_name
@@ -43,10 +51,10 @@ def report_events(text: str, name: str, given: Given, model: str) -> Report:
         verdicts = f"the history is {validity.value} in line order and {timed.value} by {log.clock}"
         advice = "give --order lines or --order time to say which is right"
         raise HistoryError(log.disorder.place, f"{log.disorder.reason}; {verdicts}; {advice}")
-    if validity is Validity.INVALID:
+    if validity is Validity.INVALID and model != CUSTOM:
         flags = _lenient_flags(readings, model, given, name) if given.suggest_flags else ()
         notes = [*flags, *_type_mismatch(checked, examined.verdict)]
-    return Report(model, examined, count_outcomes(checked.operations), assumed, notes)
+    return Report(model, examined, count_outcomes(checked.operations), assumed, notes, checked.operations)
 
 
 def _real_time_orders(log: EventLog, model: str, order: Order | None) -> tuple[list[Records], str]:
@@ -94,7 +102,8 @@ def _examine(records: Records, model: str, given: Given, name: str) -> Examined:
     succeeded = [one for one in records.operations if one.outcome is Outcome.OK]
     # Jepsen calls a counter workload that only adds valid, and so does ``check_counter``.
     only_adds = model == COUNTER and all(one.input[0] == "add" for one in records.operations)
-    observed = bool(succeeded) if only_adds else any(map(assumptions.is_observation, succeeded))
+    all_count = only_adds or model in (Mutex.name, CUSTOM)
+    observed = bool(succeeded) if all_count else any(map(assumptions.is_observation, succeeded))
     if verdict.validity is Validity.VALID and not observed:
         missing = "read" if succeeded else "operation"
         verdict = Verdict(Validity.UNKNOWN, verdict.steps, f"{NOTHING_TO_CHECK}: no {missing} succeeded")
@@ -106,9 +115,7 @@ def _check(records: Records, model: str, given: Given, place: str) -> tuple[Verd
     """Return the verdict and the model's own facts. ``place`` is that of the header."""
     operations, header, _ = records
     if model == LIST_APPEND:
-        verdict = check_list_append(operations)
-        strict = verdict.validity is Validity.VALID
-        return verdict, {"serializable": is_serializable(verdict.anomalies), "strict_serializable": strict}
+        return _check_transactions(operations, header.get("consistency", STRICT), place)
     if model == BANK:
         check_one = partial(
             check_bank,
@@ -126,7 +133,19 @@ def _check(records: Records, model: str, given: Given, place: str) -> tuple[Verd
         initial = _field(header, "initial", int, place) or 0
         return _check_each(records, partial(check_counter, initial=initial)), {}
     max_steps = given.max_steps or MAX_STEPS + STEPS_PER_OPERATION * len(operations)
-    return check(operations, make_model(model, header, operations, place), max_steps=max_steps), {}
+    specification = given.custom or make_model(model, header, operations, place)
+    return check(operations, specification, max_steps=max_steps), {}
+
+
+def _check_transactions(
+    operations: list[Operation], consistency: Any, place: str
+) -> tuple[Verdict, Mapping[str, Any]]:
+    if consistency not in (STRICT, SERIALIZABLE):
+        raise HistoryError(place, f"consistency must be {STRICT} or {SERIALIZABLE}, not {show(consistency)}")
+    verdict = check_list_append(operations)
+    strict = verdict.validity is Validity.VALID
+    facts = {"serializable": is_serializable(verdict.anomalies), "strict_serializable": strict}
+    return (verdict if consistency == STRICT else without_real_time(verdict)), facts
 
 
 def _field(header: Mapping[str, Any], name: str, kind: type, place: str) -> Any:

@@ -14,7 +14,8 @@ from raftkv.lab.checkers.formats.records import BANK, COUNTER, LIST_APPEND, SET
 from raftkv.lab.checkers.formats.runs_jsonl import read_elections, read_leases, read_locks, read_watches
 from raftkv.lab.checkers.formats.sources import read_text
 from raftkv.lab.checkers.history import HistoryError
-from raftkv.lab.checkers.linearizability.models import CasRegister, KvAppend
+from raftkv.lab.checkers.linearizability.custom import CUSTOM
+from raftkv.lab.checkers.linearizability.models import CasRegister, KvAppend, Mutex
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
 from raftkv.lab.checkers.report import NOTHING_TO_CHECK, Counts, Examined, Given, Report, count_outcomes
 from raftkv.lab.checkers.values import show
@@ -78,7 +79,16 @@ def _report_elections(text: str, name: str, _given: Given) -> Report:
 _REPORTS: dict[str, Callable[[str, str, Given], Report]] = {
     **{
         model: partial(report_events, model=model)
-        for model in (CasRegister.name, KvAppend.name, MvccKv.name, LIST_APPEND, BANK, SET, COUNTER)
+        for model in (
+            CasRegister.name,
+            KvAppend.name,
+            MvccKv.name,
+            Mutex.name,
+            LIST_APPEND,
+            BANK,
+            SET,
+            COUNTER,
+        )
     },
     "watch": _report_watches,
     "lease": _report_leases,
@@ -90,6 +100,8 @@ _REPORTS: dict[str, Callable[[str, str, Given], Report]] = {
 def report_text(text: str, name: str, given: Given, model: str) -> Report:
     """Check the text of a file called ``name``. Raises ``HistoryError`` if the model cannot read it."""
     try:
+        if model == CUSTOM:
+            return report_events(text, name, given, model)
         return _REPORTS[model](text, name, given)
     except OverflowError:
         raise HistoryError(name, "a time or a duration is too large for a floating-point number") from None
@@ -106,6 +118,8 @@ def named_model(text: str, name: str) -> str:
     place, first = next(read_objects(text, name), (name, None)) if has_objects(text) else (name, None)
     if not isinstance(first, dict) or "format" not in first or "model" not in first:
         raise HistoryError(name, f"the file does not name its model; give --model ({', '.join(MODELS)})")
+    if first["model"] == CUSTOM:
+        raise HistoryError(name, "the history has a custom model; give --model FILE.py:CLASS")
     if not isinstance(first["model"], str) or first["model"] not in MODELS:
         raise HistoryError(place, f"there is no model {show(first['model'])}; there are {', '.join(MODELS)}")
     return first["model"]

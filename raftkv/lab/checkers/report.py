@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from raftkv.lab.checkers.formats.event_log import Order
 from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.linearizability.models import Model
 from raftkv.lab.checkers.verdict import Verdict
 
 NOTHING_TO_CHECK = "nothing to check"
@@ -24,6 +25,8 @@ class Given(NamedTuple):
     order: Order | None = None
     suggest_flags: bool = False
     """Check an invalid history again under each lenient reading, and note the one that accepts it."""
+    custom: Model | None = None
+    """The user's model, if the model's name is ``custom``."""
 
 
 class Examined(NamedTuple):
@@ -54,6 +57,8 @@ class Report(NamedTuple):
     counts: Counts
     assumptions: Sequence[str]
     notes: Sequence[str] = ()
+    history: Sequence[Operation] = ()
+    """The operations that were checked, for a picture."""
 
 
 def count_outcomes(operations: Iterable[Operation]) -> Counts:

@@ -90,6 +90,22 @@ class Process(NamedTuple):
         return max(0.0, now - ticks / os.sysconf("SC_CLK_TCK"))
 
 
+class ProcessGroup(Process):
+    """A process from ``start``, which leads a process group. Signals also reach its children."""
+
+    __slots__ = ()
+
+    def send(self, number: signal.Signals) -> bool:
+        """Send a signal to the group. Return False, and send nothing, if its leader has exited."""
+        if not self.is_alive():
+            return False
+        try:
+            os.killpg(self.pid, number)
+        except (ProcessLookupError, PermissionError):  # macOS reports a group of zombies as the latter
+            return False
+        return True
+
+
 def wait_until(condition: Callable[[], bool], seconds: float, interval: float = 0.02) -> bool:
     """Poll ``condition`` until it holds. Return False if it does not within ``seconds``."""
     deadline = time.monotonic() + seconds  # noqa: TID251  a command has no event loop

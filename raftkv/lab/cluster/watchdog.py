@@ -35,7 +35,7 @@ from typing import Any
 
 from raftkv.lab.cluster import launcher, processes
 from raftkv.lab.cluster.errors import LocalError
-from raftkv.lab.cluster.processes import Process
+from raftkv.lab.cluster.processes import Process, ProcessGroup
 
 CLUSTER = "cluster"
 """The subdirectory in which the watchdog looks for a local cluster to stop."""
@@ -150,7 +150,7 @@ def _start(request: dict[str, Any], started: list[Process]) -> dict[str, Any]:
 
 def _clean_up(started: Sequence[Process], directory: Path) -> None:
     for process in started:
-        process.send(signal.SIGKILL)
+        ProcessGroup(*process).send(signal.SIGKILL)
     for process in started:
         process.wait_gone(EXIT_SECONDS)
     if (directory / CLUSTER).exists():

@@ -57,7 +57,7 @@ class Thresholds(NamedTuple):
 
     ``recovery`` is False for a run that was recorded by a version whose clients stopped with the last fault.
     The last faults of such a run had no chance to be covered, so they only need to have had an effect.
-    ``leaders`` is False if the nodes do not reveal their roles, so that leader changes cannot be counted.
+    ``leaders`` is False if leader changes are not required: the system hides its roles, or elects no leader.
     """
 
     kinds: tuple[tuple[str, str], ...]

@@ -144,7 +144,7 @@ KINDS: tuple[Kind, ...] = (
     _harmless("clock-wrong", "clock", Capability.CLOCKS, lambda: disk_and_clock.WrongClock(targets.some)),
     _harmless("transfer-leader", "transfer", Capability.TRANSFER, maintenance.Transfer),
     _harmless("snapshot-forced", "snapshot", Capability.SNAPSHOTS, maintenance.Snapshot),
-    _harmless("compact", "compact", Capability.PROCESSES, maintenance.Compact),
+    _harmless("compact", "compact", Capability.SNAPSHOTS, maintenance.Compact),
 )
 
 GROUPS = tuple(dict.fromkeys(kind.group for kind in KINDS))

@@ -99,7 +99,7 @@ class Compact(_Periodic):
 
     kind = "compact"
     group = "compact"
-    needs = Capability.PROCESSES
+    needs = Capability.SNAPSHOTS
     what = "revisions compacted"
     detail = "history is compacted"
 

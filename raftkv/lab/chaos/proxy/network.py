@@ -48,9 +48,9 @@ class Network:
         """Start a proxy on port ``at`` for a node's client traffic."""
         self._add(Proxy(self, node, host, port, CLIENTS), node, at)
 
-    def add_peers_proxy(self, node: str, at: int, host: str, port: int) -> None:
-        """Start a proxy on port ``at`` for a node's peer traffic."""
-        self._add(Proxy(self, node, host, port, UNKNOWN), node, at)
+    def add_peers_proxy(self, node: str, at: int, host: str, port: int, *, announced: bool = True) -> None:
+        """Start a proxy on port ``at`` for a node's peer traffic. ``Proxy`` explains ``announced``."""
+        self._add(Proxy(self, node, host, port, UNKNOWN, announced=announced), node, at)
 
     def _add(self, proxy: Proxy, node: str, at: int) -> None:
         proxy.open(at)

@@ -38,14 +38,26 @@ class Proxy:
     ``source`` is the origin of all connections, or "" if each announces its own. While the node is not
     listening, neither is the proxy, so a client is refused and knows that nothing was sent. While a link is
     held, however, connections are accepted and hang, because a refusal would not cross the partition either.
+
+    Without ``announced``, the protocol is unknown, and only the opener's port identifies it.
     """
 
-    def __init__(self, topology: Topology, target: str, host: str, port: int, source: str = "") -> None:
+    def __init__(
+        self,
+        topology: Topology,
+        target: str,
+        host: str,
+        port: int,
+        source: str = "",
+        *,
+        announced: bool = True,
+    ) -> None:
         self.connections: set[Connection] = set()
         self._topology = topology
         self._target = target
         self._address = (host, port)
         self._source = source
+        self._announced = announced
         self._listener: Listener | None = None
         self._probe_task: asyncio.Task[None] | None = None
 
@@ -137,6 +149,8 @@ class Proxy:
         self.connections.add(connection)
         if self._source:
             connection.begin(self._source)
+        elif not self._announced:
+            connection.begin(self._topology.identify(0, port))
         return connection
 
     def _done(self, connection: Connection, over: "asyncio.Future[None]") -> None:

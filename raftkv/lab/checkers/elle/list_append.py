@@ -17,7 +17,14 @@ from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.values import show, show_name
 from raftkv.lab.checkers.verdict import Anomaly, Verdict, one_of_each
 
+STRICT, SERIALIZABLE = "strict-serializable", "serializable"
 _ORDER_ONLY = ("-process", "-realtime")
+
+
+class CycleAnomaly(Anomaly):
+    """A cycle of transactions. ``reasons[i]`` says why ``operations[i]`` must precede the next one."""
+
+    reasons: Sequence[str] = ()
 
 
 def check_list_append(history: Sequence[Operation]) -> Verdict:
@@ -43,6 +50,15 @@ def is_serializable(anomalies: Iterable[Anomaly]) -> bool:
     return all(one.name.endswith(_ORDER_ONLY) for one in anomalies)
 
 
+def without_real_time(verdict: Verdict) -> Verdict:
+    """Turn a verdict on strict serializability into one on serializability.
+
+    Every cycle of data dependencies alone is reported as such, so the other anomalies can be dropped.
+    """
+    kept = one_of_each((one for one in verdict.anomalies if not is_serializable([one])), verdict.steps)
+    return kept._replace(reason=f"not serializable: {kept.reason}") if kept.anomalies else kept
+
+
 def _explained(found: Transactions, cycle: Cycle) -> Anomaly:
     """Return a cycle as an anomaly with a sentence for each of its edges."""
     count = len(cycle.numbers)
@@ -51,7 +67,10 @@ def _explained(found: Transactions, cycle: Cycle) -> Anomaly:
         for place, edge in enumerate(cycle.edges)
     ]
     last = "so each must come before the next, and the last one before the first"
-    return anomaly(cycle.name, [*sentences, last], [found.operations[one] for one in cycle.numbers])
+    operations = [found.operations[one] for one in cycle.numbers]
+    explained = CycleAnomaly(*anomaly(cycle.name, [*sentences, last], operations))
+    explained.reasons = sentences
+    return explained
 
 
 def _sentence(found: Transactions, edge: Edge, source: str, target: str, number: int) -> str:

@@ -229,7 +229,7 @@ def _have_keys(log: EventLog) -> bool:
         match event.type, event.f, event.value:
             case _ if event.key is not None:
                 return False
-            case "invoke", "read" | "get", [_, None]:
+            case "invoke", "read" | "get" | "acquire", [_, None]:
                 return True
             case "invoke", "read" | "get", _:
                 return False

@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 from raftkv.lab.checkers.formats.event_log import MISSING, ClientEvent, EventLog
 from raftkv.lab.checkers.formats.history_jsonl import mvcc_request, mvcc_result
 from raftkv.lab.checkers.history import Event, HistoryError
+from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.values import WRONG, ShapeError, cause, frozen, sequence, show, whole
 
 Request = tuple[Any, ...]
@@ -29,6 +30,7 @@ def model_events(log: EventLog, events: Iterable[ClientEvent], model: str) -> It
     shapes = _SHAPES[model]
     invoked: dict[int, tuple[ClientEvent, Request]] = {}
     first_key = next((one.key for one in log.events if one.type == "invoke"), None)
+    failed_cas_compares = model != CUSTOM and (log.header or log.is_log)
     for event in events:
         shape = _shape_of(event, model, shapes)
         kind, request, output = event.type, (), None
@@ -40,10 +42,12 @@ def model_events(log: EventLog, events: Iterable[ClientEvent], model: str) -> It
             if event.process in invoked:  # if not, pairing refuses the event
                 invocation, request = invoked[event.process]
                 _check_completion(invocation, event)
+                if model != CUSTOM:
+                    _check_acknowledgement(invocation, event)
                 output = shape.result(request, event.value) if kind == "ok" else None
         except WRONG as error:
             raise HistoryError(event.place, cause(error, shape.expected)) from None
-        if kind == "fail" and event.f == "cas" and (log.header or log.is_log) and event.error in _MISMATCH:
+        if kind == "fail" and event.f == "cas" and failed_cas_compares and event.error in _MISMATCH:
             kind, output = "ok", False
         yield Event(event.place, event.process, kind, request, output, event.position)
 
@@ -52,6 +56,10 @@ def _shape_of(event: ClientEvent, model: str, shapes: dict[str | None, _Shape]) 
     if model == "mvcc-kv":
         if event.f is None:
             raise HistoryError(event.place, 'the field "op" is missing')
+        return shapes[None]
+    if model == CUSTOM:
+        if not isinstance(event.f, str):
+            raise HistoryError(event.place, 'the field "f" must name the operation')
         return shapes[None]
     if not isinstance(event.f, str | None) or event.f not in shapes:
         names = ", ".join(name for name in shapes if name)
@@ -69,8 +77,13 @@ def _check_completion(invocation: ClientEvent, event: ClientEvent) -> None:
         raise ShapeError(f"{show(event.f)} completes the {show(invocation.f)} invoked in line {line}")
     if event.key is not None and frozen(event.key) != frozen(invocation.key):
         raise ShapeError(f"key {show(event.key)} completes key {show(invocation.key)} of line {line}")
+
+
+def _check_acknowledgement(invocation: ClientEvent, event: ClientEvent) -> None:
+    """Refuse a successful write whose completion has another value than its invocation."""
     if event.type != "ok" or event.f not in ("write", "put", "cas"):
         return
+    line = invocation.place.rpartition(":")[2]
     acknowledges = event.value is MISSING or event.value is None or event.value is True
     if not (acknowledges or event.value in ("ok", "OK") or frozen(event.value) == frozen(invocation.value)):
         advice = 'an ok must repeat the value, and an operation that did not take effect has the type "fail"'
@@ -161,6 +174,16 @@ def _balances(value: Any) -> Any:
     return tuple(sorted(balances.items()))
 
 
+def _any_value(value: Any) -> Any:
+    return None if value is MISSING else frozen(value)
+
+
+def _lock_result(_request: Request, value: Any) -> None:
+    if value is False:
+        raise ShapeError('an ok has the value false; an attempt that was denied has the type "fail"')
+
+
+_LOCK = _Shape("no value", lambda event: (event.f, frozen(event.key)), _lock_result)
 _TXN = _Shape('a list of steps ["append", key, element] and ["r", key, list]', _txn, _txn_result)
 _ELEMENT = _Shape("an element", lambda event: ("add", frozen(_value(event.value))))
 _SHAPES: dict[str, dict[str | None, _Shape]] = {
@@ -179,6 +202,14 @@ _SHAPES: dict[str, dict[str | None, _Shape]] = {
             '["get", k], ["put", k, v], ["delete", k] or ["txn", k, revision, then, else], and its result',
             lambda event: mvcc_request(event.f),
             lambda request, value: mvcc_result(request, _value(value, "result")),
+        )
+    },
+    "mutex": {"acquire": _LOCK, "release": _LOCK},
+    CUSTOM: {
+        None: _Shape(
+            "a value",
+            lambda event: (event.f, frozen(event.key), _any_value(event.value)),
+            lambda _request, value: _any_value(value),
         )
     },
     "list-append": {"txn": _TXN, None: _TXN},

@@ -19,6 +19,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple, Protocol
 
 from raftkv.lab.checkers.history import HistoryError, Operation, Outcome
+from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.linearizability.models import Model
 from raftkv.lab.checkers.linearizability.mvcc_kv import Kv, MvccKv, done_requests, result_of, revision_of
 from raftkv.lab.checkers.values import ShapeError, boolean, frozen, sequence, show, whole
@@ -33,7 +34,7 @@ def check_header(header: dict[str, Any], model: str, place: str) -> None:
     """Raise ``HistoryError`` unless this is the header of a history of the model."""
     if header.get("format") != FORMAT:
         raise HistoryError(place, f'the first line must be a header with "format":"{FORMAT}"')
-    if header.get("model", model) != model:
+    if model not in (CUSTOM, header.get("model", model)):
         raise HistoryError(place, f"a history of {header['model']!r}, not of {model!r}")
 
 

@@ -10,7 +10,7 @@ from raftkv.lab.checkers.formats.event_shapes import model_events
 from raftkv.lab.checkers.formats.sources import read_text
 from raftkv.lab.checkers.formats.value_shapes import check_value_shapes
 from raftkv.lab.checkers.history import HistoryError, Operation, Outcome, pair_events
-from raftkv.lab.checkers.linearizability.models import CasRegister, KvAppend, Model
+from raftkv.lab.checkers.linearizability.models import CasRegister, KvAppend, Model, Mutex
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
 from raftkv.lab.checkers.values import frozen, show
 
@@ -25,7 +25,7 @@ class Recorded(NamedTuple):
 def read_history(path: Path, model: str) -> Recorded:
     """Read a history file. Its format (Jepsen's log, EDN or JSON) is detected from the content.
 
-    ``model`` is cas-register, kv-append or mvcc-kv. Raises ``HistoryError``, with file and line, for
+    ``model`` is cas-register, kv-append, mvcc-kv or mutex. Raises ``HistoryError``, with file and line, for
     malformed input, and ``OSError`` if the file cannot be read.
     """
     return parse_history(read_text(path), model, str(path))
@@ -101,6 +101,8 @@ def make_model(name: str, header: Mapping[str, Any], operations: Sequence[Operat
         if type(revision) is not int:
             raise HistoryError(place, f"initial_revision must be an integer, not {show(revision)}")
         return MvccKv(revision)
+    if name == Mutex.name:
+        return Mutex()
     if name == CasRegister.name:
         return CasRegister(frozen(header.get("initial")))
     initial = header.get("initial", "")

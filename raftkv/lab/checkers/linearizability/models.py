@@ -1,4 +1,4 @@
-"""Sequential models of a register and of a map of strings.
+"""Sequential models of a register, a map of strings and a mutex.
 
 A model defines how an operation changes a state, or that the state cannot produce the operation's response.
 States are immutable and hashable. ``mvcc_kv`` has the model of etcd's multi-version store.
@@ -139,3 +139,36 @@ class KvAppend:
     def sets(self, operation: Operation, observation: Operation) -> bool:
         """Return whether this is a put of a prefix of the string that was read."""
         return operation.input[0] == "put" and str(observation.output).startswith(operation.input[2])
+
+
+class Mutex:
+    """Independent locks, one per key, each free at first. As in Knossos, any process may release one.
+
+    Operations: ``("acquire", key)`` and ``("release", key)``. An attempt that was denied is a failure.
+    """
+
+    name = "mutex"
+    operations = ("acquire", "release")
+    initial = "free"
+
+    def step(self, state: str, operation: Operation) -> Hashable:
+        """Apply one operation to one lock."""
+        after = "held" if operation.input[0] == "acquire" else "free"
+        return REFUSED if after == state and operation.outcome is Outcome.OK else after
+
+    def observes(self, operation: Operation) -> bool:
+        """Return False: both operations change the state."""
+        return False
+
+    def part(self, operation: Operation) -> Hashable:
+        """Return the key: locks are independent."""
+        key: Hashable = operation.input[1]
+        return key
+
+    def leads_to(self, state: str, observation: Operation) -> bool:
+        """Return True: there are no observations to rule out."""
+        return True
+
+    def sets(self, operation: Operation, observation: Operation) -> bool:
+        """Return True: there are no observations to rule out."""
+        return True

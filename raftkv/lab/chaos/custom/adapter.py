@@ -1,0 +1,72 @@
+"""Loads a user's system class, validates it, and calls its methods without blocking the event loop."""
+
+import asyncio
+import inspect
+import shutil
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from pathlib import Path
+from typing import Any
+
+from raftkv.errors import ConfigError
+from raftkv.lab.chaos.custom import Node
+from raftkv.lab.chaos.errors import ChaosError
+from raftkv.lab.core_loader import in_words, load_instance
+
+_METHODS = {"command": ("node",), "perform": ("node", "f", "key", "value"), "role": ("node",)}
+
+
+class Adapter:
+    """An instance of the class that ``--system`` names. Raises ``ConfigError`` if it is incomplete."""
+
+    def __init__(self, name: str) -> None:
+        self.user = load_instance("--system", name)
+        self.name = name.rpartition(":")[2]
+        self.has_roles = hasattr(self.user, "role")
+        for method, parameters in _METHODS.items():
+            if method == "role" and not self.has_roles:
+                continue
+            try:
+                inspect.signature(getattr(self.user, method)).bind(*parameters)
+            except (AttributeError, TypeError):
+                signature = f"{method}(self, {', '.join(parameters)})"
+                raise ConfigError(f"--system {name}: {self.name} needs a method {signature}") from None
+
+    def command(self, node: Node) -> list[str]:
+        """Return a node's command line, with the program's full path. Raises ``ChaosError``."""
+        try:
+            words = self.user.command(node)
+        except Exception as error:
+            raise ChaosError(f"{self.name}.command failed: {in_words(error)}") from error
+        if not isinstance(words, list | tuple) or not words:
+            raise ChaosError(f"{self.name}.command must return a list of arguments, not {words!r}")
+        program, *arguments = map(str, words)
+        if (found := shutil.which(program)) is None:
+            raise ChaosError(
+                f"{self.name}.command: the program {program} was not found, or is not executable"
+            )
+        return [str(Path(found).absolute()), *arguments]
+
+
+async def call(method: Callable[..., Any], *arguments: Any, seconds: float) -> Any:
+    """Call a blocking or ``async`` method. Raises what it raises, and ``TimeoutError``.
+
+    A blocking method gets a daemon thread, so one that never returns cannot keep the run from ending.
+    """
+    future: Future[Any] = Future()
+
+    def work() -> None:
+        if future.set_running_or_notify_cancel():
+            try:
+                future.set_result(method(*arguments))
+            except (SystemExit, StopIteration) as error:  # an asyncio future cannot carry these
+                future.set_exception(RuntimeError(in_words(error)))
+            except Exception as error:  # noqa: BLE001  re-raised in the caller
+                future.set_exception(error)
+
+    async with asyncio.timeout(seconds):
+        if inspect.iscoroutinefunction(method):
+            return await method(*arguments)
+        threading.Thread(target=work, daemon=True).start()
+        return await asyncio.wrap_future(future)

@@ -1,0 +1,37 @@
+"""Writer for JUnit XML, which CI systems display."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+from xml.etree.ElementTree import Element, SubElement, tostring
+
+
+class Case(NamedTuple):
+    """One test case. ``result`` is failure, error, skipped, or "" for a pass."""
+
+    name: str
+    result: str
+    text: str
+
+
+def suite(name: str, seconds: float, cases: Sequence[Case]) -> bytes:
+    """Return a document with one test suite."""
+    root = Element("testsuite", name=printable(name), time=f"{seconds:g}", tests=str(len(cases)))
+    for total, result in (("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):
+        root.set(total, str(sum(case.result == result for case in cases)))
+    for case in cases:
+        element = SubElement(root, "testcase", classname=printable(name), name=printable(case.name))
+        if case.result:
+            text = printable(case.text)
+            SubElement(element, case.result, message=text[:200]).text = text
+    encoded: bytes = tostring(root, encoding="utf-8", xml_declaration=True)
+    return encoded
+
+
+def printable(text: str) -> str:
+    """Escape the characters that XML forbids: control characters, surrogates and non-characters."""
+    return "".join(
+        one
+        if one in "\n\t" or (one >= " " and not "\ud800" <= one <= "\udfff" and one < "\ufffe")
+        else f"\\u{ord(one):04x}"
+        for one in text
+    )

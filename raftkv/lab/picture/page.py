@@ -1,0 +1,172 @@
+"""The evidence for a verdict as HTML, and the page of ``history check --html``."""
+
+import base64
+import hashlib
+from collections.abc import Iterator, Sequence
+from math import inf
+
+from raftkv.lab.checkers.elle.list_append import CycleAnomaly
+from raftkv.lab.checkers.elle.transactions import describe_transaction
+from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.report import Report
+from raftkv.lab.checkers.verdict import Anomaly, Validity
+from raftkv.lab.picture.svg import BLUE, RED, box, figure, shortened, tag, text, width_of
+from raftkv.lab.picture.timeline import Timeline, end_of, label
+
+MAX_BARS = 1000
+"""Operations in one timeline. Of a longer history, those nearest to the violation are drawn."""
+
+CLOSE_UP_WIDTH = 1200
+"""Pixels into which the close-up of a violation should fit."""
+
+MAX_CLOSE_UP = 8
+"""Operations of the valid order, and refused ones, in the close-up."""
+
+MAX_TEXT_CHARS = 4000
+
+_STYLE = """
+:root { color-scheme: light dark; }
+body { margin: 12px 20px; font: 14px/1.4 system-ui, sans-serif; background: Canvas; color: CanvasText; }
+h1 { font-size: 18px; margin: 0; } h2 { font-size: 15px; margin: 10px 0 4px; } p { margin: 6px 0; }
+h1, p, li, pre { overflow-wrap: anywhere; } pre { white-space: pre-wrap; font-size: 12px; }
+header { padding: 6px 12px; border-left: 5px solid #d99a00; background: #8b949e22; }
+header.valid { border-color: #2a9148; } header.invalid, header.refused { border-color: #e5484d; }
+article { margin-bottom: 28px; } .scroll { overflow-x: auto; } summary { cursor: pointer; margin: 6px 0; }
+"""
+
+
+def page(articles: Sequence[str]) -> str:
+    """Return a self-contained page, in ASCII, whose policy forbids scripts and requests."""
+    digest = base64.b64encode(hashlib.sha256(_STYLE.encode()).digest()).decode()
+    return (
+        '<!DOCTYPE html>\n<html lang="en"><head><meta charset="utf-8">'
+        '<meta name="viewport" content="width=device-width, initial-scale=1">'
+        '<meta http-equiv="Content-Security-Policy" '
+        f"content=\"default-src 'none'; style-src 'sha256-{digest}'\">"
+        f"<title>History check</title><style>{_STYLE}</style></head>\n"
+        f"<body>{tag('main', *articles)}</body></html>\n"
+    )
+
+
+def refusal(name: str, reason: str) -> str:
+    """Return the part of the page for a file that could not be checked."""
+    return tag("article", tag("header", text("h1", f"{name}: refused"), text("p", reason), class_="refused"))
+
+
+def article(name: str, report: Report) -> str:
+    """Return the part of the page for one checked file."""
+    verdict = report.examined.verdict
+    counts = ", ".join(f"{count} {kind}" for kind, count in report.counts._asdict().items())
+    summary = "; ".join(filter(None, [verdict.reason, f"model {report.model}", counts]))
+    word = verdict.validity.value
+    return tag(
+        "article",
+        tag("header", text("h1", f"{name}: {word}"), text("p", summary), class_=word),
+        evidence(report),
+        *(text("p", f"Note: {note}") for note in report.notes),
+        text("h2", "Assumptions"),
+        tag("ul", *(text("li", one) for one in report.assumptions)),
+    )
+
+
+def evidence(report: Report) -> str:
+    """Return the pictures that show why a history is invalid, or else its operations."""
+    verdict = report.examined.verdict
+    if verdict.validity is not Validity.INVALID:
+        shown = report.history[:MAX_BARS]
+        title = f"Operations ({len(shown):,} of {len(report.history):,})"
+        return text("h2", title) + Timeline(shown, {}, ()).draw(title) if shown else ""
+    if verdict.anomalies:
+        return "".join(part for one in verdict.anomalies for part in _anomaly(one, report.history))
+    return "".join(_dead_end(report))
+
+
+def _dead_end(report: Report) -> Iterator[str]:
+    """Yield the end of the valid order, the operations that cannot follow it, and the rest of their key."""
+    verdict = report.examined.verdict
+    placed, refused = verdict.placed, verdict.refused[:MAX_CLOSE_UP]
+    order = {one: number for number, one in enumerate(placed, 1)}
+    history = report.history
+    if refused and report.model != "mvcc-kv":
+        history = [one for one in history if one.input[1] == refused[0].input[1]]
+    yield text(
+        "h2", "The operation that fits nowhere" if len(refused) == 1 else "Operations that fit nowhere"
+    )
+    for one in refused:
+        after = f"cannot follow {shortened(label(placed[-1]), 200)}" if placed else "has no valid place"
+        yield text("p", f"Process {one.process}: {shortened(label(one), 200)} {after}.")
+    yield _close_up(history, order, refused).draw("The end of the valid order, and what cannot follow it")
+    yield text(
+        "p",
+        "Time runs to the right, not to scale. A bar lasts from a call to its response. Blue: the longest "
+        "valid order found, with a numbered point where each operation takes effect. Red: cannot come next. "
+        "Grey: not ordered.",
+    )
+    yield _context(history, order, verdict.refused)
+
+
+def _close_up(
+    history: Sequence[Operation], order: dict[Operation, int], wrong: Sequence[Operation]
+) -> Timeline:
+    """Return as much of the order's end as fits the width, with the unordered operations of that period."""
+    placed, until = list(order), min(map(end_of, wrong), default=-inf)
+    for count in range(MAX_CLOSE_UP, 1, -1):
+        shown = [*placed[-count:], *wrong]
+        since = min((one.call for one in shown), default=inf)
+        others = [
+            one
+            for one in history
+            if since <= one.call <= until and one not in order and one.outcome is not Outcome.FAIL
+        ]
+        timeline = Timeline([*shown, *others[: count // 2]], order, wrong)
+        if timeline.width <= CLOSE_UP_WIDTH:
+            break
+    return timeline
+
+
+def _context(history: Sequence[Operation], order: dict[Operation, int], wrong: Sequence[Operation]) -> str:
+    """Return a collapsed timeline of the operations around the wrong ones."""
+    if not history or not wrong:
+        return ""
+    nearest = sorted(history, key=lambda one: abs(one.call - wrong[0].call))[:MAX_BARS]
+    title = f"The surrounding operations ({len(nearest):,} of {len(history):,})"
+    return tag("details", text("summary", title), Timeline(nearest, order, wrong).draw(title))
+
+
+def _anomaly(anomaly: Anomaly, history: Sequence[Operation]) -> Iterator[str]:
+    if isinstance(anomaly, CycleAnomaly):
+        yield text("h2", f"{anomaly.name}: each transaction must come before the next")
+        yield _cycle(anomaly)
+    else:
+        yield text("h2", anomaly.name)
+        if named := anomaly.operations[:MAX_BARS]:
+            yield Timeline(named, {}, named).draw(f"The operations of the anomaly {anomaly.name}")
+    yield text("pre", shortened(anomaly.text, MAX_TEXT_CHARS))
+    yield _context(history, {}, anomaly.operations)
+
+
+def _cycle(cycle: CycleAnomaly) -> str:
+    """Draw a column of transactions with an arrow for each dependency, the last one back to the top."""
+    left, pitch, height = 40, 72, 28
+    labels = [
+        shortened(f"T{number}  {describe_transaction(one)}", 150)
+        for number, one in enumerate(cycle.operations, 1)
+    ]
+    reasons = [shortened(one, 140) for one in cycle.reasons]
+    width = max(*map(width_of, labels), *(width_of(one) + 30 for one in reasons)) + 16
+    shapes = []
+    for number, (name, reason) in enumerate(zip(labels, reasons, strict=True)):
+        y = number * pitch + 4
+        line = f"M{left + 20},{y + height} V{y + pitch - 8}"
+        head = f"M{left + 20},{y + pitch} l-5,-9 h10 z"
+        if number == len(labels) - 1:
+            line = f"M{left + 20},{y + height} v32 H8 V18 H{left - 8}"
+            head = f"M{left},18 l-9,-5 v10 z"
+        shapes += [
+            box(left, y, width, height, BLUE),
+            text("text", name, x=left + 8, y=y + 18),
+            tag("path", d=line, fill="none", stroke=RED, stroke_width=2),
+            tag("path", d=head, fill=RED),
+            text("text", reason, x=left + 32, y=y + height + 24),
+        ]
+    return figure(f"The cycle {cycle.name}", left + width + 2, len(labels) * pitch, shapes)

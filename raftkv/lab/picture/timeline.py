@@ -1,0 +1,124 @@
+"""A timeline in the style of Porcupine: a row for each process and a bar for each operation.
+
+The horizontal axis keeps the order of events but not their distances, so that every label fits its bar.
+"""
+
+from collections.abc import Mapping, Sequence
+from math import inf
+
+from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.values import show, show_name
+from raftkv.lab.picture.svg import BLUE, GREY, RED, box, figure, shortened, tag, text, width_of
+
+ROW, BAR, STEP = 42, 22, 12
+"""Pixels: the height of a row and of a bar, and the least distance between two events."""
+
+MAX_LABEL_CHARS = 36
+_CALL, _POINT, _RETURN = range(3)
+
+
+def label(operation: Operation) -> str:
+    """Return an operation's request and result."""
+    name, *arguments = operation.input
+    answered = operation.outcome is Outcome.OK
+    if name == "txn" and len(arguments) == 1:
+        return f"txn {show(operation.output if answered else arguments[0])}"
+    request = " ".join(show_name(one) for one in operation.input if one is not None)
+    if not answered:
+        return f"{request} ({'failed' if operation.outcome is Outcome.FAIL else 'indeterminate'})"
+    has_result = operation.output is not None or name in ("read", "get")
+    return f"{request} → {show(operation.output)}" if has_result else request
+
+
+def end_of(operation: Operation) -> float:
+    """Return the time of the response, or infinity if there was none."""
+    return inf if operation.outcome is Outcome.UNKNOWN or operation.returned is None else operation.returned
+
+
+class Timeline:
+    """The layout of some operations. ``order`` numbers those in a valid order, and ``wrong`` are red."""
+
+    def __init__(
+        self, operations: Sequence[Operation], order: Mapping[Operation, int], wrong: Sequence[Operation]
+    ) -> None:
+        self._operations = sorted(dict.fromkeys(operations), key=lambda one: (one.process, one.call))
+        self._order = order
+        self._placed = sorted((one for one in self._operations if one in order), key=order.__getitem__)
+        self._wrong = wrong
+        self._rows: list[str] = []
+        self._y: dict[Operation, int] = {}
+        self._x: dict[tuple[int, Operation], int] = {}
+        self._assign_rows()
+        self._assign_columns()
+
+    @property
+    def width(self) -> int:
+        """The picture's width in pixels."""
+        return max(self._x.values(), default=0) + STEP
+
+    def _assign_rows(self) -> None:
+        """Give each process a row, and another after an indeterminate operation, whose bar never ends."""
+        previous = None
+        for one in self._operations:
+            if previous is None or previous.process != one.process or end_of(previous) > one.call:
+                self._rows.append(shortened(f"process {one.process}", 20))
+            self._y[one], previous = len(self._rows) * ROW - BAR - 2, one
+
+    def _assign_columns(self) -> None:
+        moments: list[tuple[float, int, int, Operation]] = []
+        for number, one in enumerate(self._operations):
+            moments += [(one.call, _CALL, number, one), (end_of(one), _RETURN, number, one)]
+        earliest = -inf
+        for number, one in enumerate(self._placed):
+            earliest = max(earliest, one.call)
+            moments.append((min(earliest, end_of(one)), _POINT, number, one))
+        x = max(map(width_of, self._rows), default=0)
+        for _, kind, _, one in sorted(moments):
+            x += STEP
+            if kind == _RETURN:
+                x = max(x, self._x.get((_CALL, one), x) + width_of(_short_label(one)) + STEP)
+            self._x[kind, one] = x
+
+    def draw(self, title: str) -> str:
+        """Return the picture."""
+        shapes = [text("text", name, x=0, y=row * ROW - 9) for row, name in enumerate(self._rows, 1)]
+        shapes += [*self._lines(), *map(self._bar, self._operations), *map(self._point, self._placed)]
+        return figure(title, self.width, len(self._rows) * ROW + 4, shapes)
+
+    def _bar(self, one: Operation) -> str:
+        left, y = self._x[_CALL, one], self._y[one]
+        kind = "wrong" if one in self._wrong else "placed" if one in self._order else "other"
+        color = {"wrong": RED, "placed": BLUE, "other": GREY}[kind]
+        is_open = end_of(one) == inf
+        outline = {"stroke_width": 1 + (kind == "wrong"), "stroke_dasharray": "4 3" if is_open else "none"}
+        times = f"called at {one.call}, {'never answered' if is_open else f'answered at {one.returned}'}"
+        return tag(
+            "g",
+            text("title", f"{shortened(label(one), 400)}; {times}"),
+            box(left, y, self._x[_RETURN, one] - left, BAR, color, **outline),
+            text("text", _short_label(one), x=left + 6, y=y + 15),
+            class_=kind,
+        )
+
+    def _point(self, one: Operation) -> str:
+        x, y = self._x[_POINT, one], self._y[one]
+        number = text("text", str(self._order[one]), x=x + 5, y=y - 4, font_size=11)
+        return tag("circle", cx=x, cy=y, r=4, fill=BLUE) + number
+
+    def _lines(self) -> list[str]:
+        """Return the line through the linearization points, and a dashed one to each refused operation."""
+        points = [(self._x[_POINT, one], self._y[one]) for one in self._placed]
+        if not points:
+            return []
+        path = " ".join(f"{x},{y}" for x, y in points)
+        lines = [tag("polyline", points=path, fill="none", stroke=BLUE, stroke_opacity=0.7)]
+        x, y = points[-1]
+        for one in (one for one in self._wrong if one in self._y):
+            target = min(max(x, self._x[_CALL, one]) + STEP, self._x[_RETURN, one])
+            ends = {"x1": x, "y1": y, "x2": target, "y2": self._y[one]}
+            lines.append(tag("line", **ends, stroke=RED, stroke_width=2, stroke_dasharray="5 3"))
+        return lines
+
+
+def _short_label(operation: Operation) -> str:
+    return shortened(label(operation), MAX_LABEL_CHARS)
