@@ -5,6 +5,7 @@ import hashlib
 from collections.abc import Iterator, Sequence
 from math import inf
 
+from raftkv.lab.checkers.assumptions import is_observation
 from raftkv.lab.checkers.elle.list_append import CycleAnomaly
 from raftkv.lab.checkers.elle.transactions import describe_transaction
 from raftkv.lab.checkers.history import Operation, Outcome
@@ -110,15 +111,14 @@ def _close_up(
 ) -> Timeline:
     """Return as much of the order's end as fits the width, with the unordered operations of that period."""
     placed, until = list(order), min(map(end_of, wrong), default=-inf)
+    unordered = [one for one in history if one not in order and one not in wrong]
+    # The search looks ahead, so the next reads may be the reason why it tried no other order.
+    next_reads = [one for one in unordered if is_observation(one)][:2]
     for count in range(MAX_CLOSE_UP, 1, -1):
         shown = [*placed[-count:], *wrong]
         since = min((one.call for one in shown), default=inf)
-        others = [
-            one
-            for one in history
-            if since <= one.call <= until and one not in order and one.outcome is not Outcome.FAIL
-        ]
-        timeline = Timeline([*shown, *others[: count // 2]], order, wrong)
+        others = [one for one in unordered if since <= one.call <= until and one.outcome is not Outcome.FAIL]
+        timeline = Timeline([*shown, *next_reads, *others[: count // 2]], order, wrong)
         if timeline.width <= CLOSE_UP_WIDTH:
             break
     return timeline
@@ -137,11 +137,12 @@ def _anomaly(anomaly: Anomaly, history: Sequence[Operation]) -> Iterator[str]:
     if isinstance(anomaly, CycleAnomaly):
         yield text("h2", f"{anomaly.name}: each transaction must come before the next")
         yield _cycle(anomaly)
+        yield tag("details", text("summary", "As text"), text("pre", shortened(anomaly.text, MAX_TEXT_CHARS)))
     else:
         yield text("h2", anomaly.name)
         if named := anomaly.operations[:MAX_BARS]:
             yield Timeline(named, {}, named).draw(f"The operations of the anomaly {anomaly.name}")
-    yield text("pre", shortened(anomaly.text, MAX_TEXT_CHARS))
+        yield text("pre", shortened(anomaly.text, MAX_TEXT_CHARS))
     yield _context(history, {}, anomaly.operations)
 
 

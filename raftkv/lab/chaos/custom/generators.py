@@ -23,6 +23,10 @@ class Turn(NamedTuple):
     keys: Sequence[str]
     seen: Mapping[str | None, Any]
 
+    def reads(self) -> bool:
+        """Choose whether to read. Every second client always does, so reads go on while writes hang."""
+        return self.client % 2 == 1 or self.random.random() < 0.25
+
 
 class Expected(NamedTuple):
     """The results that an operation allows, in words and as a predicate."""
@@ -44,10 +48,10 @@ class Generator(NamedTuple):
 
 
 def _register(turn: Turn) -> Request:
-    key, chance = turn.random.choice(turn.keys), turn.random.random()
-    if chance < 0.5:
+    key = turn.random.choice(turn.keys)
+    if turn.reads():
         return _read(key)
-    if chance < 0.75 or turn.seen.get(key) is None:
+    if turn.random.random() < 0.5 or turn.seen.get(key) is None:
         return "write", key, turn.unique
     return "cas", key, [turn.seen[key], turn.unique]
 
@@ -58,12 +62,12 @@ def _read_write(turn: Turn) -> Request:
 
 def _set(turn: Turn) -> Request:
     key = turn.random.choice(turn.keys)
-    return turn.random.choice([_read(key), ("add", key, turn.unique)])
+    return _read(key) if turn.reads() else ("add", key, turn.unique)
 
 
 def _counter(turn: Turn) -> Request:
     key = turn.random.choice(turn.keys)
-    return turn.random.choice([_read(key), ("add", key, turn.random.randint(1, 5))])
+    return _read(key) if turn.reads() else ("add", key, turn.random.randint(1, 5))
 
 
 def _append(turn: Turn) -> Request:

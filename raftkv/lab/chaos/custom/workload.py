@@ -25,8 +25,8 @@ from raftkv.lab.workloads.record import Group, Recorder
 PERFORM_SECONDS = 5.0
 """Timeout in seconds of ``perform``. After it the operation is indeterminate."""
 
-KEYS, ROUND = 3, 300
-"""The keys in use at a time, and the operations after which new ones replace them, to keep the check fast."""
+KEYS, ROUND = 3, 150
+"""The keys in use at a time, and the writes after which new ones replace them, to keep the check fast."""
 
 OPERATIONS = "operations"
 """Name of the check that each kind of operation succeeded at least once."""
@@ -113,27 +113,30 @@ class CustomWorkload(Group[CustomClient]):
         self.report: Report | None = None
         self._model = model
         self._generated = 0
+        self._writes = 0
 
     def draw(self, random: Random, number: int) -> Words:
         """Implement the ``Workload`` protocol."""
-        first = self._generated // ROUND * KEYS
+        first = self._writes // ROUND * KEYS
         self._generated += 1
         keys = [f"k{first + one}" for one in range(KEYS)]
         turn = Turn(random, number, self._generated, keys, self.sessions[number].seen)
-        return _words(self.generator.draw(turn))
+        request = self.generator.draw(turn)
+        self._writes += request[0] != "read"
+        return _words(request)
 
     async def prepare(self, port: Any) -> None:
         """Do nothing: the nodes start empty."""
 
     def last_words(self, number: int) -> Sequence[Words]:
         """Read this client's share of all keys, so that a lost write shows."""
-        final, keys = self.generator.final, range(number, (self._generated // ROUND + 1) * KEYS, self.clients)
+        final, keys = self.generator.final, range(number, (self._writes // ROUND + 1) * KEYS, self.clients)
         return [] if final is None else [_words(final(f"k{key}")) for key in keys]
 
     def validated(self, f: str, result: Any) -> Any:
         """Return a result as a JSON value, or None if it is ignored. Raises ``ChaosError`` if it is wrong."""
         expected = self.generator.results.get(f)
-        if expected is None and self.name != CUSTOM:
+        if expected is None and self.generator.results:
             return None
         try:
             plain = list(result) if isinstance(result, set | frozenset) else result
