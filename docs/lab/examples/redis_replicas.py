@@ -41,7 +41,7 @@ class Redis:
 def request(node, *words):
     """Send one inline command, and return the reply as text or None."""
     try:
-        connection = socket.create_connection(node.address, timeout=1)
+        connection = socket.create_connection(node.address, timeout=2)
     except OSError as error:
         raise Failed(error) from error  # nothing was sent
     with connection, connection.makefile("rb") as replies:

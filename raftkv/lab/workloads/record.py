@@ -5,6 +5,7 @@ from math import inf, nextafter
 from typing import Any, Generic, TypeVar
 
 from raftkv.errors import RaftKvError
+from raftkv.lab.checkers.formats.reader import is_null_read
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.verdict import Validity, Verdict
 from raftkv.lab.workloads.outcomes import is_definite
@@ -25,6 +26,8 @@ def operation_text(operation: Operation) -> str:
     """Return an operation for a report: its process, request, response and outcome."""
     request = " ".join(plain(one) for one in operation.input if one is not None)
     response = "" if operation.output is None else f" -> {plain(operation.output)}"
+    if is_null_read(operation):
+        response = " -> null"
     return f"process {operation.process}: {request}{response} ({operation.outcome.value})"
 
 

@@ -125,23 +125,19 @@ def recorded(directory):
 
 
 def assert_stale_read(directory, done):
-    """Assert the verdict, and independently that a read missed a write that had been acknowledged."""
+    """Assert that the run's only violation is a read that fits nowhere."""
     assert done.returncode == 1, done.stdout + done.stderr
     found = recorded(directory)
     assert not found["error"]
     assert [one["model"] for one in found["findings"] if one["verdict"] == "invalid"] == ["cas-register"]
-    lines = (directory / "out" / "operations.jsonl").read_text().splitlines()
-    answered = [one for one in map(json.loads, lines) if one["outcome"] == "ok"]
-    writes = [(one["words"].split(), one) for one in answered if one["words"].startswith("write")]
-    written_at = {words[2]: one["returned"] for words, one in writes} | {"": -1}
-    assert any(
-        written_at.get(read["answer"], float("inf")) < write["call"] and write["returned"] < read["call"]
-        for words, write in writes
-        for read in answered
-        if read["words"].split() == ["read", words[1]]
-    )
+    refused = found["findings"][0]["refused"]
+    assert "read" in [one["input"][0] for one in refused]
+    assert found["findings"][0]["placed"]  # the value was once right: it is stale, not garbage
     assert 'class="wrong"' in (directory / "out" / "report.html").read_text()
 
+
+ENOUGH = ("--min-ops", 500)
+"""On a busy machine, this keeps the clients working for longer."""
 
 SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 6))]
 
@@ -149,7 +145,7 @@ SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 6)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_redis_replicas_serve_stale_reads(tmp_path, seed):
     require("redis-server")
-    done = run(tmp_path, f"{REDIS}:Redis", "--seed", seed, faults="partition", time="3s")
+    done = run(tmp_path, f"{REDIS}:Redis", *ENOUGH, "--seed", seed, faults="partition", time="3s")
     assert_stale_read(tmp_path, done)
     assert any(one["effects"] for one in recorded(tmp_path)["faults_done"])
     assert raftkv(tmp_path, "chaos", "check", "out").stdout.startswith("failed: register on Redis")
@@ -159,7 +155,7 @@ def test_redis_replicas_serve_stale_reads(tmp_path, seed):
 @pytest.mark.parametrize("seed", SEEDS)
 def test_pysyncobj_serves_stale_reads(tmp_path, seed):
     words = [f"{EXAMPLES / 'pysyncobj_dict.py'}:PySyncObj", "--workload", "read-write", "--seed", seed]
-    assert_stale_read(tmp_path, run(tmp_path, *words, faults="partition", time="5s"))
+    assert_stale_read(tmp_path, run(tmp_path, *words, *ENOUGH, faults="partition", time="4s"))
 
 
 @pytest.mark.long

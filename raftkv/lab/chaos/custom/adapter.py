@@ -6,7 +6,9 @@ import shutil
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
+from functools import partial
 from pathlib import Path
+from queue import SimpleQueue
 from typing import Any
 
 from raftkv.errors import ConfigError
@@ -24,6 +26,9 @@ class Adapter:
         self.user = load_instance("--system", name)
         self.name = name.rpartition(":")[2]
         self.has_roles = hasattr(self.user, "role")
+        self._jobs: SimpleQueue[tuple[Future[Any], Callable[[], Any]] | None] = SimpleQueue()
+        self._idle = threading.Semaphore(0)
+        self._threads = 0
         for method, parameters in _METHODS.items():
             if method == "role" and not self.has_roles:
                 continue
@@ -48,25 +53,35 @@ class Adapter:
             )
         return [str(Path(found).absolute()), *arguments]
 
+    async def call(self, method: Callable[..., Any], *arguments: Any, seconds: float) -> Any:
+        """Call a blocking or ``async`` method. Raises what it raises, and ``TimeoutError``.
 
-async def call(method: Callable[..., Any], *arguments: Any, seconds: float) -> Any:
-    """Call a blocking or ``async`` method. Raises what it raises, and ``TimeoutError``.
+        A blocking method runs in a daemon thread. With ``ThreadPoolExecutor``, one that never returned would
+        keep the command from exiting.
+        """
+        async with asyncio.timeout(seconds):
+            if inspect.iscoroutinefunction(method):
+                return await method(*arguments)
+            if not self._idle.acquire(blocking=False):
+                threading.Thread(target=self._work, daemon=True).start()
+                self._threads += 1
+            future: Future[Any] = Future()
+            self._jobs.put((future, partial(method, *arguments)))
+            return await asyncio.wrap_future(future)
 
-    A blocking method gets a daemon thread, so one that never returns cannot keep the run from ending.
-    """
-    future: Future[Any] = Future()
+    def close(self) -> None:
+        """Let the threads end."""
+        for _ in range(self._threads):
+            self._jobs.put(None)
 
-    def work() -> None:
-        if future.set_running_or_notify_cancel():
-            try:
-                future.set_result(method(*arguments))
-            except (SystemExit, StopIteration) as error:  # an asyncio future cannot carry these
-                future.set_exception(RuntimeError(in_words(error)))
-            except Exception as error:  # noqa: BLE001  re-raised in the caller
-                future.set_exception(error)
-
-    async with asyncio.timeout(seconds):
-        if inspect.iscoroutinefunction(method):
-            return await method(*arguments)
-        threading.Thread(target=work, daemon=True).start()
-        return await asyncio.wrap_future(future)
+    def _work(self) -> None:
+        while (job := self._jobs.get()) is not None:
+            future, function = job
+            if future.set_running_or_notify_cancel():
+                try:
+                    future.set_result(function())
+                except (SystemExit, StopIteration) as error:  # an asyncio future cannot carry these
+                    future.set_exception(RuntimeError(in_words(error)))
+                except Exception as error:  # noqa: BLE001  re-raised in the caller
+                    future.set_exception(error)
+            self._idle.release()

@@ -10,7 +10,7 @@ from random import Random
 
 from raftkv.lab.chaos import cluster
 from raftkv.lab.chaos.custom import Node
-from raftkv.lab.chaos.custom.adapter import Adapter, call
+from raftkv.lab.chaos.custom.adapter import Adapter
 from raftkv.lab.chaos.errors import ChaosError, as_chaos_error
 from raftkv.lab.chaos.system import Capability, NodeState
 from raftkv.lab.cluster.launcher import MemberConfig, Program, environment
@@ -23,7 +23,7 @@ from raftkv.lab.core_loader import in_words
 START_SECONDS = 60.0
 """Seconds for all nodes to become ready. After that the run is aborted."""
 
-ROLE_SECONDS = 0.5
+ROLE_SECONDS = 2.0
 """Timeout in seconds of one status poll. A slower node counts as not responding."""
 
 
@@ -55,6 +55,11 @@ class CustomCluster(cluster.Cluster):
         for name in self.nodes:
             await self.launch(name)
         await self._wait_for_leader()
+
+    async def stop(self) -> None:
+        """See ``System``."""
+        self._adapter.close()
+        await super().stop()
 
     def _add(self, name: str, parent: Path, nodes: list[Node]) -> Node:
         port, peer_port, proxy, peer_proxy = free_ports(4)
@@ -120,7 +125,7 @@ class CustomCluster(cluster.Cluster):
         direct = replace(self.views[name], address=(HOST, self.views[name].port))
         method = self._adapter.user.role if self._adapter.has_roles else _role_by_position
         try:
-            role = await call(method, direct, seconds=ROLE_SECONDS)
+            role = await self._adapter.call(method, direct, seconds=ROLE_SECONDS)
         except Exception as error:  # noqa: BLE001  the user's code may raise anything for a node that is down
             self._problems[name] = in_words(error)
             return ""

@@ -8,7 +8,7 @@ from typing import Any, Self
 
 from raftkv.lab.chaos.check import with_times
 from raftkv.lab.chaos.custom import Failed, Node
-from raftkv.lab.chaos.custom.adapter import Adapter, call
+from raftkv.lab.chaos.custom.adapter import Adapter
 from raftkv.lab.chaos.custom.generators import Generator, Request, Turn
 from raftkv.lab.chaos.errors import ChaosError
 from raftkv.lab.checkers.formats.history_jsonl import event_type, write_events
@@ -68,7 +68,7 @@ class CustomClient(Recorder):
             self.seen[key] = True
         try:
             method = workload.adapter.user.perform
-            result = await call(method, port.node, *_request(words), seconds=PERFORM_SECONDS)
+            result = await workload.adapter.call(method, port.node, *_request(words), seconds=PERFORM_SECONDS)
         except Exception as error:
             port.failure = workload.errors[f] = in_words(error)
             if isinstance(error, _BUGS) and f not in workload.worked:
