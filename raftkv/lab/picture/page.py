@@ -112,13 +112,13 @@ def _close_up(
     """Return as much of the order's end as fits the width, with the unordered operations of that period."""
     placed, until = list(order), min(map(end_of, wrong), default=-inf)
     unordered = [one for one in history if one not in order and one not in wrong]
-    # The search looks ahead, so the next reads may be the reason why it tried no other order.
-    next_reads = [one for one in unordered if is_observation(one)][:2]
+    # The search looks ahead, so the next read may be the reason why it tried no other order.
+    next_read = [one for one in unordered if is_observation(one)][:1]
     for count in range(MAX_CLOSE_UP, 1, -1):
         shown = [*placed[-count:], *wrong]
         since = min((one.call for one in shown), default=inf)
         others = [one for one in unordered if since <= one.call <= until and one.outcome is not Outcome.FAIL]
-        timeline = Timeline([*shown, *next_reads, *others[: count // 2]], order, wrong)
+        timeline = Timeline([*shown, *next_read, *others[: count // 2]], order, wrong)
         if timeline.width <= CLOSE_UP_WIDTH:
             break
     return timeline
