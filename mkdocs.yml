@@ -59,6 +59,8 @@ nav:
       - guide/reads-and-membership.md
   - Course:
       - course/student.md
+      - course/project.md
+      - course/scenarios.md
       - course/teacher.md
       - course/lessons.md
       - course/core-contract.md
@@ -82,6 +84,8 @@ nav:
   - Test lab:
       - lab/simulator.md
       - lab/chaos.md
+      - lab/maelstrom.md
+      - lab/own-system.md
       - lab/histories.md
       - lab/results.md
       - lab/found-bugs.md
