@@ -22,6 +22,7 @@
     ├── StorageError                the disk failed, or its content is invalid
     │   ├── StorageCorrupt
     │   │   └── SnapshotDamaged     an older snapshot may still be usable
+    │   │       └── BackupDamaged   a backup in etcd's format
     │   ├── NoSpace
     │   ├── DataDirInUse
     │   ├── DataDirMismatch
@@ -167,6 +168,12 @@ class SnapshotDamaged(StorageCorrupt):
     """A snapshot file is corrupt. No part of it may be used."""
 
     advice = "No part of this snapshot is used. An older one, another member or a backup has the data."
+
+
+class BackupDamaged(SnapshotDamaged):
+    """A backup in etcd's format is corrupt, or holds data that no etcd writes."""
+
+    advice = "The file is in etcd's format, and no part of it is used. Copy it again, or use another backup."
 
 
 class NoSpace(StorageError):

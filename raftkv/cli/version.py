@@ -8,7 +8,7 @@ from raftkv import __version__
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_json
 
-API_VERSION = "3.5.1"
+API_VERSION = "3.5.30"
 """The etcd version whose API raftkv implements."""
 
 

@@ -186,25 +186,26 @@ class SyncClient:
         """Send etcd's request to ``add``, ``remove``, ``update`` or ``promote`` a member."""
         return self.write(f"/v3/cluster/member/{verb}", body)
 
-    def backup(self, write: Callable[[bytes], object]) -> int:
+    def backup(self, write: Callable[[bytes], object], *, etcd_format: bool = False) -> int:
         """Pass a backup from the first reachable endpoint to ``write`` in chunks, and return its size.
 
         The last chunk is the verified SHA-256 of the others. Raises WrongAnswer if the stream is truncated or
         corrupt.
         """
+        path = "/v3/maintenance/snapshot" + ("?format=etcd" if etcd_format else "")
         call = self._call(repeatable=True)
         while True:
             try:
-                return self._backup(call.endpoint, write)
+                return self._backup(call.endpoint, path, write)
             except Unreachable as error:  # other errors may occur after chunks were written
                 call.after(error, 0.0)
 
-    def _backup(self, endpoint: Endpoint, write: Callable[[bytes], object]) -> int:
+    def _backup(self, endpoint: Endpoint, path: str, write: Callable[[bytes], object]) -> int:
         from hashlib import sha256  # slow to import, and needed only here
 
         hashed, held, size = sha256(), b"", 0
         self._log_in(endpoint)
-        with self._exchange(endpoint, "POST", "/v3/maintenance/snapshot", b"{}") as reply:
+        with self._exchange(endpoint, "POST", path, b"{}") as reply:
             while line := _read(endpoint, lambda: reply.readline(MAX_REPLY_BYTES)):
                 answer = json_object(endpoint, reply.status, line)
                 if reply.status != http.client.OK or "error" in answer:

@@ -1,8 +1,9 @@
 """Backup files, and restoring a new cluster from one.
 
-A backup file is a snapshot file, zero padding up to a whole sector, and the SHA-256 of both (the seal).
-``/v3/maintenance/snapshot`` streams exactly these bytes. The membership, request ids, index and term in it
-belong to the old cluster; a restored cluster starts with new ones.
+A backup file is a body, zero padding up to a whole sector, and the SHA-256 of both (the seal). The body is a
+snapshot file in raftkv's format, and a bbolt database in etcd's (see ``etcd_format``). The Snapshot call
+streams exactly these bytes. The membership, request ids, index and term in a backup belong to the old
+cluster; a restored cluster starts with new ones.
 """
 
 import json
@@ -11,20 +12,24 @@ from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack, closing
 from hashlib import sha256
 from pathlib import Path
-from typing import NamedTuple
+from typing import BinaryIO, Literal, NamedTuple, TypeAlias
 from zlib import crc32
 
-from raftkv.errors import BackupNotSealed, SnapshotDamaged
+from raftkv.errors import BackupDamaged, BackupNotSealed, SnapshotDamaged
+from raftkv.raft import Configuration, Snapshot
 from raftkv.server.config import Config
 from raftkv.server.datadir.bootstrap import bootstrap_members, write_new_cluster
 from raftkv.server.datadir.layout import DataDir, create_force_guard
 from raftkv.server.datadir.offline import replay_log
+from raftkv.server.etcd_format.bolt import BoltReader, is_bolt
+from raftkv.server.etcd_format.reader import EtcdReader, Summary
+from raftkv.server.etcd_format.writer import EtcdView
 from raftkv.server.service.maintenance import SECTOR_BYTES
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.snapshot import SnapshotLoader, SnapshotView
 from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.records import Metadata
-from raftkv.server.storage.snapshot_format import Block, SnapshotDecoder, SnapshotEncoder, SnapshotMeta
+from raftkv.server.storage.snapshot_format import MAGIC, Block, SnapshotDecoder, SnapshotEncoder, SnapshotMeta
 from raftkv.server.storage.wal import LOCK_NAME
 
 SEAL_BYTES = 32
@@ -32,11 +37,14 @@ SEAL_BYTES = 32
 
 _READ_BYTES = 1 << 20
 
+BackupFormat: TypeAlias = Literal["raftkv", "etcd"]
+
 
 class Backup(NamedTuple):
-    """Description of a backup file. ``size``: bytes of the snapshot; ``checksum``: its CRC-32.
+    """Description of a backup file. ``size``: bytes of the body; ``checksum``: its CRC-32.
 
-    ``digest`` is the snapshot's SHA-256, which identifies it with or without the seal.
+    ``digest`` is the body's SHA-256, which identifies it with or without the seal. In etcd's format, ``meta``
+    has no cluster id and no log position.
     """
 
     meta: SnapshotMeta
@@ -44,10 +52,59 @@ class Backup(NamedTuple):
     checksum: int
     sealed: bool
     digest: bytes
+    format: BackupFormat = "raftkv"
+
+
+def format_of(path: Path) -> BackupFormat:
+    """Return a file's format. A file in neither counts as raftkv's, whose reader then rejects it."""
+    with path.open("rb") as file:
+        return "etcd" if file.read(len(MAGIC)) != MAGIC and is_bolt(file) else "raftkv"
+
+
+def verify_backup(path: Path) -> Backup:
+    """Verify a backup file in either format, and describe it. Raises the errors of ``read_backup``."""
+    if format_of(path) == "raftkv":
+        return read_backup(path, lambda _: None)
+    with path.open("rb") as file:
+        reader, describe = _open_etcd(file, path, needs_seal=False)
+        return describe(reader.summarize())
+
+
+def _open_etcd(
+    file: BinaryIO, path: Path, *, needs_seal: bool
+) -> tuple[EtcdReader, Callable[[Summary], Backup]]:
+    """Verify the start and seal of an etcd backup. Return its reader, and a function to describe it."""
+    size = file.seek(0, os.SEEK_END)
+    sealed = size % SECTOR_BYTES == SEAL_BYTES
+    size -= SEAL_BYTES * sealed
+    reader = EtcdReader(BoltReader(file, size, str(path)), str(path))
+    if needs_seal and not sealed:
+        raise _not_sealed(path, "the file db copied from etcd's data directory")
+    hashed, checksum = sha256(), 0
+    file.seek(0)
+    for offset in range(0, size, _READ_BYTES):
+        data = file.read(min(_READ_BYTES, size - offset))
+        hashed.update(data)
+        checksum = crc32(data, checksum)
+    if sealed and file.read(SEAL_BYTES) != hashed.digest():
+        raise BackupDamaged(str(path), size, "the SHA-256 at its end is wrong")
+
+    def describe(summary: Summary) -> Backup:
+        meta = SnapshotMeta(0, Snapshot(0, 0, Configuration(())), *summary)
+        return Backup(meta, size, checksum, sealed, hashed.digest(), "etcd")
+
+    return reader, describe
+
+
+def _not_sealed(path: Path, origin: str) -> BackupNotSealed:
+    return BackupNotSealed(
+        f"{path}: the SHA-256 at its end is missing. The file is truncated, or it is {origin}; "
+        "restore such a snapshot with --skip-hash-check"
+    )
 
 
 def read_backup(path: Path, take: Callable[[Block], object]) -> Backup:
-    """Read and verify a backup file, passing each block to ``take``.
+    """Read and verify a backup file in raftkv's format, passing each block to ``take``.
 
     The blocks are verified only once this function returns. A snapshot file copied from a data directory is
     accepted too; it has no seal. Raises SnapshotDamaged, FormatTooNew and OSError.
@@ -87,18 +144,21 @@ def load_backup(path: Path, *, skip_hash_check: bool = False) -> Machine:
 
 
 def open_backup(path: Path, *, skip_hash_check: bool = False) -> tuple[Machine, Backup]:
-    """Return a state machine with a backup's content, and the backup's description.
+    """Return a state machine with the content of a backup in either format, and the backup's description.
 
     Raises what ``read_backup`` does, BackupNotSealed for a missing seal unless ``skip_hash_check``, and
     PeerProtocolError for content that no snapshot of this version holds.
     """
+    if format_of(path) == "etcd":
+        with path.open("rb") as file:
+            reader, describe = _open_etcd(file, path, needs_seal=not skip_hash_check)
+            machine = reader.load()
+        store = machine.store
+        return machine, describe(Summary(store.revision, store.compact_revision, store.live_keys))
     loader = SnapshotLoader()
     backup = read_backup(path, lambda block: loader.add(*block))
     if not (backup.sealed or skip_hash_check):
-        raise BackupNotSealed(
-            f"{path}: the SHA-256 at its end is missing. The file is truncated, or it is a snapshot "
-            "copied from a data directory; restore such a snapshot with --skip-hash-check"
-        )
+        raise _not_sealed(path, "a snapshot copied from a data directory")
     while loader.finish_step():
         continue
     machine = Machine()
@@ -153,6 +213,20 @@ async def save_stopped_member(directory: DataDir, write: Callable[[bytes], objec
             hashed.update(piece)
             write(piece)
     write(hashed.digest())
+
+
+def write_etcd_backup(machine: Machine, file: BinaryIO) -> None:
+    """Replace the content of ``file``, which must be readable too, with a backup in etcd's format."""
+    file.truncate(0)
+    with closing(EtcdView(machine)) as view:
+        for offset, data in view.writes():
+            file.seek(offset)
+            file.write(data)
+    file.seek(0)
+    hashed = sha256()
+    while data := file.read(_READ_BYTES):
+        hashed.update(data)
+    file.write(hashed.digest())
 
 
 def _padded_snapshot(encoder: SnapshotEncoder, view: SnapshotView) -> Iterator[bytes]:

@@ -92,6 +92,8 @@ def _add_snapshot(subparsers: Any) -> None:
     parser = client_subcommand(snapshot, "save", text, Later("admin.snapshot.save"), file)
     text = "read the data directory of a stopped member instead of calling a running one"
     parser.add_argument("--data-dir", metavar="DIR", help=text)
+    text = "format of the file (default: that of the server); restore and status read both"
+    parser.add_argument("--format", choices=("raftkv", "etcd"), help=text)
     text = "verify a backup, and print its hash, revision, key count and size"
     client_subcommand(snapshot, "status", text, Later("admin.snapshot.status"), file)
     text = "create the data directory for one member of a new cluster from a backup"

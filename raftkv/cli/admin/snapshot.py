@@ -6,19 +6,26 @@ import gc
 import os
 import tempfile
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from raftkv.cli.connection import connect
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import Summary, format_size, print_result, print_stderr, print_table
 from raftkv.errors import ConfigError, DataDirInUse
-from raftkv.server.backup import Backup, open_backup, read_backup, restore, save_stopped_member
+from raftkv.server.backup import (
+    Backup,
+    format_of,
+    load_backup,
+    open_backup,
+    restore,
+    save_stopped_member,
+    verify_backup,
+    write_etcd_backup,
+)
 from raftkv.server.config import Config
 from raftkv.server.datadir.layout import DataDir
-from raftkv.server.storage.snapshot_format import Block
-
-MAX_REVISION = (1 << 62) - 1
-"""Limit for ``--bump-revision``, low enough that later writes never overflow the stored 64-bit revision."""
+from raftkv.server.etcd_format.reader import MAX_REVISION
 
 RESTORE_FLAGS = (
     "name",
@@ -39,8 +46,10 @@ def save(arguments: argparse.Namespace) -> int:
     with tempfile.NamedTemporaryFile(dir=directory, prefix=f"{target.name}.", suffix=".part") as draft:
         write_backup(draft.write)
         draft.flush()
+        if arguments.format not in (None, format_of(Path(draft.name))):
+            _convert(Path(draft.name), arguments.format)
         os.fsync(draft.fileno())
-        backup = read_backup(Path(draft.name), _ignore)
+        backup = verify_backup(Path(draft.name))
         try:
             _publish(Path(draft.name), target)
         except FileExistsError:
@@ -52,10 +61,22 @@ def save(arguments: argparse.Namespace) -> int:
     return Exit.OK
 
 
+def _convert(path: Path, wanted: str) -> None:
+    """Convert a backup in place. Data directories and members of release 0.1 give only raftkv's format."""
+    if wanted != "etcd":
+        raise ConfigError(
+            "--format raftkv: the server is an etcd, which sends only its own format. "
+            "Omit --format: raftkv snapshot restore reads etcd's format too"
+        )
+    machine = load_backup(path)
+    with path.open("r+b") as file:
+        write_etcd_backup(machine, file)
+
+
 def _backup_source(arguments: argparse.Namespace) -> Callable[[Callable[[bytes], object]], object]:
     """Return a function that streams a backup: of a running member, or of the one in ``--data-dir``."""
     if arguments.data_dir is None:
-        return connect(arguments, slow=True).backup
+        return partial(connect(arguments, slow=True).backup, etcd_format=arguments.format == "etcd")
     if arguments.endpoint:
         raise ConfigError("--data-dir reads a stopped member and --endpoints a running one: give only one")
 
@@ -70,7 +91,7 @@ def _backup_source(arguments: argparse.Namespace) -> Callable[[Callable[[bytes],
 
 def status(arguments: argparse.Namespace) -> int:
     """Verify a backup file and print its hash, revision, key count and size."""
-    backup = read_backup(Path(arguments.file), _ignore)
+    backup = verify_backup(Path(arguments.file))
     meta = backup.meta
     row = (f"{backup.checksum:x}", str(meta.revision), str(meta.keys), format_size(backup.size))
     if arguments.write_out == "table":
@@ -123,10 +144,6 @@ def _as_json(backup: Backup) -> dict[str, int]:
         "totalKey": meta.keys,
         "totalSize": backup.size,
     }
-
-
-def _ignore(block: Block) -> None:
-    """Discard a block. The backup is read only to verify its checksums."""
 
 
 def _publish(draft: Path, target: Path) -> None:

@@ -87,6 +87,8 @@ CONCURRENCY_REQUESTS = (
     ResignRequest,
 )
 
+SNAPSHOT_PATH = "/v3/maintenance/snapshot"
+
 SMALL_RESPONSE_ITEMS = 16
 """A response with at most this many items is encoded in one piece, and a larger one in time slices."""
 
@@ -125,18 +127,23 @@ AnyRoute: TypeAlias = Route[Any] | StreamRoute | DuplexRoute
 class Routes:
     """A member's routes, keyed by their path in etcd's JSON gateway.
 
-    ``clock`` returns Unix time. ``calls`` holds the call metrics.
+    ``clock`` returns Unix time. ``calls`` holds the call metrics. The route of ``SNAPSHOT_PATH`` streams a
+    backup in raftkv's format, and ``etcd_snapshot`` one in etcd's.
     """
 
     def __init__(self, node: Node, clock: Callable[[], float]) -> None:
         self._node = node
         self.calls = CallMetrics(node.metrics)
         kv, lease = KvService(node), LeaseService(node)
-        routes = self._plain(kv, lease, ClusterService(node, clock), MaintenanceService(node))
+        maintenance = MaintenanceService(node)
+        routes = self._plain(kv, lease, ClusterService(node, clock), maintenance)
         routes |= self._concurrency(kv, lease) | self._auth(AuthService(node))
         for name in ("revoke", "timetolive", "leases"):
             routes[f"/v3/kv/lease/{name}"] = routes[f"/v3/lease/{name}"]
         self.by_path = {path: route._replace(counts=self.calls.of(path)) for path, route in routes.items()}
+        self.etcd_snapshot = StreamRoute(
+            SnapshotRequest, maintenance.etcd_snapshot, self.calls.of(SNAPSHOT_PATH)
+        )
 
     def _plain(
         self, kv: KvService, lease: LeaseService, cluster: ClusterService, maintenance: MaintenanceService
@@ -166,7 +173,7 @@ class Routes:
             "/v3/maintenance/hashkv": Route(HashKVRequest, maintenance.hash_kv),
             "/v3/maintenance/transfer-leadership": Route(MoveLeaderRequest, maintenance.move_leader),
             "/v3/maintenance/downgrade": Route(DowngradeRequest, maintenance.downgrade),
-            "/v3/maintenance/snapshot": StreamRoute(SnapshotRequest, maintenance.snapshot),
+            SNAPSHOT_PATH: StreamRoute(SnapshotRequest, maintenance.snapshot),
             "/v3/watch": DuplexRoute(WatchRequest, WatchService(self._node).watch),
         }
 

@@ -83,8 +83,9 @@ class DataDir:
         """Raise DataDirMismatch if etcd wrote the directory."""
         if "db" in _names(self.snap) or any(map(_ETCD_SEGMENT.fullmatch, _names(self.wal))):
             raise DataDirMismatch(
-                f"{self.path} holds etcd's data, which raftkv cannot open; it was left untouched. Give "
-                f"--data-dir a new directory, and copy the keys from a running etcd with raftkv make-mirror"
+                f"{self.path} holds etcd's data, which raftkv cannot open; it was left untouched. Back it up "
+                f"with etcdctl snapshot save FILE, and run raftkv snapshot restore FILE with a new "
+                f"--data-dir. If etcd no longer runs, restore {self.snap}/db with --skip-hash-check"
             )
 
     def _foreign_entries(self) -> Iterator[str]:

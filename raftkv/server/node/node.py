@@ -341,6 +341,10 @@ class Node:
         """Write the applied state to a temporary snapshot file. Raises NoSpace, StorageError."""
         return self.snapshotter.backup()
 
+    def etcd_backup(self) -> AbstractAsyncContextManager[Backup]:
+        """Like ``backup``, in etcd's format."""
+        return self.snapshotter.etcd_backup()
+
     def snapshots(self) -> Sequence[SnapshotRef]:
         """Return the snapshots that this member keeps, oldest first."""
         return self._store.kept

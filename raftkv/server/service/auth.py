@@ -219,7 +219,10 @@ def _is_valid_range(permission: schema.Permission) -> bool:
 def _verify(password: bytes, hashed: bytes) -> bool:
     import bcrypt  # imported late: the simulator runs without third-party packages
 
-    return bcrypt.checkpw(password, hashed)
+    try:
+        return bcrypt.checkpw(password, hashed)
+    except ValueError:  # not a bcrypt hash, which a user imported from etcd can have: no password matches
+        return False
 
 
 def _bcrypt(password: bytes, cost: int) -> str:

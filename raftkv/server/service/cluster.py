@@ -149,17 +149,17 @@ def _to_api_member(member: MemberInfo) -> Member:
 
 
 def check_addition(node: Node, *, is_learner: bool) -> None:
-    """Reject an addition if the started voters would not form the new quorum, or if a voter is inactive.
+    """Reject an addition if the started voters, or the active ones, would not form the new quorum.
 
-    This and the next two checks are etcd 3.5's ``--strict-reconfig-check``. A cluster with one started voter
-    may always add a second.
+    This and the next two checks are etcd 3.5's ``--strict-reconfig-check``. The new member counts as an
+    inactive voter, even if it is a learner. A cluster with one started voter may always add a second.
     """
     voters = _voters(node)
     started = _started(voters)
     if not is_learner and started < _majority(len(voters) + 1) and (started, len(voters)) != (1, 1):
         raise MemberNotEnoughStarted(f"{started} of {len(voters) + 1} voters would have been started")
     active = _active(node, voters)
-    if active < len(voters):
+    if len(voters) > 1 and active < _majority(len(voters) + 1):
         raise UnhealthyCluster(f"{active} of {len(voters)} voters are active")
 
 

@@ -3,7 +3,7 @@
 import asyncio
 import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, suppress
 from hashlib import sha256
 from zlib import crc32
 
@@ -43,12 +43,13 @@ from raftkv.schema.maintenance import (
 )
 from raftkv.server.auth.principal import current_principal
 from raftkv.server.node.node import Node
+from raftkv.server.node.snapshots.snapshotter import Backup
 from raftkv.server.service.header import current_header, fill_header, new_header
 from raftkv.server.service.kv import wait_for_compaction
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.sections import Block
 
-ETCD_VERSION = "3.5.1"
+ETCD_VERSION = "3.5.30"
 """The etcd version whose API raftkv implements."""
 
 NO_LEADER = "etcdserver: no leader"
@@ -146,7 +147,17 @@ class MaintenanceService:
         metrics.defragmentations.observe(metrics.now() - begin)
         return DefragmentResponse()
 
-    async def snapshot(self, request: SnapshotRequest) -> AsyncGenerator[SnapshotResponse, None]:
+    def snapshot(self, request: SnapshotRequest) -> AsyncGenerator[SnapshotResponse, None]:
+        """Stream a backup in raftkv's format. See ``_stream_backup``."""
+        return self._stream_backup(self._node.backup)
+
+    def etcd_snapshot(self, request: SnapshotRequest) -> AsyncGenerator[SnapshotResponse, None]:
+        """Stream a backup in etcd's format. See ``_stream_backup``."""
+        return self._stream_backup(self._node.etcd_backup)
+
+    async def _stream_backup(
+        self, write_backup: Callable[[], AbstractAsyncContextManager[Backup]]
+    ) -> AsyncGenerator[SnapshotResponse, None]:
         """Stream a backup of the current state in chunks, padded to a whole sector, followed by its SHA-256.
 
         The backup is first written to a file, which is deleted when the generator is closed. So a slow reader
@@ -157,7 +168,7 @@ class MaintenanceService:
         self._backups += 1
         begin = self._node.metrics.now()
         try:
-            async with self._node.backup() as backup:
+            async with write_backup() as backup:
                 hashed, sent = sha256(), 0
                 size = backup.size + -backup.size % SECTOR_BYTES
                 while sent < size:
@@ -267,7 +278,7 @@ def _free_memory() -> None:
 
 
 async def check_downgrade(request: DowngradeRequest, barrier: Callable[[], Awaitable[None]]) -> None:
-    """Validate a downgrade request, with the checks of etcd 3.5.1 in the same order.
+    """Validate a downgrade request, with the checks of etcd 3.5 in the same order.
 
     raftkv has only one storage version, so a downgrade can be validated but never started. Raises
     WrongVersionFormat, InvalidDowngradeTarget, NoDowngrade (nothing to cancel), UnknownAction,

@@ -11,7 +11,14 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from itertools import islice
 from typing import TypeAlias
 
-from raftkv.errors import Compacted, InvalidAuthToken, NotSupportedForLearner, RequestError
+from raftkv.errors import (
+    AuthOldRevision,
+    Compacted,
+    InvalidAuthToken,
+    NotSupportedForLearner,
+    RequestError,
+    UserEmpty,
+)
 from raftkv.schema.kv import ResponseHeader
 from raftkv.schema.watch import (
     FilterType,
@@ -54,8 +61,16 @@ CLOSE_SLICE_WATCHES = 1000
 NO_WATCH = -1
 """The watch id of a reply that concerns the whole stream, or a watch that was never created."""
 
+COMPACTED = "etcdserver: mvcc: required revision has been compacted"
 EMPTY_RANGE = "mvcc: watcher range is empty"
 DENIED = "rpc error: code = PermissionDenied desc = etcdserver: permission denied"
+AUTH_FAILURES: dict[type[RequestError], str] = {
+    InvalidAuthToken: "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token",
+    AuthOldRevision: "rpc error: code = InvalidArgument desc = etcdserver: revision of auth store is old",
+    UserEmpty: "rpc error: code = InvalidArgument desc = etcdserver: user name is empty",
+}
+"""etcd's reasons for refusing a watch whose caller is not authenticated."""
+
 DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStream"
 
 JITTER = 0.1
@@ -197,7 +212,7 @@ class WatchStream:
                 revision, WatchResponse(watch_id=NO_WATCH, created=True, canceled=True, cancel_reason=reason)
             )
             return
-        start = request.start_revision if request.start_revision > 0 else revision + 1
+        start = request.start_revision or revision + 1
         watch = Watch(self, request.watch_id or self._free_id(), request, start)
         self._watches[watch.id] = watch
         self._respond(revision, WatchResponse(watch_id=watch.id, created=True))
@@ -206,13 +221,16 @@ class WatchStream:
             self._ticking = self._loop.call_later(self._interval, self._tick)
 
     def _refusal(self, request: WatchCreateRequest) -> str:
+        if request.start_revision < 0:
+            return COMPACTED
         start, end = bounds(request.key, request.range_end)
         auth = self._node.machine.auth
         if auth.enabled:
             try:
                 principal = current_principal()
-            except InvalidAuthToken:
-                return DENIED
+                auth.check_user(principal)
+            except RequestError as error:
+                return AUTH_FAILURES.get(type(error), DENIED)
             if not _may_read(auth, principal, (start, end)):
                 return DENIED
             self._user = principal.user

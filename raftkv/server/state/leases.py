@@ -160,6 +160,10 @@ class LeasesDump:
         while (block := self._block(leases)) != _EMPTY:
             yield block
 
+    def rows(self) -> Iterator[tuple[int, int, int]]:
+        """Yield the id, TTL and checkpoint (or 0) of each lease."""
+        return ((lease, seconds, self._remaining.get(lease, 0)) for lease, seconds in self._granted.items())
+
     def _block(self, leases: Iterator[tuple[int, int]]) -> bytes:
         remaining, granted_at = self._remaining, self._granted_at
         return pack_block(

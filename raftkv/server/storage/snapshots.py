@@ -116,6 +116,17 @@ class SnapshotDraft(UnpublishedSnapshot):
         await self._write_at(offset, data)
 
 
+class ScratchFile(UnpublishedSnapshot):
+    """A temporary file in another format, which is never published. ``size`` is its size in bytes."""
+
+    size = 0
+
+    async def write(self, offset: int, data: bytes) -> None:
+        """Write at ``offset``. Raises ``StorageError``; after ``NoSpace`` the file has been removed."""
+        await self._write_at(offset, data)
+        self.size = max(self.size, offset + len(data))
+
+
 class IncomingSnapshot(UnpublishedSnapshot):
     """A snapshot being received in chunks. ``offset`` is the byte offset of the next chunk."""
 
@@ -194,6 +205,14 @@ class SnapshotDirectory:
         draft = SnapshotDraft(self, self._path(name), await self._create(name), meta)
         self._unpublished[name] = draft
         return draft
+
+    async def create_scratch(self) -> ScratchFile:
+        """Create a temporary file. Like a draft, it is removed at the next startup if it is left behind."""
+        self._drafts += 1
+        name = f"backup.{self._drafts}{DRAFT_SUFFIX}"
+        scratch = ScratchFile(self, self._path(name), await self._create(name))
+        self._unpublished[name] = scratch
+        return scratch
 
     async def receive(self, wanted: SnapshotRef) -> IncomingSnapshot:
         """Start receiving a snapshot, or resume where an earlier attempt stopped.

@@ -236,6 +236,8 @@ class FakeNode:
         finally:
             self.backups -= 1
 
+    etcd_backup = backup
+
     async def snapshot_now(self) -> None:
         self.snapshots += 1
 

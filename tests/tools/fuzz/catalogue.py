@@ -3,11 +3,12 @@
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.tools.fuzz import clients, files, peers
+from tests.tools.fuzz import clients, etcd_backups, files, peers
 from tests.tools.fuzz.target import Target
 
 TARGETS: dict[str, Target] = {
-    target.name: target for target in (*clients.TARGETS, *peers.TARGETS, *files.TARGETS)
+    target.name: target
+    for target in (*clients.TARGETS, *peers.TARGETS, *files.TARGETS, *etcd_backups.TARGETS)
 }
 
 REGRESSIONS = Path(__file__).parent / "regressions"

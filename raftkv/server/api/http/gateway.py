@@ -1,6 +1,6 @@
 """etcd's JSON gateway: a POST with a JSON request, answered by one JSON response or a stream of them.
 
-Behaviour follows grpc-gateway v1.16, as etcd 3.5.1 runs it.
+Behaviour follows grpc-gateway v1.16, as etcd 3.5 runs it.
 """
 
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
@@ -11,10 +11,11 @@ from typing import Any, Self
 
 from aiohttp import web
 
-from raftkv.errors import MessageTooSlow, RaftKvError
+from raftkv.errors import InvalidRequest, MessageTooSlow, RaftKvError
 from raftkv.schema import json_decode, json_encode
 from raftkv.schema.auth import AuthenticateRequest
 from raftkv.schema.json_decode import MAX_PARTS
+from raftkv.schema.maintenance import SnapshotRequest
 from raftkv.schema.watch import WatchRequest
 from raftkv.server.api.call_metrics import Call
 from raftkv.server.api.call_options import CallOptions, address_of, check_deadline, options_of
@@ -89,6 +90,14 @@ class JsonGateway:
 
     async def handle(self, request: web.BaseRequest, route: AnyRoute) -> web.StreamResponse:
         """Serve one call."""
+        if route.request is SnapshotRequest:
+            backup_format = request.query.get("format", "raftkv")
+            if backup_format == "etcd":
+                route = self.routes.etcd_snapshot
+            elif backup_format != "raftkv":
+                return replies.error(
+                    self._calls.reject(InvalidRequest("raftkv: format must be raftkv or etcd"))
+                )
         if isinstance(route, StreamRoute) and is_upgrade(request):
             route = DuplexRoute(route.request, self._answer_first(route), counts=route.counts)
         if request.method != "POST" and not isinstance(route, DuplexRoute):

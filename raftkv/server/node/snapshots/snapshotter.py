@@ -6,24 +6,26 @@ than is needed, never less.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager, suppress
-from typing import Final, NamedTuple
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager, closing, suppress
+from typing import Final, NamedTuple, TypeVar
 
 from raftkv.errors import NodeStopped, NoSpace, RaftKvError
 from raftkv.raft import Consensus, Entry, Part, Snapshot
+from raftkv.server.etcd_format.writer import EtcdView
 from raftkv.server.node.snapshots.retention import LogRetention
 from raftkv.server.node.snapshots.store import SnapshotStore
 from raftkv.server.node.writer import Writer
 from raftkv.server.runtime.metrics import LoopLatency
-from raftkv.server.state import sections as mvcc
 from raftkv.server.state.machine import Machine
 from raftkv.server.storage.disk import File
 from raftkv.server.storage.snapshot_format import Block, SnapshotMeta, SnapshotRef
-from raftkv.server.storage.snapshots import SnapshotDraft
+from raftkv.server.storage.snapshots import SnapshotDraft, UnpublishedSnapshot
 from raftkv.server.storage.wal import Wal
 from raftkv.trace import Emit, SnapshotFailed, SnapshotTaken
 from raftkv.trace import SnapshotDamaged as DamageFound
+
+T = TypeVar("T")
 
 RETRY_SECONDS: Final = 30.0
 """Seconds before a snapshot that failed for lack of disk space is retried."""
@@ -54,7 +56,7 @@ INSTALLING: Final = "snapshot"
 
 
 class Backup(NamedTuple):
-    """A complete snapshot file of ``size`` bytes, private to one reader."""
+    """A complete backup file of ``size`` bytes, private to one reader."""
 
     file: File
     size: int
@@ -114,7 +116,7 @@ class Snapshotter:
         self._retention = LogRetention(limit, *((newest.snapshot.index, newest.size) if newest else (0, 0)))
         self._due = asyncio.Event()
         self._requests: list[asyncio.Future[None]] = []
-        self._finished_backups: list[SnapshotDraft] = []
+        self._finished_backups: list[UnpublishedSnapshot] = []
         self._not_before = 0.0
         self._disk_was_full = False
         self._needs_replacement = False
@@ -173,6 +175,22 @@ class Snapshotter:
             # The task deletes it: the reader could be cancelled a second time while it waited here.
             self._finished_backups.append(draft)
             self.clean_up()
+
+    @asynccontextmanager
+    async def etcd_backup(self) -> AsyncIterator[Backup]:
+        """Like ``backup``, but the file is an etcd database."""
+        scratch = None
+        try:
+            scratch = await self._store.create_scratch()
+            with self._latency.timed("snapshot cut"):
+                view = EtcdView(self._machine)
+            with closing(view):
+                await self._write(view.writes(), lambda write: scratch.write(*write))
+            yield Backup(scratch.file, scratch.size)
+        finally:
+            if scratch is not None:
+                self._finished_backups.append(scratch)
+            self.clean_up()  # also if the file was created only after this task was cancelled
 
     def stop(self) -> None:
         """Fail pending and later snapshot requests with NodeStopped."""
@@ -336,7 +354,7 @@ class Snapshotter:
             meta = SnapshotMeta(self._cluster_id, applied, view.revision, view.compact_revision, view.keys)
             draft = await self._store.create(meta)
             try:
-                await self._write(view.blocks(), draft)
+                await self._write(view.blocks(), lambda block: draft.write(Block(*block)))
                 await draft.finish()
             except asyncio.CancelledError:
                 await self._store.discard(draft)
@@ -348,7 +366,8 @@ class Snapshotter:
             view.close()
         return _Dump(draft, view.keys)
 
-    async def _write(self, blocks: Iterator[mvcc.Block], draft: SnapshotDraft) -> None:
+    async def _write(self, blocks: Iterator[T], write: Callable[[T], Awaitable[None]]) -> None:
+        """Produce and write one block at a time, with a pause after each."""
         loop = asyncio.get_running_loop()
         while True:
             begin = loop.time()
@@ -357,5 +376,5 @@ class Snapshotter:
             self._latency.took("snapshot dump", took)
             if block is None:
                 return
-            await draft.write(Block(*block))
+            await write(block)
             await asyncio.sleep(DUMP_PAUSE_RATIO * took)

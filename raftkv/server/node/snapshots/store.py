@@ -15,6 +15,7 @@ from raftkv.server.storage.disk import File
 from raftkv.server.storage.snapshot_format import SnapshotMeta, SnapshotRef
 from raftkv.server.storage.snapshots import (
     IncomingSnapshot,
+    ScratchFile,
     SnapshotDirectory,
     SnapshotDraft,
     UnpublishedSnapshot,
@@ -211,6 +212,11 @@ class SnapshotStore:
         """Create a draft for a new snapshot."""
         async with self._lock:
             return await self._directory.create(meta)
+
+    async def create_scratch(self) -> ScratchFile:
+        """Create a temporary file for a backup in etcd's format."""
+        async with self._lock:
+            return await self._directory.create_scratch()
 
     async def receive(self, ref: SnapshotRef) -> IncomingSnapshot:
         """Start or resume the download of a snapshot file."""

@@ -77,6 +77,14 @@ class StoreDump:
         while (versions := self._read_versions()) is not None:
             yield versions
 
+    def changes(self) -> Iterator[Version]:
+        """Yield every change from the compact revision to the dump's revision, in revision order."""
+        start = (self._compact_revision, 0)
+        while changes := self._table.changes.read(start, self._revision, _BLOCK_VERSIONS):
+            assert self._unpin is not _nothing, "a dump was closed while it was read"
+            yield from changes
+            start = (changes[-1][MOD], changes[-1][SUB] + 1)
+
     def close(self) -> None:
         """Release the pinned versions. No block may be read afterwards."""
         unpin, self._unpin = self._unpin, _nothing

@@ -296,11 +296,11 @@ class Store:
     def open_hash(self, revision: int) -> RevisionHash:
         """Start a checksum of the history up to ``revision``; 0 means the newest.
 
-        Raises FutureRevision, or Compacted at or below the compact revision, as etcd 3.5.1 does.
+        Raises FutureRevision, or Compacted below the compact revision.
         """
         if revision > self.revision:
             raise errors.FutureRevision
-        if 0 < revision <= self.compact_revision:
+        if 0 < revision < self.compact_revision:
             raise errors.Compacted
         dump = self._dump_at(revision or self.revision)
         return RevisionHash(dump, self.revision, self.compact_revision)

@@ -1,0 +1,145 @@
+"""Writing the replicated state as an etcd database, in short steps, while entries are applied."""
+
+import heapq
+from collections.abc import Generator, Iterable, Iterator
+from itertools import chain, islice
+from typing import Any, TypeAlias, TypeVar
+
+from raftkv.schema.auth import UserAddOptions
+from raftkv.schema.kv import KeyValue
+from raftkv.schema.protobuf import encode
+from raftkv.server.etcd_format import buckets
+from raftkv.server.etcd_format.bolt import BoltWriter
+from raftkv.server.etcd_format.buckets import LeaseRecord, RoleRecord, UserRecord
+from raftkv.server.state.mvcc.store import FIRST_REVISION
+from raftkv.server.state.mvcc.versions import KEY, MOD, SUB, VERSION, to_key_value
+from raftkv.server.state.state import State
+
+STEP_PAIRS = 250
+STEP_BYTES = 256 << 10
+"""A step ends after this many pairs, about 1 ms, or once it has completed this many bytes."""
+
+RUN_ITEMS = 2048
+"""Items that are sorted in one step, about 2 ms."""
+
+Row = TypeVar("Row", bound=tuple[Any, ...])
+
+Pairs: TypeAlias = Iterable[tuple[bytes, bytes] | None]
+"""The keys and values of a bucket in key order, with None wherever a step should end."""
+
+
+class EtcdView:
+    """A point-in-time view of the state, to be written in etcd's format. The caller must close it.
+
+    As with ``SnapshotView``, versions are pinned rather than copied. etcd orders them by revision, which is
+    the order of the change log. Only the versions from before the last compaction have to be sorted, and that
+    takes one pointer for each.
+    """
+
+    def __init__(self, state: State) -> None:
+        self._revision = state.store.revision
+        self._compact_revision = state.store.compact_revision
+        self._leases = state.leases.dump()
+        self._alarms = state.alarms.raised()
+        self._auth = state.auth.enabled, state.auth.revision
+        self._users = state.auth.users.copy()
+        self._roles = state.auth.roles.copy()
+        self._store = state.store.dump()
+
+    def writes(self) -> Iterator[tuple[int, bytes]]:
+        """Yield (offset, data) after each step; the data may be empty. Only the last is out of order."""
+        writer, offset = BoltWriter(), 0
+        for name, pairs in self._buckets().items():
+            for count, pair in enumerate(pairs, 1):
+                if pair is not None:
+                    writer.add(*pair)
+                is_full = writer.pending_bytes >= STEP_BYTES
+                if is_full or pair is None or not count % STEP_PAIRS:
+                    data = writer.take() if is_full else b""
+                    yield offset, data
+                    offset += len(data)
+            writer.end_bucket(name)
+        start = writer.finish()
+        yield offset, writer.take()
+        yield 0, start
+
+    def close(self) -> None:
+        """Release the pinned versions. May be called more than once."""
+        self._store.close()
+
+    def _buckets(self) -> dict[bytes, Pairs]:
+        enabled, auth_revision = self._auth
+        compacted = _revision_key(self._compact_revision)
+        compactions = (buckets.FINISHED_COMPACTION, buckets.SCHEDULED_COMPACTION)
+        return {
+            buckets.KEYS: self._key_pairs(),
+            buckets.META: [(key, compacted) for key in compactions if self._compact_revision >= 0],
+            buckets.LEASES: self._lease_pairs(),
+            buckets.AUTH: [
+                (buckets.AUTH_ENABLED, bytes([enabled])),
+                (buckets.AUTH_REVISION, auth_revision.to_bytes(8)),
+            ],
+            buckets.USERS: self._user_pairs(),
+            buckets.ROLES: self._role_pairs(),
+            buckets.ALARMS: sorted((encode(alarm), b"") for alarm in self._alarms),
+            **dict.fromkeys(buckets.MEMBERSHIP, ()),
+        }
+
+    def _key_pairs(self) -> Pairs:
+        compacted = self._compact_revision
+        batches = self._store.versions() if compacted > FIRST_REVISION else ()
+        older = yield from _sort([one for one in batch if one[MOD] < compacted] for batch in batches)
+        last = FIRST_REVISION
+        for version in chain(older, self._store.changes()):
+            last = version[MOD]
+            key = _revision_key(last, version[SUB])
+            if version[VERSION]:
+                yield key, encode(to_key_value(version))
+            else:
+                yield key + buckets.TOMBSTONE, encode(KeyValue(version[KEY]))
+        if last < self._revision:  # etcdutl takes the revision from the last key, and marks a bump this way
+            yield _revision_key(self._revision), b""
+
+    def _lease_pairs(self) -> Pairs:
+        rows = ((lease.to_bytes(8, signed=True), lease, *rest) for lease, *rest in self._leases.rows())
+        for key, *fields in (yield from _sort(_batches(rows))):
+            yield key, encode(LeaseRecord(*fields))
+
+    def _user_pairs(self) -> Pairs:
+        for name, user in (yield from _sort(_batches(self._users.items()))):
+            roles = [role.encode() for role in user.roles]
+            record = UserRecord(name.encode(), user.hashed.encode(), roles, UserAddOptions(user.no_password))
+            yield record.name, encode(record)
+
+    def _role_pairs(self) -> Pairs:
+        for name, permissions in (yield from _sort(_batches(self._roles.items()))):
+            yield name.encode(), encode(RoleRecord(name.encode(), list(permissions)))
+
+
+def _revision_key(revision: int, sub_revision: int = 0) -> bytes:
+    return buckets.REVISION.pack(revision, buckets.SEPARATOR, sub_revision)
+
+
+def _batches(rows: Iterable[Row]) -> Iterator[list[Row]]:
+    remaining = iter(rows)
+    while batch := list(islice(remaining, RUN_ITEMS)):
+        yield batch
+
+
+def _sort(batches: Iterable[list[Row]]) -> Generator[None, None, Iterator[Row]]:
+    """Sort rows in short runs, yielding after each batch. Return an iterator that merges the runs."""
+    runs: list[list[Row]] = [[]]
+    for batch in batches:
+        runs[-1] += batch
+        if len(runs[-1]) >= RUN_ITEMS:
+            runs[-1].sort(reverse=True)
+            runs.append([])
+        yield
+    runs[-1].sort(reverse=True)
+    return heapq.merge(*map(_drain, runs))
+
+
+def _drain(run: list[Row]) -> Iterator[Row]:
+    """Yield a list from its end and empty it, because freeing all runs at once would be one long step."""
+    while run:
+        yield run.pop()
