@@ -27,7 +27,7 @@ _ADVICE_BY_MESSAGE = (
     ("database space exceeded", "free space: {compaction}, then {defrag}, then {disarm}"),
     ("corrupt cluster", "the members' data differs: compare it with {hashkv}, and remove the outlier"),
     ("too many operations", "the txn has more operations than the members' --max-txn-ops allows"),
-    ("unhealthy cluster", "all members must have been connected for a few seconds: {status}"),
+    ("unhealthy cluster", "enough voters must have been connected for a few seconds: {status}"),
 )
 """Patterns of server errors, each with its advice. Placeholders are keys of ``_SUGGESTED_COMMANDS``."""
 

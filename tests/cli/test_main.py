@@ -17,11 +17,11 @@ from tests.cli.command import SECONDS, Command, environment
 
 
 def test_version_names_raftkv_the_api_and_python(command: Command) -> None:
-    text = f"raftkv {raftkv.__version__} (etcd API 3.5.1, Python {platform.python_version()})\n"
+    text = f"raftkv {raftkv.__version__} (etcd API 3.5.30, Python {platform.python_version()})\n"
     assert command("version").stdout == text
     assert command.json("version") == {
         "raftkv": raftkv.__version__,
-        "api": "3.5.1",
+        "api": "3.5.30",
         "python": platform.python_version(),
     }
     assert command("--version").stdout == f"raftkv {raftkv.__version__}\n"

@@ -4,8 +4,10 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.differential.reference import PACKAGED, version
 from tests.differential.report import TALLY
 from tests.differential.systems import Pair, pair
+from tests.e2e.members import RAFTKV
 
 
 @pytest.fixture(scope="session")
@@ -15,9 +17,16 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
         yield both
 
 
+@pytest.fixture(scope="session")
+def packaged(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
+    """Like ``shared``, with the packaged etcd whatever the reference is."""
+    with pair(tmp_path_factory.mktemp("differential") / "packaged", (PACKAGED, RAFTKV)) as both:
+        yield both
+
+
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     if TALLY.cases:
         terminalreporter.write_line(
-            f"compared with etcd 3.5.1: {TALLY.same} of {TALLY.cases} cases match, "
+            f"compared with etcd {version()}: {TALLY.same} of {TALLY.cases} cases match, "
             f"{TALLY.known} of them with a documented difference"
         )

@@ -21,7 +21,7 @@ from tests.cli.command import environment
 from tests.cli.sessions import Session
 from tests.differential import normalise
 from tests.differential.cases.etcdctl import CONNECTED, JOINED, RAISED
-from tests.differential.normalise import OWN_LOG, OWN_SIZE, TIME, Rule
+from tests.differential.normalise import OWN_LOG, OWN_SIZE, PATCH_RELEASE, TIME, Rule
 from tests.e2e.members import Place, post, running, text, wait_healthy
 from tests.programs import require
 from tests.schema.declared import google_classes
@@ -64,6 +64,7 @@ HASHES = re.compile(r'("hash":|"Hash" : |^URL\d, |^\| URL\d \| )(\d+)', re.MULTI
 """Matches store hashes. They differ between the systems, so equal ones are replaced by equal names."""
 
 RULES: tuple[Rule, ...] = (
+    PATCH_RELEASE,
     Rule(r'("raft_?[tT]erm":|"RaftTerm" : |raft_term: )\d+', r"\1TERM", TERM),
     Rule(r'("raft(?:Applied)?Index":|"Raft(?:Applied)?Index" : )\d+', r"\1N", OWN_LOG),
     Rule(r'("dbSize(?:InUse)?":|"DBSize(?:InUse)?" : )\d+', r"\1N", OWN_SIZE),

@@ -10,10 +10,10 @@ from http.client import HTTPException
 from pathlib import Path
 
 from tests.differential import sections
+from tests.differential.reference import ETCD
 from tests.differential.report import differences
 from tests.differential.steps import SHARED, Case
 from tests.differential.systems import Pair, pair, transcripts
-from tests.e2e.members import ETCD
 
 
 def judged(where: Pair, one: Case) -> bool:

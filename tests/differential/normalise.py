@@ -8,6 +8,8 @@ import re
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
+from tests.differential import reference
+
 
 class Rule(NamedTuple):
     """A substitution applied to response bodies before they are compared."""
@@ -35,7 +37,10 @@ def _sorted(match: re.Match[str]) -> str:
 
 SLOWEST_SECONDS = 15
 
+PATCH_RELEASE = Rule(r"\b3\.5\.[1-9]\d*\b", "3.5.N", "the reference may be any release of etcd 3.5")
+
 BODY: tuple[Rule, ...] = (
+    PATCH_RELEASE,
     Rule(r'("dbSize(?:InUse)?"):"\d+"', r'\1:"N"', OWN_SIZE),
     Rule(r'("raft(?:Applied)?Index"):"\d+"', r'\1:"N"', OWN_LOG),
     Rule(r'(?:"TTL":"(\d+)",)?"grantedTTL":"(\d+)"', _left, TIME),
@@ -92,6 +97,7 @@ REFUSED_REASON = "a refused stream is one short response, which etcd sends chunk
 
 def headers(pairs: list[tuple[str, str]], size: int | None, method: str = "POST") -> tuple[str, ...]:
     """Return the normalised header lines, sorted. ``size`` is the body's length, or None for a stream."""
+    pairs = [(name, value) for name, value in pairs if name.lower() not in reference.ignored_headers()]
     kept = [(name, value) for name, value in pairs if name.lower() not in HEADERS]
     lengths = [value for name, value in pairs if name.lower() == "content-length"]
     if method == "HEAD":
@@ -113,6 +119,7 @@ def stream_headers(status: int, pairs: list[tuple[str, str]]) -> tuple[str, ...]
 
 def body(text: str, base: int, saved: Mapping[str, str]) -> str:
     """Return a normalised response body, with revisions relative to ``base``."""
+    text = reference.as_released(text)
     for rule in BODY:
         text = re.sub(rule.pattern, rule.replacement, text)
     text = in_order(text) if saved else text

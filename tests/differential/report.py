@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from tests.differential import reference
 from tests.differential.steps import Case, Step
 from tests.differential.systems import Seen
 
@@ -24,7 +25,7 @@ TALLY = Tally()
 
 def differences(case: Case, etcd: Sequence[Seen | None], raftkv: Sequence[Seen | None]) -> str:
     """Describe the first step with an unexpected response, or return "" if all are as expected."""
-    wanted = dict(case.ours)
+    wanted = reference.marks(case)
     for number, (step, theirs, ours) in enumerate(zip(case.steps, etcd, raftkv, strict=True)):
         if number in wanted:
             told = f"{ours.status} {ours.body}" if ours else ""

@@ -12,10 +12,11 @@ from typing import Any
 from raftkv.lab.cluster.processes import wait_until
 from tests.differential import normalise
 from tests.differential.cases.members import LIST
+from tests.differential.reference import ETCD
 from tests.differential.report import TALLY
 from tests.differential.steps import Call
 from tests.differential.systems import SECONDS, System
-from tests.e2e.members import ETCD, RAFTKV, Place
+from tests.e2e.members import RAFTKV, Place
 
 LOGS = r'"raft\w+":"\d+"|"dbSize\w*":"\d+"|"(?:cluster_id|raft_term)":"\d+"'
 NEW = "http://127.0.0.1:1"

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from tests.differential import normalise
 from tests.differential.calls import ALL, call, delete
+from tests.differential.reference import ETCD, is_unordered
 from tests.differential.steps import (
     SHARED,
     Call,
@@ -27,7 +28,7 @@ from tests.differential.steps import (
     Step,
     Until,
 )
-from tests.e2e.members import ETCD, RAFTKV, Place, running, wait_healthy
+from tests.e2e.members import RAFTKV, Place, running, wait_healthy
 
 SECONDS = 15.0
 """Timeout for a response, or for one line of a stream."""
@@ -236,7 +237,9 @@ class Run:
     def _read(self, name: str, lines: int, *, any_order: bool) -> Seen:
         stream = self._streams[name]
         read = [self._normal(stream.line()) for _ in range(lines)]
-        return Seen(stream.status, stream.headers, "".join(sorted(read) if any_order else read))
+        return Seen(
+            stream.status, stream.headers, "".join(sorted(read) if any_order or is_unordered(read) else read)
+        )
 
     def _read_until(self, name: str, text: str) -> Seen:
         stream = self._streams[name]

@@ -17,8 +17,9 @@ from tests.cli.sessions import lines_of
 from tests.differential.cases.etcdctl import DIFFERENT, LONG, NEWER, SESSIONS
 from tests.differential.commands import PAGE, page
 from tests.differential.etcdctl import PINNED, SECONDS, Cluster, Run, Seen, begin, installed
+from tests.differential.reference import ETCD
 from tests.differential.report import TALLY
-from tests.e2e.members import ETCD, RAFTKV, post, put, text
+from tests.e2e.members import RAFTKV, post, put, text
 
 pytestmark = pytest.mark.e2e
 

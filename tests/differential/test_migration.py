@@ -63,7 +63,9 @@ class Api:
 
 
 def run(*command):
-    done = subprocess.run(command, env=environment(), capture_output=True, text=True, timeout=SECONDS)
+    done = subprocess.run(
+        command, env=environment(), capture_output=True, text=True, timeout=SECONDS, check=False
+    )
     assert done.returncode == 0, done.stderr
     return done.stdout
 

@@ -13,8 +13,9 @@ from itertools import count
 import pytest
 
 from raftkv.lab.cluster.processes import wait_until
+from raftkv.server.backup import load_backup
 from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
-from tests.cli.command import SECONDS
+from tests.cli.command import SECONDS, environment
 from tests.e2e.members import RAFTKV, Place, get, post, put, revision_of, running, text, wait_healthy
 from tests.release import RELEASE, check_out_release
 
@@ -218,6 +219,17 @@ def test_a_rolling_upgrade_under_load_loses_no_acknowledged_write(tmp_path, rele
         assert post(n3, "/v3/lease/timetolive", {"ID": 7, "keys": True}).body["keys"] == [text(b"leased")]
         for member in members:
             assert '"failed": true' not in log_of(member)
+
+
+def test_the_released_command_saves_a_backup_of_a_current_member(tmp_path, released_code):
+    member, backup = Place.free(tmp_path), tmp_path / "backup"
+    with running(RAFTKV, member, [member]):
+        wait_healthy(member)
+        assert put(member, b"key", b"value").status == 200
+        command = [*RELEASED[:-1], "snapshot", "save", backup, "--endpoints", member.client_url]
+        released = environment(PYTHONPATH=str(released_code))
+        subprocess.run(command, env=released, cwd=released_code, check=True, timeout=START_SECONDS)
+    assert load_backup(backup).store.live_keys == 1
 
 
 def test_a_downgrade_works_or_is_refused_without_loss(tmp_path, released_code):

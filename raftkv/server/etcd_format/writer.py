@@ -15,7 +15,7 @@ from raftkv.server.state.mvcc.store import FIRST_REVISION
 from raftkv.server.state.mvcc.versions import KEY, MOD, SUB, VERSION, to_key_value
 from raftkv.server.state.state import State
 
-STEP_PAIRS = 250
+STEP_PAIRS = 128
 STEP_BYTES = 256 << 10
 """A step ends after this many pairs, about 1 ms, or once it has completed this many bytes."""
 

@@ -16,9 +16,10 @@ from raftkv.cli.main import main
 from raftkv.cli.output import format_size
 from raftkv.client import NoAnswer, Refused, SyncClient, WrongAnswer
 from raftkv.lab.cluster.processes import wait_until
-from raftkv.server.backup import SEAL_BYTES
+from raftkv.server.backup import SEAL_BYTES, verify_backup
 from tests.cli.command import SECONDS, Command, environment
 from tests.cli.fake_member import closed_url
+from tests.server.etcd_format.databases import exported
 from tests.server.test_backup import machine_with_data, sealed, snapshot_of
 
 SNAPSHOT = snapshot_of(machine_with_data())
@@ -99,6 +100,50 @@ def test_save_creates_one_private_file(
     assert stat.S_IMODE((directory / "b.snap").stat().st_mode) == 0o600
 
 
+ETCD_DATABASE = exported(machine_with_data())
+
+
+@pytest.mark.parametrize("body", [STREAM, stream(ETCD_DATABASE)], ids=["released member", "current member"])
+def test_save_writes_etcds_format_whichever_the_member_sends(
+    members: Any, directory: Path, body: bytes
+) -> None:
+    assert (
+        main(["snapshot", "save", "b.db", "--format", "etcd", "--endpoint", members(200, body).url])
+        == Exit.OK
+    )
+    assert (directory / "b.db").read_bytes() == sealed(ETCD_DATABASE)
+    assert verify_backup(directory / "b.db").meta[2:] == (9, 5, 4)
+
+
+def test_save_from_an_etcd_keeps_its_format(
+    members: Any, directory: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    save = ["snapshot", "save", "b.db", "--endpoint", members(200, stream(ETCD_DATABASE)).url]
+    assert main([*save, "--format", "raftkv"]) == Exit.USAGE
+    assert "the server is an etcd" in capsys.readouterr().err
+    assert list(directory.iterdir()) == []
+    assert main(save) == Exit.OK
+    assert verify_backup(directory / "b.db").format == "etcd"
+
+
+@pytest.mark.parametrize(
+    ("data", "reason"),
+    [
+        (sealed(ETCD_DATABASE)[:9000], "it is truncated"),
+        (sealed(ETCD_DATABASE)[:-1], "the SHA-256 at its end is missing"),
+        (ETCD_DATABASE[:-1] + b"x" + sealed(ETCD_DATABASE)[-SEAL_BYTES:], "the SHA-256 at its end is wrong"),
+    ],
+    ids=["truncated", "unsealed", "changed"],
+)
+def test_restore_refuses_a_corrupt_etcd_backup_and_creates_nothing(
+    directory: Path, data: bytes, reason: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (directory / "b.db").write_bytes(data)
+    assert main(["snapshot", "restore", "b.db", "--data-dir", "new"]) == Exit.FAILED
+    assert reason in capsys.readouterr().err
+    assert [path.name for path in directory.iterdir()] == ["b.db"]
+
+
 def test_save_never_replaces_an_existing_file(
     members: Any, directory: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -113,7 +158,7 @@ def test_save_never_replaces_an_existing_file(
 def test_save_never_replaces_a_file_created_during_the_backup(
     members: Any, directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def backup(client: SyncClient, write: Any) -> int:
+    def backup(client: SyncClient, write: Any, **_: Any) -> int:
         (directory / "b.snap").write_text("the only copy")
         return write(sealed(SNAPSHOT)) or 0
 

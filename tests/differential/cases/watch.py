@@ -158,6 +158,8 @@ HISTORY = [
             *STORY,
             opened(create("a", "c", start_revision=revision)),
             everything(),
+            differs="it is refused, as in etcd 3.5.24 and later",
+            ours=((len(STORY), '"watch_id":"-1","created":true,"canceled":true'),),
         )
         for revision in (-1, -9)
     ),

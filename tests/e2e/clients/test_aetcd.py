@@ -119,4 +119,4 @@ async def test_member_list_and_status_are_consistent(clients: list[aetcd.Client]
     assert sorted(url for member in members for url in member.client_urls) == sorted(urls)
     statuses = [await client.status() for client in clients]
     assert {status.leader.id for status in statuses} <= {member.id for member in members}
-    assert {status.version for status in statuses} == {"3.5.1"}
+    assert {status.version for status in statuses} == {"3.5.30"}

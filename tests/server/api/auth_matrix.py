@@ -195,7 +195,7 @@ def wanted(path: str, caller: str) -> str:
     if caller == "root":
         return ""
     if caller == "no token":
-        return DENIED if path == "/v3/watch" else EMPTY  # a watch has its own error text
+        return EMPTY
     if caller in ("bad token", "expired token"):
         return INVALID
     return "" if needs is USER else DENIED

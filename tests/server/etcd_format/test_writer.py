@@ -53,8 +53,8 @@ def test_a_bumped_revision_survives():
 
 @pytest.mark.parametrize("compacted", [False, True])
 def test_memory_and_steps_stay_small_whatever_the_size_of_the_data(compacted):
-    machine, value = Machine(), bytes(4000)
-    for number in Random(1).sample(range(6000), 6000):
+    machine, value = Machine(), bytes(16_000)
+    for number in Random(1).sample(range(1500), 1500):
         machine.store.put(PutRequest(b"%d" % number, value))
     if compacted:
         machine.store.compact(CompactionRequest(machine.store.revision))

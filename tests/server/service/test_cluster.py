@@ -156,7 +156,7 @@ async def test_third_voter_is_rejected_until_the_second_has_started(
     await cluster.member_add(MemberAddRequest(["http://h:1"], isLearner=True))  # does not vote
 
 
-async def test_add_requires_all_voters_connected_for_five_seconds(
+async def test_add_to_three_requires_all_voters_connected_for_five_seconds(
     cluster: ClusterService, node: FakeNode
 ) -> None:
     node.add(info(5, name="n5"))
@@ -169,6 +169,19 @@ async def test_add_requires_all_voters_connected_for_five_seconds(
                 await cluster.member_add(MemberAddRequest([URL], is_learner))
     node.connected[5] = LONG
     assert len((await cluster.member_add(MemberAddRequest([URL]))).members) == 4
+
+
+@pytest.mark.parametrize(("voters", "needed"), [(2, 2), (4, 3), (5, 4), (7, 5)])
+async def test_add_requires_connected_voters_to_form_the_new_quorum(
+    cluster: ClusterService, node: FakeNode, voters: int, needed: int
+) -> None:
+    for number in range(2, voters + 1):
+        node.add(info(number + 3, name=f"n{number}"), connected=LONG if number < needed else None)
+    for is_learner in (False, True):
+        with pytest.raises(errors.UnhealthyCluster):
+            await cluster.member_add(MemberAddRequest([URL], is_learner))
+    node.connected[needed + 3] = LONG
+    assert len((await cluster.member_add(MemberAddRequest([URL]))).members) == voters + 1
 
 
 async def test_removal_must_leave_a_quorum_of_started_voters(cluster: ClusterService, node: FakeNode) -> None:

@@ -293,8 +293,9 @@ async def test_hash_kv_reports_its_revision_and_compact_revision(
     compacted = await maintenance.hash_kv(HashKVRequest())
     assert (compacted.header, compacted.compact_revision) == (header(4), 3)
     assert compacted.hash != newest.hash
+    assert (await maintenance.hash_kv(HashKVRequest(3))).compact_revision == 3
     with pytest.raises(errors.Compacted):
-        await maintenance.hash_kv(HashKVRequest(3))
+        await maintenance.hash_kv(HashKVRequest(2))
     with pytest.raises(errors.FutureRevision):
         await maintenance.hash_kv(HashKVRequest(5))
 

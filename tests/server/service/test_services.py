@@ -251,7 +251,7 @@ async def test_status_reports_the_members_state_and_a_missing_leader(node: FakeN
     maintenance = MaintenanceService(node)  # type: ignore[arg-type]
     node.machine.store.put(PutRequest(b"a", b"1"))
     status = await maintenance.status(StatusRequest())
-    assert (status.header, status.version, status.leader, status.errors) == (header(2), "3.5.1", MEMBER, [])
+    assert (status.header, status.version, status.leader, status.errors) == (header(2), "3.5.30", MEMBER, [])
     assert (status.raftIndex, status.raftAppliedIndex, status.raftTerm, status.isLearner) == (
         1,
         1,

@@ -158,6 +158,7 @@ async def test_ids_count_from_zero_and_skip_client_chosen_ones(client: Client) -
         (create(b"b", b"b"), EMPTY_RANGE),
         (create(b"b", b"a", watch_id=5), EMPTY_RANGE),
         (create(b"b", watch_id=5), DUPLICATE_ID),
+        (create(b"b", start=-1), "etcdserver: mvcc: required revision has been compacted"),
     ],
 )
 async def test_a_refused_watch_leaves_the_others_alone(

@@ -29,7 +29,7 @@ MEMBER = MemberInfo(5, "", ("http://a",), (), is_learner=False)
 
 
 def check_database(data: bytes) -> None:
-    """Import a database. If it is accepted, a member must be able to start from it, and to export it again."""
+    """Import a database. If it is accepted, a member must be able to start from it and export it."""
     try:
         machine = etcd_reader(data).load()
     except (BackupDamaged, FormatTooNew):

@@ -33,6 +33,9 @@ RETRY_SECONDS: Final = 30.0
 DUMP_PAUSE_RATIO: Final = 4.0
 """After a slice of a dump that took t, yield the event loop for this many times t."""
 
+EXPORT_PAUSE_RATIO: Final = 1.0
+"""The same for a backup in etcd's format, which is several times the work and has a client waiting."""
+
 COOLDOWN_RATIO: Final = 5.0
 """After a snapshot that took t, wait this many times t, unless one is overdue or requested (decision 029).
 """
@@ -185,7 +188,7 @@ class Snapshotter:
             with self._latency.timed("snapshot cut"):
                 view = EtcdView(self._machine)
             with closing(view):
-                await self._write(view.writes(), lambda write: scratch.write(*write))
+                await self._write(view.writes(), lambda write: scratch.write(*write), EXPORT_PAUSE_RATIO)
             yield Backup(scratch.file, scratch.size)
         finally:
             if scratch is not None:
@@ -354,7 +357,7 @@ class Snapshotter:
             meta = SnapshotMeta(self._cluster_id, applied, view.revision, view.compact_revision, view.keys)
             draft = await self._store.create(meta)
             try:
-                await self._write(view.blocks(), lambda block: draft.write(Block(*block)))
+                await self._write(view.blocks(), lambda block: draft.write(Block(*block)), DUMP_PAUSE_RATIO)
                 await draft.finish()
             except asyncio.CancelledError:
                 await self._store.discard(draft)
@@ -366,7 +369,9 @@ class Snapshotter:
             view.close()
         return _Dump(draft, view.keys)
 
-    async def _write(self, blocks: Iterator[T], write: Callable[[T], Awaitable[None]]) -> None:
+    async def _write(
+        self, blocks: Iterator[T], write: Callable[[T], Awaitable[None]], pause_ratio: float
+    ) -> None:
         """Produce and write one block at a time, with a pause after each."""
         loop = asyncio.get_running_loop()
         while True:
@@ -377,4 +382,4 @@ class Snapshotter:
             if block is None:
                 return
             await write(block)
-            await asyncio.sleep(DUMP_PAUSE_RATIO * took)
+            await asyncio.sleep(pause_ratio * took)

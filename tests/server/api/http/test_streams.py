@@ -39,6 +39,12 @@ async def snapshot(port: int, body: bytes = b"{}", headers: str = "") -> Reply:
     return await call(port, SNAPSHOT, body, headers=headers)
 
 
+async def test_an_unknown_backup_format_is_rejected(port: int) -> None:
+    reply = await call(port, f"{SNAPSHOT}?format=zip", b"{}")
+    assert reply.status == "HTTP/1.1 400 Bad Request"
+    assert b"format must be raftkv or etcd" in reply.body
+
+
 async def test_a_backup_is_streamed_as_lines(port: int, node: FakeNode) -> None:
     data = bytes(BLOB_BYTES) + b"end"
     node.backup_file = FakeFile(data)

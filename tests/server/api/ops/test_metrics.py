@@ -279,7 +279,7 @@ async def test_member_state_is_exported(port: int, node: FakeNode) -> None:
     await call(port, "/v3/maintenance/defragment")
     page = await scrape(port)
     assert page("etcd_server_id", server_id=f"{MEMBER:x}") == 1
-    assert page("etcd_server_version", server_version="3.5.1") == 1
+    assert page("etcd_server_version", server_version="3.5.30") == 1
     assert page("etcd_cluster_version", cluster_version="3.5") == 1
     assert (page("etcd_server_has_leader"), page("etcd_server_is_leader")) == (1, 1)
     assert page("etcd_server_is_learner") == 0

@@ -10,6 +10,7 @@ from raftkv.server.node.snapshots.snapshotter import Backup
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.storage.snapshot_format import SnapshotDecoder
+from tests.server.etcd_format.databases import etcd_reader
 from tests.server.node.loopback import LoopbackCluster
 from tests.server.node.snapshots.test_snapshotter import names, put_many
 
@@ -76,14 +77,17 @@ async def test_a_reader_that_is_cancelled_twice_leaves_no_file(tmp_path: Path, t
         await until_no_file_is_left(cluster)
 
 
+@pytest.mark.parametrize("method", ["backup", "etcd_backup"])
 @pytest.mark.parametrize("turns", [1, 2, 4, 8, 16, 32, 64])
-async def test_reader_cancelled_during_the_dump_leaves_no_file(tmp_path: Path, turns: int) -> None:
+async def test_reader_cancelled_during_the_dump_leaves_no_file(
+    tmp_path: Path, turns: int, method: str
+) -> None:
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         node = cluster.node(1)
         await put_many(node, 1000, size=2000)
 
         async def read() -> None:
-            async with node.backup():
+            async with getattr(node, method)():
                 await asyncio.Event().wait()
 
         reader = asyncio.create_task(read())
@@ -91,4 +95,20 @@ async def test_reader_cancelled_during_the_dump_leaves_no_file(tmp_path: Path, t
             await asyncio.sleep(0.001)
         reader.cancel()
         await asyncio.wait([reader])
+        await until_no_file_is_left(cluster)
+        assert node.machine.store.readers == 0
+
+
+async def test_etcd_backup_holds_the_state_at_its_start_and_pins_nothing_while_it_is_read(
+    tmp_path: Path,
+) -> None:
+    async with LoopbackCluster(tmp_path, size=1) as cluster:
+        node = cluster.node(1)
+        await put_many(node, 1000, size=500)
+        before = list(node.machine.store.content())
+        async with node.etcd_backup() as backup:
+            assert node.machine.store.readers == 0
+            await put_many(node, 20, b"z")
+            data = await backup.file.read(0, backup.size)
+        assert list(etcd_reader(data).load().store.content()) == before
         await until_no_file_is_left(cluster)

@@ -63,9 +63,12 @@ def test_compacted_and_future_revisions_are_rejected(physically: bool) -> None:
     store.compact(CompactionRequest(3))
     while physically and store.compact_step(10):
         pass
-    for revision in (1, 2, 3):
+    for revision in (1, 2):
         with pytest.raises(errors.Compacted):
             store.open_hash(revision)
+    never_ahead = store_with(b"a", b"a")
+    never_ahead.compact(CompactionRequest(3))
+    assert hash_of(store, 3)[0] == hash_of(never_ahead)[0]
     with pytest.raises(errors.FutureRevision):
         store.open_hash(5)
     assert hash_of(store)[1:] == (4, 3)
