@@ -87,6 +87,12 @@ def marks(case: Case) -> dict[int, str]:
     return found
 
 
+def with_current_grpc(code: str, text: str) -> tuple[str, str]:
+    """Convert the two errors that grpc-go has changed between etcd 3.5.1 and 3.5.30."""
+    code = "UNIMPLEMENTED" if text.startswith("malformed method name") else code
+    return code, text.replace("the received message ", "the received message: ")
+
+
 def is_unordered(lines: list[str]) -> bool:
     """Return whether the reference may send these lines of a watch stream in any order."""
     return any(line.endswith('"watch_id":"-1"}}\n') for line in lines) and patch() >= PROGRESS_OVERTAKES_SINCE

@@ -12,7 +12,7 @@ from typing import Any
 from raftkv.lab.cluster.processes import wait_until
 from tests.differential import normalise
 from tests.differential.cases.members import LIST
-from tests.differential.reference import ETCD
+from tests.differential.reference import ETCD, as_released
 from tests.differential.report import TALLY
 from tests.differential.steps import Call
 from tests.differential.systems import SECONDS, System
@@ -64,7 +64,8 @@ class Scenario:
 
     def _asked(self, name: str, request: Call) -> Exchange:
         status, _, body = self._members[name].ask(request)
-        text = re.sub(LOGS, '"#"', body.decode())
+        text = re.sub(LOGS, '"#"', as_released(body.decode()))
+        text = re.sub(*normalise.PATCH_RELEASE[:2], text)
         for value, told in self._names.items():
             text = text.replace(value, told)
         text = normalise.in_order(re.sub(r'"ID":"\d+"', '"ID":"#"', text))

@@ -9,6 +9,7 @@ from raftkv.schema import protobuf
 from raftkv.schema.health import HealthCheckRequest
 from raftkv.schema.kv import PutRequest, RangeRequest
 from raftkv.schema.maintenance import MoveLeaderRequest
+from tests.differential.reference import with_current_grpc
 from tests.differential.systems import SECONDS, Pair
 
 pytestmark = pytest.mark.e2e
@@ -63,4 +64,4 @@ def status_of(address: str, odd: Odd) -> tuple[str, str]:
 @pytest.mark.parametrize("odd", CALLS, ids=lambda odd: f"{odd.method}-{odd.data[:6].hex()}")
 def test_unusual_call_matches_etcd(shared: Pair, odd: Odd) -> None:
     etcd, raftkv = (status_of(system.place.client_url.removeprefix("http://"), odd) for system in shared)
-    assert raftkv == etcd
+    assert raftkv == with_current_grpc(*etcd)

@@ -119,7 +119,8 @@ class BoltWriter:
 
     def _write_leaf(self) -> None:
         pairs, self._leaf, self._leaf_bytes = self._leaf, [], _HEADER.size
-        elements, content, offset = [], [], _ELEMENT_BYTES * len(pairs)
+        content: list[bytes] = []
+        elements, offset = [], _ELEMENT_BYTES * len(pairs)
         for key, value in pairs:
             elements.append(_LEAF_ELEMENT.pack(self._leaf_flags, offset, len(key), len(value)))
             content += (key, value)

@@ -26,6 +26,7 @@ from raftkv.server.state.mvcc.version_table import VersionTable, newest_of
 from raftkv.server.state.mvcc.versions import KEY, MOD, SUB, VERSION, Version, deletion
 
 M = TypeVar("M")
+Named = TypeVar("Named", UserRecord, RoleRecord)
 
 MAX_REVISION = (1 << 62) - 1
 """Limit for revisions and other counters, low enough that later writes never overflow 64 bits."""
@@ -184,12 +185,15 @@ class EtcdReader:
         is_used = bool(store.enabled or store.users or store.roles)
         store.revision = max(revision, auth.FIRST_REVISION + is_used)
 
-    def _auth_records(self, bucket: bytes, cls: type[M], what: str) -> Iterator[M]:
-        for _, value in self._database.pairs(bucket):
+    def _auth_records(self, bucket: bytes, cls: type[Named], what: str) -> Iterator[Named]:
+        for name, value in self._database.pairs(bucket):
             self._auth_bytes += len(value)
             if self._auth_bytes > MAX_AUTH_BYTES:
                 raise self._database.damaged(f"users and roles exceed {MAX_AUTH_BYTES} bytes")
-            yield self._decode(cls, value, what)
+            record = self._decode(cls, value, what)
+            if record.name != name:
+                raise self._database.damaged(f"{what} is stored under another name")
+            yield record
 
     def _text(self, data: bytes) -> str:
         try:

@@ -22,6 +22,8 @@ STEP_BYTES = 256 << 10
 RUN_ITEMS = 2048
 """Items that are sorted in one step, about 2 ms."""
 
+_CHUNK_ITEMS = 32
+
 Row = TypeVar("Row", bound=tuple[Any, ...])
 
 Pairs: TypeAlias = Iterable[tuple[bytes, bytes] | None]
@@ -33,7 +35,7 @@ class EtcdView:
 
     As with ``SnapshotView``, versions are pinned rather than copied. etcd orders them by revision, which is
     the order of the change log. Only the versions from before the last compaction have to be sorted, and that
-    takes one pointer for each.
+    takes about ten bytes for each.
     """
 
     def __init__(self, state: State) -> None:
@@ -101,9 +103,9 @@ class EtcdView:
             yield _revision_key(self._revision), b""
 
     def _lease_pairs(self) -> Pairs:
-        rows = ((lease.to_bytes(8, signed=True), lease, *rest) for lease, *rest in self._leases.rows())
-        for key, *fields in (yield from _sort(_batches(rows))):
-            yield key, encode(LeaseRecord(*fields))
+        rows = ((row[0].to_bytes(8, signed=True), *row) for row in self._leases.rows())
+        for key, lease, seconds, remaining in (yield from _sort(_batches(rows))):
+            yield key, encode(LeaseRecord(lease, seconds, remaining))
 
     def _user_pairs(self) -> Pairs:
         for name, user in (yield from _sort(_batches(self._users.items()))):
@@ -128,18 +130,27 @@ def _batches(rows: Iterable[Row]) -> Iterator[list[Row]]:
 
 def _sort(batches: Iterable[list[Row]]) -> Generator[None, None, Iterator[Row]]:
     """Sort rows in short runs, yielding after each batch. Return an iterator that merges the runs."""
-    runs: list[list[Row]] = [[]]
+    runs: list[Iterator[Row]] = []
+    rows: list[Row] = []
     for batch in batches:
-        runs[-1] += batch
-        if len(runs[-1]) >= RUN_ITEMS:
-            runs[-1].sort(reverse=True)
-            runs.append([])
+        rows += batch
+        if len(rows) >= RUN_ITEMS:
+            runs.append(_drain(_sorted_chunks(rows)))
+            rows = []
         yield
-    runs[-1].sort(reverse=True)
-    return heapq.merge(*map(_drain, runs))
+    return heapq.merge(*runs, _drain(_sorted_chunks(rows)))
 
 
-def _drain(run: list[Row]) -> Iterator[Row]:
-    """Yield a list from its end and empty it, because freeing all runs at once would be one long step."""
-    while run:
-        yield run.pop()
+def _sorted_chunks(rows: list[Row]) -> list[tuple[Row, ...]]:
+    """Sort rows into small tuples, the last one first.
+
+    The garbage collector stops tracking such tuples. It would visit a million rows in lists in one long step.
+    """
+    rows.sort()
+    return [tuple(rows[start : start + _CHUNK_ITEMS]) for start in range(0, len(rows), _CHUNK_ITEMS)][::-1]
+
+
+def _drain(chunks: list[tuple[Row, ...]]) -> Iterator[Row]:
+    """Yield the rows and free each chunk, because freeing all of them at the end would be one long step."""
+    while chunks:
+        yield from chunks.pop()

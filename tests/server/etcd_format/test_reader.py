@@ -55,7 +55,8 @@ INVALID = {
     "lease 0": (etcd(lease={b"1": encode(LeaseRecord(0, 5))}), "bad id or TTL"),
     "endless lease": (etcd(lease={b"1": encode(LeaseRecord(1, 2**62))}), "bad id or TTL"),
     "lease twice": (etcd(lease=dict.fromkeys([b"1", b"2"], encode(LeaseRecord(1, 5)))), "duplicate"),
-    "binary user name": (etcd(authUsers={b"u": encode(UserRecord(b"\xff"))}), "not UTF-8"),
+    "binary user name": (etcd(authUsers={b"\xff": encode(UserRecord(b"\xff"))}), "not UTF-8"),
+    "nameless user": (etcd(authUsers={b"u": b""}), "under another name"),
     "unclear auth switch": (etcd(auth={b"authEnabled": b"yes"}), "authentication is malformed"),
 }
 

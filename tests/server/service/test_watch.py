@@ -249,9 +249,9 @@ async def test_a_compacted_start_creates_the_watch_and_then_cancels_it(
     assert await client.is_silent()
 
 
-async def test_a_negative_start_is_now_and_a_future_one_is_waited_for(client: Client, node: FakeNode) -> None:
+async def test_a_start_of_zero_is_now_and_a_future_one_is_waited_for(client: Client, node: FakeNode) -> None:
     await write(node)
-    client.send(create(start=-5), create(start=4))
+    client.send(create(start=0), create(start=4))
     assert await client.replies(2) == [created(2), created(2, 1)]
     for _ in range(2):
         await write(node)

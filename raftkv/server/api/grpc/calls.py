@@ -1,6 +1,6 @@
 """gRPC calls: the same services as the JSON gateway, with protobuf messages.
 
-Error codes and texts follow grpc-go 1.38, which etcd 3.5.1 is built with.
+Error codes and texts follow grpc-go, in the version that etcd 3.5.30 is built with.
 """
 
 import asyncio
@@ -37,7 +37,6 @@ from raftkv.server.api.routes import (
     item_count,
 )
 from raftkv.server.api.status import (
-    EXHAUSTED_CODE,
     INTERNAL_CODE,
     UNIMPLEMENTED_CODE,
     CallFailed,
@@ -66,7 +65,7 @@ METADATA: Final = {
     "authorization": "Authorization",
     "client-api-version": VERSION_HEADER,
 }
-UNMARSHAL: Final = "failed to unmarshal the received message"
+UNMARSHAL: Final = "failed to unmarshal the received message:"
 HEALTH: Final = "grpc.health.v1.Health"
 CONTENT_TYPE: Final = "application/grpc"
 
@@ -130,7 +129,7 @@ class GrpcCalls:
     def _unknown(self, path: str) -> Status:
         service, slash, name = path.removeprefix("/").rpartition("/")
         if not slash:
-            return Status(EXHAUSTED_CODE, 429, f'malformed method name: "{path}"')
+            return Status(UNIMPLEMENTED_CODE, 501, f'malformed method name: "{path}"')
         if service not in self._services:
             return Status(UNIMPLEMENTED_CODE, 501, f"unknown service {service}")
         return Status(UNIMPLEMENTED_CODE, 501, f"unknown method {name} for service {service}")

@@ -204,7 +204,7 @@ async def test_malformed_message_ends_a_stream_with_an_error(channel: Channel) -
             await stream.send_message(b"\x0a")
             await stream.recv_message()
     assert caught.value.status is Status.INTERNAL
-    assert caught.value.message == "grpc: failed to unmarshal the received message unexpected EOF"
+    assert caught.value.message == "grpc: failed to unmarshal the received message: unexpected EOF"
 
 
 async def test_keepalives_are_answered_one_by_one_until_the_client_ends(channel: Channel) -> None:
