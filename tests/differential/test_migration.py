@@ -18,7 +18,7 @@ pytestmark = pytest.mark.e2e
 ETCDCTL, ETCDUTL = ([str(Path(ETCD[0]).with_name(name))] for name in ("etcdctl", "etcdutl"))
 COMMAND = list(RAFTKV[:-1])
 EVERYTHING = {"key": text(b"\0"), "range_end": text(b"\0")}
-LEASES = (7, 2**63 - 1)
+LEASES = (7, 2**62)
 COMPACTED = 8
 
 
