@@ -53,7 +53,7 @@ def from_catalogue(mutant_id: str, name: str = "") -> type[Raft]:
 
 E1, E2, E6, E7, E11, E12 = map(from_catalogue, ("E1", "E2", "E6", "E7", "E11", "E12"))
 L1, L2, L3, L4, L6, L7 = map(from_catalogue, ("L1", "L2", "L3", "L4", "L6", "L7"))
-L9, L10, L11, R1, R2, S1 = map(from_catalogue, ("L9", "L10", "L11", "R1", "R2", "S1"))
+L10, L11, R1, R2, S1 = map(from_catalogue, ("L10", "L11", "R1", "R2", "S1"))
 M1, M2, M3, M5 = map(from_catalogue, ("M1", "M2", "M3", "M5"))
 NoCheckQuorum = from_catalogue("B2", "NoCheckQuorum")
 
@@ -92,6 +92,15 @@ class E9(Raft):
             self.commit_index = index
             self._uncommitted_bytes = 0
             self.leave_when_removed()
+
+
+class L9(Raft):
+    """Entries are acknowledged before they are on disk. The reply still waits for its term."""
+
+    def is_durable(self, message: Message) -> bool:
+        if isinstance(message, AppendEntriesReply) and message.success:
+            return self._durable.term == message.term
+        return super().is_durable(message)
 
 
 class R5(Raft):
