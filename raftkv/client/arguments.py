@@ -3,7 +3,7 @@
 import math
 import operator
 from collections.abc import Iterable
-from typing import SupportsIndex, TypeVar
+from typing import SupportsFloat, SupportsIndex, SupportsInt, TypeGuard, TypeVar
 
 T = TypeVar("T")
 
@@ -26,29 +26,35 @@ def instance(name: str, value: object, kind: type[T], expected: str) -> T:
     return value
 
 
+def _is_number(value: object) -> TypeGuard[SupportsFloat]:
+    """Return whether ``value`` is a number of any type, such as Decimal or one of NumPy's, but not a bool."""
+    return isinstance(value, SupportsFloat | SupportsIndex) and not isinstance(value, bool)
+
+
 def integer(name: str, value: object, expected: str = "an int") -> int:
     """Return a whole number as an int. None counts as 0, which means "not set" in etcd's API."""
     if value is None:
         return 0
-    if isinstance(value, float) and value.is_integer():
-        return int(value)
-    if isinstance(value, bool) or not isinstance(value, SupportsIndex):
-        raise wrong_type(name, expected, value)
-    return operator.index(value)
+    if _is_number(value):
+        if isinstance(value, SupportsIndex):
+            return operator.index(value)
+        if float(value).is_integer() and isinstance(value, SupportsInt):
+            return int(value)  # not of the float, which is too coarse for an id
+    raise wrong_type(name, expected, value)
 
 
 def flag(name: str, value: object) -> bool:
     """Return a boolean option. None counts as False."""
-    if value is not None and not isinstance(value, int):
+    if value is not None and not isinstance(value, bool) and not _is_number(value):
         raise wrong_type(name, "a bool", value)
     return bool(value)
 
 
 def duration(name: str, value: object) -> float:
     """Return a number of seconds. Raises ValueError if it is negative."""
-    if isinstance(value, bool) or not isinstance(value, float | SupportsIndex):
+    if not _is_number(value):
         raise wrong_type(name, "a number of seconds", value)
-    seconds = value if isinstance(value, float) else operator.index(value)
+    seconds = float(value)
     if seconds < 0 or math.isnan(seconds):
         raise ValueError(f"{name} must be 0 or more seconds, not {value}")
     return seconds
@@ -56,7 +62,7 @@ def duration(name: str, value: object) -> float:
 
 def ttl_seconds(value: object) -> int:
     """Return a TTL in whole seconds, rounded up."""
-    if isinstance(value, float) and math.isfinite(value):
+    if _is_number(value) and math.isfinite(value):
         return math.ceil(value)
     if value is None:
         raise wrong_type("ttl", "a number of seconds", value)

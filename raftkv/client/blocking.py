@@ -44,8 +44,7 @@ _threads: weakref.WeakSet[LoopThread] = weakref.WeakSet()
 def _close_all() -> None:
     """Close the clients that are still open at exit, while their threads can still close connections."""
     for thread in list(_threads):
-        with suppress(RuntimeError):  # asyncio cannot start its own cleanup thread during the exit
-            thread.close()
+        thread.close()
 
 
 class _Session:
@@ -413,7 +412,9 @@ class BlockingAcquisition(Generic[B]):
     def __exit__(self, *_: object) -> None:
         thread = threading.get_ident()
         if thread not in self._by_thread:  # web frameworks resume a generator on any thread of their pool
-            thread = next(iter(self._by_thread))
+            # A block that did not get a try-lock must not release it for the block that did.
+            blocks = self._by_thread.copy()
+            thread = min(blocks, key=lambda one: blocks[one] is not None)
         if (held := self._by_thread.pop(thread)) is not None:
             held.release()
 

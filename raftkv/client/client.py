@@ -199,7 +199,8 @@ class Client:
 
     def try_lock(self, name: Text, *, ttl: int = 10) -> Acquisition[Held | None]:
         """Return a lock that does not wait: ``async with`` gives None if another client holds it."""
-        return Acquisition(self._leases, ttl, partial(take_if_free, self._http, as_bytes("name", name), b""))
+        attempt = partial(take_if_free, self._http, as_bytes("name", name), b"")
+        return Acquisition(self._leases, ttl, attempt, timeout=0)
 
     def election(self, name: Text) -> Election:
         """Return the election with this name."""

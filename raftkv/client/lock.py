@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 from types import TracebackType
-from typing import Generic, NoReturn, TypeVar
+from typing import Generic, TypeVar
 
 from raftkv.client import compare, ops
 from raftkv.client.arguments import duration, ttl_seconds
@@ -134,9 +134,14 @@ class Acquisition(Generic[H]):
         finally:
             self._in_use = False
 
-    def __bool__(self) -> NoReturn:
-        """Reject ``if client.try_lock(...)``, which would otherwise be true without taking the lock."""
-        raise TypeError(NOT_A_BOOL)
+    def __bool__(self) -> bool:
+        """Reject ``if client.try_lock(...)``, which would otherwise be true without taking the lock.
+
+        A lock without a timeout is true, so that a program can test whether it has an optional one.
+        """
+        if self._timeout is not None:
+            raise TypeError(NOT_A_BOOL)
+        return True
 
 
 def _should_retry(error: RaftKvError) -> bool:

@@ -4,14 +4,34 @@ import asyncio
 import os
 import threading
 from collections.abc import Awaitable, Callable
-from concurrent.futures import CancelledError, Future
+from concurrent.futures import CancelledError, Executor, Future
 from selectors import BaseSelector
-from typing import Any, TypeVar
+from typing import Any, TypeVar, TypeVarTuple
+
+from raftkv.thread_pool import ThreadPool
 
 T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
 
 DRAIN_SECONDS = 5.0
 """Seconds that calls in flight get to end by themselves after the cleanup. Then they are cancelled."""
+
+
+class _Loop(asyncio.SelectorEventLoop):
+    """An event loop that can still resolve names and hash passwords after the main thread has ended."""
+
+    def __init__(self, selector: BaseSelector | None) -> None:
+        self._pool = ThreadPool(thread_name_prefix="raftkv-worker")
+        super().__init__(selector)
+
+    def run_in_executor(
+        self, executor: Executor | None, func: Callable[[*Ts], T], *args: *Ts
+    ) -> asyncio.Future[T]:
+        return super().run_in_executor(executor or self._pool, func, *args)
+
+    def close(self) -> None:
+        self._pool.shutdown()
+        super().close()
 
 
 class LoopThread:
@@ -29,7 +49,7 @@ class LoopThread:
         self._name = name
         self._cleanup = cleanup
         self._pid = os.getpid()
-        self._loop = asyncio.SelectorEventLoop(selector)  # independent of the application's loop policy
+        self._loop = _Loop(selector)  # independent of the application's loop policy
         self._stop_requested = asyncio.Event()
         self._calls: set[asyncio.Task[Any] | None] = set()
         self._lock = threading.RLock()  # reentrant, because a finalizer can run at any point

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from typing import Any, TypeVar
 
+from raftkv.client.arguments import wrong_type
 from raftkv.client.endpoint import Endpoint, Endpoints
 from raftkv.client.errors import (
     COMPACTED,
@@ -23,7 +24,7 @@ from raftkv.client.errors import (
     WatchCanceled,
     WrongAnswer,
 )
-from raftkv.client.keys import Text, as_bytes
+from raftkv.client.keys import Text
 from raftkv.client.responses import (
     AUTHENTICATE,
     MAX_REPLY_BYTES,
@@ -350,9 +351,11 @@ def _blob(endpoint: Endpoint, answer: dict[str, Any]) -> bytes:
         raise WrongAnswer(f"{endpoint.url}: the response is not a backup") from None
 
 
-def _base64(name: str, data: Text | bytearray | memoryview) -> str:
-    buffer = data if isinstance(data, bytearray | memoryview) else as_bytes(name, data)
-    return base64.b64encode(buffer).decode("ascii")
+def _base64(name: str, data: Text) -> str:
+    try:
+        return base64.b64encode(data.encode() if isinstance(data, str) else data).decode("ascii")
+    except TypeError:
+        raise wrong_type(name, "bytes or str", data) from None
 
 
 def watch(client: SyncClient, request: Message, pause: Callable[[float], object]) -> Iterator[Message]:

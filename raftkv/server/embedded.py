@@ -44,7 +44,9 @@ POLL_SECONDS = 0.005
 """Seconds between checks whether a member without peers has elected itself."""
 
 _UNSUPPORTED = {
-    **dict.fromkeys(("log_level", "log_format"), 'configure the logger "raftkv.server" instead'),
+    **dict.fromkeys(
+        ("log_level", "log_format", "log_outputs"), 'configure the logger "raftkv.server" instead'
+    ),
     **dict.fromkeys(
         ("chaos", "chaos_token", "chaos_token_file", "check_rules", "core", "record_core"),
         "it needs a member process; see raftkv.testing",

@@ -83,6 +83,8 @@ class Server:
         self.client_tls: Callable[[], SSLContext] | None = None
         self.new_peer_urls: tuple[str, ...] = ()
         """Peer URLs that replace the recorded ones before clients are served; empty to keep those."""
+        self.notifies_systemd = False
+        """Whether to send READY=1. It speaks for the whole process, so an embedded member must not."""
         self.node: Node
         self.transport: PeerTransport
         self.clients: api.ClientListener
@@ -108,7 +110,8 @@ class Server:
                 self.log.emit(self._started())
                 self._warn_if_open()
                 self._warn_of_unsafe_flags()
-                self._notify_ready()
+                if self.notifies_systemd:
+                    self._notify_ready()
                 await asyncio.wait({node, stopping}, return_when=asyncio.FIRST_COMPLETED)
         finally:
             stopping.cancel()
@@ -393,6 +396,7 @@ async def _main(config: Config, log: EventLog, make_hooks: type[Hooks]) -> None:
     logging.getLogger("aiohttp.websocket").setLevel(logging.ERROR)
     gc.disable()  # collections would scan the growing store again and again while it loads
     server = await build(config, log, make_hooks)
+    server.notifies_systemd = True
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, server.stop)
     loop.set_exception_handler(lambda _, context: server.on_loose_end(context))

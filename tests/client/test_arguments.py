@@ -1,6 +1,9 @@
 """Arguments of both clients: a wrong type raises a TypeError that names it, before anything is sent."""
 
 import asyncio
+from array import array
+from decimal import Decimal
+from fractions import Fraction
 
 import pytest
 
@@ -95,8 +98,27 @@ async def test_sync_client_takes_one_url_and_str():
     async with Member(succeeds).serving() as member:
         client = SyncClient(member.url)
         await asyncio.to_thread(client.put, "k", "v")
-        await asyncio.to_thread(client.put, bytearray(b"k"), b"v")
+        await asyncio.to_thread(client.put, bytearray(b"k"), array("B", b"v"))
         assert await asyncio.to_thread(client.get, "k") is None
         with pytest.raises(TypeError, match="value must be bytes or str"):
             client.put("k", 1)
     assert [request.body.get("value") for request in member.received] == ["dg==", "dg==", None]
+
+
+async def test_other_number_types_that_the_release_accepted_still_work():
+    async with Member(succeeds).serving() as member, Client(member.url, timeout=Fraction(61, 2)) as client:
+        await client.put("k", lease=Decimal(2**62 + 1), prev_kv=1.0)
+        await client.put("k", ttl=Decimal("1.5"))
+    assert [request.body for request in member.received[:2]] == [
+        {"key": "aw==", "lease": str(2**62 + 1), "prev_kv": True},
+        {"TTL": "2"},
+    ]
+
+
+def test_only_a_lock_that_can_give_up_refuses_to_be_a_bool():
+    client = Client(URL)
+    assert client.lock("l")
+    assert client.election("e").campaign("v")
+    for lock in (client.try_lock("l"), client.lock("l", timeout=1)):
+        with pytest.raises(TypeError, match="not acquired yet"):
+            bool(lock)

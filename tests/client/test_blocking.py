@@ -86,6 +86,15 @@ def test_lock_is_not_reentrant_or_a_bool(client, name):
         bool(client.try_lock(name))
 
 
+def test_failed_try_lock_that_ends_on_another_thread_does_not_release_the_holder(client, name):
+    lock = client.try_lock(name)
+    with ThreadPoolExecutor(1) as enters, ThreadPoolExecutor(1) as exits, lock as held:
+        assert enters.submit(lock.__enter__).result() is None
+        exits.submit(lock.__exit__).result()
+        assert client.get(held.key) is not None
+    assert client.get(held.key) is None
+
+
 def test_closing_an_idle_observation_ends_its_reader(client, name):
     leaders = client.election(name).observe()
     with ThreadPoolExecutor(1) as pool:

@@ -190,6 +190,7 @@ def test_failure_is_logged_and_raised_at_the_end(monkeypatch, caplog):
         ({"election_timeout": "1s"}, TypeError, "election_timeout must be an int"),
         ({"lease_reads": "false"}, TypeError, "lease_reads must be a bool"),
         ({"election": 5}, TypeError, "unknown setting 'election'"),
+        ({"log_outputs": "etcd.log"}, TypeError, "log_outputs is not available"),
         ({"chaos": True}, TypeError, "chaos is not available"),
     ],
 )
@@ -220,3 +221,41 @@ assert not [name for name, one in logging.root.manager.loggerDict.items() if get
 
 def test_import_is_lazy_and_neither_loads_the_lab_nor_configures_logging():
     subprocess.run([sys.executable, "-c", IMPORTS], check=True, timeout=120)
+
+
+def test_it_does_not_tell_systemd_that_the_application_is_ready(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("NOTIFY_SOCKET", "notify")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind("notify")
+        with EmbeddedMember(), pytest.raises(BlockingIOError):
+            manager.recv(100, socket.MSG_DONTWAIT)
+
+
+def test_a_file_that_replaced_the_unix_socket_is_not_deleted(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with EmbeddedMember(client_url="unix://s"):
+        (tmp_path / "s").unlink()
+        (tmp_path / "s").write_text("mine")
+    assert (tmp_path / "s").read_text() == "mine"
+
+
+OUTLIVES_MAIN = """
+import atexit, sys, threading
+from raftkv.client import BlockingClient
+from raftkv.server import EmbeddedMember
+member = EmbeddedMember(sys.argv[1])
+member.open()
+atexit.register(member.close)
+client = BlockingClient(member.url.replace("127.0.0.1", "localhost"), timeout=60)
+atexit.register(client.put, "at exit", "v")
+threading.Thread(target=lambda: (threading.main_thread().join(), client.put("late", "v" * 500_000))).start()
+"""
+
+
+def test_member_and_client_work_after_the_main_thread_has_ended(tmp_path):
+    command = [sys.executable, "-c", OUTLIVES_MAIN, tmp_path]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+    assert (done.returncode, done.stderr) == (0, "")
+    with EmbeddedMember(tmp_path) as member, member.client() as client:
+        assert client.get_prefix("", count_only=True).count == 2

@@ -22,6 +22,8 @@ MAX_FILE_BYTES = 128 * 1024
 
 MAX_KEYS = 500
 MAX_BRACKETS = 200
+MAX_KEY_CHARACTERS = 200
+MAX_ALIASES = 20
 """Limits that keep the parser quick on a file that is something else. More is refused."""
 
 MIN_DURATION_NANOSECONDS = 1_000_000
@@ -77,6 +79,19 @@ class _BadLine(Exception):
         super().__init__(f"line {node.start_mark.line + 1}: {reason}")
 
 
+class _Loader(yaml.SafeLoader):  # type: ignore[misc]
+    """A loader that limits aliases, each of which repeats the work for a value of any size."""
+
+    aliases = 0
+
+    def compose_node(self, parent: Any, index: Any) -> Any:
+        if self.check_event(yaml.AliasEvent):
+            self.aliases += 1
+            if self.aliases > MAX_ALIASES:
+                raise _BadLine(self.peek_event(), f"more than {MAX_ALIASES} aliases; write the values out")
+        return super().compose_node(parent, index)
+
+
 def read_config_file(path: str, warn: Warn) -> tuple[dict[str, str], dict[str, int]]:
     """Return the values that a file sets and their line numbers, by main flag name. Raises ConfigError."""
     try:
@@ -105,7 +120,7 @@ def _root(text: str) -> Any:
             1, f"more than {MAX_BRACKETS} brackets: this is nested too deeply for a configuration"
         )
     try:
-        documents = [node for node in yaml.compose_all(text, yaml.SafeLoader) if not _is_null(node)]
+        documents = [node for node in yaml.compose_all(text, _Loader) if not _is_null(node)]
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark
         began = f" ({error.context} at line {error.context_mark.line + 1})" if error.context_mark else ""
@@ -175,6 +190,8 @@ def _entries(node: Any, where: str) -> Iterator[tuple[str, Any, Any]]:
     for key, value in node.value:
         if not isinstance(key, yaml.ScalarNode) or key.value == "<<":
             raise _BadLine(key, "a key must be the name of a flag; write merged keys out")
+        if len(key.value) > MAX_KEY_CHARACTERS:
+            raise _BadLine(key, "this key is too long to be the name of a flag")
         _check_typography(key)
         yield key.value.lower(), key, value
 
@@ -184,7 +201,8 @@ def _unknown_key(name: str, key: Any, node: Any, warn: Warn) -> None:
     normal = name.replace("_", "-").removeprefix("etcd-").lstrip("-")
     close = get_close_matches(normal, [*_TOP_LEVEL, *SECTIONS], n=1, cutoff=0.8)
     hint = f"; did you mean {close[0]}?" if close else ""
-    if isinstance(node, yaml.MappingNode) and any(one.lower() in _TOP_LEVEL for one in _scalar_keys(node)):
+    inner = [one.lower() for one in _scalar_keys(node)] if isinstance(node, yaml.MappingNode) else []
+    if any(one in _TOP_LEVEL or _CRITICAL.search(one) for one in inner):
         raise _BadLine(key, f"unknown section {key.value!a}{hint or '; move its keys to the top level'}")
     if not _is_null(node) and _CRITICAL.search(" ".join([normal, *close])):
         raise _BadLine(key, f"unknown key {key.value!a}{hint or '; correct or remove it'}")
@@ -198,7 +216,7 @@ def _scalar_keys(node: Any) -> list[str]:
 def _value(name: str, key: str, node: Any) -> str:
     """Return a value as it would be written on the command line."""
     if isinstance(node, yaml.SequenceNode):
-        if sum(len(item.value) for item in node.value) > MAX_FILE_BYTES:  # through aliases
+        if len(node.value) > MAX_KEYS or sum(len(item.value) for item in node.value) > MAX_FILE_BYTES:
             raise _BadLine(node, f"the list of {key} is too long")
         return ",".join(_scalar(key, item) for item in node.value)
     text = _scalar(key, node)

@@ -53,9 +53,10 @@ def bind_unix(path: str) -> socket.socket:
 
 
 def remove_unix(path: str) -> None:
-    """Delete a socket file. One that remains is replaced at the next start."""
+    """Delete a file if it is still a socket. One that remains is replaced at the next start."""
     with suppress(OSError):
-        Path(path).unlink()
+        if Path(path).is_socket():
+            Path(path).unlink()
 
 
 def notify_ready() -> None:

@@ -20,13 +20,14 @@ import fcntl
 import os
 import secrets
 from collections.abc import Callable
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future
 from functools import partial
 from pathlib import Path
 from time import perf_counter
 from typing import Protocol, TypeVar
 
 from raftkv.errors import DataDirInUse, NoSpace, StorageError
+from raftkv.thread_pool import ThreadPool
 
 T = TypeVar("T")
 
@@ -137,7 +138,7 @@ class FileDisk:
         self.durable = durable
         self._stopwatch = stopwatch
         self._open_flags = os.O_RDWR if writable else os.O_RDONLY
-        self._worker = ThreadPoolExecutor(1, thread_name_prefix="raftkv-disk")
+        self._worker = ThreadPool(1, thread_name_prefix="raftkv-disk")
         self._in_flight = 0
         self._average_seconds = SLOW_SYNC_SECONDS  # moving average of synced writes
 
