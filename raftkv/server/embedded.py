@@ -26,8 +26,7 @@ from raftkv.errors import ConfigError, MemberRemoved
 from raftkv.server.config import Config
 from raftkv.server.hooks import Hooks
 from raftkv.server.logs.events import EventLog, level_of
-from raftkv.server.main import Server, build, leaves
-from raftkv.server.node.tasks.publisher import is_published
+from raftkv.server.main import POLL_SECONDS, Server, build, leaves
 from raftkv.server.runtime import gc
 from raftkv.tls.trust import Tls
 from raftkv.trace import Event, Started, Stopped
@@ -39,9 +38,6 @@ NO_PEER_URL = f"http://{HOST}:0"
 
 TEMPORARY_SEGMENT_BYTES = 4 << 20
 """WAL segment size in a temporary directory, which is often in memory. Two segments are preallocated."""
-
-POLL_SECONDS = 0.005
-"""Seconds between checks whether a member without peers has elected itself."""
 
 _UNSUPPORTED = {
     **dict.fromkeys(
@@ -183,7 +179,7 @@ class _Instance:
             self._task = asyncio.create_task(_serve(server))
             clock = asyncio.get_running_loop().time
             deadline = clock() + config.request_timeout  # on a full disk it serves reads, but cannot publish
-            while not log.started or (_is_about_to_lead(server) and clock() < deadline):
+            while not log.started or (server.is_about_to_lead() and clock() < deadline):
                 await asyncio.wait({self._task}, timeout=POLL_SECONDS)
                 if self._task.done():
                     task, self._task = self._task, None
@@ -245,14 +241,6 @@ def _remove_directory(path: str, owner: int) -> None:
     """Delete temporary data when its member stops or the process exits, but not when a forked child does."""
     if os.getpid() == owner:
         shutil.rmtree(path, ignore_errors=True)
-
-
-def _is_about_to_lead(server: Server) -> bool:
-    """Return whether a member is alone, and has yet to elect itself and publish its URL."""
-    node = server.node
-    if [member.id for member in node.members()] != [node.member_id]:
-        return False
-    return not (node.is_leader() and is_published(server.config, node.member_id, node.machine))
 
 
 class _TemporaryHooks(Hooks):

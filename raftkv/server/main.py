@@ -37,6 +37,7 @@ from raftkv.server.logs.sink import log_streams
 from raftkv.server.node.background import standard_tasks
 from raftkv.server.node.node import Identity, Node
 from raftkv.server.node.snapshots.restore import Restored, restore
+from raftkv.server.node.tasks.publisher import is_published
 from raftkv.server.peer.transport import PeerTransport
 from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.runtime.sockets import notify_ready
@@ -69,6 +70,9 @@ TRANSFER_SECONDS = 0.5
 
 STOP_SECONDS = 0.5
 """Seconds that requests in flight get to finish when the member stops, and again to be cancelled."""
+
+POLL_SECONDS = 0.005
+"""Seconds between checks whether a member without peers has elected itself."""
 
 
 class Server:
@@ -111,7 +115,7 @@ class Server:
                 self._warn_if_open()
                 self._warn_of_unsafe_flags()
                 if self.notifies_systemd:
-                    self._notify_ready()
+                    await self._unless_stopped(self._notify_ready(), node, stopping)
                 await asyncio.wait({node, stopping}, return_when=asyncio.FIRST_COMPLETED)
         finally:
             stopping.cancel()
@@ -126,6 +130,13 @@ class Server:
             node.result()
         if self._internal_error is not None:
             raise self._internal_error
+
+    def is_about_to_lead(self) -> bool:
+        """Return whether the member is alone, and has yet to elect itself and publish its name and URLs."""
+        node = self.node
+        if [member.id for member in node.members()] != [node.member_id]:
+            return False
+        return not (node.is_leader() and is_published(self.config, node.member_id, node.machine))
 
     def on_loose_end(self, context: Mapping[str, Any]) -> None:
         """Log an unhandled task exception. A failed assertion in raftkv also stops the member."""
@@ -171,7 +182,11 @@ class Server:
         if plain and self.config.client_side.requires_certificate:
             self.log.emit(FlagMismatch(f"clients of {','.join(plain)} are served without a certificate"))
 
-    def _notify_ready(self) -> None:
+    async def _notify_ready(self) -> None:
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + self.config.request_timeout  # on a full disk it serves reads, but cannot publish
+        while self.is_about_to_lead() and clock() < deadline:  # noqa: ASYNC110 - two sources, at start-up only
+            await asyncio.sleep(POLL_SECONDS)
         try:
             notify_ready()
         except OSError as error:
