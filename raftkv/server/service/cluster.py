@@ -68,8 +68,6 @@ class ClusterService:
         The id is derived from the peer URLs and the time, so a removed member can rejoin under a new id.
         """
         urls = parse_peer_urls(request.peerURLs)
-        if self._node.config.strict_reconfig_check:
-            check_addition(self._node, is_learner=request.isLearner)
         new_id = member_id(urls, str(int(self._clock())))
         added = MemberInfo(new_id, "", urls, (), request.isLearner)
         kind = ChangeKind.ADD_LEARNER if request.isLearner else ChangeKind.ADD_VOTER
@@ -78,8 +76,6 @@ class ClusterService:
 
     async def member_remove(self, request: MemberRemoveRequest) -> MemberRemoveResponse:
         """Remove a member permanently. It shuts down when it learns of its removal."""
-        if self._node.config.strict_reconfig_check:
-            check_removal(self._node, request.ID)
         members = await self._change(ChangeKind.REMOVE, _member_with_id(request.ID))
         return MemberRemoveResponse(new_header(self._node, 0), members)
 
@@ -95,8 +91,6 @@ class ClusterService:
 
     async def member_promote(self, request: MemberPromoteRequest) -> MemberPromoteResponse:
         """Promote a learner to a voter. It must have at least 90 % of the leader's log."""
-        if self._node.config.strict_reconfig_check:
-            check_promotion(self._node)
         members = await self._change(ChangeKind.PROMOTE, _member_with_id(request.ID))
         return MemberPromoteResponse(new_header(self._node, 0), members)
 
@@ -105,6 +99,8 @@ class ClusterService:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + self._node.config.request_timeout
         while True:
+            if self._node.config.strict_reconfig_check:
+                self._check_quorum(kind, member.id)  # each time: the change in flight alters the voters
             try:
                 members = await self._node.change_members(kind, member)
             except LearnerNotReady:
@@ -119,6 +115,14 @@ class ClusterService:
                 raise RequestTimedOut(str(error)) from error  # as in etcd, where proposals wait
             else:
                 return [_to_api_member(one) for one in members]
+
+    def _check_quorum(self, kind: ChangeKind, member_id: int) -> None:
+        if kind in (ChangeKind.ADD_VOTER, ChangeKind.ADD_LEARNER):
+            check_addition(self._node, is_learner=kind is ChangeKind.ADD_LEARNER)
+        elif kind is ChangeKind.PROMOTE:
+            check_promotion(self._node)
+        elif kind is ChangeKind.REMOVE:
+            check_removal(self._node, member_id)
 
 
 def parse_peer_urls(given: Iterable[str]) -> tuple[str, ...]:

@@ -242,6 +242,36 @@ async def test_a_change_waits_for_the_previous_one(cluster: ClusterService, node
     assert node.refusals == []
 
 
+async def test_an_addition_that_waited_for_another_is_checked_again(
+    cluster: ClusterService, node: FakeNode
+) -> None:
+    """Three active voters are a quorum of five, but not of six."""
+    for number, connected in ((2, LONG), (3, LONG), (4, None)):
+        node.add(info(number, name=f"n{number}"), connected)
+    node.refusals = [errors.ChangeRefused("another membership change is in flight")]
+    waiting = asyncio.create_task(cluster.member_add(MemberAddRequest([URL])))
+    await asyncio.sleep(0)
+    await cluster.member_add(MemberAddRequest(["http://n5:2380"]))
+    with pytest.raises(errors.UnhealthyCluster):
+        await waiting
+    assert len(node.members()) == 5
+
+
+async def test_a_removal_that_waited_for_another_is_checked_again(
+    cluster: ClusterService, node: FakeNode
+) -> None:
+    """With one voter of four down, one active voter can be removed, but not two."""
+    for number, connected in ((2, LONG), (3, LONG), (4, None)):
+        node.add(info(number, name=f"n{number}"), connected)
+    node.refusals = [errors.ChangeRefused("another membership change is in flight")]
+    waiting = asyncio.create_task(cluster.member_remove(MemberRemoveRequest(2)))
+    await asyncio.sleep(0)
+    await cluster.member_remove(MemberRemoveRequest(3))
+    with pytest.raises(errors.UnhealthyCluster):
+        await waiting
+    assert len(node.members()) == 3
+
+
 async def test_a_change_that_stays_blocked_times_out() -> None:
     node = FakeNode(Config(election_timeout=500))
     await node.publish()
