@@ -87,6 +87,14 @@ class ReadOnly(Store):
         if f != "read":
             raise OSError("read-only")
 
+class NeverReleases(Store):
+    def apply(self, f, key, value):
+        return f == "acquire" and super().apply(f, key, value)
+
+class NoSteps(Store):
+    def apply(self, f, key, value):
+        return []
+
 class Missing(Store):
     def command(self, node):
         return ["no-such-program"]
@@ -199,6 +207,8 @@ def test_a_correct_store_passes_and_leaves_no_process(tmp_path, words, model):
         ("s.py:Typo", 1, "NameError: name 'reslt' is not defined (at s.py:"),
         ("s.py:Text", 1, "Text.perform returned b'1' for read; return an integer or None"),
         ("s.py:ReadOnly", 7, "no write succeeded: OSError: read-only"),
+        ("s.py:NeverReleases --workload mutex", 7, "no release succeeded: it always returned False"),
+        ("s.py:NoSteps --workload append", 1, "the steps [] are not those of the invocation"),
         ("s.py:Missing", 1, "the program no-such-program was not found"),
         ("s.py:Exits", 1, "exited during startup; it must stay in the foreground\nbad flag"),
     ],

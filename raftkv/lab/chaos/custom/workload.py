@@ -77,7 +77,10 @@ class CustomClient(Recorder):
             outcome = Outcome.FAIL if is_read or isinstance(error, Failed) else Outcome.UNKNOWN
             return self.record(request, begun, port.now(), None, outcome)
         result = workload.validated(f, result)
-        workload.worked.add(f)
+        if f in ("acquire", "release") and result is False:
+            workload.errors[f] = "it always returned False"
+        else:
+            workload.worked.add(f)
         if f in ("acquire", "release"):
             self.seen[key] = f == "acquire" and result
         elif f in ("read", "write") or (f == "cas" and result is True and isinstance(value, list)):
@@ -98,7 +101,7 @@ def _request(words: Words) -> Request:
 class CustomWorkload(Group[CustomClient]):
     """A ``Workload`` for a user's system. ``report`` is the result of ``check``.
 
-    ``worked`` has the kinds of operation that have returned, and ``errors`` the last error of each kind.
+    ``worked`` has the kinds of operation that have succeeded, and ``errors`` the last error of each kind.
     """
 
     def __init__(
