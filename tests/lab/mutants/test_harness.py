@@ -11,7 +11,8 @@ from raftkv.lab.mutants.report import HARNESS
 from raftkv.lab.sim.driver import Driver
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import Fault
-from raftkv.lab.sim.search.generate import DEFAULT_KINDS, _FaultGenerator, generate_scenario, profile_named
+from raftkv.lab.sim.search.faults import FaultGenerator
+from raftkv.lab.sim.search.generate import DEFAULT_KINDS, generate_scenario, profile_named
 from tests.lab.sim.search.test_generate import test_each_kind_generates_faults_on_its_own as each_kind_happens
 
 ROOT = Path(__file__).parents[3]
@@ -29,11 +30,11 @@ def every_fault_that_is_drawn_is_fired() -> None:
 def test_fault_kind_that_is_never_generated_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     """H3: the generator yields nothing for one kind."""
 
-    def nothing(_: _FaultGenerator, _at: float) -> Iterator[Fault]:
+    def nothing(_: FaultGenerator, _at: float) -> Iterator[Fault]:
         return iter(())
 
     each_kind_happens("weather")
-    monkeypatch.setattr(_FaultGenerator, "_weather", nothing)
+    monkeypatch.setattr(FaultGenerator, "_weather", nothing)
     with pytest.raises(AssertionError):
         each_kind_happens("weather")
 
