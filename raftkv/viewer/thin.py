@@ -77,7 +77,7 @@ def _note(full: Interval, min_weight: int) -> str:
     )
     note = (
         f"The run is too long for one page. It is shown in full from {full.since:.3f} s to "
-        f"{full.until:.3f} s; of the rest, {what}."
+        f"{full.until:.3f} s. Outside that interval, {what}."
     )
     if min_weight > 2:
         note += f" Each log keeps its last {MAX_EARLIER_ENTRIES} entries from before that interval."

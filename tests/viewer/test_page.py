@@ -147,7 +147,7 @@ def test_short_run_is_not_thinned() -> None:
 def test_long_run_is_thinned_and_has_a_note() -> None:
     text = render(long(60))
     assert len(text.encode()) <= MAX_PAGE_BYTES
-    note = r"shown in full from \d+\.\d+ s to \d+\.\d+ s; of the rest, only role changes"
+    note = r"shown in full from \d+\.\d+ s to \d+\.\d+ s\. Outside that interval, only role changes"
     assert re.search(note, Page(text).document["notes"][0])
 
 

@@ -146,8 +146,8 @@ STAGES = {
         "one node",
         1,
         _one_node,
-        "The state machine is wrong (paper §2). A read or cas of a missing key gives error 20. A cas whose "
-        '"from" differs from the value gives error 22 and changes nothing.',
+        "The state machine is wrong (paper §2). A read or cas of a missing key must return error 20. A cas "
+        'whose "from" differs from the stored value must return error 22 and change nothing.',
         "A single node is its own majority. It must win the election with its own vote, and commit each "
         "entry without waiting for a reply (paper §5.2, §5.3).",
     ),
@@ -155,18 +155,19 @@ STAGES = {
         "replication",
         3,
         _replication,
-        "A node answered from its own copy, or before the entry was committed. Only the leader answers, and "
-        "only after a majority has stored the entry and the leader has applied it (paper §5.3, §8).",
-        "No leader is elected, or it never commits. Randomize the election timeouts, send heartbeats more "
-        "often than they expire (paper §5.2), and advance commitIndex from matchIndex (paper §5.3).",
+        "A node answered from its own copy, or before the entry was committed. Only the leader may answer, "
+        "and only after a majority has stored the entry and the leader has applied it (paper §5.3, §8).",
+        "No leader is elected, or the leader never commits. Randomize the election timeouts, and send "
+        "heartbeats at a much shorter interval (paper §5.2). The leader must advance commitIndex when a "
+        "majority of the matchIndex values have reached an entry (paper §5.3).",
     ),
     3: Stage(
         "leader failure",
         3,
         _leader_failure,
-        "A new leader lacked a committed entry. Refuse a vote to a candidate whose log is less up to date "
-        "(paper §5.4.1). Followers must apply committed entries too (paper §5.3). A new leader must commit "
-        "an entry of its own term before it serves reads (paper §8).",
+        "A new leader lacked a committed entry. A node must not vote for a candidate whose log is less up "
+        "to date than its own (paper §5.4.1). Followers must apply committed entries too (paper §5.3). A new "
+        "leader must commit an entry of its own term before it serves reads (paper §8).",
         "Followers must start an election when heartbeats stop, and any node must step down on seeing a "
         "higher term (paper §5.1, §5.2). The leader must lower nextIndex until a returning follower's log "
         "matches (paper §5.3).",
@@ -176,19 +177,21 @@ STAGES = {
         5,
         _partitions,
         "A deposed leader in the minority kept answering. Put reads through the log, or confirm leadership "
-        "with a majority before each (paper §8). Commit only with a majority of all nodes, and replace "
+        "with a majority before each read (paper §8). Commit only with a majority of all nodes, and replace "
         "conflicting entries after the partition heals (paper §5.3).",
-        "The majority must elect a leader without waiting for the others (paper §5.2). Afterwards the old "
-        "leader must step down (paper §5.1) and replace its conflicting entries (paper §5.3).",
+        "The majority must elect a leader without waiting for the minority (paper §5.2). After the "
+        "partition heals, the old leader must step down (paper §5.1) and replace its conflicting entries "
+        "(paper §5.3).",
     ),
     5: Stage(
         "unreliable network",
         5,
         _unreliable_network,
-        "A late or repeated message was treated as new. Apply a forwarded request only once, by its client "
-        "and msg_id (paper §8). Truncate the log only at a real conflict, count each node's vote and reply "
-        "once, and ignore replies from earlier terms (paper figure 2).",
-        "A lost message is never sent again. The leader must retry AppendEntries until it succeeds (paper "
+        "A late or repeated message was treated as new. Apply a forwarded request only once: recognize a "
+        "repeat by its client and msg_id (paper §8). Truncate the log only where an entry has the same index "
+        "as the leader's but a different term. Count each node's vote or reply only once, and "
+        "ignore replies from earlier terms (paper figure 2).",
+        "A lost message was never sent again. The leader must retry AppendEntries until it succeeds (paper "
         "§5.3, §5.5), and a candidate must start a new election after a timeout (paper §5.2).",
     ),
     6: Stage(
@@ -196,9 +199,10 @@ STAGES = {
         3,
         _crash_and_restart,
         "A node forgot something that it had promised. Write currentTerm, votedFor and the log to "
-        "$NODE_DATA_DIR before sending any message that depends on them, and load them at init (paper "
+        "$NODE_DATA_DIR before sending any message that depends on them, and load them on 'init' (paper "
         "figure 2, persistent state).",
         "A restarted node must load its state, start as a follower, and apply its log again as commitIndex "
-        "advances (paper figure 2). Entries of earlier terms commit only with a new one (paper §5.4.2).",
+        "advances (paper figure 2). A new leader must commit an entry of its own term, because entries of "
+        "earlier terms are committed only together with one (paper §5.4.2).",
     ),
 }

@@ -142,7 +142,7 @@ def member_name(node_id: int) -> str:
 def member_number(name: str) -> int:
     """Return 3 for ``n3``. Raises ConfigError."""
     if not _MEMBER.fullmatch(name):
-        raise ConfigError(f"{name!r} is not a member name; use n1, n2 ...")
+        raise ConfigError(f"{name!r} is not a member name; use 'n1', 'n2' and so on")
     return int(name[1:])
 
 
@@ -152,7 +152,7 @@ def parse_links(words: tuple[str, ...]) -> list[tuple[int, int]]:
     for word in words:
         source, arrow, target = word.partition(">")
         if not arrow:
-            raise ConfigError(f"{word!r} is not a link; use n1>n2")
+            raise ConfigError(f"{word!r} is not a link; use the form 'n1>n2'")
         links.append((member_number(source), member_number(target)))
     return links
 
@@ -270,8 +270,8 @@ def _parse_setting(scenario: Scenario, words: list[str]) -> Scenario:
         case ["heal", "at", at, "with", *who]:
             return replace(scenario, heal=_parse_heal(parse_seconds(at), who))
     raise ConfigError(
-        "unknown line; use nodes N, seed N, workload NAME, option NAME VALUE, network 1ms..30ms, "
-        "disk 1ms..4ms, beyond repair, at TIME ..., or heal at TIME with MEMBERS"
+        "unknown line; use 'nodes N', 'seed N', 'workload NAME', 'option NAME VALUE', 'network 1ms..30ms', "
+        "'disk 1ms..4ms', 'beyond repair', 'at TIME ...' or 'heal at TIME with MEMBERS'"
     )
 
 
@@ -279,7 +279,7 @@ def _parse_heal(at: float, who: list[str]) -> Heal:
     match who:
         case [*core, "others", others]:
             if others not in OTHERS:
-                raise ConfigError(f"others must be one of {', '.join(OTHERS)}")
+                raise ConfigError(f"the word after 'others' must be one of {', '.join(OTHERS)}")
             return Heal(at, tuple(core), others)
     return Heal(at, tuple(who))
 
@@ -298,14 +298,14 @@ def _parse_event(words: list[str]) -> Operation | Fault:
             if kind == "jump" and len(arguments) > 1:  # the driver expects plain seconds
                 arguments[1:] = [_in_seconds(" ".join(arguments[1:]))]
             return Fault(parse_seconds(at), kind, tuple(arguments), seconds)
-    raise ConfigError("unknown line; use at TIME FAULT ..., or at TIME c1 via n1 OPERATION ...")
+    raise ConfigError("unknown line; use 'at TIME FAULT ...' or 'at TIME c1 via n1 OPERATION ...'")
 
 
 def parse_seconds(text: str) -> float:
     """Parse ``2.5``, ``500ms`` or ``1m30s`` as seconds. Raises ConfigError."""
     seconds = math.inf if text == "inf" else parse_duration(text, signed=True)
     if seconds is None:
-        raise ConfigError(f"{text!r} is not a time: use 2.5, 500ms or 1m30s")
+        raise ConfigError(f"{text!r} is not a time such as '2.5', '500ms' or '1m30s'")
     return seconds
 
 
@@ -337,14 +337,14 @@ def parse_conditions(words: Sequence[str]) -> Conditions:
             case "reorder":
                 network = replace(network, reordering=True)
             case _:
-                raise ConfigError(f"unknown network condition {word!r}; use loss, duplicate or reorder")
+                raise ConfigError(f"unknown network condition {word!r}; use 'loss', 'duplicate' or 'reorder'")
     return network
 
 
 def _parse_milliseconds(bounds: str) -> tuple[float, float]:
     shortest, dots, longest = bounds.partition("..")
     if not (dots and shortest[-1:].isalpha() and longest[-1:].isalpha()):
-        raise ConfigError(f"{bounds!r}: use 1ms..30ms")
+        raise ConfigError(f"{bounds!r} is not a range of delays such as '1ms..30ms'")
     return parse_delay(shortest), parse_delay(longest)
 
 
@@ -352,7 +352,7 @@ def parse_delay(text: str) -> float:
     """Parse ``30ms``, ``1s`` or a bare number of milliseconds, and return seconds. Raises ConfigError."""
     seconds = parse_duration(text, bare="ms")
     if seconds is None:
-        raise ConfigError(f"{text!r} is not a duration such as 30ms")
+        raise ConfigError(f"{text!r} is not a duration such as '30ms'")
     return _rounded(seconds)
 
 
@@ -362,7 +362,7 @@ def _parse_percent(text: str) -> float:
     except ValueError:
         percent = math.nan
     if math.isnan(percent):
-        raise ConfigError(f"{text!r} is not a percentage such as 2%")
+        raise ConfigError(f"{text!r} is not a percentage such as '2%'")
     return _rounded(percent / 100)
 
 

@@ -118,7 +118,8 @@ def _check_fault(fault: Fault) -> None:
     arguments = _ARGUMENTS.get(fault.kind, ())
     surplus = fault.kind == "damage" and len(fault.words) > len(arguments)
     if len(fault.words) < len(arguments) or surplus:
-        raise ConfigError(f"use: at TIME {fault.kind} {' '.join(name for name, _ in arguments)}")
+        usage = " ".join(["at TIME", fault.kind, *(name for name, _ in arguments)])
+        raise ConfigError(f"wrong number of arguments; use '{usage}'")
     for word, (_, check) in zip(fault.words, arguments, strict=False):
         check(word)
     if fault.kind == "cut":
@@ -135,7 +136,7 @@ def _option_value(name: str, value: str) -> str:
         raise ConfigError(f"unknown option {name!r}; use one of {', '.join([*OPTIONS, *SIZES])}")
     if OPTIONS.get(name) is bool or name in SIZES[3:]:
         if value not in _SWITCH_VALUES:
-            raise ConfigError(f"option {name} must be true or false")
+            raise ConfigError(f"option {name} must be 'true' or 'false'")
         return _SWITCH_VALUES[value]
     if name in ("heartbeat-interval", "election-timeout"):
         if not (duration := whole_duration(value, "ms")):

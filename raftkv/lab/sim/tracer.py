@@ -22,54 +22,54 @@ class Tracer:
         return TimedObserver()
 
     def sent(self, now: float, message: Message) -> int:
-        """Trace that one copy of a message was sent."""
+        """Record that one copy of a message was sent."""
         return 0
 
     def arrived(self, now: float, number: int) -> None:
-        """Trace a message's arrival, just before it is handed to its target."""
+        """Record a message's arrival, just before it is handed to its target."""
 
     def lost(self, now: float, number: int, why: str) -> None:
-        """Trace a message's loss."""
+        """Record a message's loss."""
 
     def cut(self, now: float, link: Link) -> None:
-        """Trace that a working link was cut."""
+        """Record that a working link was cut."""
 
     def link_restored(self, now: float, link: Link) -> None:
-        """Trace that a link was restored."""
+        """Record that a link was restored."""
 
     def happened(self, now: float, name: str, event: Event) -> None:
-        """Trace an event that a member emitted."""
+        """Record an event that a member emitted."""
 
     def started(self, now: float, name: str) -> None:
-        """Trace a member's start."""
+        """Record a member's start."""
 
     def crashed(self, now: float, name: str, outcome: str) -> None:
-        """Trace a crash.
+        """Record a crash.
 
         ``outcome`` names the kind of power loss, or is "" if only the process was killed.
         """
 
     def ended(self, now: float, name: str, reasons: list[BaseException]) -> None:
-        """Trace that a member stopped with an error of its own."""
+        """Record that a member stopped with an error of its own."""
 
     def paused(self, now: float, name: str) -> None:
-        """Trace that a member was paused."""
+        """Record that a member was paused."""
 
     def resumed(self, now: float, name: str) -> None:
-        """Trace that a member was resumed. This may be called again for the same pause."""
+        """Record that a member was resumed. May be called more than once for the same pause."""
 
     def fault(self, now: float, kind: str, words: tuple[str, ...], seconds: float) -> None:
-        """Trace an injected fault. ``seconds`` is 0 if it has no scheduled end."""
+        """Record an injected fault. ``seconds`` is 0 if it has no scheduled end."""
 
     def healed(self, now: float, core: list[str]) -> None:
-        """Trace the healing of these members."""
+        """Record the healing of these members."""
 
     def requested(self, now: float, client: str, via: str, words: tuple[str, ...]) -> int:
-        """Trace a client's request to member ``via``."""
+        """Record a client's request to member ``via``."""
         return 0
 
     def responded(self, now: float, number: int, outcome: str, answer: object) -> None:
-        """Trace a request's outcome (ok, fail or unknown) and the ``answer`` in the client's history."""
+        """Record a request's outcome (ok, fail or unknown) and the ``answer`` in the client's history."""
 
 
 NO_TRACER = Tracer()

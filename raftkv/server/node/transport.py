@@ -85,8 +85,8 @@ class PeerAccess(Enum):
 class Receiver(Protocol):
     """The node as a transport sees it. Methods that are not coroutines must neither block nor raise.
 
-    They are called from event-loop callbacks, never from inside a call to the transport, so a receiver may
-    send while it handles a message.
+    The transport calls these methods from event-loop callbacks, never while one of its own methods is being
+    called. The node may therefore send messages while it handles one.
     """
 
     @property

@@ -94,15 +94,15 @@ def test_example_is_parsed_correctly() -> None:
     [
         ("nodes many", "'many' is not a whole number"),
         ("node 3", "unknown line"),
-        ("network fast", "use 1ms..30ms"),
+        ("network fast", "such as '1ms..30ms'"),
         ("network 1ms..2ms loss 2", "is not a percentage"),
         ("network 1ms..2ms rain", "unknown network condition 'rain'"),
-        ("disk 1..2", "use 1ms..30ms"),
+        ("disk 1..2", "such as '1ms..30ms'"),
         ("at noon crash n1", "'noon' is not a time"),
         ("at 1 c1 via m2 get k1", "'m2' is not a member name"),
         ("at 1 cut n1>n2 for long", "'long' is not a time"),
         ("heal at 3", "unknown line"),
-        ("heal at 3 with n1 n2 others blind", "others must be one of off, cut, deaf, mute"),
+        ("heal at 3 with n1 n2 others blind", "'others' must be one of off, cut, deaf, mute"),
         ("beyond hope", "unknown line"),
     ],
 )
