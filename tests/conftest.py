@@ -154,3 +154,12 @@ def recorded_sum(reporter, name):
     """Return the sum of the values that tests recorded as the property ``name``."""
     reports = (report for outcome in ("passed", "failed") for report in reporter.stats.get(outcome, ()))
     return sum(value for report in reports for key, value in report.user_properties if key == name)
+
+
+@pytest.fixture(autouse=True)
+def _signal_handlers():
+    """Restore the SIGTERM handler, which the command line replaces. Fail a test that disables Ctrl-C."""
+    interrupt, terminate = signal.getsignal(signal.SIGINT), signal.getsignal(signal.SIGTERM)
+    yield
+    signal.signal(signal.SIGTERM, terminate)
+    assert signal.signal(signal.SIGINT, interrupt) is interrupt, "the test left another SIGINT handler"

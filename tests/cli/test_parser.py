@@ -2,7 +2,6 @@
 
 import json
 import shlex
-import signal
 
 import pytest
 
@@ -19,7 +18,6 @@ TOP_LEVEL = [name for group in GROUPS for name in group.names]
 def cli(capsys, monkeypatch):
     """Run a command line in this process; return its exit code, stdout and stderr."""
     monkeypatch.delenv("RAFTKV_WRITE_OUT", raising=False)
-    before = signal.getsignal(signal.SIGTERM)
 
     def run(*words):
         try:
@@ -28,8 +26,7 @@ def cli(capsys, monkeypatch):
             code = exited.code
         return code, *capsys.readouterr()
 
-    yield run
-    signal.signal(signal.SIGTERM, before)
+    return run
 
 
 # ---------------------------------------------------------------- help

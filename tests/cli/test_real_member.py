@@ -39,12 +39,9 @@ def single(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Command]:
 
 
 @pytest.fixture(autouse=True)
-def here(single: Command, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def here(single: Command, monkeypatch: pytest.MonkeyPatch):
     """Point ``main`` at that cluster."""
     monkeypatch.setattr(os, "environ", environment(RAFTKV_DATA=str(single.root)))
-    before = signal.getsignal(signal.SIGTERM)
-    yield
-    signal.signal(signal.SIGTERM, before)
 
 
 @pytest.fixture

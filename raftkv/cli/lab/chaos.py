@@ -74,6 +74,7 @@ def run_with_cleanup(work: Coroutine[Any, Any, T]) -> T:
             loop.add_signal_handler(number, end)
         return await task
 
+    handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
     try:
         with asyncio.Runner(loop_factory=loop_factory()) as runner:
             return runner.run(main())
@@ -81,6 +82,8 @@ def run_with_cleanup(work: Coroutine[Any, Any, T]) -> T:
         raise KeyboardInterrupt from None
     finally:
         work.close()  # in case it never started
+        for number, handler in handlers.items():
+            signal.signal(number, handler)  # a closed uvloop leaves its own, which discard the signal
 
 
 def _ignore_handshake_errors(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:

@@ -4,7 +4,6 @@ import io
 import json
 import os
 import re
-import signal
 from itertools import count
 
 import pytest
@@ -42,7 +41,6 @@ def url(tmp_path_factory):
 def cli(url, capsys, monkeypatch):
     """Run a subcommand in this process against an empty store; return its exit code, stdout and stderr."""
     monkeypatch.setattr(os, "environ", environment(RAFTKV_ENDPOINTS=url, RAFTKV_COMMAND_TIMEOUT="1min"))
-    before = signal.getsignal(signal.SIGTERM)
 
     def run(*words, stdin=b""):
         data = stdin.encode() if isinstance(stdin, str) else stdin
@@ -50,8 +48,7 @@ def cli(url, capsys, monkeypatch):
         return main(words), *capsys.readouterr()
 
     run("del", "", "--prefix")
-    yield run
-    signal.signal(signal.SIGTERM, before)
+    return run
 
 
 @pytest.fixture

@@ -3,8 +3,7 @@
 import base64
 import io
 import json
-import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 import pytest
 
@@ -28,13 +27,10 @@ NOTHING = {"header": HEADER}
 
 
 @pytest.fixture(autouse=True)
-def clean_environment(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """Ignore a developer's settings, and restore the SIGTERM handler afterwards."""
+def clean_environment(monkeypatch: pytest.MonkeyPatch):
+    """Ignore a developer's settings."""
     for name in ("ENDPOINTS", "WRITE_OUT", "COMMAND_TIMEOUT", "DIAL_TIMEOUT", "HEX", "DEBUG", "WATCH_KEY"):
         monkeypatch.delenv(f"RAFTKV_{name}", raising=False)
-    before = signal.getsignal(signal.SIGTERM)
-    yield
-    signal.signal(signal.SIGTERM, before)
 
 
 def type_in(monkeypatch: pytest.MonkeyPatch, text: bytes) -> None:

@@ -3,8 +3,6 @@
 import json
 import os
 import re
-import signal
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -20,14 +18,6 @@ LOGS = HISTORIES / "porcupine" / "jepsen"
 VALID, INVALID = str(LOGS / "etcd_005.log"), str(LOGS / "etcd_001.log")
 
 Output = pytest.CaptureFixture[str]
-
-
-@pytest.fixture(autouse=True)
-def keep_signal_handler() -> Iterator[None]:
-    """Restore the SIGTERM handler, which the command replaces."""
-    before = signal.getsignal(signal.SIGTERM)
-    yield
-    signal.signal(signal.SIGTERM, before)
 
 
 def run(*words: str, model: str = "cas-register") -> int:

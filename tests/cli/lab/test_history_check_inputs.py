@@ -3,7 +3,6 @@
 import gzip
 import io
 import json
-import signal
 
 import pytest
 
@@ -79,13 +78,6 @@ WRITE_AND_READ = {
     ),
 }
 GOOD = as_edn(done("write", 1) + read(1))
-
-
-@pytest.fixture(autouse=True)
-def keep_signal_handler():
-    before = signal.getsignal(signal.SIGTERM)
-    yield
-    signal.signal(signal.SIGTERM, before)
 
 
 @pytest.fixture

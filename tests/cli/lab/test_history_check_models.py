@@ -1,7 +1,6 @@
 """``raftkv history check`` for watches, leases, locks and elections: anomalies as text and as JSON."""
 
 import json
-import signal
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -28,14 +27,6 @@ HELD = [
     ok(0, 1, "acquire", b"l", told=(2, b"l/7", 2)),
     ok(2, 3, "acquire", b"l", told=(4, b"l/\xff", 3)),
 ]
-
-
-@pytest.fixture(autouse=True)
-def keep_signal_handler() -> Iterator[None]:
-    """Restore the SIGTERM handler, which the command replaces."""
-    before = signal.getsignal(signal.SIGTERM)
-    yield
-    signal.signal(signal.SIGTERM, before)
 
 
 @pytest.fixture
