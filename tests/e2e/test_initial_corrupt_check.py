@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from raftkv.errors import DataDiffers
-from raftkv.server.main import EventLog, build
+from raftkv.lab.member import build
+from raftkv.server.main import EventLog
 from tests.lab.faults.running import configs, running
 from tests.server.node.tasks.test_corruption import corrupt
 

@@ -27,7 +27,7 @@ NAME = f"raftkv-{raftkv.__version__}"
 EXTRA_OF = {"cryptography": "certs", "distributed": "dask", "jwt": "jwt", "pytest": "test"}
 """Optional module -> the extra that installs it."""
 
-CALLED = {"jwt": "pyjwt"}
+CALLED = {"jwt": "pyjwt", "yaml": "pyyaml"}
 """Module -> its distribution, where the names differ."""
 
 BROUGHT_BY = {"multidict": "aiohttp", "yarl": "aiohttp"}
@@ -166,8 +166,9 @@ def test_everything_that_is_imported_is_a_dependency_or_in_an_extra() -> None:
 
     needed = {name(one) for one in PROJECT["project"]["dependencies"]}
     extras = PROJECT["project"]["optional-dependencies"]
-    assert needed <= imported()
-    assert imported() - needed - BROUGHT_BY.keys() == EXTRA_OF.keys()
+    used = {module for module in imported() if CALLED.get(module, module) in needed}
+    assert len(used) == len(needed)
+    assert imported() - used - BROUGHT_BY.keys() == EXTRA_OF.keys()
     assert set(BROUGHT_BY.values()) <= needed
     assert all(
         CALLED.get(package, package) in map(name, extras[extra]) for package, extra in EXTRA_OF.items()

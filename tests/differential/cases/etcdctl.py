@@ -238,6 +238,6 @@ NEWER = ("auth status", "watch foo --rev=@1 --progress-notify")
 """Prefixes of the commands that etcdctl 3.4 does not support."""
 
 DIFFERENT: dict[str, str] = {
-    "snapshot status FOLDER/backup": "it expects a bbolt file, so use `raftkv snapshot status`",
+    "snapshot status FOLDER/backup": "each system writes its own file, so the hash, record count and size differ",
 }
 """Command -> the reason why its output differs with raftkv."""

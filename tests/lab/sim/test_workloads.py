@@ -111,7 +111,8 @@ def test_clock_faults_bound_how_early_a_lease_may_expire() -> None:
 def is_caught(name: str, *checks: str) -> bool:
     """Return whether one of three runs fails a check, which must be among ``checks`` if any are given."""
     found = (run(seed, name, faults=False).check for seed in range(3))
-    return any(check in checks if checks else check for check in found)
+    # An exception may only mean that the test's patch no longer fits the code.
+    return any(check in checks if checks else check and "Error in " not in check for check in found)
 
 
 def test_lost_watch_event_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -138,7 +139,7 @@ def test_ignored_compares_are_caught(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_lock_granted_to_everyone_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     async def first_of_all(self: WaitQueue, place: Any) -> Any:
-        return (await self._look(place))._replace(older=None)
+        return (await self._read(place))._replace(older=None)
 
     monkeypatch.setattr(WaitQueue, "wait_for_front", first_of_all)
     assert is_caught("lock", "exclusion", "fencing")

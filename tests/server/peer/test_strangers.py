@@ -124,4 +124,4 @@ async def test_rpcs_and_fetches_of_a_non_member_are_refused(tmp_path: Path) -> N
             head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
             answer = await answer_to(url, f"{line} HTTP/1.1\r\nHost: x\r\n{head}\r\n", body)
             assert answer.startswith(b"HTTP/1.1 403 "), line
-        assert f"refused: peer {NOBODY:x} is not a member" in lines.getvalue()
+        assert f"rejected peer {NOBODY:x}: peer {NOBODY:x} is not a member" in lines.getvalue()

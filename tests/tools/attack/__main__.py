@@ -23,7 +23,7 @@ def main() -> int:
     parser.add_argument(
         "attacks",
         nargs="*",
-        default=["all"],
+        default="all",
         choices=[*ATTACKS, "all"],
         metavar="ATTACK",
         help=f"{', '.join(ATTACKS)} or all",

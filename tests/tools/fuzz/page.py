@@ -21,11 +21,11 @@ code. A decoder must return a value or raise its declared error, and the value m
 decoded again. No input may take more than 0.1 s plus 0.2 ms per byte, or more than 48 MiB. Checksums are
 disabled where they would stop mutated inputs from reaching the decoder.
 
-- `python -m tests.fuzz TARGET --inputs 1000000` fuzzes one decoder. Install atheris first, with
+- `python -m tests.tools.fuzz TARGET --inputs 1000000` fuzzes one decoder. Install atheris first, with
   `pip install --group fuzz`.
 - `--corpus DIR` continues from the inputs of an earlier run. `all --inputs 1000000 --fill --write` brings
   every row up to a million inputs.
-- A failing input is saved in `tests/fuzz/regressions`, and the default tests replay it.
+- A failing input is saved in `tests/tools/fuzz/regressions`, and the default tests replay it.
 
 The last column is a digest of the decoder's sources when it was fuzzed, which may predate later changes. Runs
 with the same digest add up; a run with a new digest replaces the row.
