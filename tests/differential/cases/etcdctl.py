@@ -238,6 +238,6 @@ NEWER = ("auth status", "watch foo --rev=@1 --progress-notify")
 """Prefixes of the commands that etcdctl 3.4 does not support."""
 
 DIFFERENT: dict[str, str] = {
-    "snapshot status FOLDER/backup": "each system writes its own file, so the hash, record count and size differ",
+    "snapshot status FOLDER/backup": "the two backups differ in hash, record count and size",
 }
 """Command -> the reason why its output differs with raftkv."""
