@@ -9,6 +9,7 @@ from raftkv.errors import ChangeRefused, ConfigError, LeaderMoving, NotLeader, R
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.sim.clients import SimPort, probes_of, workload_of
 from raftkv.lab.sim.damage import damage, rot
+from raftkv.lab.sim.fault_kinds import FaultKind
 from raftkv.lab.sim.leader_churn import LeaderChurn, links_between
 from raftkv.lab.sim.lost_data import LostData
 from raftkv.lab.sim.members import LOG, SNAPSHOTS, Member, peer_url
@@ -52,6 +53,9 @@ CHANGE_SECONDS = 3.0
 
 RETRY_SECONDS = 0.05
 """Seconds between retries."""
+
+EXTENSIONS: dict[str, FaultKind] = {}
+"""The faults that other modules implement, by their name in scenarios."""
 
 
 class Driver:
@@ -104,7 +108,13 @@ class Driver:
             "add": self._add,
             "promote": self._promote,
             "remove": self._remove,
+            **{name: partial(kind.inject, self) for name, kind in EXTENSIONS.items()},
         }
+
+    @property
+    def world(self) -> World:
+        """The world of the run."""
+        return self._world
 
     def check(self, faults: tuple[Fault, ...]) -> None:
         """Raise ConfigError if a fault's kind is unknown."""
@@ -121,7 +131,7 @@ class Driver:
         self._world.tracer.fault(self._world.loop.now, fault.kind, fault.words, fault.seconds)
         self._handlers[fault.kind](fault)
 
-    def _schedule_end(self, fault: Fault, end: Callable[[], None]) -> None:
+    def schedule_end(self, fault: Fault, end: Callable[[], None]) -> None:
         """Count the fault as active, and call ``end`` after its duration, if it has one."""
         self._began()
 
@@ -163,7 +173,8 @@ class Driver:
             self._down[member.number] = None
             self._began()
 
-    def _member(self, fault: Fault) -> Member:
+    def member_of(self, fault: Fault) -> Member:
+        """Return the member that a fault's first argument names. Raises ConfigError."""
         number = member_number(fault.words[0])
         if number not in self._world.members:
             raise self._world.scenario.error_at(fault, f"{fault.words[0]} is not a member yet")
@@ -172,7 +183,7 @@ class Driver:
     # ---------------------------------------------------------------- processes
 
     def _crash(self, fault: Fault) -> None:
-        member = self._member(fault)
+        member = self.member_of(fault)
         until = self._world.loop.now + (WRITING_SECONDS if "writing" in fault.words else 0.0)
         self._crash_writing(member, fault.words[1], until)
 
@@ -188,13 +199,13 @@ class Driver:
             self._world.crash(member, outcome)
 
     def _kill(self, fault: Fault) -> None:
-        member = self._member(fault)
+        member = self.member_of(fault)
         if member.running is not None:
             self._goes_down(member)
         self._world.crash(member, "")
 
     def _start(self, fault: Fault) -> None:
-        member = self._member(fault)
+        member = self.member_of(fault)
         if member.number in self._down:
             del self._down[member.number]
             self._ended()
@@ -209,7 +220,7 @@ class Driver:
         """Cut the leader's power, and restart it when the fault ends."""
         if (member := self._leader()) is not None:
             self._world.crash(member, fault.words[0])
-            self._schedule_end(fault, lambda: self._world.start(member))
+            self.schedule_end(fault, lambda: self._world.start(member))
 
     def _leader_cut(self, fault: Fault) -> None:
         """Cut the leader's outgoing links (``out``), its incoming links (``in``) or ``both``.
@@ -225,13 +236,13 @@ class Driver:
             far, direction = self._world.random.sample(voters, min(1, len(voters))), "both"
         links = links_between([member.number], far, direction)
         self._world.network.cut(links)
-        self._schedule_end(fault, lambda: self._world.network.restore_links(links))
+        self.schedule_end(fault, lambda: self._world.network.restore_links(links))
 
     def _leader_churn(self, fault: Fault) -> None:
         """Isolate each new leader soon after its election."""
         longest = parse_delay(fault.words[1])
         churn = LeaderChurn(self._world, fault.words[0], longest, lambda: self.healed_at is not None)
-        self._schedule_end(fault, churn.stop)
+        self.schedule_end(fault, churn.stop)
 
     def _leader_freeze(self, fault: Fault) -> None:
         """Suspend the leader's machine. Unlike with a pause, messages sent to it meanwhile are lost."""
@@ -247,10 +258,10 @@ class Driver:
             self._world.network.restore_links(links)
             loop.resume(incarnation)
 
-        self._schedule_end(fault, thaw)
+        self.schedule_end(fault, thaw)
 
     def _pause(self, fault: Fault) -> None:
-        member = self._member(fault)
+        member = self.member_of(fault)
         running = member.running
         if running is None or running.incarnation.paused:
             return
@@ -263,14 +274,14 @@ class Driver:
             if member.running is running:
                 self._world.tracer.resumed(self._world.loop.now, member.name)
 
-        self._schedule_end(fault, resume)
+        self.schedule_end(fault, resume)
 
     # ---------------------------------------------------------------- the network
 
     def _cut(self, fault: Fault) -> None:
         links = parse_links(fault.words)
         self._world.network.cut(links)
-        self._schedule_end(fault, lambda: self._world.network.restore_links(links))
+        self.schedule_end(fault, lambda: self._world.network.restore_links(links))
 
     def _weather(self, fault: Fault) -> None:
         network = self._world.network
@@ -280,63 +291,63 @@ class Driver:
             if self.healed_at is None:  # after healing, the network stays reliable
                 network.conditions = self._world.scenario.network
 
-        self._schedule_end(fault, calm)
+        self.schedule_end(fault, calm)
 
     # ---------------------------------------------------------------- disks
 
     def _slow_disk(self, fault: Fault) -> None:
-        member = self._member(fault)
+        member = self.member_of(fault)
         member.slowness = float(fault.words[1])
 
         def fast() -> None:
             member.slowness = 1.0
 
-        self._schedule_end(fault, fast)
+        self.schedule_end(fault, fast)
 
     def _hung_disk(self, fault: Fault) -> None:
         """Block every fsync of a member, or of the leader, until the fault or the safety phase ends."""
-        member = self._leader() if fault.words[0] == "leader" else self._member(fault)
+        member = self._leader() if fault.words[0] == "leader" else self.member_of(fault)
         if member is not None:
             heal = self._world.scenario.heal
             end = self._world.loop.now + fault.seconds if fault.seconds else inf
             member.hung_until = min(end, SAFETY_END if heal is None else heal.at)
-            self._schedule_end(fault, lambda: None)
+            self.schedule_end(fault, lambda: None)
 
     def _wipe(self, fault: Fault) -> None:
-        member = self._member(fault)
+        member = self.member_of(fault)
         if self._survives(self.pending_voter_sets(), without=member.number):
             self._lost_data.wipe(member)
 
     def _copy_disk(self, fault: Fault) -> None:
-        self._lost_data.copy(self._member(fault))
+        self._lost_data.copy(self.member_of(fault))
 
     def _rollback(self, fault: Fault) -> None:
-        self._lost_data.roll_back(self._member(fault), self.pending_voter_sets())
+        self._lost_data.roll_back(self.member_of(fault), self.pending_voter_sets())
 
     def _full_disk(self, fault: Fault) -> None:
-        member = self._member(fault)
+        member = self.member_of(fault)
         member.disk.fill()
 
         def empty() -> None:
             member.disk.empty()  # looked up now, because a crash replaces the disk object
 
-        self._schedule_end(fault, empty)
+        self.schedule_end(fault, empty)
 
     def _disk_error(self, fault: Fault) -> None:
-        member = self._member(fault)
+        member = self.member_of(fault)
         if member.running is not None:
             self._goes_down(member)  # it stops at its next fsync
             member.disk.fail_next("sync", StorageError(f"{LOG}: sync failed: Input/output error"))
 
     def _rot(self, fault: Fault) -> None:
         """Flip a bit on a stopped member, in its newest snapshot or well before the end of its WAL."""
-        member = self._member(fault)
+        member = self.member_of(fault)
         if member.running is None and self._may_damage(member):
             self._damaged(member, "rot", rot(member.disk, fault.words[1], self._world.random))
 
     def _damage(self, fault: Fault) -> None:
         """Corrupt a file of a stopped member, or the snapshot that a running member would send to peers."""
-        member = self._member(fault)
+        member = self.member_of(fault)
         where, direction = fault.words[1:]
         only = ""
         if member.running is not None:
@@ -364,14 +375,14 @@ class Driver:
     # ---------------------------------------------------------------- clocks
 
     def _drift(self, fault: Fault) -> None:
-        member = self._member(fault)
+        member = self.member_of(fault)
         member.drift = float(fault.words[1])
         if member.running is not None:
             member.running.incarnation.set_drift(member.drift, self._world.loop.now)
 
     def _jump(self, fault: Fault) -> None:
         """Move a member's clock forward, as after a suspension."""
-        member = self._member(fault)
+        member = self.member_of(fault)
         member.offset += float(fault.words[1])
         if member.running is not None:
             member.running.incarnation.offset += float(fault.words[1])
@@ -385,7 +396,7 @@ class Driver:
                 self._world.run_in(member, partial(_transfer_leadership, member.node, target), "transfer")
 
     def _snapshot(self, fault: Fault) -> None:
-        member = self._member(fault)
+        member = self.member_of(fault)
         if member.node is not None:
             self._world.run_in(member, member.node.snapshot_now, "snapshot")
 

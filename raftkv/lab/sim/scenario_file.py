@@ -1,7 +1,7 @@
 """Reads scenario files, and validates them before the run starts."""
 
 import math
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -9,6 +9,8 @@ from random import Random
 
 from raftkv.errors import ConfigError
 from raftkv.lab.sim import damage
+from raftkv.lab.sim.driver import EXTENSIONS
+from raftkv.lab.sim.fault_kinds import MEMBER, Argument, one_of
 from raftkv.lab.sim.members import SIZES
 from raftkv.lab.sim.scenario import (
     Fault,
@@ -36,17 +38,6 @@ _SWITCH_VALUES = {
     **dict.fromkeys(("false", "no", "off", "0"), "false"),
 }
 
-_Argument = tuple[str, Callable[[str], object]]
-"""An argument of a fault: its name in the usage line, and a check that raises ConfigError."""
-
-
-def _one_of(choices: Collection[str]) -> _Argument:
-    def check(word: str) -> None:
-        if word not in choices:
-            raise ConfigError(f"{word!r} is not one of {', '.join(choices)}")
-
-    return "|".join(choices), check
-
 
 def _factor(word: str) -> None:
     try:
@@ -57,23 +48,23 @@ def _factor(word: str) -> None:
         raise ConfigError(f"{word!r} is not a factor such as 1.5")
 
 
-_MEMBER: _Argument = ("MEMBER", member_number)
-_MEMBER_OR_LEADER: _Argument = ("MEMBER|leader", lambda word: word == "leader" or member_number(word))
-_FILE = _one_of(("wal", "snapshot"))
-_ARGUMENTS: dict[str, Sequence[_Argument]] = {
-    **dict.fromkeys(("kill", "start", "pause", "full-disk", "disk-error"), (_MEMBER,)),
-    **dict.fromkeys(("transfer", "snapshot", "add", "promote"), (_MEMBER,)),
-    **dict.fromkeys(("slow-disk", "drift"), (_MEMBER, ("FACTOR", _factor))),
-    "crash": (_MEMBER, _one_of(OUTCOMES)),
-    "leader-crash": (_one_of(OUTCOMES),),
-    "leader-cut": (_one_of(("out", "in", "both", "one")),),
-    "coups": (_one_of(("out", "in", "both")), ("DURATION", parse_delay)),
+_MEMBER_OR_LEADER: Argument = ("MEMBER|leader", lambda word: word == "leader" or member_number(word))
+_FILE = one_of(("wal", "snapshot"))
+_ARGUMENTS: dict[str, Sequence[Argument]] = {
+    **dict.fromkeys(("kill", "start", "pause", "full-disk", "disk-error"), (MEMBER,)),
+    **dict.fromkeys(("transfer", "snapshot", "add", "promote"), (MEMBER,)),
+    **dict.fromkeys(("slow-disk", "drift"), (MEMBER, ("FACTOR", _factor))),
+    "crash": (MEMBER, one_of(OUTCOMES)),
+    "leader-crash": (one_of(OUTCOMES),),
+    "leader-cut": (one_of(("out", "in", "both", "one")),),
+    "coups": (one_of(("out", "in", "both")), ("DURATION", parse_delay)),
     "weather": (("1ms..30ms", str),),
-    "rot": (_MEMBER, _FILE),
-    "damage": (_MEMBER, _FILE, _one_of(damage.DAMAGE_KINDS)),
-    "jump": (_MEMBER, ("DURATION", parse_seconds)),
-    **dict.fromkeys(("wipe", "copy-disk", "rollback"), (_MEMBER,)),
+    "rot": (MEMBER, _FILE),
+    "damage": (MEMBER, _FILE, one_of(damage.DAMAGE_KINDS)),
+    "jump": (MEMBER, ("DURATION", parse_seconds)),
+    **dict.fromkeys(("wipe", "copy-disk", "rollback"), (MEMBER,)),
     **dict.fromkeys(("remove", "hung-disk"), (_MEMBER_OR_LEADER,)),
+    **{name: kind.arguments for name, kind in EXTENSIONS.items()},
 }
 """The required arguments of each kind of fault."""
 
@@ -122,7 +113,9 @@ def _check_fault(fault: Fault) -> None:
         raise ConfigError(f"wrong number of arguments; use '{usage}'")
     for word, (_, check) in zip(fault.words, arguments, strict=False):
         check(word)
-    if fault.kind == "cut":
+    if fault.kind in EXTENSIONS and (check_all := EXTENSIONS[fault.kind].check):
+        check_all(fault.words)
+    elif fault.kind == "cut":
         parse_links(fault.words)
     elif fault.kind == "weather":
         parse_conditions(fault.words)

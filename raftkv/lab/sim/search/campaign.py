@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.core_loader import core_named
 from raftkv.lab.sim.coverage import MARKS
+from raftkv.lab.sim.driver import EXTENSIONS
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import OFF, Scenario
 from raftkv.lab.sim.search.generate import generate_scenario, profile_named
@@ -56,6 +57,7 @@ FAULTS = (
     "add",
     "promote",
     "remove",
+    *EXTENSIONS,
 )
 """Every fault kind that a campaign counts.
 
@@ -77,6 +79,7 @@ REQUIRED_PART = {
     "hung-disk": Part.TRANSFER,
     "copy-disk": Part.PEER_RESTARTS,
     "rollback": Part.PEER_RESTARTS,
+    **{name: kind.part for name, kind in EXTENSIONS.items() if kind.part},
 }
 """The optional part of a core that each fault needs. A core that lacks the part is spared the fault."""
 
