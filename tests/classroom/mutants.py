@@ -17,7 +17,7 @@ from raftkv.classroom.answer import CallTracer, load
 from raftkv.classroom.card import Card
 from raftkv.classroom.exercise import Effort, lessons
 from tests.classroom.mutant_rules import rules_for
-from tests.classroom.mutation import mutants_of
+from tests.tools.mutation import mutants_of
 
 EQUIVALENT = Path(__file__).with_name("equivalent_mutants.txt")
 

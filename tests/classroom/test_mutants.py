@@ -3,7 +3,7 @@
 import pytest
 
 from tests.classroom.mutants import TARGETS, equivalent, mutants, search
-from tests.classroom.mutation import mutants_of
+from tests.tools.mutation import mutants_of
 
 QUICK = ("2", "4")
 """Targets that are searched without ``--long``."""

@@ -1,4 +1,4 @@
-"""Mutation operators: every small change of a reference solution that a student could make by mistake."""
+"""Mutation operators: the small mistakes that test the exercises' grading and the simulator."""
 
 import ast
 import copy
@@ -35,16 +35,26 @@ def mutants_of(source):
     tree = ast.parse(source)
     seen, names, found = {ast.unparse(tree)}, Counter(), []
     for function in (node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef)):
-        for statement, node, replacement in _changes_in(function):
-            mutated = ast.unparse(ast.fix_missing_locations(copy.deepcopy(tree, {id(node): replacement})))
+        for statement, node, replacement in changes_in(function):
+            mutated = source_with(tree, node, replacement)
             if mutated in seen:
                 continue
             seen.add(mutated)
-            changed = copy.deepcopy(statement, {id(node): replacement})
-            name = f"{function.name}: {_difference(_headline(statement), _headline(changed))}"
+            name = f"{function.name}: {describe(statement, node, replacement)}"
             names[name] += 1
             found.append(Mutant(function.name, name + f" #{names[name]}" * (names[name] > 1), mutated))
     return found
+
+
+def source_with(tree, node, replacement):
+    """Return the source of ``tree`` with ``node`` replaced."""
+    return ast.unparse(ast.fix_missing_locations(copy.deepcopy(tree, {id(node): replacement})))
+
+
+def describe(statement, node, replacement):
+    """Return a change within ``statement`` as ``old -> new``."""
+    changed = copy.deepcopy(statement, {id(node): replacement})
+    return _difference(_headline(statement), _headline(changed))
 
 
 def _headline(statement):
@@ -63,8 +73,8 @@ def _difference(old, new):
     return f"{' '.join(before)} -> {' '.join(after)}"
 
 
-def _changes_in(function):
-    """Yield (statement, node, replacement)."""
+def changes_in(function):
+    """Yield (statement, node, replacement) for every change of a function."""
     body = function.body[1:] if ast.get_docstring(function) else function.body
     for statement in (node for top in body for node in ast.walk(top) if isinstance(node, ast.stmt)):
         yield from ((statement, statement, one) for one in _of_statement(statement))
@@ -110,7 +120,7 @@ def _of_use(parent, node):
                 yield "False"
     elif isinstance(parent, ast.BoolOp):
         yield f"not ({text})"
-    if node is getattr(parent, "iter", None):
+    if node is getattr(parent, "iter", None) and not _is_async(parent):
         yield from (f"list({text})[:1]", f"list({text})[:-1]")
 
 
@@ -128,13 +138,17 @@ def _of_expression(parent, node):
             for other in SHIFTED.get(type(op), ()):
                 yield ast.unparse(ast.Compare(node.left, [other()], node.comparators))
         case ast.Call(func=ast.Name(id="min" | "max"), args=[_, _, *_] as arguments):
-            yield from map(ast.unparse, arguments)
+            yield from (ast.unparse(one) for one in arguments if not isinstance(one, ast.Starred))
         case ast.Constant(value=bool(value)):
             yield str(not value)
         case ast.Constant(value=int(value)):
             yield from (str(value - 1), str(value + 1))
         case ast.Name() | ast.Attribute() if BOUND.search(text) and not _is_shifted_otherwise(parent, node):
             yield from (f"{text} - 1", f"{text} + 1")
+
+
+def _is_async(loop):
+    return isinstance(loop, ast.AsyncFor) or getattr(loop, "is_async", False)
 
 
 def _is_default(node):

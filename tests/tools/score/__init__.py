@@ -1,0 +1,1 @@
+"""Scores the default simulator campaign on mechanically generated mutants of the store."""
