@@ -167,6 +167,11 @@ class SimDisk:
         """Whether any write or directory change is unsynced."""
         return bool(self.name_changes) or any(inode.pending for inode in self.names.values())
 
+    @property
+    def is_faulty(self) -> bool:
+        """Whether the disk is full, has failed, or is going to fail a call."""
+        return self.capacity is not None or self.has_failed or bool(self._faults)
+
     def fill(self) -> None:
         """Fill the disk, so that no file can grow."""
         self.capacity = self._used()

@@ -130,6 +130,8 @@ class Driver:
             self._world.marks[f"fault {kind}"] += 1
         self._world.tracer.fault(self._world.loop.now, fault.kind, fault.words, fault.seconds)
         self._handlers[fault.kind](fault)
+        for listener in self._world.on_fault:
+            listener(fault)
 
     def schedule_end(self, fault: Fault, end: Callable[[], None]) -> None:
         """Count the fault as active, and call ``end`` after its duration, if it has one."""

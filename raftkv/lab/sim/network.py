@@ -68,6 +68,7 @@ class SimNetwork:
         self.counts: Counter[str] = Counter()
         self.on_send: list[Callable[[Message], None]] = []
         self.on_arrival: list[Callable[[Message], None]] = []
+        self.on_cut: list[Callable[[Link], None]] = []
         self._loop = loop
         self._random = random
         self._on_frame = on_frame
@@ -189,6 +190,8 @@ class SimNetwork:
             if link not in self._cut:
                 self._tracer.cut(self._loop.now, link)
             self._cut[link] = self._cut.get(link, 0) + 1
+            for listener in self.on_cut:
+                listener(link)
 
     def cut_permanently(self, links: Iterable[Link]) -> None:
         """Cut links permanently."""
@@ -196,6 +199,8 @@ class SimNetwork:
             if not self.is_cut(link):
                 self._tracer.cut(self._loop.now, link)
             self._cut_permanently[link] = None
+            for listener in self.on_cut:
+                listener(link)
 
     def restore_links(self, links: Iterable[Link]) -> None:
         """Undo one ``cut`` of each link."""

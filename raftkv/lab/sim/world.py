@@ -40,7 +40,7 @@ from raftkv.lab.sim.members import (
     peer_url,
 )
 from raftkv.lab.sim.network import SimNetwork, SimTransport
-from raftkv.lab.sim.scenario import Scenario
+from raftkv.lab.sim.scenario import Fault, Scenario
 from raftkv.lab.sim.services import BLOCKING_REQUESTS, Stream, Streamed
 from raftkv.lab.sim.tracer import NO_TRACER, Tracer
 from raftkv.lab.workloads.outcomes import NotSent
@@ -118,6 +118,8 @@ class World:
         self.stopped_incarnations: list[Incarnation] = []
         self.listeners: list[EventListener] = []
         self.on_down: list[Callable[[Member], None]] = []
+        self.on_fault: list[Callable[[Fault], None]] = []
+        self.on_request: list[Callable[[Member, Any, asyncio.Task[Any]], None]] = []
         self._digest = blake2b(digest_size=16)
         self.random = Random(f"{scenario.seed}:world")
         self._disk_random = Random(f"{scenario.seed}:disks")
@@ -315,6 +317,8 @@ class World:
             self.loop.call_world_at(self.loop.now + CLIENT_LATENCY_SECONDS, _complete, task, error, answer)
 
         task = self._spawn(running, running.services.serve(message), answer, back)
+        for listener in self.on_request:
+            listener(member, message, task)
         if isinstance(message, BLOCKING_REQUESTS):
 
             def gone(answer: "asyncio.Future[Any]") -> None:
