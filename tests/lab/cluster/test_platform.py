@@ -213,7 +213,7 @@ def test_a_member_does_not_need_ctypes():
     code = f"""
 import sys
 sys.modules["_ctypes"] = None
-import raftkv.server.main, {maintenance.__name__} as defragment
+import raftkv.server.main, {maintenance.__name__} as maintenance
 maintenance._free_memory()
 print("ctypes" in sys.modules)
 """
