@@ -292,8 +292,14 @@ def python_breaks(released):
 
 # ---------------------------------------------------------------- command line
 
-CHANGED_DEFAULTS = ("raftkv history check --initial", "raftkv history check --model")
-"""The released defaults gave wrong verdicts. The flags themselves stay."""
+CHANGED_DEFAULTS = (
+    *("raftkv history check --initial", "raftkv history check --model"),
+    *("raftkv sim run --nodes", "raftkv sim replay --nodes", "raftkv sim shrink --nodes"),
+)
+"""Flags that stay, with a new default.
+
+Those of ``history check`` gave wrong verdicts. The default campaign of ``sim`` now varies the cluster size.
+"""
 
 
 def describe_argument(action):

@@ -1,5 +1,6 @@
 """Arguments of the test lab's subcommands: ``sim``, ``chaos`` and ``history check``."""
 
+import os
 from argparse import ArgumentParser
 from typing import Any
 
@@ -15,6 +16,13 @@ class _OrClass(tuple[str, ...]):
         return super().__contains__(value) or ":" in str(value) or str(value).endswith(".py")
 
 
+def _jobs(text: str) -> int:
+    """Parse ``--jobs``: a positive number, or ``auto`` for the number of CPUs that this process may use."""
+    if text != "auto":
+        return positive(text)
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+
+
 _SYSTEMS = ("raftkv", "etcd", "external")
 _MODELS = (
     *("cas-register", "kv-append", "mvcc-kv", "mutex", "list-append", "bank", "set", "counter"),
@@ -27,10 +35,25 @@ _CORE = parent(
     "--core", default="", metavar="FILE:CLASS", help="consensus core to run instead of the built-in one"
 )
 _PROFILE = parent(
-    "--profile", default="default", metavar="NAME", help="mix of workloads and faults (default: default)"
+    "--profile",
+    default="default",
+    metavar="NAME",
+    help="a tier (core, light, heavy), or a mix of workloads and faults (default: default, all tiers)",
 )
-_JOBS = parent("--jobs", type=positive, default=1, metavar="N", help="number of processes (default: 1)")
-_SCENARIO = (_PROFILE, _NODES, _CORE, JSON)
+_JOBS = parent(
+    "--jobs",
+    type=_jobs,
+    default=1,
+    metavar="N|auto",
+    help="number of processes; auto: one per CPU (default: 1)",
+)
+_SIM_NODES = parent(
+    "--nodes",
+    type=int,
+    choices=(3, 5),
+    help="initial number of nodes (default: chosen by the seed; 3 with a profile that is not a tier)",
+)
+_SCENARIO = (_PROFILE, _SIM_NODES, _CORE, JSON)
 
 
 def add_subcommands(subparsers: Any) -> None:
@@ -54,7 +77,7 @@ def add_subcommands(subparsers: Any) -> None:
 def _add_sim_run(sim: Any) -> None:
     text = "run a campaign of many seeds"
     add = subcommand(sim, "run", text, Later("lab.sim.run", "run"), *_SCENARIO, _JOBS).add_argument
-    text = "seeds from A up to but not including B (default: 0..100, or as many as --time allows)"
+    text = "seeds from A up to but not including B (default: about 60 CPU seconds, or as --time allows)"
     add("--seeds", metavar="A..B", help=text)
     add("--time", metavar="DURATION", help="start no new seed after this long, such as 60s, 5m or 1h")
     add("--dask", metavar="ADDRESS", help="run on the Dask cluster with this scheduler instead of locally")

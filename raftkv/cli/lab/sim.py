@@ -5,7 +5,7 @@ import json
 import shlex
 import sys
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Executor
 from contextlib import ExitStack, contextmanager
 from dataclasses import asdict
@@ -21,18 +21,24 @@ from raftkv.cli.progress import Progress
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.core_loader import core_named
+from raftkv.lab.rafttest.schedule_file import format_schedule, is_schedule_file, read_schedule
 from raftkv.lab.sim.coverage import MARKS
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Scenario
 from raftkv.lab.sim.scenario_file import read_scenario
+from raftkv.lab.sim.search import core_tier
 from raftkv.lab.sim.search.campaign import Job, Totals, local_executor, run_seeds
-from raftkv.lab.sim.search.generate import profile_named
+from raftkv.lab.sim.search.tiers import CAMPAIGNS, DEFAULT, DEFAULT_SEED_COUNT, Tier
 
 MAX_DETAIL_CHARS = 600
 """A failure's detail is truncated to this many characters."""
 
 
 DEFAULT_SEEDS = (0, 100)
+"""The seeds of a campaign with ``--profile``. The default campaign runs ``tiers.DEFAULT_SEED_COUNT``."""
+
+REPORT_SECONDS = 15.0
+"""Seconds between two progress lines when stderr is not a terminal."""
 
 
 def run(action: str, arguments: argparse.Namespace) -> int:
@@ -60,7 +66,8 @@ def _mutants(arguments: argparse.Namespace) -> int:
 def _run(arguments: argparse.Namespace) -> int:
     job = _job(arguments)
     seconds = parse_seconds(arguments.time) if arguments.time else None
-    first, end = parse_seeds(arguments.seeds) if arguments.seeds else DEFAULT_SEEDS
+    usual = (0, DEFAULT_SEED_COUNT) if job.profile == DEFAULT else DEFAULT_SEEDS
+    first, end = parse_seeds(arguments.seeds) if arguments.seeds else usual
     seeds: Iterator[int] = count(first) if seconds and not arguments.seeds else iter(range(first, end))
     whole = None if seconds and not arguments.seeds else end - first
     totals = Totals()
@@ -80,12 +87,18 @@ def _run(arguments: argparse.Namespace) -> int:
 
 def _collect(results: Iterator[Result], totals: Totals, job: Job, bar: Progress, *, as_json: bool) -> None:
     """Add results to ``totals`` as they arrive, printing progress and failures."""
-    begun = time.perf_counter()
+    begun = reported = time.perf_counter()
     try:
         for result in results:
             totals.add(result)
-            bar.show(totals.seeds, f"{len(totals.failed)} failed")
             _print_seed(result, job, bar, as_json=as_json)
+            if as_json:
+                continue
+            note = f"{len(totals.failed)} failed, {totals.cpu_seconds:.0f} CPU seconds"
+            bar.show(totals.seeds, note)
+            if not sys.stderr.isatty() and time.perf_counter() - reported >= REPORT_SECONDS:
+                reported = time.perf_counter()
+                print_stderr(f"{totals.seeds} seeds so far, {note}")
     finally:
         totals.elapsed = time.perf_counter() - begun
 
@@ -130,8 +143,10 @@ def _as_object(result: Result) -> dict[str, Any]:
         "verdict": "pass" if result.passed else "fail",
         "digest": result.digest,
         "seconds": round(result.seconds, 3),
+        **({"tier": result.tier, "cpu_seconds": round(result.cpu_seconds, 3)} if result.tier else {}),
     }
     failure = {"check": result.check, "detail": result.detail, "at": round(result.failed_at, 6)}
+    failure |= {"step": result.step} if result.step else {}
     noted = {"note": result.note} if result.note else {}
     return {**verdict, **noted} if result.passed else {**verdict, **failure}
 
@@ -146,6 +161,8 @@ def _replay(arguments: argparse.Namespace) -> int:
         return _replay_record(arguments)
     job = _job(arguments)
     with _naming_file(arguments.target):
+        if _is_core_only(arguments.target, job):
+            return _replay_schedule(arguments, job)
         scenario = _scenario(arguments.target, job)
         result = _run_once(scenario, job, arguments.html)
     if arguments.json:
@@ -157,6 +174,32 @@ def _replay(arguments: argparse.Namespace) -> int:
         print_failure(result, arguments.target, job)
         if result.check.startswith("rule "):
             _print_logs(scenario, job)
+    return Exit.OK if result.passed else Exit.FAILED
+
+
+def _replay_schedule(arguments: argparse.Namespace, job: Job) -> int:
+    """Replay a seed of the core tier, or a schedule file."""
+    result, commands = _run_schedule(arguments.target, job)
+    logs: list[str] = []
+    if arguments.html is not None or (result.check.startswith("rule ") and not arguments.json):
+        from raftkv.lab.sim.search.core_timeline import record_schedule
+        from raftkv.viewer import render
+        from raftkv.viewer.text import failure_logs
+
+        document = record_schedule(commands, core_named(job.core), arguments.target)
+        logs = list(failure_logs(document)) if document["failure"] is not None else []
+        if arguments.html is not None:
+            Path(arguments.html).write_text(render(document), encoding="ascii")
+            print_stderr(f"wrote {arguments.html}")
+    if arguments.json:
+        print(json.dumps({**_as_object(result), **_run_details(result)}))
+    elif result.passed:
+        print(f"{arguments.target} passed: digest {result.digest}, core only")
+        print_note(result)
+    else:
+        print_failure(result, arguments.target, job)
+        for line in logs:
+            print(f"  {line}")
     return Exit.OK if result.passed else Exit.FAILED
 
 
@@ -222,17 +265,30 @@ def _replay_record(arguments: argparse.Namespace) -> int:
 
 
 def _shrink(arguments: argparse.Namespace) -> int:
-    from raftkv.lab.sim.search.shrink import Limits, script_of, shrink
+    from raftkv.lab.sim.search.shrink import Limits, NothingToShrink, Shrunk, script_of, shrink
 
     job = _job(arguments)
     limits = Limits(arguments.runs, parse_seconds(arguments.time))
-    with _naming_file(arguments.target), Progress(sys.stderr, arguments.runs, None) as bar:
-        scenario = _scenario(arguments.target, job)
-        run_it = partial(run_scenario, make=core_named(job.core))
-        early = partial(run_it, safety_only=True)
-        shrunk = shrink(scenario, run_it, limits, lambda runs, lines: bar.show(runs, f"{lines} lines"), early)
     named = "seed " * arguments.target.isdecimal() + arguments.target
-    script = script_of(shrunk, " ".join([named, *map(shlex.quote, job.options())]))
+    origin = " ".join([named, *map(shlex.quote, job.options())])
+    shrunk: Shrunk | core_tier.ShrunkSchedule
+    with _naming_file(arguments.target), Progress(sys.stderr, arguments.runs, None) as bar:
+
+        def progress(runs: int, lines: int) -> None:
+            bar.show(runs, f"{lines} lines")
+
+        if _is_core_only(arguments.target, job):
+            result, commands = _run_schedule(arguments.target, job)
+            if result.passed:
+                raise NothingToShrink(f"{named} passes: there is nothing to shrink")
+            shrunk = core_tier.shrink_schedule(commands, result, core_named(job.core), limits, progress)
+            failure = f"{shrunk.result.check}: {' '.join(shrunk.result.detail.split()):.300}"
+            script = format_schedule(shrunk.commands, [failure, f"from {origin}"])
+        else:
+            run_it = partial(run_scenario, make=core_named(job.core))
+            early = partial(run_it, safety_only=True)
+            shrunk = shrink(_scenario(arguments.target, job), run_it, limits, progress, early)
+            script = script_of(shrunk, origin)
     lines = len(script.splitlines())
     if arguments.output:
         Path(arguments.output).write_text(script, encoding="utf-8")
@@ -256,9 +312,23 @@ def _shrink(arguments: argparse.Namespace) -> int:
 
 def _job(arguments: argparse.Namespace) -> Job:
     """Return the job that the options describe. Raises ConfigError for an unknown profile or core."""
-    profile_named(arguments.profile)
-    core_named(arguments.core)
-    return Job(arguments.profile, arguments.nodes, arguments.core, getattr(arguments, "mutant", None) or "")
+    mutant = getattr(arguments, "mutant", None) or ""
+    job = Job(arguments.profile, arguments.nodes or 0, arguments.core, mutant)
+    job.plan(0)
+    core_named(job.core)
+    return job
+
+
+def _is_core_only(target: str, job: Job) -> bool:
+    """Return whether a target is a seed of the core tier or a schedule file."""
+    return job.plan(int(target)).tier is Tier.CORE if target.isdecimal() else is_schedule_file(Path(target))
+
+
+def _run_schedule(target: str, job: Job) -> tuple[Result, Sequence[str]]:
+    """Run a core-only target. Return the result and the commands of the last schedule that ran."""
+    if target.isdecimal():
+        return core_tier.run_batch(int(target), core_named(job.core), job.nodes)
+    return core_tier.run_commands(read_schedule(Path(target)), core_named(job.core))
 
 
 def _scenario(target: str, job: Job) -> Scenario:
@@ -300,7 +370,8 @@ def parse_seeds(text: str) -> tuple[int, int]:
 def print_failure(result: Result, target: str, job: Job) -> None:
     """Print a failure and the commands to replay and shrink it. ``target`` is the seed or script."""
     named = f"seed {target}" if target.isdecimal() else target
-    print(f"{named} failed: {result.check}, at {result.failed_at:.3f} s")
+    when = f"step {result.step} of a core-only schedule" if result.step else f"{result.failed_at:.3f} s"
+    print(f"{named} failed: {result.check}, at {when}")
     print(f"  {' '.join(result.detail.split())[:MAX_DETAIL_CHARS]}")
     words = [target, *job.options()]
     script = f"seed-{target}.txt" if target.isdecimal() else "shorter.txt"
@@ -323,6 +394,11 @@ def summary_of(totals: Totals) -> dict[str, Any]:
         "operations": totals.operations,
         "completed": totals.completed,
         "seconds": round(totals.elapsed, 3),
+        "cpu_seconds": round(totals.cpu_seconds, 3),
+        "tiers": {
+            name: {**asdict(tier), "cpu_seconds": round(tier.cpu_seconds, 3)}
+            for name, tier in totals.tiers.items()
+        },
         **{name: round(value, 4) for name, value in totals.rates().items()},
         "faults": dict(sorted(totals.faults.items())),
         "events": dict(sorted(totals.events.items())),
@@ -337,14 +413,18 @@ def summary_of(totals: Totals) -> dict[str, Any]:
 def print_summary(totals: Totals, job: Job) -> None:
     """Print a campaign's totals as text."""
     rates = totals.rates()
+    size = "" if job.profile in CAMPAIGNS and not job.nodes else f" with {job.plan(0).nodes} nodes"
     print(
-        f"{totals.seeds} seeds of {job.profile} with {job.nodes} nodes: "
+        f"{totals.seeds} seeds of {job.profile}{size}: "
         f"{totals.seeds - len(totals.failed)} passed, {len(totals.failed)} failed"
     )
     print(
         f"time        {totals.elapsed:.1f} s, {rates['seeds_per_second']:.2f} seeds/s, "
         f"{rates['simulated_per_real']:.0f} x real time"
     )
+    if job.profile in CAMPAIGNS:
+        tiers = [f"{name} {one.seeds} seeds in {one.cpu_seconds:.1f}" for name, one in totals.tiers.items()]
+        print(f"tiers       {', '.join(tiers)}; {totals.cpu_seconds:.1f} CPU seconds in all")
     print(
         f"operations  {totals.operations}, {totals.completed} completed, {rates['completed_per_seed']:.0f} "
         f"per seed; a fault was active {rates['fault_share']:.0%} of the time before healing"

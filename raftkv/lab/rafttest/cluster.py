@@ -261,6 +261,7 @@ class Group:
         self.links: defaultdict[Link, deque[Message]] = defaultdict(deque)
         self.links |= {(one, other): deque() for one in self.voters for other in self.voters if one != other}
         self.cut: set[Link] = set()
+        self.held: dict[str, Message] = {}
         self.members = Members()
         for node in self.voters:
             self.members[node] = Member(node, SimulatedDisk(HardState(1, 0, 1), figure_log([1], self.voters)))
@@ -355,13 +356,18 @@ class Group:
 
     def timeout(self, node: int) -> None:
         """Tick ``node`` until its election timer fires."""
+        if not self.tick_until_timeout(node):
+            raise AssertionError(f"{name(node)} does not stand for election")
+
+    def tick_until_timeout(self, node: int) -> bool:
+        """Tick ``node`` for at most four election timeouts. Return whether it started an election."""
         term = self.members[node].status.term
         for _ in range(4 * ELECTION_TICKS):
             asked = self._call(node, Ticked(), self.members[node].running.tick)
             status = self.members[node].status
             if asked or status.role is Role.LEADER or status.term > term:
-                return
-        raise AssertionError(f"{name(node)} does not stand for election")
+                return True
+        return False
 
     def stand(self, node: int) -> None:
         """Make ``node`` start an election immediately, by giving it a TimeoutNow (thesis §3.10)."""
@@ -437,7 +443,22 @@ class Group:
 
     def deliver(self, source: int, target: int, position: int = 0) -> None:
         """Deliver the message at ``position`` in a link's queue. It is lost if its target is down."""
-        message = self._take(source, target, position)
+        self._arrive(self._take(source, target, position))
+
+    def hold(self, label: str, source: int, target: int, position: int = 0) -> None:
+        """Take a message off its link until ``release``. It outlasts partitions and restarts."""
+        if label in self.held:
+            raise Impossible(f"a message is already held as {label}")
+        self.held[label] = self._take(source, target, position)
+
+    def release(self, label: str) -> None:
+        """Deliver a held message, even if its link is cut."""
+        if label not in self.held:
+            raise Impossible(f"no message is held as {label}")
+        self._arrive(self.held.pop(label))
+
+    def _arrive(self, message: Message) -> None:
+        target = message.target
         core = self.members[target].core if target in self.members else None
         if self.narrate:
             self.narrate(describe_message(message) + ("" if core else " (lost)"))

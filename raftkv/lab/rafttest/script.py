@@ -33,6 +33,7 @@ deliver [4]                         deliver all messages in flight, link by link
 deliver n1->n2 [2|all]              deliver the first message on a link, or the second, or all
 drop n1->n2 [2|all], drop n1        drop such messages, or all messages from and to n1
 duplicate n1->n2 [2]                append a copy of such a message to the link
+hold m1 n1->n2 [2], release m1      take such a message off its link, and deliver it at any later time
 crash n1 [keeping 1]                crash n1; one of its writes in flight reaches the disk
 restart n1                          start n1 from the state on its disk
 partition n1 | n2 n3, cut n1->n2    make links drop all messages, including those in flight
@@ -48,6 +49,7 @@ times out first, unless ``chance 7`` selects a random generator with that seed.
 """
 
 from collections.abc import Callable
+from functools import partial
 from random import Random
 
 from raftkv.errors import ProposalDropped
@@ -110,6 +112,8 @@ class Story:
             "deliver": self._deliver,
             "drop": self._drop,
             "duplicate": lambda words: self._on_link(words, self.group.duplicate),
+            "hold": lambda words: self._on_link(words[1:], partial(self.group.hold, words[0])),
+            "release": lambda words: self.group.release(words[0]),
             "crash": lambda words: self.group.crash(member(words[0]), *map(int, words[2:])),
             "restart": lambda words: self.group.restart(member(words[0])),
             "partition": self._partition,

@@ -83,6 +83,9 @@ class Result:
     messages: dict[str, int] = field(default_factory=dict)
     coverage: dict[str, int] = field(default_factory=dict)
     check_seconds: dict[str, float] = field(default_factory=dict)
+    tier: str = ""  # set by a campaign, like ``cpu_seconds``
+    cpu_seconds: float = 0.0
+    step: int = 0  # in a core-only schedule, which has no clock: the number of the command that failed
 
     @property
     def passed(self) -> bool:

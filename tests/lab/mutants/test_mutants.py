@@ -184,7 +184,7 @@ def test_replay_with_a_mutant_reproduces_its_failure(capsys: pytest.CaptureFixtu
     assert main(["sim", "replay", "0", "--mutant", "L9"]) == 1
     output = capsys.readouterr().out
     assert "rule acknowledged_is_durable" in output
-    assert "replay it: raftkv sim replay 0 --profile default --nodes 3 --mutant L9\n" in output
+    assert "replay it: raftkv sim replay 0 --mutant L9\n" in output
 
 
 def test_ids_are_unique() -> None:

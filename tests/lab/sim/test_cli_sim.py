@@ -114,7 +114,7 @@ def test_interrupted_campaign_prints_its_summary(
         assert (summary["seeds"], summary["operations"], summary["faults"]) == (1, 7, {"crash": 3})
         assert "torn tail cut" not in str(summary["never_hit"])
     else:
-        assert output.startswith("1 seeds of default with 3 nodes: 1 passed, 0 failed\n")
+        assert output.startswith("1 seeds of default: 1 passed, 0 failed\n")
         assert "\nfaults      crash 3\n" in output and "\nmarks hit   torn tail cut 1\n" in output
         assert re.search(r"^never fired .*halves.*\n", output, re.M)
 
@@ -197,7 +197,7 @@ def test_shrunk_scenario_is_printed_without_an_output_file(capsys: pytest.Captur
     assert main(["sim", "shrink", "1", "--profile", "calm", "--core", BROKEN]) == 0
     output, errors = capsys.readouterr()
     assert output.startswith(f"# raftkv scenario 1\n# {CHECK}: ")
-    assert f"# from seed 1 --profile calm --nodes 3 --core {BROKEN}\n" in output
+    assert f"# from seed 1 --profile calm --core {BROKEN}\n" in output
     assert errors.startswith(f"{CHECK}: {len(output.splitlines())} lines after ")
 
 

@@ -6,6 +6,7 @@ process boundaries. Results arrive in order of completion.
 
 import multiprocessing
 import signal
+import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import FIRST_COMPLETED, BrokenExecutor, Executor, Future, ProcessPoolExecutor, wait
@@ -19,8 +20,10 @@ from raftkv.lab.sim.coverage import MARKS
 from raftkv.lab.sim.driver import EXTENSIONS
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import OFF, Scenario
-from raftkv.lab.sim.search.generate import generate_scenario, profile_named
+from raftkv.lab.sim.search.core_tier import run_batch
+from raftkv.lab.sim.search.generate import generate_scenario
 from raftkv.lab.sim.search.partitions import PARTITIONS
+from raftkv.lab.sim.search.tiers import DEFAULT, Plan, Tier, plan_of
 from raftkv.lab.sim.world import describe_error
 from raftkv.raft import Part
 
@@ -98,26 +101,37 @@ NEVER = "1000000000"
 class Job(NamedTuple):
     """The settings that turn a seed into a run.
 
-    ``core`` is the value of ``--core``; "" selects raftkv's core. ``mutant`` names the installed mutant and
-    is only used to print the replay command.
+    ``profile`` is a profile, a tier, or "default" for all tiers. ``nodes`` fixes the number of members; 0
+    leaves it to the seed. ``core`` is the value of ``--core``; "" selects raftkv's core. ``mutant`` names the
+    installed mutant and is only used to print the replay command.
     """
 
-    profile: str = "default"
-    nodes: int = 3
+    profile: str = DEFAULT
+    nodes: int = 0
     core: str = ""
     mutant: str = ""
 
+    def plan(self, seed: int) -> Plan:
+        """Return the seed's tier, profile and number of members. Raises ConfigError."""
+        return plan_of(seed, self.profile, self.nodes)
+
     def scenario(self, seed: int) -> Scenario:
-        """Return the seed's scenario, without faults that the core does not support. Raises ConfigError."""
-        scenario = generate_scenario(seed, profile_named(self.profile), self.nodes)
+        """Return the seed's whole-node scenario, without faults that the core does not support.
+
+        A campaign does not run this scenario if the seed belongs to the core tier. Raises ConfigError.
+        """
+        plan = self.plan(seed)
+        scenario = generate_scenario(seed, plan.profile, plan.nodes)
         parts = getattr(core_named(self.core), "parts", frozenset(Part))
         return scenario if parts >= OPTIONAL_PARTS else _without(scenario, OPTIONAL_PARTS - parts)
 
     def options(self) -> list[str]:
         """Return the equivalent command-line options."""
+        profile = ["--profile", self.profile] if self.profile != DEFAULT else []
+        nodes = ["--nodes", str(self.nodes)] if self.nodes else []
         core = ["--core", self.core] if self.core else []
         mutant = ["--mutant", self.mutant] if self.mutant else []
-        return ["--profile", self.profile, "--nodes", str(self.nodes), *core, *mutant]
+        return [*profile, *nodes, *core, *mutant]
 
 
 def _without(scenario: Scenario, missing: frozenset[Part]) -> Scenario:
@@ -130,7 +144,13 @@ def _without(scenario: Scenario, missing: frozenset[Part]) -> Scenario:
 
 def run_seed(job: Job, seed: int) -> Result:
     """Run one seed in this process."""
-    return run_scenario(job.scenario(seed), core_named(job.core))
+    begun, tier, make = time.process_time(), job.plan(seed).tier, core_named(job.core)
+    if tier is Tier.CORE:
+        result, _ = run_batch(seed, make, job.nodes)
+    else:
+        result = run_scenario(job.scenario(seed), make)
+    result.tier, result.cpu_seconds = tier.value, time.process_time() - begun
+    return result
 
 
 class InlineExecutor(Executor):
@@ -199,6 +219,15 @@ def _result_of(future: "Future[Result]", seed: int) -> Result:
 
 
 @dataclass(slots=True)
+class TierTotals:
+    """The number of seeds that one tier ran, how many of them failed, and their CPU time in seconds."""
+
+    seeds: int = 0
+    failed: int = 0
+    cpu_seconds: float = 0.0
+
+
+@dataclass(slots=True)
 class Totals:
     """Totals over the results of a campaign.
 
@@ -220,12 +249,17 @@ class Totals:
     messages: Counter[str] = field(default_factory=Counter)
     coverage: Counter[str] = field(default_factory=Counter)
     check_seconds: Counter[str] = field(default_factory=Counter)
+    tiers: dict[str, TierTotals] = field(default_factory=lambda: {tier.value: TierTotals() for tier in Tier})
 
     def add(self, result: Result) -> None:
         """Add one result to the totals."""
         self.seeds += 1
         if not result.passed:
             self.failed[result.seed] = result.check
+        if tier := self.tiers.get(result.tier):
+            tier.seeds += 1
+            tier.failed += not result.passed
+            tier.cpu_seconds += result.cpu_seconds
         self.operations += result.operations
         self.completed += result.completed
         self.simulated += result.simulated
@@ -242,6 +276,11 @@ class Totals:
         self.coverage.update(result.coverage)
         for check, seconds in result.check_seconds.items():
             self.check_seconds[check] += seconds  # type: ignore[assignment]  # counters count seconds as well
+
+    @property
+    def cpu_seconds(self) -> float:
+        """The CPU time of all seeds, in seconds."""
+        return sum(tier.cpu_seconds for tier in self.tiers.values())
 
     @property
     def never_hit(self) -> list[str]:
@@ -262,10 +301,10 @@ class Totals:
     def rates(self) -> dict[str, float]:
         """Return the campaign's throughput figures.
 
-        The first two are per wall-clock second. ``fault_share`` is the fraction of the safety phase during
-        which a fault was active.
+        The first two are per wall-clock second. ``completed_per_seed`` counts whole-node runs only.
+        ``fault_share`` is the fraction of the safety phase during which a fault was active.
         """
-        elapsed, seeds = self.elapsed or 1.0, self.seeds or 1
+        elapsed, seeds = self.elapsed or 1.0, self.seeds - self.tiers[Tier.CORE.value].seeds or 1
         return {
             "seeds_per_second": self.seeds / elapsed,
             "simulated_per_real": self.simulated / elapsed,

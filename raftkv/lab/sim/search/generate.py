@@ -56,6 +56,8 @@ class Profile:
     ``kinds`` gives the probability that a seed uses each fault kind. ``pause_seconds`` is the mean interval
     between requests, over all clients. Each seed picks one value from ``clients``, ``snapshot_count``,
     ``election_timeout``, ``workloads`` and ``damage`` (the number of rounds of unrestricted disk corruption).
+
+    ``light`` marks a run with about a tenth of the client load, which should stay cheap (see ``tiers.py``).
     """
 
     name: str
@@ -69,6 +71,7 @@ class Profile:
     options: tuple[tuple[str, str], ...] = ()
     damage: tuple[int, ...] = ()
     workloads: tuple[str, ...] = (KvWorkload.name,)
+    light: bool = False
 
 
 OTHER_WORKLOADS = tuple(name for name in NAMES if name not in (KvWorkload.name, UNFENCED))

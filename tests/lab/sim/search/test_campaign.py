@@ -227,4 +227,4 @@ def test_core_is_spared_faults_that_it_does_not_support() -> None:
 
 def test_job_converts_to_command_line_options() -> None:
     assert Job("calm", 5, "x.py:C").options() == ["--profile", "calm", "--nodes", "5", "--core", "x.py:C"]
-    assert campaign.Job().options() == ["--profile", "default", "--nodes", "3"]
+    assert campaign.Job().options() == []

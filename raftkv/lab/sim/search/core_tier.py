@@ -1,0 +1,133 @@
+"""The core tier of a campaign: runs, replays and shrinks schedules on bare cores.
+
+A seed stands for a batch of schedules, so that it costs about as much as a light run. The batch ends at its
+first failure, and the commands of the failing schedule are the script that is replayed and shrunk.
+"""
+
+import hashlib
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from random import Random
+
+from raftkv.lab.ddmin import ddmin
+from raftkv.lab.rafttest.cluster import CoreMaker
+from raftkv.lab.rafttest.playback import NotLive, Playback
+from raftkv.lab.rafttest.swarm import first_command, play_random
+from raftkv.lab.sim.run import Result
+from raftkv.lab.sim.search.shrink import LimitReached, Limits
+from raftkv.lab.sim.world import check_of, describe_error
+from raftkv.raft import make_core
+
+BATCH = 10
+"""The number of schedules in a seed."""
+
+LIVENESS = "liveness of the core"
+"""The check that fails if ``settle`` does."""
+
+DIGEST_BYTES = 16
+
+
+def run_batch(seed: int, make: CoreMaker = make_core, nodes: int = 0) -> tuple[Result, Sequence[str]]:
+    """Run a seed's schedules until one fails. Return the result and the commands of the last one.
+
+    ``nodes``, unless 0, is the number of members in every schedule.
+    """
+    begun, digests = time.perf_counter(), ""
+    for number in range(BATCH):
+        random = Random(f"{seed}:schedule {number}")
+        result, commands = run_schedule(
+            first_command(random, nodes), partial(play_random, random=random), make
+        )
+        digests += result.digest
+        if not result.passed:
+            break
+    result.seed, result.digest, result.seconds = seed, _digest(digests), time.perf_counter() - begun
+    return result, commands
+
+
+def run_commands(commands: Sequence[str], make: CoreMaker = make_core) -> tuple[Result, Sequence[str]]:
+    """Run one schedule. Return the result and the commands that were executed."""
+
+    def play(playback: Playback) -> None:
+        for command in commands[1:]:
+            playback.do(command)
+
+    result, executed = run_schedule(commands[0], play, make)
+    if result.passed and (skipped := len(commands) - len(executed)):
+        result.note = f"skipped {skipped} of {len(commands)} commands, which were not possible in this run"
+    return result, executed
+
+
+def run_schedule(
+    first: str, play: Callable[[Playback], None], make: CoreMaker
+) -> tuple[Result, Sequence[str]]:
+    """Call ``play`` on the cluster that ``first`` creates. Return the result and the executed commands."""
+    begun, result, commands, disks = time.perf_counter(), Result(0), [first], []
+    try:
+        playback = Playback(first, make)
+        commands, disks = playback.commands, [playback.group.members]
+        play(playback)
+    except NotLive as error:
+        result.check, result.detail = LIVENESS, str(error)
+    except Exception as error:  # noqa: BLE001 - any exception of a core is a finding
+        result.check, result.detail = check_of(error), describe_error(error)
+    states = [(*one.disk.hard_state, len(one.applied)) for members in disks for one in members.values()]
+    result.step = 0 if result.passed else len(commands)
+    result.digest, result.seconds = _digest(f"{commands} {states}"), time.perf_counter() - begun
+    return result, commands
+
+
+def _digest(text: str) -> str:
+    return hashlib.blake2b(text.encode(), digest_size=DIGEST_BYTES).hexdigest()
+
+
+@dataclass(slots=True)
+class ShrunkSchedule:
+    """A shrunk schedule and the result of running it. The other fields are those of ``shrink.Shrunk``."""
+
+    commands: tuple[str, ...]
+    result: Result
+    runs: int = 1
+    seconds: float = 0.0
+    complete: bool = False
+
+
+def shrink_schedule(
+    commands: Sequence[str],
+    result: Result,
+    make: CoreMaker,
+    limits: Limits,
+    progress: Callable[[int, int], None] = lambda runs, lines: None,
+) -> ShrunkSchedule:
+    """Remove commands from a schedule for as long as it fails the same check as in ``result``.
+
+    A schedule is far cheaper than a scenario, so ``BATCH`` attempts count as one of ``limits.runs``.
+    """
+    best, begun, attempts = ShrunkSchedule(tuple(commands), result), time.perf_counter(), 0
+
+    def attempt(candidate: tuple[str, ...], _size: int = 1) -> tuple[str, ...] | None:
+        nonlocal attempts
+        if best.runs >= limits.runs or time.perf_counter() - begun >= limits.seconds:
+            raise LimitReached
+        attempts += 1
+        best.runs = 1 + attempts // BATCH
+        found, executed = run_commands(candidate, make)
+        if found.check != result.check:
+            return None
+        best.commands, best.result = tuple(executed), found
+        progress(best.runs, len(executed))
+        return best.commands
+
+    with suppress(LimitReached):
+        ddmin(best.commands, attempt, keep=1)
+        for feature in (" slow disks", " lease reads"):
+            if feature in best.commands[0] and attempt(
+                (best.commands[0].replace(feature, ""), *best.commands[1:])
+            ):
+                ddmin(best.commands, attempt, keep=1)
+        best.complete = True
+    best.seconds = time.perf_counter() - begun
+    return best

@@ -1,0 +1,90 @@
+"""The tiers of the default campaign, and the mapping from a seed to its tier, workload and cluster size.
+
+- ``core``: a batch of random schedules on bare cores. They are cheap and reach deep Raft states.
+- ``light``: whole nodes with about a tenth of the client load, but as many faults and leader changes.
+- ``heavy``: whole nodes under full load, for bugs that need concurrent requests or long logs.
+
+The mapping depends only on the seed, never on measured time, so every seed can be replayed.
+"""
+
+from dataclasses import replace
+from enum import Enum
+from typing import NamedTuple
+
+from raftkv.errors import ConfigError
+from raftkv.lab.sim.search.generate import OTHER_WORKLOADS, PROFILES, Profile
+from raftkv.lab.workloads.kv import KvWorkload
+
+
+class Tier(Enum):
+    """The kind of run that a seed stands for."""
+
+    CORE = "core"
+    LIGHT = "light"
+    HEAVY = "heavy"
+
+
+DEFAULT = "default"
+
+CAMPAIGNS = (DEFAULT, *(tier.value for tier in Tier))
+"""The values of ``--profile`` for which the seed selects the workload and the cluster size."""
+
+_C, _L, _H = Tier
+CYCLE = (_L, _C, _L, _L, _C, _L, _H, _L, _C, _L, _L, _C)
+"""The tiers of consecutive seeds. Light runs get about half of the CPU time, the others a quarter each."""
+
+DEFAULT_SEED_COUNT = 8 * len(CYCLE)
+"""The number of seeds in the default campaign, which take about 60 CPU seconds."""
+
+ROTATION = (KvWorkload.name, "lease-reads", *OTHER_WORKLOADS)
+"""The profiles that the light and the heavy tier each run in turn: every workload, and lease reads."""
+
+SIZES = {Tier.LIGHT: (3, 5, 3), Tier.HEAVY: (3, 3, 5)}
+"""The cluster sizes with which each profile runs in turn."""
+
+USUAL_SIZE = 3
+"""The cluster size of a campaign with a single profile."""
+
+
+class Plan(NamedTuple):
+    """The tier of a seed, and the profile and cluster size of its whole-node scenario."""
+
+    tier: Tier
+    profile: Profile
+    nodes: int
+
+
+def lightened(profile: Profile) -> Profile:
+    """Return a profile with a tenth of the client load, and snapshots that are as frequent as before."""
+    return replace(
+        profile,
+        light=True,
+        pause_seconds=10 * profile.pause_seconds,
+        clients=(4, 8, 16),
+        snapshot_count=(3, 10, 30, 100_000),
+    )
+
+
+def plan_of(seed: int, campaign: str = DEFAULT, nodes: int = 0) -> Plan:
+    """Return the plan of a seed. ``campaign`` is the value of ``--profile``. Raises ConfigError.
+
+    ``nodes``, unless 0, overrides the cluster size. A seed of the core tier gets the profile of a light run,
+    which the campaign does not use.
+    """
+    if campaign not in CAMPAIGNS:
+        if campaign not in PROFILES:
+            names = ", ".join(dict.fromkeys((*CAMPAIGNS, *PROFILES)))
+            raise ConfigError(f"unknown profile {campaign!r}; use one of {names}")
+        return Plan(Tier.HEAVY, PROFILES[campaign], nodes or USUAL_SIZE)
+    tier, turn = _tier_and_turn(seed) if campaign == DEFAULT else (Tier(campaign), seed)
+    lap, position = divmod(turn, len(ROTATION))
+    profile, sizes = PROFILES[ROTATION[position]], SIZES.get(tier, (USUAL_SIZE,))
+    size = sizes[(lap + position) % len(sizes)]
+    return Plan(tier, profile if tier is Tier.HEAVY else lightened(profile), nodes or size)
+
+
+def _tier_and_turn(seed: int) -> tuple[Tier, int]:
+    """Return a seed's tier, and the number of smaller seeds in that tier."""
+    cycles, position = divmod(seed, len(CYCLE))
+    tier = CYCLE[position]
+    return tier, cycles * CYCLE.count(tier) + CYCLE[:position].count(tier)
