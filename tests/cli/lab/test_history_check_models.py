@@ -60,9 +60,9 @@ def test_anomalies_are_named_and_explained(file: Path, capsys: Output) -> None:
     assert check("lock", file, write_locks(LockRun(HELD, fenced=False))) == 1
     first, name, text, *_ = capsys.readouterr().out.splitlines()
     assert first.endswith("overlap; expected under pauses of a lock without fencing")
-    assert (name, text[:64]) == (
+    assert (name, text[:81]) == (
         "  overlap:",
-        "    the second was given the lock while the first believed in it",
+        "    the second client got the lock while the first still believed that it held it",
     )
     watched = WatchRun([WatchStream(0, b"k", final=True)], [Change(2, b"k", b"v", 2)])
     assert check("watch", file, write_watches(watched)) == 1

@@ -152,7 +152,7 @@ class LiveFrames:
                 for one in members
                 if one.name
             ],
-            "sees": [self._name(one.id) for one in members if node.connected_for(one.id) is not None],
+            "sees": sorted(self._name(one.id) for one in members if node.connected_for(one.id) is not None),
             "disk": node.wal.log_bytes + sum(ref.size for ref in node.snapshots()),
             "revision": store.revision,
             "compacted": store.compact_revision,
