@@ -295,10 +295,12 @@ def python_breaks(released):
 CHANGED_DEFAULTS = (
     *("raftkv history check --initial", "raftkv history check --model"),
     *("raftkv sim run --nodes", "raftkv sim replay --nodes", "raftkv sim shrink --nodes"),
+    *("raftkv sim mutants --time", "raftkv sim mutants --shrink"),
 )
 """Flags that stay, with a new default.
 
-Those of ``history check`` gave wrong verdicts. The default campaign of ``sim`` now varies the cluster size.
+Those of ``history check`` gave wrong verdicts. The default campaign of ``sim`` now varies the cluster size,
+and ``sim mutants`` scores that campaign within its budget.
 """
 
 

@@ -3,80 +3,60 @@
 import argparse
 import json
 import sys
+from contextlib import closing
 from pathlib import Path
 
 from raftkv.cli.exits import Exit
 from raftkv.cli.progress import Progress
-from raftkv.errors import ConfigError
 from raftkv.lab.mutants import report, search
-from raftkv.lab.mutants.catalogue import CATALOGUE, HELD_OUT, mutant_named
+from raftkv.lab.mutants.catalogue import BY_ID, HELD_OUT, mutant_named
 from raftkv.lab.sim.search.campaign import local_executor
+
+QUEUED_PER_JOB = 16
+"""Searches submitted per process. Results print in order, so the others go on while one search is slow."""
 
 
 def run(arguments: argparse.Namespace, seconds: float, shrink_seconds: float) -> int:
     """Search for mutants, or report earlier searches. The exit code is 1 if a mutant was not found.
 
-    Each mutant gets at most ``seconds``. The failure that its first search finds is shrunk for
-    ``shrink_seconds``.
+    Each mutant gets ``seconds`` of CPU time, and its failure is shrunk for ``shrink_seconds``.
     """
+    table = arguments.table or arguments.again
     if arguments.read is not None:
-        return _write_table(arguments)
-    if arguments.again is not None:
-        return _renew_seeds(arguments, seconds)
-    if arguments.table is not None:
-        raise ConfigError("--table needs --read FILE, with the saved output of `sim mutants --json`")
-    names = _names(arguments)
-    bases = search.BASE_SEEDS[: arguments.searches]
-    missed = 0
-    with local_executor(arguments.jobs) as executor, Progress(sys.stderr, len(names), None) as bar:
-        results = search.run(
-            names,
-            executor,
-            bases=bases,
-            most=arguments.most,
-            seconds=seconds,
-            shrink_seconds=shrink_seconds,
-        )
-        for number, one in enumerate(results, start=1):
-            missed += not one.is_found
+        saved = report.from_lines(Path(arguments.read).read_text(encoding="utf-8").splitlines())
+        if table:
+            _update_page(Path(table), saved)
+        else:
+            print("".join(f"{report.line(found)}\n" for found in saved), end="")
+        return Exit.OK
+    searches = [search.Search(name, seconds, arguments.most, shrink_seconds) for name in _names(arguments)]
+    if table:
+        _update_page(Path(table), [])  # fail now if the page cannot be written
+    missed, in_flight = 0, 1 if arguments.jobs == 1 else QUEUED_PER_JOB * arguments.jobs
+    with (
+        local_executor(arguments.jobs) as executor,
+        Progress(sys.stderr, len(searches), None) as bar,
+        closing(search.run(searches, executor, in_flight)) as results,
+    ):
+        for number, found in enumerate(results, start=1):
+            missed += not found.check
             bar.clear()
-            print(json.dumps(report.as_object(one)) if arguments.json else report.line(one), flush=True)
-            bar.show(number, one.mutant)
+            print(json.dumps(report.as_object(found)) if arguments.json else report.line(found), flush=True)
+            if table:
+                _update_page(Path(table), [found])
+            if not arguments.json:
+                bar.show(number, found.mutant)
     if not arguments.json:
-        print(f"{len(names) - missed} of {len(names)} mutants found")
-    return Exit.FAILED if missed else Exit.OK
-
-
-def _renew_seeds(arguments: argparse.Namespace, seconds: float) -> int:
-    """Replace a page's seeds that no longer expose their mutants. The page is saved after each mutant."""
-    page = Path(arguments.again)
-    seeds = report.seeds_on(page.read_text(encoding="utf-8"))
-    missed = 0
-    for name in _names(arguments) if arguments.only else seeds:
-        if name not in seeds:
-            raise ConfigError(f"{page} has no seed for {name}; search for one with --only {name}")
-        most = arguments.most or 2 * mutant_named(name).difficulty.value
-        found = search.search(search.Search(name, seeds[name], most, seconds))
-        missed += not found.check
-        print(f"{name:4} {seeds[name]} {report.describe_replay(found)}", flush=True)
-        page.write_text(report.with_seed(found, page.read_text(encoding="utf-8")), encoding="utf-8")
+        print(f"{len(searches) - missed} of {len(searches)} mutants found")
     return Exit.FAILED if missed else Exit.OK
 
 
 def _names(arguments: argparse.Namespace) -> list[str]:
     if arguments.only:
         return [mutant_named(name).id for name in arguments.only.split(",")]
-    return [mutant.id for mutant in (HELD_OUT if arguments.blind else CATALOGUE)]
+    return [mutant.id for mutant in HELD_OUT] if arguments.blind else list(BY_ID)
 
 
-def _write_table(arguments: argparse.Namespace) -> int:
-    kept = Path(arguments.read).read_text(encoding="utf-8")
-    results = report.from_lines(kept.splitlines())
-    if arguments.table is None:
-        for one in results.values():
-            print(report.line(one))
-    else:
-        table = Path(arguments.table)
-        before = table.read_text(encoding="utf-8") if table.exists() else ""
-        table.write_text(report.page(results, before), encoding="utf-8")
-    return Exit.OK
+def _update_page(page: Path, results: list[search.SearchResult]) -> None:
+    before = page.read_text(encoding="utf-8") if page.exists() else ""
+    page.write_text(report.page(results, before), encoding="utf-8")

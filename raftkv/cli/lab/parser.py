@@ -101,29 +101,24 @@ def _add_sim_replay_and_shrink(sim: Any) -> None:
 
 
 def _add_sim_mutants(sim: Any) -> None:
-    text = "inject known bugs (mutants) one at a time, and check that the simulator finds them"
+    text = "inject known bugs (mutants) one at a time, and check that the default campaign finds them"
     add = subcommand(sim, "mutants", text, Later("lab.sim.run", "mutants"), JSON, _JOBS).add_argument
     add("--only", metavar="ID,...", help="test only these mutants (default: the whole catalogue)")
     add(
         "--blind",
         action="store_true",
-        help="test the held-out mutants, model-written without seeing the checks",
+        help="test only B1 to B20, model-written without seeing the checks",
     )
-    add("--time", default="10m", metavar="DURATION", help="time limit per mutant (default: 10m)")
-    text = "independent searches per mutant, at most 5 (default: 5)"
+    add("--time", default="60s", metavar="DURATION", help="CPU time per mutant (default: 60s)")
+    add("--most", type=positive, metavar="N", help="maximum seeds per mutant (default: as --time allows)")
+    text = "time to spend shrinking each mutant's failure (default: 0s, do not shrink)"
+    add("--shrink", default="0s", metavar="DURATION", help=text)
+    add("--table", metavar="FILE", help="write the results to this Markdown page, keeping its other rows")
+    text = "report the saved --json output of earlier searches instead of searching"
+    add("--read", metavar="FILE", help=text)
+    add("--again", metavar="FILE", help="the same as --table")
+    text = "has no effect: each mutant gets one search, from seed 0"
     add("--searches", type=positive, default=5, metavar="N", help=text)
-    text = "maximum seeds per search (default: twice the seed budget for the mutant's difficulty)"
-    add("--most", type=positive, metavar="N", help=text)
-    text = "time to spend shrinking each mutant's first failure; 0s: do not shrink (default: 60s)"
-    add("--shrink", default="60s", metavar="DURATION", help=text)
-    add(
-        "--read",
-        metavar="FILE",
-        help="report the saved --json output of earlier searches instead of searching",
-    )
-    add("--table", metavar="FILE", help="with --read, write the results to this Markdown page")
-    text = "rerun the seeds in this --table page, and replace those that no longer expose their mutant"
-    add("--again", metavar="FILE", help=text)
 
 
 # ---------------------------------------------------------------- chaos

@@ -11,7 +11,7 @@ from raftkv.lab.mutants.families import (
     SENT_IS_DURABLE,
     STATE_MACHINE_SAFETY,
 )
-from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
+from raftkv.lab.mutants.mutant import Mutant, Patch
 from raftkv.raft import core
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import RequestPreVote, RequestVote, RequestVoteReply
@@ -143,56 +143,41 @@ def e12_no_randomness(patch: Patch) -> None:
 
 
 MUTANTS = (
-    Mutant("E1", "vote granted without checking votedFor", e1_vote_again, Difficulty.EASY, ELECTION_SAFETY),
+    Mutant("E1", "vote granted without checking votedFor", e1_vote_again, ELECTION_SAFETY),
     Mutant(
         "E2",
         "votedFor not persisted before the reply",
         e2_vote_sent_before_fsync,
-        Difficulty.HARD,
         (*ELECTION_SAFETY, *SENT_IS_DURABLE),
     ),
     Mutant(
         "E3",
         "currentTerm not persisted",
         e3_term_not_stored,
-        Difficulty.MEDIUM,
         (*LEADER_COMPLETENESS, *LOST_WRITE, *SENT_IS_DURABLE),
     ),
     Mutant(
         "E4",
         "term and vote stored by two writes",
         e4_term_and_vote_apart,
-        Difficulty.HARD,
         (*ELECTION_SAFETY, *SENT_IS_DURABLE),
     ),
     Mutant(
         "E6",
         "up-to-date check compares the length only",
         e6_longer_log_wins,
-        Difficulty.EASY,
         (*LEADER_COMPLETENESS, *LOST_WRITE),
     ),
-    Mutant("E7", "candidate with an equal log refused", e7_equal_log_loses, Difficulty.MEDIUM, LIVENESS),
-    Mutant(
-        "E9",
-        "learners counted in quorums",
-        e9_learners_count,
-        Difficulty.MEDIUM,
-        (*ELECTION_SAFETY, *QUORUM_DURABLE),
-    ),
+    Mutant("E7", "candidate with an equal log refused", e7_equal_log_loses, LIVENESS),
+    Mutant("E9", "learners counted in quorums", e9_learners_count, (*ELECTION_SAFETY, *QUORUM_DURABLE)),
     Mutant(
         "E10",
         "quorum of an even cluster is n/2",
         e10_half_is_enough,
-        Difficulty.EASY,
         (*ELECTION_SAFETY, *QUORUM_DURABLE, *STATE_MACHINE_SAFETY),
     ),
     Mutant(
-        "E11",
-        "pre-vote changes the term",
-        e11_pre_vote_binds,
-        Difficulty.MEDIUM,
-        (*LIVENESS, "rule pre_vote_changes_nothing"),
+        "E11", "pre-vote changes the term", e11_pre_vote_binds, (*LIVENESS, "rule pre_vote_changes_nothing")
     ),
-    Mutant("E12", "election timeout not randomized", e12_no_randomness, Difficulty.EASY, LIVENESS),
+    Mutant("E12", "election timeout not randomized", e12_no_randomness, LIVENESS),
 )

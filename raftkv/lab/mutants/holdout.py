@@ -8,7 +8,7 @@ import asyncio
 from typing import Any
 
 from raftkv.lab.mutants.families import LOST_WRITE, SENT_IS_DURABLE, SNAPSHOT, STATE_MACHINE_SAFETY
-from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
+from raftkv.lab.mutants.mutant import Mutant, Patch
 from raftkv.raft.core import Raft
 from raftkv.raft.log import RaftLog
 from raftkv.raft.membership import ConfigurationHistory
@@ -100,47 +100,13 @@ def b7_commit_of_a_heartbeat(patch: Patch) -> None:
 
 
 CORE_MUTANTS = (
-    Mutant(
-        "B1",
-        "no no-op entry at the start of a term",
-        b1_no_empty_entry,
-        Difficulty.HARD,
-        remark="Shows only if clients are just reading when a new leader is elected: their reads never "
-        "return. "
-        "A property test in `tests/raft` also catches it",
-    ),
-    Mutant(
-        "B2",
-        "leader without a quorum does not step down",
-        b2_no_check_quorum,
-        Difficulty.HARD,
-        remark="Safe: its reads and writes wait for a quorum, and the next leader's term deposes it. "
-        "A property test in `tests/raft` catches it",
-    ),
-    Mutant(
-        "B3",
-        "lost snapshot is never resent",
-        b3_snapshot_never_resent,
-        Difficulty.HARD,
-        remark="A new leader sends another snapshot, so the offer must be lost and its leader must stay "
-        "until the "
-        "end: about 1 run in 170. A property test in `tests/raft` also catches it",
-    ),
-    Mutant(
-        "B4", "wrong term before the first entry after compaction", b4_base_term_of_the_next, Difficulty.HARD
-    ),
-    Mutant("B5", "in-flight writes count for truncated entries", b5_truncated_stays_durable, Difficulty.HARD),
-    Mutant(
-        "B6",
-        "configuration not rolled back",
-        b6_configuration_not_rolled_back,
-        Difficulty.HARD,
-        remark="The leader must be isolated right after appending a membership change, and the entry must be "
-        "overwritten (a coverage mark counts this): about 1 run in 80",
-    ),
-    Mutant(
-        "B7", "heartbeat commits entries that the peer may lack", b7_commit_of_a_heartbeat, Difficulty.HARD
-    ),
+    Mutant("B1", "no no-op entry at the start of a term", b1_no_empty_entry),
+    Mutant("B2", "leader without a quorum does not step down", b2_no_check_quorum),
+    Mutant("B3", "lost snapshot is never resent", b3_snapshot_never_resent),
+    Mutant("B4", "wrong term before the first entry after compaction", b4_base_term_of_the_next),
+    Mutant("B5", "in-flight writes count for truncated entries", b5_truncated_stays_durable),
+    Mutant("B6", "configuration not rolled back", b6_configuration_not_rolled_back),
+    Mutant("B7", "heartbeat commits entries that the peer may lack", b7_commit_of_a_heartbeat),
 )
 
 
@@ -293,57 +259,36 @@ def b20_put_after_delete_uncounted(patch: Patch) -> None:
 
 
 NODE_MUTANTS = (
-    Mutant("B8", "read joins the in-flight ReadIndex round", b8_joins_in_flight_round, Difficulty.HARD),
-    Mutant("B9", "messages sent before the WAL write is durable", b9_sends_before_it_saves, Difficulty.HARD),
-    Mutant("B10", "entries acknowledged on a full disk", b10_acknowledges_on_a_full_disk, Difficulty.HARD),
-    Mutant("B11", "request ids reused after a restart", b11_same_ids_after_a_restart, Difficulty.HARD),
+    Mutant("B8", "read joins the in-flight ReadIndex round", b8_joins_in_flight_round),
+    Mutant("B9", "messages sent before the WAL write is durable", b9_sends_before_it_saves),
+    Mutant("B10", "entries acknowledged on a full disk", b10_acknowledges_on_a_full_disk),
+    Mutant("B11", "request ids reused after a restart", b11_same_ids_after_a_restart),
     Mutant(
         "B12",
         "proposals not resubmitted to a new leader",
         b12_not_proposed_again,
-        Difficulty.HARD,
         remark="Safe: the client gets a timeout, as with etcd, which never resubmits",
     ),
-    Mutant(
-        "B13",
-        "old snapshots deleted before the new one is registered",
-        b13_snapshots_deleted_early,
-        Difficulty.HARD,
-    ),
-    Mutant("B14", "WAL deleted beyond the oldest snapshot", b14_log_released_too_far, Difficulty.HARD),
+    Mutant("B13", "old snapshots deleted before the new one is registered", b13_snapshots_deleted_early),
+    Mutant("B14", "WAL deleted beyond the oldest snapshot", b14_log_released_too_far),
     Mutant(
         "B15",
         "torn tail not truncated",
         b15_torn_tail_left,
-        Difficulty.HARD,
         remark="The next batch overwrites it, so only a longer torn tail stays visible. "
         "The power-loss table in `tests/server/storage` catches it",
     ),
-    Mutant(
-        "B16",
-        "whole log treated as committed after a restart",
-        b16_commit_hint_ahead,
-        Difficulty.HARD,
-        remark="A vote is saved ahead of entries on a full disk in about 3 runs in 100 (a coverage mark "
-        "counts "
-        "this), and a restart must follow. `tests/server/node` catches it",
-    ),
-    Mutant("B17", "compares on a missing key succeed", b17_missing_key_compares_equal, Difficulty.HARD),
-    Mutant("B18", "reads see one revision too far", b18_seen_too_early, Difficulty.HARD),
+    Mutant("B16", "whole log treated as committed after a restart", b16_commit_hint_ahead),
+    Mutant("B17", "compares on a missing key succeed", b17_missing_key_compares_equal),
+    Mutant("B18", "reads see one revision too far", b18_seen_too_early),
     Mutant(
         "B19",
         "skipped request numbers treated as applied",
         b19_skipped_numbers_applied,
-        Difficulty.HARD,
         remark="Safe: a late request has no effect and its client gets an unknown outcome. "
         "`tests/server/state` catches it",
     ),
-    Mutant(
-        "B20",
-        "put after a delete does not advance the revision",
-        b20_put_after_delete_uncounted,
-        Difficulty.HARD,
-    ),
+    Mutant("B20", "put after a delete does not advance the revision", b20_put_after_delete_uncounted),
 )
 
 
@@ -425,35 +370,25 @@ REVIEW_MUTANTS = (
         "V1",
         "rest of an apply batch dropped after yielding",
         v1_rest_of_a_slice_forgotten,
-        Difficulty.MEDIUM,
         (*STATE_MACHINE_SAFETY, *SNAPSHOT, *LOST_WRITE, "rule snapshot_is_committed_prefix", "liveness"),
     ),
     Mutant(
         "V2",
         "entry that does not fit is skipped in a message",
         v2_gap_at_the_bound,
-        Difficulty.MEDIUM,
         (*STATE_MACHINE_SAFETY, "rule", "AssertionError", "PeerProtocolError", "loose end", "liveness"),
     ),
     Mutant(
         "V3",
         "every snapshot chunk is the first one",
         v3_first_chunk_again,
-        Difficulty.MEDIUM,
         (*SNAPSHOT, "liveness", "refused start"),
     ),
     Mutant(
         "V4",
         "fsync started before the write counts for it",
         v4_sync_before_the_write,
-        Difficulty.MEDIUM,
         (*LOST_WRITE, *SENT_IS_DURABLE, "refused start"),
     ),
-    Mutant(
-        "V5",
-        "last key of a range omitted",
-        v5_last_key_of_a_range_dropped,
-        Difficulty.MEDIUM,
-        LOST_WRITE,
-    ),
+    Mutant("V5", "last key of a range omitted", v5_last_key_of_a_range_dropped, LOST_WRITE),
 )

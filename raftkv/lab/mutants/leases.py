@@ -7,7 +7,7 @@ from typing import Any
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.mutants.families import SNAPSHOT
-from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
+from raftkv.lab.mutants.mutant import Mutant, Patch
 from raftkv.schema.lock import LockRequest, LockResponse
 from raftkv.server.node.node import Node
 from raftkv.server.node.tasks.lessor import LeaderCommand, Lessor
@@ -88,37 +88,14 @@ def z5_lock_after_lease_expiry(patch: Patch) -> None:
 
 
 MUTANTS = (
-    Mutant(
-        "S6b",
-        "snapshot without the leases",
-        s6_leases_left_out,
-        Difficulty.MEDIUM,
-        (*LEASES, "linearizability"),  # puts with a missing lease fail, so later revisions differ
-        "lease",
-    ),
-    Mutant("Z1", "new leader expires leases too early", z1_not_reset, Difficulty.MEDIUM, ("early",), "lease"),
-    Mutant(
-        "Z2",
-        "lease revoked by a deposed leader",
-        z2_deposed_leader_revokes,
-        Difficulty.HARD,
-        ("early",),
-        "lease",
-    ),
-    Mutant(
-        "Z4",
-        "lease expires on one member only",
-        z4_one_member_alone,
-        Difficulty.EASY,
-        (*SNAPSHOT, *LEASES),
-        "lease",
-    ),
+    Mutant("S6b", "snapshot without the leases", s6_leases_left_out, (*LEASES, "linearizability")),
+    Mutant("Z1", "new leader expires leases too early", z1_not_reset, ("early",)),
+    Mutant("Z2", "lease revoked by a deposed leader", z2_deposed_leader_revokes, ("early",)),
+    Mutant("Z4", "lease expires on one member only", z4_one_member_alone, (*SNAPSHOT, *LEASES)),
     Mutant(
         "Z5",
         "lock granted after the waiter's lease expired",
         z5_lock_after_lease_expiry,
-        Difficulty.MEDIUM,
         ("ghost", "exclusion", "fencing"),
-        "lock",
     ),
 )

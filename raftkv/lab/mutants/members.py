@@ -8,7 +8,7 @@ from raftkv.lab.mutants.families import (
     LOST_WRITE,
     MEMBERSHIP,
 )
-from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
+from raftkv.lab.mutants.mutant import Mutant, Patch
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import Message, TimeoutNow
 from raftkv.raft.types import NO_NODE, Change, Configuration
@@ -90,7 +90,6 @@ MUTANTS = (
         "M1",
         "second change before the first commits",
         m1_two_changes_at_once,
-        Difficulty.HARD,
         # Two changes reduce three voters to one, which commits alone while the other two elect a leader.
         (*ELECTION_SAFETY, *LEADER_COMPLETENESS, *MEMBERSHIP),
     ),
@@ -98,35 +97,25 @@ MUTANTS = (
         "M2",
         "change before a commit in the leader's term",
         m2_change_before_own_commit,
-        Difficulty.HARD,
         (*ELECTION_SAFETY, *LOST_WRITE, *MEMBERSHIP),
     ),
     Mutant(
         "M3",
         "configuration takes effect only when committed",
         m3_in_force_when_committed,
-        Difficulty.HARD,
         (*ELECTION_SAFETY, *MEMBERSHIP),
     ),
     Mutant(
         "M5",
         "removed leader does not step down",
         m5_removed_leader_stays,
-        Difficulty.MEDIUM,
         (*LIVENESS, "rule removed_leader_leaves"),
     ),
-    Mutant(
-        "M6",
-        "removed member keeps disrupting the cluster",
-        m6_removed_member_disturbs,
-        Difficulty.MEDIUM,
-        LIVENESS,
-    ),
+    Mutant("M6", "removed member keeps disrupting the cluster", m6_removed_member_disturbs, LIVENESS),
     Mutant(
         "M8",
         "transfer before the target has caught up, with proposals still accepted",
         m8_proposals_during_transfer,
-        Difficulty.MEDIUM,
         (*LOST_WRITE, *LIVENESS, *LEADER_COMPLETENESS, *MEMBERSHIP),
     ),
 )

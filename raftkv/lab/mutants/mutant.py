@@ -2,16 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from enum import Enum
 from typing import Any, NamedTuple
-
-
-class Difficulty(Enum):
-    """A mutant's seed budget: the number of seeds within which the median search should catch it."""
-
-    EASY = 20
-    MEDIUM = 500
-    HARD = 5000
 
 
 class Patch:
@@ -40,17 +31,14 @@ class Patch:
 class Mutant(NamedTuple):
     """One deliberate bug, which ``apply`` patches in.
 
-    ``caught_by`` lists name prefixes of the checks that are expected to catch it. ``profile`` is the campaign
-    profile to search with. It defaults to ``kv``, because half of the seeds of ``default`` run other
-    workloads, which detect fewer bugs. ``remark`` is added to the mutant's row in the report.
+    ``caught_by`` lists name prefixes of the checks that are expected to catch it. ``remark`` is added to the
+    mutant's row in the report.
     """
 
     id: str
     text: str
     apply: Callable[[Patch], None]
-    difficulty: Difficulty
     caught_by: tuple[str, ...] = ()
-    profile: str = "kv"
     remark: str = ""
 
     def expects_check(self, check: str) -> bool:

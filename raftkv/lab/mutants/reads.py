@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from raftkv.lab.mutants.families import FRESH_READS
-from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
+from raftkv.lab.mutants.mutant import Mutant, Patch
 from raftkv.raft import ReadState
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import Message, RequestVote
@@ -84,33 +84,9 @@ def _vote_despite_lease(on_request_vote: Handler) -> Handler:
 
 
 MUTANTS = (
-    Mutant("R1", "reads without a quorum round", r1_no_round, Difficulty.EASY, FRESH_READS),
-    Mutant(
-        "R2",
-        "read index before the term's first commit",
-        r2_before_own_commit,
-        Difficulty.MEDIUM,
-        FRESH_READS,
-    ),
-    Mutant("R4", "read before its index is applied", r4_before_applied, Difficulty.MEDIUM, FRESH_READS),
-    Mutant(
-        "R5",
-        "lease outlives a pause",
-        r5_lease_outlives_a_pause,
-        Difficulty.MEDIUM,
-        FRESH_READS,
-        "lease-reads",
-    ),
-    Mutant(
-        "R7",
-        "new leader does not wait out the lease",
-        r7_lease_not_waited_out,
-        Difficulty.HARD,
-        FRESH_READS,
-        "lease-reads",
-        remark="A disconnected member soon lacks entries and is refused for that reason alone. It can win "
-        "within "
-        "a lease only while clients are just reading: about 1 run in 450. A property test in "
-        "`tests/raft` also catches it",
-    ),
+    Mutant("R1", "reads without a quorum round", r1_no_round, FRESH_READS),
+    Mutant("R2", "read index before the term's first commit", r2_before_own_commit, FRESH_READS),
+    Mutant("R4", "read before its index is applied", r4_before_applied, FRESH_READS),
+    Mutant("R5", "lease outlives a pause", r5_lease_outlives_a_pause, FRESH_READS),
+    Mutant("R7", "new leader does not wait out the lease", r7_lease_not_waited_out, FRESH_READS),
 )

@@ -11,7 +11,7 @@ from raftkv.lab.mutants.families import (
     SENT_IS_DURABLE,
     STATE_MACHINE_SAFETY,
 )
-from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
+from raftkv.lab.mutants.mutant import Mutant, Patch
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import AppendEntriesReply
 from raftkv.raft.quorum import acknowledged_by_majority
@@ -137,66 +137,46 @@ MUTANTS = (
         "L1",
         "entry of an older term committed by counting",
         l1_commit_by_counting,
-        Difficulty.HARD,
         (*STATE_MACHINE_SAFETY, *LOST_WRITE, *LEADER_COMPLETENESS, "rule commit_own_term"),
     ),
     Mutant(
         "L2",
         "a late AppendEntries truncates matching entries",
         l2_old_message_truncates,
-        Difficulty.MEDIUM,
         (*LEADER_COMPLETENESS, *QUORUM_DURABLE, *SENT_IS_DURABLE, *STATE_MACHINE_SAFETY),
     ),
     Mutant(
         "L3",
         "conflict not truncated",
         l3_conflict_stays,
-        Difficulty.EASY,
         (*LOG_MATCHING, *QUORUM_DURABLE, *STATE_MACHINE_SAFETY),
     ),
-    Mutant(
-        "L4",
-        "prevLogTerm not compared",
-        l4_prev_term_ignored,
-        Difficulty.EASY,
-        (*LOG_MATCHING, *QUORUM_DURABLE),
-    ),
+    Mutant("L4", "prevLogTerm not compared", l4_prev_term_ignored, (*LOG_MATCHING, *QUORUM_DURABLE)),
     Mutant(
         "L6",
         "commit index not bounded by the last new entry",
         l6_commit_beyond_last_new_entry,
-        Difficulty.MEDIUM,
         (*STATE_MACHINE_SAFETY, *QUORUM_DURABLE),
     ),
     Mutant(
         "L7",
         "matchIndex kept from an earlier leadership",
         l7_match_from_before,
-        Difficulty.MEDIUM,
         (*STATE_MACHINE_SAFETY, *QUORUM_DURABLE),
-        remark="The invariant from figure 3.1 catches it as soon as a member leads again. The index is only "
-        "wrong "
-        "if the log's tail was replaced in between, which needs five members and is rare",
     ),
     Mutant(
         "L9",
         "acknowledged before it is fsynced",
         l9_acknowledged_early,
-        Difficulty.MEDIUM,
         (*LOST_WRITE, *SENT_IS_DURABLE, *QUORUM_DURABLE),
     ),
     Mutant(
         "L10",
         "leader counts itself before its own fsync",
         l10_counts_itself_early,
-        Difficulty.MEDIUM,
         (*LOST_WRITE, *QUORUM_DURABLE),
     ),
     Mutant(
-        "L11",
-        "reordered replies move matchIndex back",
-        l11_match_goes_back,
-        Difficulty.MEDIUM,
-        (*LIVENESS, *QUORUM_DURABLE),
+        "L11", "reordered replies move matchIndex back", l11_match_goes_back, (*LIVENESS, *QUORUM_DURABLE)
     ),
 )

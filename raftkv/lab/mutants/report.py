@@ -3,62 +3,28 @@
 import json
 from collections.abc import Iterable
 from dataclasses import asdict
-from statistics import median
 from typing import Any, NamedTuple
 
 from raftkv.errors import ConfigError
-from raftkv.lab.mutants.catalogue import BY_ID, CATALOGUE, HELD_OUT, REVIEW
-from raftkv.lab.mutants.mutant import Difficulty, Mutant
-from raftkv.lab.mutants.search import MutantResults, SearchResult
-
-_CLASS = {Difficulty.EASY: "E", Difficulty.MEDIUM: "M", Difficulty.HARD: "H"}
+from raftkv.lab.mutants.catalogue import BY_ID, HELD_OUT
+from raftkv.lab.mutants.search import BUDGET_SECONDS, SearchResult
 
 _INTRODUCTION = """\
-# Mutants: how quickly the simulator finds a deliberate bug
+# Mutants: how quickly the default campaign finds a deliberate bug
 
 A mutant is raftkv with one bug patched in. The mutants are model-written, and most imitate a kind of bug that
-has occurred in a public project. They are in `raftkv/lab/mutants/`, outside the store.
+has occurred in a public project. They are in `raftkv/lab/mutants/`, outside the store. B1 to B20 were written
+without looking at the simulator's checks, and V1 to V5 in a review of the simulator. The simulator has since
+been improved with all of them in view, so this table does not predict how it does on unknown bugs.
 
-`raftkv sim mutants` runs several searches for each mutant, from different first seeds, with the faults of the
-default campaign, until a check fails. It uses `--profile kv`, except `lease-reads` for R5 and R7, `watch` for
-the T mutants and S6, `lease` for S6b and Z1 to Z4, and `lock` for Z5.
+For each mutant, `raftkv sim mutants` runs the [default campaign](../lab/simulator.md#a-campaign), as plain
+`raftkv sim run` does, from seed 0 until a check fails or 60 CPU seconds are spent. ">" marks a search that
+found nothing. A search that took N seeds failed at seed N - 1: `raftkv sim replay SEED --mutant ID` repeats
+it, as long as the code is unchanged.
 
-| column | meaning |
-|---|---|
-| class | The seed budget: 20 seeds for E (easy), 500 for M (medium), 5,000 for H (hard). |
-| seeds | Median number of seeds until a check failed. After ">": the seeds run without a failure. |
-| searches | How many searches caught the mutant. One that did not counts as the longest in the median. |
-| seconds | CPU time of all searches together. |
-| check that failed | The first check to fail. Invariants run at every step, so they usually come first. |
-| expected check | Whether each of those checks is one that the mutant lists as expected. |
-| seed | A seed that exposes the mutant. There can be one even if most searches found none. |
-| script, lines | Length of the first failing scenario after shrinking; hundreds if shrinking timed out. |
-| to shrink, s | CPU time of the shrinking. |
-
-To reproduce a row, run `raftkv sim replay SEED --profile kv --mutant ID` with the mutant's profile. Add
-`--nodes 5` if the seed modulo 4 is 3.
-
-To update this page, run `raftkv sim mutants --json >> FILE` and then
-`raftkv sim mutants --read FILE --table docs/reports/mutants.md`. Rows that were not searched again are kept,
-so they may predate changes to raftkv, which can change what a seed does.
-`raftkv sim mutants --again docs/reports/mutants.md` replays every seed, and replaces any that no longer
-exposes its mutant with the next one that does.
+`raftkv sim mutants --jobs auto --table docs/reports/mutants.md` rewrites this page. With `--only`, the other
+rows are kept.
 """
-
-_HELD_OUT = """
-## Held-out mutants
-
-A model wrote these twenty from common bugs in such systems, without looking at the simulator's checks. They
-were searched for in the same way.
-"""
-
-_REVIEW = """
-## Mutants from a model-written review
-
-A model that reviewed the simulator wrote these. Each exposed a gap that the simulator now covers: sizes that
-no run reached, a disk model that was too forgiving, or a response that no client requested.
-"""
-
 
 _HARNESS = """
 ## Mutants of the test harness
@@ -113,108 +79,74 @@ HARNESS = (
 )
 
 
-def as_object(results: MutantResults) -> dict[str, Any]:
-    """Return a mutant's results as a JSON object, which ``from_lines`` reads back.
+def as_object(found: SearchResult) -> dict[str, Any]:
+    """Return a search's result as a JSON object, which ``from_lines`` reads back.
 
-    ``of_its_row`` says whether the failed checks were the expected ones; it is null if no check failed.
+    ``of_its_row`` says whether the failed check was an expected one; it is null if no check failed.
     """
     return {
-        "mutant": results.mutant,
-        "seeds": results.median_seeds,
-        "seconds": round(results.seconds, 1),
-        "found": results.is_found,
-        "checks": results.checks,
-        "of_its_row": results.is_expected_check if results.checks else None,
-        "goal_reached": results.is_within_budget,
-        "lines": median(one.lines for one in results.shrunk) if results.shrunk else None,
-        "searches": [asdict(one) for one in results.found],
+        "mutant": found.mutant,
+        "seeds": found.seeds,
+        "seconds": round(found.seconds, 1),
+        "found": bool(found.check),
+        "tier": found.tier or None,
+        "checks": {found.check: 1} if found.check else {},
+        "of_its_row": found.is_expected_check if found.check else None,
+        "goal_reached": _row(found).is_within_budget,
+        "lines": found.lines or None,
+        "searches": [asdict(found)],
     }
 
 
-def from_lines(lines: Iterable[str]) -> dict[str, MutantResults]:
-    """Parse JSON lines into results by mutant, merging lines about the same mutant. Raises ConfigError."""
-    by_mutant: dict[str, MutantResults] = {}
+def from_lines(lines: Iterable[str]) -> list[SearchResult]:
+    """Parse JSON lines into the last result of each mutant's search from seed 0. Raises ConfigError."""
+    by_mutant: dict[str, SearchResult] = {}
     for number, line in enumerate(lines, start=1):
         try:
             searches = [SearchResult(**one) for one in json.loads(line).get("searches", [])]
         except (ValueError, TypeError, AttributeError) as error:
             raise ConfigError(f"line {number} is not a result of `sim mutants --json`: {error}") from error
-        for found in searches:
-            results = by_mutant.setdefault(found.mutant, MutantResults(found.mutant, []))
-            results.found = [one for one in results.found if one.first != found.first] + [found]
-    return by_mutant
+        by_mutant |= {found.mutant: found for found in searches if found.first == 0}
+    return list(by_mutant.values())
 
 
-def line(results: MutantResults) -> str:
-    """Return a one-line summary of a mutant's results."""
-    checks = ", ".join(results.checks) or "nothing failed"
-    right = "" if results.is_expected_check else " (not an expected check)"
-    shrunk = "".join(f"; {one.lines} lines after {one.shrink_seconds:.0f} s" for one in results.shrunk)
-    return f"{results.mutant:4} {_seeds(results):>6} seeds {results.seconds:8.1f} s  {checks}{right}{shrunk}"
+def line(found: SearchResult) -> str:
+    """Return a one-line summary of a search."""
+    outcome = f"{found.tier:5} seed {found.seed}: {found.check}" if found.check else "nothing failed"
+    shrunk = f"; {found.lines} lines after {found.shrink_seconds:.0f} s" if found.lines else ""
+    return f"{found.mutant:4} {found.seeds:5} seeds {found.seconds:6.1f} s  {outcome}{shrunk}"
 
 
-def describe_replay(found: SearchResult) -> str:
-    """Describe whether a recorded seed still exposes its mutant, or which seed replaces it."""
-    if not found.check:
-        return f"no longer exposes the mutant, nor do the next {found.seeds - 1} seeds"
-    return f"still fails: {found.check}" if found.seeds == 1 else f"replaced by {found.seed}: {found.check}"
-
-
-def page(by_mutant: dict[str, MutantResults], before: str = "") -> str:
+def page(results: Iterable[SearchResult], before: str = "") -> str:
     """Render ``docs/reports/mutants.md``. Mutants without new results keep their row from ``before``."""
-    return _page({**_rows_on(before), **{name: _row(results) for name, results in by_mutant.items()}})
-
-
-def seeds_on(text: str) -> dict[str, int]:
-    """Return the seed in each row of a page, by mutant id."""
-    return {name: int(row.seed) for name, row in _rows_on(text).items() if row.seed}
-
-
-def with_seed(found: SearchResult, before: str) -> str:
-    """Return the page with a mutant's seed replaced, or cleared if the search found none."""
-    rows = _rows_on(before)
-    row = rows[found.mutant]
-    checks = sorted({*row.checks.split(_SEPARATOR), found.check} - {""})
-    row = row._replace(seed=str(found.seed) if found.check else "", checks=_SEPARATOR.join(checks))
-    return _page({**rows, found.mutant: _rejudged(BY_ID[found.mutant], row)})
-
-
-def _page(rows: dict[str, "_Row"]) -> str:
-    parts = [_INTRODUCTION, *_table(CATALOGUE, rows), "", *_by_class(CATALOGUE, rows), _HELD_OUT]
-    parts += [*_table(HELD_OUT, rows), "", *_by_class(HELD_OUT, rows), _REVIEW, *_table(REVIEW, rows)]
-    return "\n".join(parts) + "\n" + _HARNESS + "".join(map(_harness_line, HARNESS))
+    rows = _rows_on(before) | {found.mutant: _row(found) for found in results}
+    lines = [_INTRODUCTION, _score(rows), "", "| id | bug | CPU seconds | seeds | tier | check that failed |"]
+    lines.append("|---|---|---:|---:|---|---|")
+    for mutant in BY_ID.values():
+        text = f"{mutant.text}. {mutant.remark}" if mutant.remark else mutant.text
+        lines.append(f"| {' | '.join([mutant.id, text, *rows.get(mutant.id, _NOT_SEARCHED)])} |")
+    return "\n".join(lines) + "\n" + _HARNESS + "".join(map(_harness_line, HARNESS))
 
 
 class _Row(NamedTuple):
     """The result cells of one mutant's table row."""
 
-    seeds: str
-    searches: str
     seconds: str
-    checks: str
-    right: str
-    seed: str
-    lines: str
-    shrink_seconds: str
+    seeds: str
+    tier: str
+    check: str
 
     @property
-    def is_found(self) -> bool:
-        return not self.seeds.startswith(_MORE)
-
-    @property
-    def median_seeds(self) -> float:
-        return float(self.seeds.removeprefix(_MORE))
+    def is_within_budget(self) -> bool:
+        return bool(self.check) and float(self.seconds) <= BUDGET_SECONDS
 
 
-_MORE = "> "
-"""Prefix of the seed count when most searches did not catch the mutant."""
+_NOT_SEARCHED = _Row("not searched yet", "", "", "")
 
-_SEPARATOR = ", "
-"""Separator between the checks in a cell."""
 
-_YES, _NO = "yes", "no"
-
-_NOT_SEARCHED = _Row("not searched yet", *[""] * 7)
+def _row(found: SearchResult) -> _Row:
+    more = "" if found.check else "> "
+    return _Row(f"{more}{found.seconds:.1f}", f"{more}{found.seeds}", found.tier, found.check)
 
 
 def _rows_on(text: str) -> dict[str, _Row]:
@@ -222,72 +154,20 @@ def _rows_on(text: str) -> dict[str, _Row]:
     found = {}
     for line in text.splitlines():
         name, *cells = [cell.strip() for cell in line.strip("|").split("|")]
-        if name in BY_ID and len(cells) == 2 + len(_NOT_SEARCHED):
-            found[name] = _rejudged(BY_ID[name], _Row(*cells[2:]))
+        if name in BY_ID and len(cells) == 1 + len(_NOT_SEARCHED):
+            found[name] = _Row(*cells[1:])
     return {name: row for name, row in found.items() if row != _NOT_SEARCHED}
 
 
-def _rejudged(mutant: Mutant, row: _Row) -> _Row:
-    """Recompute a row's "expected check" cell from the current catalogue."""
-    if not row.checks:
-        return row
-    right = all(map(mutant.expects_check, row.checks.split(_SEPARATOR)))
-    return row._replace(right=_YES if right else _NO)
+def _score(rows: dict[str, _Row]) -> str:
+    held_out = [rows[mutant.id] for mutant in HELD_OUT if mutant.id in rows]
+    found, found_held_out = (sum(row.is_within_budget for row in some) for some in (rows.values(), held_out))
+    return (
+        f"**Found within {BUDGET_SECONDS:g} CPU seconds: {found} of {len(rows)} searched**, including "
+        f"{found_held_out} of {len(held_out)} among B1 to B20."
+    )
 
 
 def _harness_line(row: HarnessRow) -> str:
     tests = ", ".join(f"`{test.replace('::', ': ')}`" for test in row.tests)
     return f"| {row.id} | {row.text} | {tests} |\n"
-
-
-def _by_class(mutants: Iterable[Mutant], rows: dict[str, _Row]) -> list[str]:
-    """Return the lines of a table that summarizes the rows by difficulty."""
-    lines = ["| class | mutants | caught | within budget | median seeds | median script lines |"]
-    lines.append("|---" * 6 + "|")
-    known = [(mutant.difficulty, rows[mutant.id]) for mutant in mutants if mutant.id in rows]
-    for difficulty, name in _CLASS.items():
-        ours = [row for one, row in known if one is difficulty]
-        if not ours:
-            continue
-        scripts = [float(row.lines) for row in ours if row.lines]
-        cells = (
-            name,
-            len(ours),
-            sum(row.is_found for row in ours),
-            sum(row.is_found and row.median_seeds <= difficulty.value for row in ours),
-            f"{median(row.median_seeds for row in ours):g}",
-            f"{median(scripts):g}" if scripts else "",
-        )
-        lines.append("| " + " | ".join(map(str, cells)) + " |")
-    return lines
-
-
-def _table(mutants: Iterable[Mutant], rows: dict[str, _Row]) -> list[str]:
-    columns = (
-        "id | bug | class | seeds | searches | seconds | check that failed | expected check | seed | "
-        "script, lines | to shrink, s"
-    )
-    lines = [f"| {columns} |", "|---" * len(columns.split("|")) + "|"]
-    for mutant in mutants:
-        text = f"{mutant.text}. {mutant.remark}" if mutant.remark else mutant.text
-        cells = [mutant.id, text, _CLASS[mutant.difficulty], *rows.get(mutant.id, _NOT_SEARCHED)]
-        lines.append("| " + " | ".join(cells) + " |")
-    return lines
-
-
-def _row(results: MutantResults) -> _Row:
-    failed = [one for one in results.found if one.check]
-    return _Row(
-        _seeds(results),
-        f"{len(failed)} of {len(results.found)}",
-        f"{results.seconds:.0f}",
-        _SEPARATOR.join(results.checks),
-        (_YES if results.is_expected_check else _NO) if failed else "",
-        str(failed[0].seed) if failed else "",
-        f"{median(one.lines for one in results.shrunk):g}" if results.shrunk else "",
-        f"{median(one.shrink_seconds for one in results.shrunk):.0f}" if results.shrunk else "",
-    )
-
-
-def _seeds(results: MutantResults) -> str:
-    return f"{'' if results.is_found else _MORE}{results.median_seeds:g}"

@@ -13,7 +13,7 @@ from raftkv.lab.mutants.families import (
     STATE_MACHINE_SAFETY,
     WATCH_ANOMALIES,
 )
-from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
+from raftkv.lab.mutants.mutant import Mutant, Patch
 from raftkv.raft.types import Entry, EntryKind, Role
 from raftkv.schema.kv import DeleteRangeRequest, RangeRequest, TxnRequest, TxnResponse
 from raftkv.server.node.loop import ReadyLoop
@@ -211,65 +211,44 @@ MUTANTS = (
         "S5",
         "snapshot without the deduplication table",
         s5_sessions_left_out,
-        Difficulty.MEDIUM,
         (*SNAPSHOT, "linearizability"),  # a retried request is applied twice
     ),
     Mutant(
         "S6",
         "snapshot without the compact revision",
         s6_compact_revision_left_out,
-        Difficulty.MEDIUM,
         (*SNAPSHOT, *WATCH_ANOMALIES),
-        "watch",
     ),
     Mutant(
         "S7",
         "revision not restored",
         s7_revision_not_restored,
-        Difficulty.EASY,
         (*SNAPSHOT, *REFUSED_START, "linearizability", "durability"),
     ),
-    Mutant(
-        "S9",
-        "snapshot taken while applying",
-        s9_snapshot_of_live_state,
-        Difficulty.MEDIUM,
-        (*SNAPSHOT, "linearizability"),
-    ),
+    Mutant("S9", "snapshot taken while applying", s9_snapshot_of_live_state, (*SNAPSHOT, "linearizability")),
     Mutant(
         "A2",
         "apply depends on the local clock",
         a2_local_clock,
-        Difficulty.MEDIUM,
         (*STATE_MACHINE_SAFETY, *SNAPSHOT, "linearizability"),
     ),
-    Mutant("A4", "retry applied twice", a4_retry_applied_twice, Difficulty.MEDIUM, LOST_WRITE),
+    Mutant("A4", "retry applied twice", a4_retry_applied_twice, LOST_WRITE),
     Mutant(
         "A5",
         "proposal answered with the result of another entry at its index",
         a5_waiter_by_index,
-        Difficulty.MEDIUM,
         (*LOST_WRITE, "TypeError in KvService"),
         remark="If the result is of another request type, the service fails before a client sees it",
     ),
-    Mutant("A6", "timeout reported as a failure", a6_timeout_is_a_failure, Difficulty.EASY, LOST_WRITE),
-    Mutant("K1", "compare evaluated outside apply", k1_compare_outside_apply, Difficulty.EASY, LOST_WRITE),
-    Mutant("K3", "version continues after a delete", k3_version_after_delete, Difficulty.EASY, FRESH_READS),
-    Mutant(
-        "K3b",
-        "delete of a missing key advances the revision",
-        k3_delete_of_nothing,
-        Difficulty.EASY,
-        FRESH_READS,
-    ),
-    Mutant(
-        "K4", "range at a revision returns newer data", k4_newer_than_asked, Difficulty.EASY, ("past reads",)
-    ),
+    Mutant("A6", "timeout reported as a failure", a6_timeout_is_a_failure, LOST_WRITE),
+    Mutant("K1", "compare evaluated outside apply", k1_compare_outside_apply, LOST_WRITE),
+    Mutant("K3", "version continues after a delete", k3_version_after_delete, FRESH_READS),
+    Mutant("K3b", "delete of a missing key advances the revision", k3_delete_of_nothing, FRESH_READS),
+    Mutant("K4", "range at a revision returns newer data", k4_newer_than_asked, ("past reads",)),
     Mutant(
         "K5",
         "compaction removes the live version",
         k5_compacts_live_version,
-        Difficulty.MEDIUM,
         (*FRESH_READS, "past reads", "equal content"),
     ),
 )

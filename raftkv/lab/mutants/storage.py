@@ -15,7 +15,7 @@ from raftkv.lab.mutants.families import (
     SNAPSHOT,
     STATE_MACHINE_SAFETY,
 )
-from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
+from raftkv.lab.mutants.mutant import Mutant, Patch
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import InstallSnapshot
 from raftkv.raft.types import Entry, EntryKind, Status
@@ -181,7 +181,6 @@ MUTANTS = (
         "W1",
         "checksum not verified on read",
         w1_checksum_ignored,
-        Difficulty.EASY,
         # "refused start": a healthy member received corrupt entries from its peers.
         (*STATE_MACHINE_SAFETY, *LOG_MATCHING, *LOST_WRITE, *SNAPSHOT, "refused start"),
     ),
@@ -189,51 +188,41 @@ MUTANTS = (
         "W2",
         "corruption in the middle of the WAL treated as a torn tail",
         w2_corruption_as_torn_tail,
-        Difficulty.MEDIUM,
         # "match_is_durable": the leader relies on entries that the member acknowledged and then dropped.
         (*LOST_WRITE, *SENT_IS_DURABLE, "rule match_is_durable"),
     ),
-    Mutant("W3", "a torn tail is fatal", w3_torn_tail_as_corruption, Difficulty.EASY, REFUSED_START),
+    Mutant("W3", "a torn tail is fatal", w3_torn_tail_as_corruption, REFUSED_START),
     Mutant(
         "W4",
         "directory not synced after a segment is renamed",
         w4_directory_not_synced,
-        Difficulty.MEDIUM,
         (*LOST_WRITE, *SENT_IS_DURABLE, *REFUSED_START),
     ),
     Mutant(
-        "W6",
-        "fsync error ignored",
-        w6_sync_error_ignored,
-        Difficulty.MEDIUM,
-        (*LOST_WRITE, *SENT_IS_DURABLE, *REFUSED_START),
+        "W6", "fsync error ignored", w6_sync_error_ignored, (*LOST_WRITE, *SENT_IS_DURABLE, *REFUSED_START)
     ),
     Mutant(
         "S1",
         "snapshot install discards newer entries",
         s1_snapshot_over_newer_log,
-        Difficulty.MEDIUM,
         (*LEADER_COMPLETENESS, *QUORUM_DURABLE, *SENT_IS_DURABLE, *STATE_MACHINE_SAFETY),
     ),
     Mutant(
         "S4",
         "snapshot with a stale configuration",
         s4_stale_configuration,
-        Difficulty.HARD,
         (*ELECTION_SAFETY, *QUORUM_DURABLE, "rule snapshot_is_committed_prefix"),
     ),
     Mutant(
         "S8",
         "snapshot renamed and log compacted before the fsync",
         s8_snapshot_not_synced,
-        Difficulty.MEDIUM,
         (*REFUSED_START, *LOST_WRITE),
     ),
     Mutant(
         "A1",
         "applied index not stored atomically with the data",
         a1_index_before_state,
-        Difficulty.HARD,
         (*STATE_MACHINE_SAFETY, *SNAPSHOT),
     ),
 )

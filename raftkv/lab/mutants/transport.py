@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from raftkv.lab.mutants.families import LIVENESS
-from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
+from raftkv.lab.mutants.mutant import Mutant, Patch
 from raftkv.lab.sim.network import SimTransport
 from raftkv.raft.messages import Message
 
@@ -28,7 +28,6 @@ MUTANTS = (
         "N2",
         "one blocked peer blocks messages to all",
         n2_one_holds_up_all,
-        Difficulty.MEDIUM,
         LIVENESS,
         remark="This mutates the simulated transport. `tests/server/peer/test_transport.py` puts the same "
         "bug "

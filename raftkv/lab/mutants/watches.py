@@ -5,7 +5,7 @@ from typing import cast
 
 from raftkv.errors import Compacted
 from raftkv.lab.mutants.families import WATCH_ANOMALIES
-from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
+from raftkv.lab.mutants.mutant import Mutant, Patch
 from raftkv.raft import Ready
 from raftkv.raft.types import Entry, EntryKind
 from raftkv.schema.kv import DeleteRangeRequest, PutRequest, TxnRequest
@@ -169,47 +169,18 @@ def _show(watches: Watches, versions: list[Version]) -> None:
 
 
 MUTANTS = (
+    Mutant("T1", "events lost between unsynced and synced", t1_gap_before_synced, WATCH_ANOMALIES),
+    Mutant("T2", "events duplicated on resume", t2_doubled_on_resume, WATCH_ANOMALIES),
     Mutant(
-        "T1",
-        "events lost between unsynced and synced",
-        t1_gap_before_synced,
-        Difficulty.MEDIUM,
-        WATCH_ANOMALIES,
-        "watch",
+        "T4", "progress notification ahead of queued events", t4_progress_ahead_of_events, WATCH_ANOMALIES
     ),
     Mutant(
-        "T2", "events duplicated on resume", t2_doubled_on_resume, Difficulty.EASY, WATCH_ANOMALIES, "watch"
+        "T5", "watch at a future revision gets earlier events", t5_start_revision_ignored, WATCH_ANOMALIES
     ),
     Mutant(
-        "T4",
-        "progress notification ahead of queued events",
-        t4_progress_ahead_of_events,
-        Difficulty.HARD,
-        WATCH_ANOMALIES,
-        "watch",
+        "T7", "no error for a start below the compact revision", t7_silence_for_compacted, WATCH_ANOMALIES
     ),
     Mutant(
-        "T5",
-        "watch at a future revision gets earlier events",
-        t5_start_revision_ignored,
-        Difficulty.MEDIUM,
-        WATCH_ANOMALIES,
-        "watch",
-    ),
-    Mutant(
-        "T7",
-        "no error for a start below the compact revision",
-        t7_silence_for_compacted,
-        Difficulty.EASY,
-        WATCH_ANOMALIES,
-        "watch",
-    ),
-    Mutant(
-        "T8",
-        "events sent to watchers before they are committed",
-        t8_uncommitted_is_shown,
-        Difficulty.MEDIUM,
-        WATCH_ANOMALIES,
-        "watch",
+        "T8", "events sent to watchers before they are committed", t8_uncommitted_is_shown, WATCH_ANOMALIES
     ),
 )
