@@ -5,6 +5,7 @@ they replay the committed log and compare it with the clients' responses, the sn
 member's state.
 """
 
+import sys
 import time
 from collections.abc import Callable, Iterable, Mapping
 from hashlib import sha256
@@ -64,23 +65,23 @@ class Replay:
         self.machine = Machine()
         self.snapshots: dict[int, bytes] = {}
         self._configuration_at = configuration_at
-        self._changes: list[Change] = []
+        self.changes: list[Change] = []
         self._entries = entries
-        self._next = 0
+        self.index = 0  # of the last applied entry
 
     @property
     def truth(self) -> Truth:
         """The reference change log of the entries applied so far."""
-        return Truth(self._changes, self.machine.store.compact_revision)
+        return Truth(self.changes, self.machine.store.compact_revision)
 
-    def run(self, wanted: Iterable[int] = ()) -> None:
-        """Apply the remaining entries, and record the snapshot digest at each index in ``wanted``."""
+    def run(self, wanted: Iterable[int] = (), end: int | None = None) -> None:
+        """Apply the entries up to ``end``, or all. Record the snapshot digest at each index in ``wanted``."""
         wanted = set(wanted)
-        for entry in self._entries[self._next :]:
+        for entry in self._entries[self.index : end]:
             self._apply(entry)
+            self.index = entry.index
             if entry.index in wanted:
                 self.snapshots[entry.index] = self._snapshot_at(entry)
-        self._next = len(self._entries)
 
     def _snapshot_at(self, entry: Entry) -> bytes:
         """Return the digest that a snapshot of the current state must have."""
@@ -99,8 +100,8 @@ class Replay:
             self.machine.apply_configuration(entry.index, decode_configuration(entry.data)[1])
         after = self.machine.store.revision
         if after > before:
-            versions = self.machine.store.table.changes.read((after, 0), after, 1000)
-            self._changes += map(_change, versions)
+            versions = self.machine.store.table.changes.read((after, 0), after, sys.maxsize)
+            self.changes += map(_change, versions)
 
 
 def _change(version: Version) -> Change:

@@ -132,6 +132,13 @@ class Member:
         return self.running.node if self.running is not None else None
 
 
+class Startup(NamedTuple):
+    """The bare core of a member that is about to run, and the state that its WAL recovered."""
+
+    core: Consensus
+    recovered: Recovered
+
+
 class MemberFactory:
     """Builds members from simulated parts, in the same way as ``raftkv.server.main`` does from real ones."""
 
@@ -148,6 +155,7 @@ class MemberFactory:
         self._founders = founders
         self._observer = observer
         self._make = make
+        self.on_start: list[Callable[[Member, Startup], None]] = []
 
     async def run_member(
         self, member: Member, running: Process, transport: Transport, seed: str, emit: Emit
@@ -177,6 +185,7 @@ class MemberFactory:
                 emit=emit,
             )
             self._sizes.set_core(core)
+            startup = Startup(core, recovered)
             # To the cluster's observer a wiped member stays down; its replacement is observed on its own.
             observer = None if member.wiped else self._observer
             core = CheckedCore(
@@ -194,6 +203,8 @@ class MemberFactory:
             )
             self._sizes.set_node(running.node, restored)
             running.services = Services(running.node)
+            for listener in self.on_start:
+                listener(member, startup)
             await running.node.run()
 
     async def _open_log(self, member: Member, disk: SimDisk) -> tuple[Wal, Recovered]:

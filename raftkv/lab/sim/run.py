@@ -24,6 +24,7 @@ from raftkv.lab.sim.durability import DurabilityCheck
 from raftkv.lab.sim.loop import Deadlock, Incarnation, Livelock, SimLoop, close_tasks
 from raftkv.lab.sim.members import CoreFactory, Member
 from raftkv.lab.sim.scenario import OFF, SAFETY_END, Operation, Scenario, member_name, member_number
+from raftkv.lab.sim.steps import StepChecks
 from raftkv.lab.sim.tracer import NO_TRACER, Tracer
 from raftkv.lab.sim.world import CheckFailed, EventListener, World, describe_error
 from raftkv.lab.workloads.port import Finding, Truth
@@ -159,6 +160,7 @@ class _Run:
             raise scenario.error_at("heal", cause)
         self.coverage = Coverage(self.world)
         self.durability = DurabilityCheck(self.world)
+        self.steps = StepChecks(self.world)
         self.snapshots = checks.SnapshotRecorder(self._disk_of)
         self.world.listeners.append(self.snapshots.take)
         self.result = Result(scenario.seed)

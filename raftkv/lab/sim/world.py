@@ -126,6 +126,7 @@ class World:
         founders = tuple(range(1, scenario.nodes + 1))
         sizes = Sizes.of(scenario.options)
         self._factory = MemberFactory(self._config, founders, self.observer, make, sizes)
+        self.on_start = self._factory.on_start
         for number in founders:
             self.add_member(number)
 

@@ -1,0 +1,13 @@
+"""Method interception on a single object, so that the lab can watch the store without changing its code."""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+
+def intercept(target: object, name: str, hook: Callable[..., Any]) -> None:
+    """Route calls of ``target.name(...)`` to ``hook(original, ...)``. Other instances are not affected.
+
+    Raises AttributeError if the method was renamed, so that a check cannot silently stop running.
+    """
+    setattr(target, name, partial(hook, getattr(target, name)))

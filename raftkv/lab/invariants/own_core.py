@@ -1,0 +1,654 @@
+"""Step invariants of raftkv's own core: what each message and each tick may change.
+
+The invariants in ``rules`` hold for every correct Raft and see only the ``Consensus`` interface. Many bugs
+break them only after a rare sequence of further events: a stale reply that is counted, a timer that is reset
+for the wrong reason. The invariants here fail at that first step. They read the core's private state and fix
+choices that the contract leaves open, so they are not applied to a class that overrides any part of ``Raft``.
+"""
+
+# ruff: noqa: SLF001
+
+from collections.abc import Callable, Iterable
+from typing import Any, NamedTuple, ParamSpec
+
+from raftkv.lab.invariants.hooks import intercept
+from raftkv.lab.invariants.rules import Rule, RuleViolated, Violation
+from raftkv.raft import progress as flow_control
+from raftkv.raft.contract import Consensus
+from raftkv.raft.core import Raft
+from raftkv.raft.messages import (
+    AppendEntries,
+    AppendEntriesReply,
+    ForwardProposals,
+    Heartbeat,
+    HeartbeatReply,
+    InstallSnapshot,
+    Message,
+    PreVoteReply,
+    ReadIndex,
+    RemovedNotice,
+    RequestPreVote,
+    RequestVote,
+    RequestVoteReply,
+    TimeoutNow,
+)
+from raftkv.raft.progress import ProgressState
+from raftkv.raft.reads import ReadRequest
+from raftkv.raft.ready import Ready
+from raftkv.raft.types import NO_NODE, Change, EntryKind, PeerEvent, Role
+
+P = ParamSpec("P")
+
+_STATEMENTS = {
+    "stale_message_ignored": ("§3.3", "A message of an older term or an earlier round changes nothing."),
+    "stale_sender_refused": ("§3.3", "A request of an older term is refused with the current term."),
+    "foreign_message_ignored": ("§4.2.3", "A removed member changes nothing, and only voters decide a vote."),
+    "pre_vote_is_passive": ("§9.6", "A PreVote request changes nothing at its receiver."),
+    "higher_term_adopted": ("§3.3", "A member that sees a higher term becomes a follower in that term."),
+    "live_leader_protected": ("§4.2.3", "A member that has a live leader does not help to replace it."),
+    "vote_is_decided": ("§3.6.1", "A vote or pre-vote is granted exactly if the candidate qualifies."),
+    "votes_are_counted": ("§3.4", "A campaign advances only with the grants of a majority of the voters."),
+    "timer_resets": ("§3.4", "The election timer restarts only for a leader, a granted vote or an election."),
+    "campaign_has_cause": ("§3.4", "Only a voter campaigns, and it does so when its election timer expires."),
+    "leader_appends_no_op": ("§6.4", "A new leader appends a no-op entry."),
+    "leader_sends_heartbeats": ("§3.4", "A leader sends a new heartbeat to every member at each tick."),
+    "leader_checks_quorum": ("§6.2", "A leader steps down in time if, and only if, it has lost its quorum."),
+    "reply_updates_progress": ("§3.5", "A reply advances matchIndex and commitIndex as far as it proves."),
+    "follower_obeys_leader": ("§3.5", "A follower deletes, commits and acknowledges only what is proven."),
+    "flow_control": ("§10.2.2", "A leader keeps to the limits on message size and messages in flight."),
+    "transfer_is_orderly": ("§3.10", "Leadership is transferred to an up-to-date voter, or not at all."),
+    "read_is_confirmed": ("§6.4", "A read needs a quorum's reply to a later heartbeat, or a valid lease."),
+}
+
+OWN_CORE_RULES = {
+    name: Rule(name, section, text, whole_cluster=False, check=lambda _step, _ledger: None, concerns=0)
+    for name, (section, text) in _STATEMENTS.items()
+}
+"""The invariants by name. ``CoreAudit`` checks them, so their ``check`` is unused."""
+
+MIN_LEASE_MARGIN_TICKS = 4
+"""Reported ticks by which a lease must be shorter than the election timeout; see ``raftkv.raft.reads``."""
+
+MIN_LEASE_MARGIN_INTERVALS = 2
+"""The same margin on the host's clock, of which up to two intervals may not be reported yet."""
+
+_LEADER, _FOLLOWER = Role.LEADER, Role.FOLLOWER
+_FROM_LEADER = (AppendEntries, Heartbeat, InstallSnapshot)
+_VALID_IN_ANY_TERM = (ForwardProposals, ReadIndex, RemovedNotice)
+_NEEDS_REFUSAL = (*_FROM_LEADER, RequestVote, RequestPreVote)
+
+Clock = Callable[[], float]
+"""The host's clock, in heartbeat intervals."""
+
+
+def audit(core: Consensus, clock: Clock | None = None) -> None:
+    """Check every later step of ``core``, unless it is another implementation or overrides part of Raft."""
+    if not isinstance(core, Raft):
+        return
+    classes = type(core).__mro__
+    added = {name for one in classes[: classes.index(Raft)] for name in vars(one)}
+    if not any(name == "__init__" or (hasattr(Raft, name) and not name.startswith("__")) for name in added):
+        CoreAudit(core, clock)
+
+
+def audited(make: Callable[P, Consensus]) -> Callable[P, Consensus]:
+    """Return a core factory like ``make`` whose cores are audited."""
+
+    def make_audited(*args: P.args, **kwargs: P.kwargs) -> Consensus:
+        core = make(*args, **kwargs)
+        audit(core)
+        return core
+
+    return make_audited
+
+
+class _Before(NamedTuple):
+    """The part of a core's state that is compared after every step."""
+
+    term: int
+    vote: int
+    role: Role
+    leader: int
+    elapsed: int
+    timeout: int
+    commit: int
+    last_index: int
+    last_term: int
+
+
+class _Leadership:
+    """The independent record of one term of leadership. Times are counted in ticks since the election."""
+
+    def __init__(self) -> None:
+        self.ticks = 0
+        self.quorum_due_from = 0  # a membership change or a peer's restart starts a new grace period
+        self.replied_at: dict[int, int] = {}
+        self.round = 0  # of the last heartbeat
+        self.answered: dict[int, int] = {}  # by peer: the highest round
+        self.reads: dict[tuple[int, int], tuple[int, int]] = {}  # by (source, context): round, commit index
+        self.intervals = 0  # as reported by the host; unlike ``ticks``, this includes stalls
+        self.sent_at: dict[int, tuple[int, float]] = {}  # by round: ``intervals`` and the host's clock
+        self.lease_from: tuple[int, float] | None = None
+        self.transfer_asked = False
+        self.transfer_began = 0
+
+
+class CoreAudit:
+    """Intercepts the calls of one ``Raft`` and checks ``OWN_CORE_RULES``.
+
+    A violation is raised by the core's next call, normally the ``ready`` of the same step. That lets an
+    invariant of ``rules`` be reported first if the step breaks both.
+    """
+
+    def __init__(self, core: Raft, clock: Clock | None = None) -> None:
+        self._core = core
+        self._clock = clock or (lambda: 0.0)
+        self._violation: Violation | None = None
+        self._sent: list[Message] = []
+        self._grants: dict[tuple[type, int], set[int]] = {}
+        self._ticks_without_leader = 0
+        self._leading = _Leadership()
+        self._led_term = 0
+        for name, hook in (
+            ("step", self._step),
+            ("tick", self._tick),
+            ("ready", self._ready),
+            ("report", self._report),
+            ("read_index", self._read_index),
+            ("propose_change", self._propose_change),
+            ("transfer_leadership", self._transfer),
+            ("_send", self._send),
+            ("_release", self._release),
+        ):
+            intercept(core, name, hook)
+
+    def _fail(self, name: str, detail: str) -> None:
+        core = self._core
+        if self._violation is None:
+            where = f"term {core.current_term}, last index {core.log.last_index}"
+            self._violation = Violation(OWN_CORE_RULES[name], core.node_id, f"{detail} ({where})")
+
+    def _begin(self) -> _Before:
+        if self._violation is not None:
+            raise RuleViolated(self._violation)
+        core = self._core
+        self._sent = []
+        return _Before(
+            core.current_term,
+            core.voted_for,
+            core.role,
+            core.leader,
+            core._election_elapsed,
+            core._election_timeout,
+            core.commit_index,
+            core.log.last_index,
+            core.log.last_term,
+        )
+
+    @property
+    def _leadership(self) -> _Leadership:
+        if self._led_term != self._core.current_term:
+            self._led_term, self._leading = self._core.current_term, _Leadership()
+        return self._leading
+
+    def _is_quorum(self, members: Iterable[int]) -> bool:
+        """Return whether ``members`` and this member include a majority of the voters."""
+        voters = self._core.configuration.voters
+        return 2 * len({self._core.node_id, *members}.intersection(voters)) > len(voters)
+
+    # ---------------------------------------------------------------- messages
+
+    def _step(self, step: Callable[[Message], None], message: Message) -> None:
+        before = self._begin()
+        if (reason := self._reason_to_ignore(message, before)) is not None:
+            self._step_ignored(step, message, before, *reason)
+            return
+        if isinstance(message, _FROM_LEADER):
+            self._step_from_leader(step, message, before)
+        elif isinstance(message, AppendEntriesReply | HeartbeatReply) and message.term == before.term:
+            self._step_reply(step, message, before)
+        else:
+            self._step_other(step, message, before)
+        core = self._core
+        if message.term > before.term and not isinstance(message, RequestPreVote | TimeoutNow):
+            is_pre_vote = isinstance(message, PreVoteReply) and message.granted
+            if not is_pre_vote and (core.current_term != message.term or core.role is not _FOLLOWER):
+                self._fail("higher_term_adopted", f"is {core.role.value} after {_named(message)}")
+        if core.role is not before.role or core.current_term != before.term:
+            self._check_campaign(before, message)
+
+    def _reason_to_ignore(self, message: Message, before: _Before) -> tuple[str, str] | None:
+        """Return the invariant under which a message must change nothing and the reason, or None."""
+        core, source = self._core, message.source
+        if (
+            source in core.configuration.removed
+            and source not in core.progress
+            and source in core.configurations.at(before.commit).removed
+        ):
+            return "foreign_message_ignored", "its sender was removed"
+        if message.term < before.term:
+            valid = isinstance(message, _VALID_IN_ANY_TERM)
+            return None if valid else ("stale_message_ignored", "its term is over")
+        if isinstance(message, AppendEntriesReply | HeartbeatReply):
+            if message.term == before.term and (before.role is not _LEADER or source not in core.progress):
+                return "stale_message_ignored", "this member does not replicate to its sender"
+        elif isinstance(message, RequestVote | RequestPreVote | RequestVoteReply | PreVoteReply):
+            return self._reason_to_ignore_election(message, before)
+        return None
+
+    def _reason_to_ignore_election(self, message: Message, before: _Before) -> tuple[str, str] | None:
+        match message:
+            case RequestPreVote() if not self._learner_may_campaign(message, before):
+                return "pre_vote_is_passive", "it is only a poll"
+            case RequestVote(transfer=False) if message.term > before.term and self._has_leader(before):
+                return "live_leader_protected", "the leader was heard within the election timeout"
+            case RequestVoteReply() if message.term == before.term and before.role is not Role.CANDIDATE:
+                return "stale_message_ignored", "that election is over"
+            case PreVoteReply() if message.granted or message.term == before.term:
+                is_late = message.granted and message.term != before.term + 1
+                if is_late or before.role is not Role.PRE_CANDIDATE:
+                    return "stale_message_ignored", "that pre-vote is over"
+        return None
+
+    def _state(self) -> dict[str, object]:
+        """Return everything that an ignored message must leave unchanged, by its name in a report."""
+        core = self._core
+        peers = core.progress.items()
+        return {
+            "term": core.current_term,
+            "vote": core.voted_for,
+            "role": core.role.value,
+            "leader": core.leader,
+            "last index and term": (core.log.last_index, core.log.last_term),
+            "commit index": core.commit_index,
+            "election timer": (core._election_elapsed, core._election_timeout),
+            "counted votes": dict(core._votes),
+            "matchIndex": {peer: one.match_index for peer, one in peers},
+            "nextIndex": {peer: one.next_index for peer, one in peers},
+            "active peers": [peer for peer, one in peers if one.recently_active],
+            "acknowledged heartbeat rounds": {peer: one.confirmed_round for peer, one in peers},
+            "number of released reads": len(core._read_states),
+        }
+
+    def _step_ignored(
+        self, step: Callable[[Message], None], message: Message, before: _Before, rule: str, reason: str
+    ) -> None:
+        old, qualifies = self._state(), self._qualifies(message, before)
+        step(message)
+        for what, value in self._state().items():
+            if value != old[what]:
+                change = f"changed its {what} from {old[what]} to {value}"
+                self._fail(rule, f"{_named(message)} {change}, although {reason}")
+        if rule == "pre_vote_is_passive":
+            self._check_decision(message, qualifies=qualifies)
+        elif rule == "stale_message_ignored" and isinstance(message, _NEEDS_REFUSAL):
+            replies = [one for one in self._sent if one.target == message.source and one.term == before.term]
+            if not replies or any(map(_is_consent, replies)):
+                self._fail("stale_sender_refused", f"did not refuse {_named(message)}")
+
+    def _step_from_leader(
+        self,
+        step: Callable[[Message], None],
+        message: AppendEntries | Heartbeat | InstallSnapshot,
+        before: _Before,
+    ) -> None:
+        core, log = self._core, self._core.log
+        if isinstance(message, Heartbeat):
+            proven, commit, keeps_log = 0, message.commit, True
+        elif isinstance(message, AppendEntries):
+            matches = log.term(message.prev_index) == message.prev_term
+            proven = message.prev_index + len(message.entries) if matches else 0
+            commit = min(message.commit, proven)
+            keeps_log = not (matches and message.entries) or log.term(proven) == message.entries[-1].term
+        else:
+            proven = commit = message.snapshot.index
+            keeps_log = proven <= before.commit or log.term(proven) == message.snapshot.term
+        step(message)
+        self._ticks_without_leader = 0
+        if core._election_elapsed or core.role is not _FOLLOWER or core.leader != message.source:
+            self._fail(
+                "timer_resets", f"did not follow the leader and restart its timer at {_named(message)}"
+            )
+        if keeps_log and (log.last_index != before.last_index or log.last_term != before.last_term):
+            change = f"changed a log that ended at {before.last_index}"
+            self._fail("follower_obeys_leader", f"{_named(message)} {change}, without a new entry")
+        if core.commit_index > max(before.commit, commit):
+            detail = f"committed {core.commit_index}, but {_named(message)} allows only {commit}"
+            self._fail("follower_obeys_leader", detail)
+        for reply in self._sent:
+            if (
+                type(reply) is AppendEntriesReply
+                and reply.success
+                and reply.index > max(proven, before.commit)
+            ):
+                detail = f"acknowledged {reply.index}, but {_named(message)} proves a match only to {proven}"
+                self._fail("follower_obeys_leader", detail)
+            elif (
+                type(reply) is HeartbeatReply and type(message) is Heartbeat and reply.round != message.round
+            ):
+                self._fail("read_is_confirmed", f"answered heartbeat {message.round} as {reply.round}")
+
+    def _step_reply(
+        self, step: Callable[[Message], None], message: AppendEntriesReply | HeartbeatReply, before: _Before
+    ) -> None:
+        core, leading, peer = self._core, self._leadership, message.source
+        progress = core.progress[peer]
+        match, next_index, state = progress.match_index, progress.next_index, progress.state
+        leading.replied_at[peer] = leading.ticks
+        expected, is_stale = match, False
+        if isinstance(message, HeartbeatReply):
+            leading.answered[peer] = max(leading.answered.get(peer, 0), message.round)
+            self._extend_lease()
+        elif not message.success:
+            is_probing = state is ProgressState.PROBE and message.index != next_index - 1
+            is_stale = is_probing or state is ProgressState.SNAPSHOT or not match < message.index < next_index
+        elif message.index <= before.last_index:
+            expected = max(match, message.index)
+        step(message)
+        if progress.match_index != expected:
+            detail = f"{_named(message)} left matchIndex at {progress.match_index} instead of {expected}"
+            self._fail("reply_updates_progress", detail)
+        if progress.confirmed_round > leading.answered.get(peer, 0):
+            detail = f"counts heartbeat {progress.confirmed_round}, which member {peer} has not answered"
+            self._fail("read_is_confirmed", detail)
+        if is_stale and (progress.next_index != next_index or progress.state is not state):
+            detail = (
+                f"a stale rejection by member {peer} moved nextIndex {next_index} to {progress.next_index}"
+            )
+            self._fail("stale_message_ignored", detail)
+        if core.commit_index > before.commit and core.role is _LEADER:
+            self._check_commit()
+
+    def _check_commit(self) -> None:
+        core, index = self._core, self._core.commit_index
+        holders = [peer for peer, progress in core.progress.items() if progress.match_index >= index]
+        if not self._is_quorum(holders):
+            self._fail("reply_updates_progress", f"committed {index}, which only {holders} have acknowledged")
+
+    def _step_other(self, step: Callable[[Message], None], message: Message, before: _Before) -> None:
+        core, qualifies = self._core, self._qualifies(message, before)
+        is_ballot = isinstance(message, PreVoteReply | RequestVoteReply)
+        if is_ballot and _is_consent(message):
+            self._grants.setdefault((type(message), message.term), set()).add(message.source)
+        elif isinstance(message, ReadIndex):
+            self._note_reads(message.source, message.contexts)
+        step(message)
+        if isinstance(message, RequestVote | RequestPreVote):
+            self._check_decision(message, qualifies=qualifies)
+        is_foreign = is_ballot and message.source not in core.configuration.voters
+        if is_foreign and message.term == before.term and core.role is not before.role:
+            self._fail(
+                "foreign_message_ignored", f"became {core.role.value} by {_named(message)}, a non-voter"
+            )
+        voted = isinstance(message, RequestVote) and any(map(_is_consent, self._sent))
+        if voted and core._election_elapsed:
+            self._fail("timer_resets", f"granted {_named(message)} without restarting its timer")
+        may_reset = voted or isinstance(message, TimeoutNow) or _LEADER in (before.role, core.role)
+        if core._election_elapsed < before.elapsed and not may_reset:
+            self._fail("timer_resets", f"restarted its timer at {_named(message)}")
+        if isinstance(message, TimeoutNow) and core.role is Role.CANDIDATE and not self._is_voter():
+            self._fail("campaign_has_cause", f"campaigned at {_named(message)} although it is not a voter")
+
+    # ---------------------------------------------------------------- elections
+
+    def _has_leader(self, before: _Before) -> bool:
+        core = self._core
+        promised = core._lease_reads and self._ticks_without_leader < core.election_ticks
+        return promised or (before.leader != NO_NODE and before.elapsed < core.election_ticks)
+
+    def _is_voter(self) -> bool:
+        core = self._core
+        committed = core.configurations.at(core.commit_index)
+        return core.node_id in core.configuration.voters or core.node_id in committed.voters
+
+    def _learner_may_campaign(self, message: RequestPreVote, before: _Before) -> bool:
+        """Return whether this is the one case in which a learner campaigns: ``Raft.campaign_as_learner``."""
+        is_ahead = (message.last_log_term, message.last_log_index) < (before.last_term, before.last_index)
+        is_learner = self._core.node_id in self._core.configuration.learners
+        return is_learner and is_ahead and not self._has_leader(before)
+
+    def _qualifies(self, message: Message, before: _Before) -> bool | None:
+        """Return whether a vote or pre-vote must be granted; None if either decision is right."""
+        if not isinstance(message, RequestVote | RequestPreVote):
+            return None
+        if (message.last_log_term, message.last_log_index) < (before.last_term, before.last_index):
+            return False
+        core = self._core
+        if isinstance(message, RequestPreVote):
+            if message.term <= before.term or self._has_leader(before):
+                return False
+        elif message.term == before.term and before.vote not in (NO_NODE, message.source):
+            return False
+        elif message.transfer:
+            return True
+        elif core._lease_reads and self._ticks_without_leader < core.election_ticks:
+            return False
+        return None if core._promised else True  # a timer reset can prolong the promise
+
+    def _check_decision(self, message: Message, *, qualifies: bool | None) -> None:
+        if qualifies is not None and any(map(_is_consent, self._sent)) != qualifies:
+            self._fail(
+                "vote_is_decided", f"wrongly {'refused' if qualifies else 'granted'} {_named(message)}"
+            )
+
+    def _check_campaign(self, before: _Before, message: Message | None) -> None:
+        """Check a step that changed the role or the term."""
+        core, term = self._core, self._core.current_term
+        if core.role is _FOLLOWER:
+            return
+        if core.role is Role.PRE_CANDIDATE:
+            if message is not None and not isinstance(message, RequestPreVote):
+                self._fail("campaign_has_cause", f"started a pre-vote at {_named(message)}")
+            return
+        pre_votes = self._grants.get((PreVoteReply, term), set())
+        if term > before.term and not isinstance(message, TimeoutNow) and not self._is_quorum(pre_votes):
+            self._fail("votes_are_counted", f"started an election with the pre-votes of {sorted(pre_votes)}")
+        if core.role is _LEADER:
+            votes = self._grants.get((RequestVoteReply, term), set())
+            if not self._is_quorum(votes):
+                self._fail("votes_are_counted", f"became leader with the votes of {sorted(votes)}")
+            appended = core.log.slice(before.last_index + 1, core.log.last_index)
+            if [(entry.term, entry.kind) for entry in appended] != [(term, EntryKind.NOOP)]:
+                self._fail("leader_appends_no_op", f"appended {len(appended)} entries when it was elected")
+            self._grants.clear()
+            self._extend_lease()
+
+    # ---------------------------------------------------------------- ticks and hints
+
+    def _tick(self, tick: Callable[[int], None], intervals: int = 1) -> None:
+        before, core = self._begin(), self._core
+        self._ticks_without_leader += 1
+        if before.role is _LEADER:
+            self._tick_leader(tick, intervals)
+            return
+        tick(intervals)
+        expired = before.elapsed + 1 >= before.timeout
+        elapsed, timeout = core._election_elapsed, core._election_timeout
+        if elapsed != (0 if expired else before.elapsed + 1):
+            self._fail(
+                "timer_resets", f"a tick moved its timer from {before.elapsed} to {elapsed} of {timeout}"
+            )
+        if not core.election_ticks <= timeout < 2 * core.election_ticks:
+            self._fail(
+                "timer_resets", f"its timeout is {timeout} ticks; the minimum is {core.election_ticks}"
+            )
+        campaigned = core.current_term != before.term or (
+            bool(self._sent) and any(isinstance(one, RequestPreVote) for one in self._sent)
+        )
+        if campaigned != (expired and self._is_voter()):
+            did = "campaigned" if campaigned else "did not campaign"
+            who = "a voter" if self._is_voter() else "a non-voter"
+            self._fail(
+                "campaign_has_cause", f"{did} as {who} at tick {before.elapsed + 1} of {before.timeout}"
+            )
+        if campaigned:
+            self._check_campaign(before, None)
+
+    def _tick_leader(self, tick: Callable[[int], None], intervals: int) -> None:
+        core, leading, timeout = self._core, self._leadership, self._core.election_ticks
+        leading.ticks += 1
+        leading.intervals += intervals
+        last_round = leading.round
+        self._extend_lease()
+        tick(intervals)
+        self._extend_lease()
+        reached = [one.target for one in self._sent if type(one) is Heartbeat and one.round > last_round]
+        for member in core.configuration.members:
+            if member != core.node_id and member not in reached:
+                self._fail("leader_sends_heartbeats", f"sent no new heartbeat to member {member}")
+        window = 2 * timeout if core.role is _LEADER else timeout
+        active = [peer for peer, at in leading.replied_at.items() if at >= leading.ticks - window]
+        if core.role is not _LEADER:
+            if self._is_quorum(active):
+                self._fail("leader_checks_quorum", f"stepped down although {active} replied in time")
+        elif leading.ticks - leading.quorum_due_from > window and not self._is_quorum(active):
+            self._fail(
+                "leader_checks_quorum", f"still leads although only {active} replied in {window} ticks"
+            )
+        if core.transferee != NO_NODE and leading.ticks - leading.transfer_began > timeout:
+            self._fail(
+                "transfer_is_orderly", f"the transfer to {core.transferee} outlasts an election timeout"
+            )
+
+    def _report(self, report: Callable[[int, PeerEvent], None], peer: int, event: PeerEvent) -> None:
+        before, core = self._begin(), self._core
+        report(peer, event)
+        if core._election_elapsed < before.elapsed:
+            self._fail("timer_resets", f"restarted its timer at the hint {event.value} about member {peer}")
+        if event is PeerEvent.RESTARTED and peer in core.progress:
+            self._leadership.quorum_due_from = self._leadership.ticks
+            if match := core.progress[peer].match_index:
+                self._fail("reply_updates_progress", f"kept matchIndex {match} of restarted member {peer}")
+
+    def _propose_change(
+        self, propose: Callable[[Change, bytes], None], change: Change, context: bytes
+    ) -> None:
+        self._extend_lease()
+        propose(change, context)
+        self._leadership.quorum_due_from = self._leadership.ticks
+
+    def _transfer(self, transfer: Callable[[int], None], target: int) -> None:
+        core, earlier = self._core, self._core.transferee
+        transfer(target)
+        if target != core.node_id:
+            self._leadership.transfer_asked = True
+            if target != earlier:
+                self._leadership.transfer_began = self._leadership.ticks
+            if target not in core.configuration.voters:
+                self._fail(
+                    "transfer_is_orderly", f"began a transfer to member {target}, which is not a voter"
+                )
+
+    def _ready(self, ready: Callable[[], Ready | None]) -> Ready | None:
+        if self._violation is None:
+            result = ready()
+            if self._violation is None:
+                return result
+        raise RuleViolated(self._violation)
+
+    # ---------------------------------------------------------------- outgoing messages
+
+    def _send(self, send: Callable[[Message], None], message: Message) -> None:
+        self._sent.append(message)
+        core = self._core
+        if type(message) is AppendEntries:
+            if message.entries:
+                self._check_flow_control(message)
+        elif type(message) is Heartbeat:
+            leading = self._leadership
+            if message.round > leading.round:
+                leading.round = message.round
+                if core._lease_reads:
+                    leading.sent_at[message.round] = leading.intervals, self._clock()
+            if message.commit > (match := core.progress[message.target].match_index):
+                detail = f"told member {message.target} to commit {message.commit} at matchIndex {match}"
+                self._fail("follower_obeys_leader", detail)
+        elif type(message) is TimeoutNow and core.node_id in core.configuration.voters:
+            match = core.progress[message.target].match_index
+            if message.target != core.transferee or match != core.log.last_index:
+                detail = f"sent TimeoutNow to member {message.target} at matchIndex {match}"
+                self._fail("transfer_is_orderly", detail)
+        send(message)
+
+    def _check_flow_control(self, message: AppendEntries) -> None:
+        core, count = self._core, len(message.entries)
+        progress = core.progress[message.target]
+        size = sum([len(entry.data) for entry in message.entries]) if count > 1 else 0
+        if count > core.max_append_entries or size > core.max_append_bytes:
+            self._fail("flow_control", f"sent {count} entries of {size} bytes in one message")
+        if progress.state is ProgressState.REPLICATE:
+            is_blocked = len(progress.in_flight) >= flow_control.MAX_IN_FLIGHT
+        else:
+            is_blocked = progress.probe_sent or progress.state is ProgressState.SNAPSHOT
+        if is_blocked:
+            detail = f"sent entries to member {message.target} whose window in state {progress.state} is full"
+            self._fail("flow_control", detail)
+
+    # ---------------------------------------------------------------- reads
+
+    def _read_index(self, read_index: Callable[[int], None], context: int) -> None:
+        self._note_reads(NO_NODE, (context,))
+        read_index(context)
+
+    def _note_reads(self, source: int, contexts: Iterable[int]) -> None:
+        if self._core.role is _LEADER:
+            leading = self._leadership
+            for context in contexts:
+                leading.reads.setdefault((source, context), (leading.round, self._core.commit_index))
+
+    def _release(self, release: Callable[[ReadRequest, int], None], request: ReadRequest, index: int) -> None:
+        core, leading = self._core, self._leadership
+        for context in request.contexts:
+            if (arrival := leading.reads.get((request.source, context))) is None:
+                self._fail("read_is_confirmed", f"released read {context}, which is not of this leadership")
+                continue
+            last_round, commit = arrival
+            if not commit <= index <= core.commit_index or core.log.term(index) not in (None, self._led_term):
+                detail = (
+                    f"gave index {index} of term {core.log.term(index)} to a read at commit index {commit}"
+                )
+                self._fail("read_is_confirmed", detail)
+            answered = [peer for peer, round_ in leading.answered.items() if round_ > last_round]
+            if not self._is_quorum(answered) and not self._has_lease():
+                detail = (
+                    f"released a read at index {index} when only {answered} had answered a later heartbeat"
+                )
+                self._fail(
+                    "read_is_confirmed", detail + (", without a valid lease" if core._lease_reads else "")
+                )
+        release(request, index)
+
+    def _extend_lease(self) -> None:
+        """Move the start of the lease to the sending of the last heartbeat that a quorum has answered."""
+        if not self._core._lease_reads or self._core.role is not _LEADER:
+            return
+        leading = self._leadership
+        starts = [(leading.intervals, self._clock())] if self._is_quorum(()) else []
+        for round_ in leading.answered.values():
+            peers = [peer for peer, answered in leading.answered.items() if answered >= round_]
+            if round_ in leading.sent_at and self._is_quorum(peers):
+                starts.append(leading.sent_at[round_])
+        if starts:
+            leading.lease_from = max([*starts, leading.lease_from or starts[0]])
+
+    def _has_lease(self) -> bool:
+        self._extend_lease()
+        leading, timeout = self._leadership, self._core.election_ticks
+        if leading.lease_from is None or leading.transfer_asked:
+            return False
+        intervals, clock = leading.lease_from
+        return (
+            leading.intervals - intervals < timeout - MIN_LEASE_MARGIN_TICKS
+            and self._clock() - clock < timeout - MIN_LEASE_MARGIN_INTERVALS
+        )
+
+
+def _is_consent(message: Any) -> bool:
+    """Return whether a message grants a vote, acknowledges entries or confirms a heartbeat."""
+    if isinstance(message, HeartbeatReply):
+        return message.round > 0
+    return bool(getattr(message, "granted", False) or getattr(message, "success", False))
+
+
+def _named(message: Message) -> str:
+    return f"{type(message).__name__} of term {message.term} from member {message.source}"
