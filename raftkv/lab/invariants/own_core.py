@@ -9,7 +9,7 @@ choices that the contract leaves open, so they are not applied to a class that o
 # ruff: noqa: SLF001
 
 from collections.abc import Callable, Iterable
-from typing import Any, NamedTuple, ParamSpec
+from typing import Any, NamedTuple
 
 from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.invariants.rules import Rule, RuleViolated, Violation
@@ -36,8 +36,6 @@ from raftkv.raft.progress import ProgressState
 from raftkv.raft.reads import ReadRequest
 from raftkv.raft.ready import Ready
 from raftkv.raft.types import NO_NODE, Change, EntryKind, PeerEvent, Role
-
-P = ParamSpec("P")
 
 _STATEMENTS = {
     "stale_message_ignored": ("§3.3", "A message of an older term or an earlier round changes nothing."),
@@ -89,17 +87,6 @@ def audit(core: Consensus, clock: Clock | None = None) -> None:
     added = {name for one in classes[: classes.index(Raft)] for name in vars(one)}
     if not any(name == "__init__" or (hasattr(Raft, name) and not name.startswith("__")) for name in added):
         CoreAudit(core, clock)
-
-
-def audited(make: Callable[P, Consensus]) -> Callable[P, Consensus]:
-    """Return a core factory like ``make`` whose cores are audited."""
-
-    def make_audited(*args: P.args, **kwargs: P.kwargs) -> Consensus:
-        core = make(*args, **kwargs)
-        audit(core)
-        return core
-
-    return make_audited
 
 
 class _Before(NamedTuple):
@@ -240,8 +227,9 @@ class CoreAudit:
         match message:
             case RequestPreVote() if not self._learner_may_campaign(message, before):
                 return "pre_vote_is_passive", "it is only a poll"
-            case RequestVote(transfer=False) if message.term > before.term and self._has_leader(before):
-                return "live_leader_protected", "the leader was heard within the election timeout"
+            case RequestVote(transfer=False) if message.term > before.term:
+                if self._has_leader(before) or self._core._promised:  # a timer reset prolongs the promise
+                    return "live_leader_protected", "the leader was heard within the election timeout"
             case RequestVoteReply() if message.term == before.term and before.role is not Role.CANDIDATE:
                 return "stale_message_ignored", "that election is over"
             case PreVoteReply() if message.granted or message.term == before.term:

@@ -17,6 +17,7 @@ it safe to shrink a schedule by deleting lines.
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from raftkv.lab.invariants.own_core import audit
 from raftkv.lab.rafttest.cluster import CoreMaker, Impossible, parts_of
 from raftkv.lab.rafttest.schedules import Schedule
 from raftkv.lab.rafttest.script import link, member
@@ -78,6 +79,7 @@ class Playback(Schedule):
         self, node_id: int, entries: Sequence[Entry], hard_state: HardState, /, **options: Any
     ) -> Consensus:
         core = self._make(node_id, entries, hard_state, **{"snapshot": None, "lease_reads": False, **options})
+        audit(core)
         self._set_limits(core)
         return core
 

@@ -1,0 +1,123 @@
+"""The step checks: each fails a short script with a one-line bug, whether or not a client is harmed."""
+
+import pytest
+
+from raftkv.lab.sim import run
+from raftkv.lab.sim.run import run_scenario
+from raftkv.lab.sim.scenario import parse_scenario
+from raftkv.server.node.loop import ReadyLoop
+from raftkv.server.node.proposals import Waiters
+from raftkv.server.node.read_index import ReadBarrier
+from raftkv.server.node.snapshots.store import SnapshotStore
+from raftkv.server.node.tasks.lessor import Lessor
+from raftkv.server.service.kv import KvService
+from raftkv.server.service.watch import WatchStream
+from raftkv.server.state.dedup import Sessions
+from raftkv.server.state.machine import Machine
+from raftkv.server.state.watch.watchers import Watches
+from raftkv.server.storage.replay import Replay
+from raftkv.server.storage.wal import Wal
+from tests.lab.mutation import mutate
+
+
+def script(*lines, end=3):
+    return "\n".join(["# raftkv scenario 1", "nodes 3", *lines, f"heal at {end} with n1 n2 n3", ""])
+
+
+def puts(count, value="v"):
+    return [f"at 1 c1 via n1 put k1 {value}" for _ in range(count)]
+
+
+READS = script("network 10ms..10ms", "at 1 c1 via n2 get k1", "at 1.005 c2 via n2 get k1", end=1.5)
+WRITES = script(
+    "network 1ms..2ms duplicate 50%", *puts(3), *[f"at 1 c2 via n2 put k2 w{n}" for n in range(9)]
+)
+RESTART = script("option snapshot-count 5", *puts(12), "at 2 kill n2", "at 2.1 start n2")
+INSTALL = script("option snapshot-count 5", "at 0.9 kill n3", *puts(30), "at 2 start n3", end=4)
+SEGMENTS = script("option snapshot-count 10", *puts(45, "v*900"))
+WATCH = script(
+    "workload watch",
+    "at 1 c1 via n1 change w1=a",
+    "at 1.2 c2 via n2 watch w* first 1.5 progress",
+    "at 1.5 c1 via n1 change w1=b",
+    "at 1.6 c1 via n1 change w1=c",
+)
+GRANT = ("workload lease", "at 1 c1 via n1 grant 1 2")
+LEASE = script(*GRANT, "at 2 c1 via n2 keepalive 1", end=9)
+ELECTION = script(*GRANT, "at 2 transfer n3", "at 2.1 transfer n2", end=6)
+
+BUGS = [
+    ("read round", READS, KvService, "range", "not request.serializable", "request.serializable"),
+    (
+        "read round",
+        READS,
+        ReadBarrier,
+        "wait",
+        "self._queued.append",
+        "(self._in_flight or self._queued).append",
+    ),
+    ("read round", READS, ReadBarrier, "_send_round", "self._context += 1", "self._context = 1"),
+    (
+        "read state",
+        script("at 0.9 hung-disk n3 for 1", *puts(1), "at 1.2 c2 via n3 get k2", end=2),
+        ReadBarrier,
+        "release",
+        " and applied_index >= self._index",
+        "",
+    ),
+    ("apply order", WRITES, ReadyLoop, "_handle_ready", "+= ready.committed", "+= ready.committed * 2"),
+    ("apply once", WRITES, Sessions, "admit", "session.admit(sequence)", "session.admit(sequence) or True"),
+    (
+        "apply result",
+        WRITES,
+        Machine,
+        "_run",
+        "return self.store.put(request)",
+        "self.store.put(request); return self.store.put(request)",
+    ),
+    (
+        "apply response",
+        WRITES,
+        Waiters,
+        "resolve",
+        "(applied.response)",
+        "(applied.response and type(applied.response)())",
+    ),
+    ("restored state", RESTART, Sessions, "dump", "[(), *copied]", "[()]"),
+    ("restored state", INSTALL, Sessions, "dump", "[(), *copied]", "[()]"),
+    ("recovered log", RESTART, Replay, "apply", "= hard_state", "= hard_state._replace(commit=1)"),
+    ("needed file", SEGMENTS, Wal, "release", "s.last_index <= index", "s.last_index <= index + 99"),
+    ("needed file", RESTART, SnapshotStore, "prune", "*self.kept)}", "*self.kept[-1:])}"),
+    ("watch events", WATCH, Watches, "_deliver", "< watcher.next_revision", "<= watcher.next_revision"),
+    ("watch progress", WATCH, WatchStream, "_tick", "watches.delivered", "watches.delivered + 1"),
+    ("lease renewal", LEASE, Lessor, "keep_alive", "return granted", "return granted + 1"),
+    ("read round", LEASE, Lessor, "keep_alive", "await self._confirm_leadership()", "self._leader_term()"),
+    ("lease expiry", LEASE, Lessor, "_start", "now() + seconds", "now() + seconds - 1"),
+    ("lease expiry", ELECTION, Lessor, "_deadline", " + self._grace", ""),
+    ("lease overdue", LEASE, Lessor, "_start", "now() + seconds", "now() + seconds * 10"),
+]
+
+
+def safety_phase(text):
+    return run_scenario(parse_scenario(text), safety_only=True)
+
+
+@pytest.mark.parametrize("text", dict.fromkeys(bug[1] for bug in BUGS), ids=lambda text: str(len(text)))
+def test_correct_store_passes(text):
+    result = safety_phase(text)
+    assert result.passed, f"{result.check}: {result.detail}"
+
+
+@pytest.mark.parametrize("bug", BUGS, ids=lambda bug: f"{bug[0]}-{bug[3]}")
+def test_bug_fails_at_its_first_step(monkeypatch, bug):
+    check, text, *edit = bug
+    mutate(monkeypatch, *edit)
+    result = safety_phase(text)
+    assert result.check == check, result.detail
+    assert result.detail.startswith("n") and "(term " in result.detail
+
+
+def test_checks_do_not_change_a_run(monkeypatch):
+    digests = [safety_phase(text).digest for text in (INSTALL, WATCH, LEASE)]
+    monkeypatch.setattr(run, "StepChecks", lambda world: None)
+    assert [safety_phase(text).digest for text in (INSTALL, WATCH, LEASE)] == digests
