@@ -13,14 +13,17 @@ from raftkv.lab.sim.scenario import member_number
 from raftkv.lab.sim.world import World
 from raftkv.raft import Message
 from raftkv.raft.messages import (
+    AppendEntries,
     AppendEntriesReply,
     ForwardProposals,
+    HeartbeatReply,
     ReadIndex,
     RemovedNotice,
     RequestVote,
     RequestVoteReply,
     TimeoutNow,
 )
+from raftkv.server.node.transport import Introduction
 from raftkv.trace import (
     DiskStalled,
     Event,
@@ -41,6 +44,7 @@ MARKS: dict[str, str] = {
     "paused leader replaced": "a member became leader while the previous leader was paused",
     "former leader leads again": "a former leader whose log had been truncated became leader again without "
     "a restart",
+    "leader elected again": "a member became leader for the second time or more",
     "rivals in one term": "two members were candidates in the same term",
     "vote refused": "a member denied its vote to a candidate",
     "entries replaced": "a member's entries were overwritten by those of a later leader",
@@ -51,6 +55,9 @@ MARKS: dict[str, str] = {
     "snapshot installed": "a member replaced its state and log with the leader's snapshot",
     "snapshot installed while the leader changed": "the leader changed between the offer of a snapshot and "
     "its installation",
+    "snapshot replaced a conflicting log": "the replaced log ended in an entry that was never committed",
+    "snapshot replaced a longer log": "the replaced log reached beyond the snapshot",
+    "two snapshots in a row": "a member installed a snapshot and appended nothing before the next one",
     "snapshot given up": "writing or fetching a snapshot failed and was retried",
     "crash during an install": "a member stopped while it was fetching a snapshot",
     "fallback to an older snapshot": "the newest snapshot was corrupt, and the member used an older one",
@@ -69,6 +76,11 @@ MARKS: dict[str, str] = {
     "entries waited for disk space",
     "read index asked again": "a follower repeated a ReadIndex request to the leader",
     "proposal forwarded and repeated": "a follower forwarded the same proposal more than once",
+    "old message of an earlier term": "a held message arrived after its receiver had entered a later term",
+    "old message after a restart": "a held message arrived after its receiver had restarted",
+    "old reply to a new leadership": "a leader received a held reply from one of its earlier terms as leader",
+    "old entries behind a snapshot": "a held AppendEntries arrived after its entries had been compacted",
+    "old message from a removed member": "a held message arrived after its sender's removal was committed",
 }
 """The description of each coverage mark, by name. The names are keys in the ``--json`` output."""
 
@@ -82,6 +94,9 @@ class Coverage:
         self._candidates: dict[int, str] = {}
         self._has_led: dict[str, bool] = {}  # leaders since their start: was the log truncated since?
         self._offered: dict[str, int] = {}
+        self._ever_led: set[str] = set()
+        self._installed: dict[str, int] = {}  # the index of each member's last installed snapshot
+        self._log_ends: dict[str, tuple[int, int]] = {}  # last index and term at the latest offer
         self._led_by: dict[str, int] = {}
         self._asked: dict[int, None] = {}
         self._forwarded: dict[bytes, None] = {}
@@ -109,6 +124,7 @@ class Coverage:
         world.on_down.append(self.went_down)
         world.network.on_send.append(self._sent)
         world.network.on_arrival.append(self._arrived)
+        world.network.on_late_arrival.append(self._arrived_late)
 
     def went_down(self, member: Member) -> None:
         """Count the marks that apply when a member stops."""
@@ -160,6 +176,9 @@ class Coverage:
         if self._has_led.get(name):
             self._hit("former leader leads again")
         self._has_led[name] = False
+        if name in self._ever_led:
+            self._hit("leader elected again")
+        self._ever_led.add(name)
         for member in self._world.members.values():
             record = self._world.observer.ledger.members.get(member.number)
             if member.name == name or member.running is None or record is None or not record.leads:
@@ -201,12 +220,30 @@ class Coverage:
     def _snapshot_offered(self, name: str, event: Event) -> None:
         assert isinstance(event, SnapshotOffered), f"wrong handler for {event}"
         self._offered[name] = event.source
+        if (node := self._world.members[member_number(name)].node) is not None:
+            log = node.status().log
+            self._log_ends[name] = log.last_index, log.last_term
 
     def _snapshot_installed(self, name: str, event: Event) -> None:
+        assert isinstance(event, SnapshotInstalled), f"wrong handler for {event}"
         self._hit("snapshot installed")
+        self._replaced_log(name, event.snapshot_index)
         source = self._offered.pop(name, 0)
         if source and self._led_by.get(name, source) != source:
             self._hit("snapshot installed while the leader changed")
+
+    def _replaced_log(self, name: str, snapshot_index: int) -> None:
+        index, term = self._log_ends.pop(name, (0, 0))
+        committed = self._world.observer.ledger.committed
+        if index > snapshot_index:
+            self._hit("snapshot replaced a longer log")
+        if index > snapshot_index or any(
+            entry.term != term for entry in committed[max(0, index - 1) : index]
+        ):
+            self._hit("snapshot replaced a conflicting log")
+        if self._installed.get(name) == index:
+            self._hit("two snapshots in a row")
+        self._installed[name] = snapshot_index
 
     def _damaged(self, name: str, event: Event) -> None:
         assert isinstance(event, SnapshotDamaged), f"wrong handler for {event}"
@@ -225,6 +262,24 @@ class Coverage:
         known = self._world.observer.ledger.members[member.number].hard_state
         if member.node.wal.hard_state.term > known.term:
             self._hit("vote went ahead of entries on a full disk")
+
+    # ---------------------------------------------------------------- old messages
+
+    def _arrived_late(self, message: Message, addressee: Introduction) -> None:
+        if (node := self._world.members[message.target].node) is None:
+            return
+        status, leaders = node.status(), self._world.observer.ledger.leaders
+        if addressee != node.handshake.introduction:
+            self._hit("old message after a restart")
+        if message.source in self._world.removed():
+            self._hit("old message from a removed member")
+        if isinstance(message, AppendEntries) and message.prev_index < status.log.first_index - 1:
+            self._hit("old entries behind a snapshot")
+        if message.term < status.term:
+            self._hit("old message of an earlier term")
+            is_reply = isinstance(message, AppendEntriesReply | HeartbeatReply)
+            if is_reply and status.leader == message.target == leaders.get(message.term):
+                self._hit("old reply to a new leadership")
 
     # ---------------------------------------------------------------- requests
 

@@ -122,6 +122,8 @@ class SimDisk:
         self.name_changes: list[NameChange] = []
         self.locks: set[str] = set()
         self.delay: Callable[[str], float] = _no_delay
+        self.on_call: Callable[[str, str], None] = lambda action, path: None
+        """Called with the action and the path when a call begins to wait for its latency."""
         self._faults: list[tuple[str, str, StorageError]] = []
 
     # Fault injection and inspection
@@ -272,6 +274,7 @@ class SimDisk:
     async def step(self, action: str, path: str, *, waits: bool = True) -> None:
         """Wait for the call's latency, count the step, and raise any crash or error planned for it."""
         if waits:
+            self.on_call(action, path)
             await asyncio.sleep(self.delay(action))
         if not self.fenced:
             assert action in WRITE_CALLS + READ_CALLS

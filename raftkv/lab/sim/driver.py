@@ -2,8 +2,10 @@
 
 import asyncio
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from functools import partial
 from math import inf
+from random import Random
 
 from raftkv.errors import ChangeRefused, ConfigError, LeaderMoving, NotLeader, RaftKvError, StorageError
 from raftkv.lab.checkers.history import Outcome
@@ -13,6 +15,7 @@ from raftkv.lab.sim.fault_kinds import FaultKind
 from raftkv.lab.sim.leader_churn import LeaderChurn, links_between
 from raftkv.lab.sim.lost_data import LostData
 from raftkv.lab.sim.members import LOG, SNAPSHOTS, Member, peer_url
+from raftkv.lab.sim.message_faults import MESSAGE_FAULTS
 from raftkv.lab.sim.scenario import (
     SAFETY_END,
     Fault,
@@ -22,6 +25,7 @@ from raftkv.lab.sim.scenario import (
     parse_delay,
     parse_links,
 )
+from raftkv.lab.sim.triggers import WHEN, Triggers, effect_of, members_in, with_members
 from raftkv.lab.sim.world import World
 from raftkv.lab.workloads.outcomes import WrongAnswer
 from raftkv.lab.workloads.port import Client
@@ -54,8 +58,20 @@ CHANGE_SECONDS = 3.0
 RETRY_SECONDS = 0.05
 """Seconds between retries."""
 
-EXTENSIONS: dict[str, FaultKind] = {}
+ROLES = ("leader", "follower")
+"""Words that any fault accepts in place of a member: the current leader, and some other running voter."""
+
+KILL = "kill"
+"""In place of the outcome of a power loss: only the process ends."""
+
+EXTENSIONS: dict[str, FaultKind] = {
+    **MESSAGE_FAULTS,
+}
 """The faults that other modules implement, by their name in scenarios."""
+
+
+class NotAMemberYet(ConfigError):
+    """A fault names a member that has not been added."""
 
 
 class Driver:
@@ -81,12 +97,16 @@ class Driver:
         self.prepared: asyncio.Task[bool] | None = None
         self.serving: Callable[[], list[Member]] | None = None
         self._lost_data = LostData(world)
+        self._triggers = Triggers(self, self._inject_triggered)
+        self._random = Random(f"{world.scenario.seed}:roles")
         self._handlers: dict[str, Callable[[Fault], None]] = {
             "crash": self._crash,
             "kill": self._kill,
             "start": self._start,
-            "leader-crash": self._leader_crash,
-            "leader-cut": self._leader_cut,
+            "restart": self._restart,
+            "isolate": self._isolate,
+            "leader-crash": partial(self._at_leader, self._restart),
+            "leader-cut": partial(self._at_leader, self._isolate),
             "leader-freeze": self._leader_freeze,
             "coups": self._leader_churn,
             "pause": self._pause,
@@ -108,6 +128,7 @@ class Driver:
             "add": self._add,
             "promote": self._promote,
             "remove": self._remove,
+            WHEN: self._triggers.arm,
             **{name: partial(kind.inject, self) for name, kind in EXTENSIONS.items()},
         }
 
@@ -119,12 +140,21 @@ class Driver:
     def check(self, faults: tuple[Fault, ...]) -> None:
         """Raise ConfigError if a fault's kind is unknown."""
         for fault in faults:
-            if fault.kind not in self._handlers:
-                cause = f"unknown fault {fault.kind!r}; use one of {', '.join(self._handlers)}"
+            try:
+                kind = effect_of(fault).kind if fault.words else fault.kind
+            except ConfigError as error:
+                raise self._world.scenario.error_at(fault, str(error)) from None
+            if kind not in self._handlers:
+                cause = f"unknown fault {kind!r}; use one of {', '.join(self._handlers)}"
                 raise self._world.scenario.error_at(fault, cause)
 
     def inject(self, fault: Fault) -> None:
-        """Inject a fault now."""
+        """Inject a fault now. One that names a role does nothing while no member has that role."""
+        for role in ROLES:
+            if fault.kind != WHEN and role in members_in(fault):
+                if (member := self._leader() if role == "leader" else self._follower()) is None:
+                    return
+                fault = with_members(fault, {role: member.name})
         self._world.note(f"{fault.kind} {fault.words} {fault.seconds}")
         if kind := self._world.scenario.partitions.get(fault, fault.kind):
             self._world.marks[f"fault {kind}"] += 1
@@ -132,6 +162,11 @@ class Driver:
         self._handlers[fault.kind](fault)
         for listener in self._world.on_fault:
             listener(fault)
+
+    def _inject_triggered(self, fault: Fault) -> None:
+        """Inject a trigger's fault. The event may come before the member that it names has been added."""
+        with suppress(NotAMemberYet):
+            self.inject(fault)
 
     def schedule_end(self, fault: Fault, end: Callable[[], None]) -> None:
         """Count the fault as active, and call ``end`` after its duration, if it has one."""
@@ -179,7 +214,8 @@ class Driver:
         """Return the member that a fault's first argument names. Raises ConfigError."""
         number = member_number(fault.words[0])
         if number not in self._world.members:
-            raise self._world.scenario.error_at(fault, f"{fault.words[0]} is not a member yet")
+            error = self._world.scenario.error_at(fault, f"{fault.words[0]} is not a member yet")
+            raise NotAMemberYet(str(error))
         return self._world.members[number]
 
     # ---------------------------------------------------------------- processes
@@ -218,21 +254,31 @@ class Driver:
         terms = [(m.node.term, m.number) for m in self._world.members.values() if m.node and is_leader(m)]
         return self._world.members[max(terms)[1]] if terms else None
 
-    def _leader_crash(self, fault: Fault) -> None:
-        """Cut the leader's power, and restart it when the fault ends."""
-        if (member := self._leader()) is not None:
-            self._world.crash(member, fault.words[0])
+    def _follower(self) -> Member | None:
+        """Return a random running voter that is not the leader, if there is one."""
+        leader, voters = self._leader(), self._world.voters()
+        found = [m for m in self._world.members.values() if m.node and m is not leader and m.number in voters]
+        return self._random.choice(found) if found else None
+
+    def _at_leader(self, handler: Callable[[Fault], None], fault: Fault) -> None:
+        if (leader := self._leader()) is not None:
+            handler(fault._replace(words=(leader.name, *fault.words)))
+
+    def _restart(self, fault: Fault) -> None:
+        """Crash a running member, and start it again when the fault ends."""
+        member = self.member_of(fault)
+        if member.running is not None:
+            self._world.crash(member, "" if fault.words[1] == KILL else fault.words[1])
             self.schedule_end(fault, lambda: self._world.start(member))
 
-    def _leader_cut(self, fault: Fault) -> None:
-        """Cut the leader's outgoing links (``out``), its incoming links (``in``) or ``both``.
+    def _isolate(self, fault: Fault) -> None:
+        """Cut a member's outgoing links (``out``), its incoming links (``in``) or ``both``.
 
         ``one`` disconnects it from a single voter, as in the *chained* scenario of the Omni-Paxos paper.
         """
-        if (member := self._leader()) is None:
-            return
+        member = self.member_of(fault)
         others = [other for other in self._world.members if other != member.number]
-        far, direction = others, fault.words[0]
+        far, direction = others, fault.words[1]
         if direction == "one":
             voters = [other for other in others if other in self._world.voters()]
             far, direction = self._world.random.sample(voters, min(1, len(voters))), "both"
@@ -307,13 +353,11 @@ class Driver:
         self.schedule_end(fault, fast)
 
     def _hung_disk(self, fault: Fault) -> None:
-        """Block every fsync of a member, or of the leader, until the fault or the safety phase ends."""
-        member = self._leader() if fault.words[0] == "leader" else self.member_of(fault)
-        if member is not None:
-            heal = self._world.scenario.heal
-            end = self._world.loop.now + fault.seconds if fault.seconds else inf
-            member.hung_until = min(end, SAFETY_END if heal is None else heal.at)
-            self.schedule_end(fault, lambda: None)
+        """Block every fsync of a member until the fault or the safety phase ends."""
+        heal = self._world.scenario.heal
+        end = self._world.loop.now + fault.seconds if fault.seconds else inf
+        self.member_of(fault).hung_until = min(end, SAFETY_END if heal is None else heal.at)
+        self.schedule_end(fault, lambda: None)
 
     def _wipe(self, fault: Fault) -> None:
         member = self.member_of(fault)
@@ -416,11 +460,8 @@ class Driver:
         self._change(ChangeKind.PROMOTE, member_number(fault.words[0]))
 
     def _remove(self, fault: Fault) -> None:
-        """Remove a member or the leader, unless the remaining voters would lack an intact majority."""
-        if fault.words[0] != "leader":
-            self._change(ChangeKind.REMOVE, member_number(fault.words[0]))
-        elif (leader := self._leader()) is not None:
-            self._change(ChangeKind.REMOVE, leader.number)
+        """Remove a member, unless the remaining voters would lack an intact majority."""
+        self._change(ChangeKind.REMOVE, member_number(fault.words[0]))
 
     def _survives(self, further: Iterable[tuple[int, ...]], without: int = 0) -> bool:
         """Return whether intact members form a majority of every current and ``further`` voter set.

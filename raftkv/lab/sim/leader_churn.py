@@ -97,6 +97,6 @@ def links_between(group: Sequence[int], others: Sequence[int], direction: str) -
     inward = [(other, one) for one in group for other in others]
     links = {"out": outward, "in": inward, "both": outward + inward}
     if direction not in links:
-        choices = f"{', '.join(links)} or, for leader-cut, one"
+        choices = f"{', '.join(links)} or, for isolate and leader-cut, one"
         raise ConfigError(f"unknown direction {direction!r}; use {choices}")
     return links[direction]

@@ -3,22 +3,28 @@
 Messages are encoded with the real codec. A link preserves their order, like a TCP stream, unless reordering
 is enabled. A message on a cut link or to a stopped member is lost, and the sender is notified once per
 outage, as by a broken connection. Each link starts with the nodes' real handshake, which is repeated when
-either end restarts.
+either end restarts. Messages can also be held back and delivered much later; see ``held_messages.py``.
 """
 
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from random import Random
+from typing import TypeVar
 
-from raftkv.errors import PeerUnavailable, SnapshotGone
+from raftkv.errors import PeerUnavailable, RaftKvError, SnapshotGone
+from raftkv.lab.sim.held_messages import CHUNK, MESSAGE_KINDS, RPC, HeldMessages
 from raftkv.lab.sim.loop import SimLoop
 from raftkv.lab.sim.tracer import NO_TRACER, Link, Tracer
 from raftkv.raft import Message, PeerEvent
 from raftkv.server.node.transport import Connection, Introduction, Receiver, SnapshotChunk
 from raftkv.server.peer.codec import decode_message, encode_message
 from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
+
+T = TypeVar("T")
 
 Serve = Callable[[int, int, int, int], Awaitable[SnapshotChunk | None]]
 """Reads a snapshot chunk from a member, given member, index, term and offset. Raises PeerUnavailable."""
@@ -31,6 +37,9 @@ REPLY_WINDOW_SECONDS = 1.0
 
 RECONNECT_SECONDS = 0.05
 """Seconds from the restoration of a link until its stream is connected."""
+
+STALL_SECONDS = 5.0
+"""Seconds after which a call fails if its request or reply is held, as with the real transport."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +78,13 @@ class SimNetwork:
         self.on_send: list[Callable[[Message], None]] = []
         self.on_arrival: list[Callable[[Message], None]] = []
         self.on_cut: list[Callable[[Link], None]] = []
+        self.on_late_arrival: list[Callable[[Message, Introduction], None]] = []
+        """Called before a released message arrives, with the process of its target that it was sent to."""
+        self.on_request: list[Callable[[Link, str], None]] = []
+        """Called when an RPC or a chunk request is sent, with its kind."""
+        self.on_attach: list[Callable[[int], None]] = []
+        self.held = HeldMessages()
+        self._late_requests: list[asyncio.Task[None]] = []  # the loop keeps only weak references
         self._loop = loop
         self._random = random
         self._on_frame = on_frame
@@ -89,6 +105,8 @@ class SimNetwork:
         self._receivers[member] = receiver
         self._introductions[member] = receiver.handshake.introduction
         self._streams = {link: sender for link, sender in self._streams.items() if link[1] != member}
+        for listener in self.on_attach:
+            listener(member)
 
     def detach(self, member: int) -> None:
         """Disconnect a stopped member. Peers that can reach its host soon get "connection refused"."""
@@ -113,6 +131,8 @@ class SimNetwork:
             listener(message)
         if message.target not in self._peers.get(source, ()) and not self._may_answer(link):
             self.counts["to no peer"] += 1
+            return
+        if (self.held.holding or self.held.copying) and self._hold(link, message):
             return
         if self.is_cut(link) or message.target not in self._receivers:
             self._tracer.lost(self._loop.now, self._tracer.sent(self._loop.now, message), "unreachable")
@@ -148,9 +168,7 @@ class SimNetwork:
 
     async def fetch(self, link: Link, index: int, term: int, offset: int) -> SnapshotChunk:
         """Fetch a snapshot chunk from the link's target; see ``Transport.fetch_snapshot``."""
-        await self._request_passes(link)
-        chunk = await self.serve(link[1], index, term, offset)
-        await self._answer_passes(link)
+        chunk = await self._exchange(link, CHUNK, partial(self.serve, link[1], index, term, offset))
         if chunk is None:
             self._notify_later(link[::-1], PeerEvent.SNAPSHOT_FAILED, 0.0)
             raise SnapshotGone(f"{link[1]} has no snapshot {index}-{term} at {offset}")
@@ -159,11 +177,13 @@ class SimNetwork:
 
     async def call(self, link: Link, question: bytes) -> bytes:
         """Send a peer RPC to the link's target and return the response."""
-        await self._request_passes(link)
-        self._on_frame(*link, question)
-        self.counts["questions"] += 1
-        answer = await self.answer(link[1], question)
-        await self._answer_passes(link)
+
+        def serve() -> Awaitable[bytes]:
+            self._on_frame(*link, question)
+            self.counts["questions"] += 1
+            return self.answer(link[1], question)
+
+        answer = await self._exchange(link, RPC, serve)
         self._on_frame(*link[::-1], answer)
         return answer
 
@@ -171,6 +191,23 @@ class SimNetwork:
         """Describe the link's connection, or return None if it is down. Its age is not modelled."""
         is_up = not self.is_cut(link) and link not in self._down and link[1] in self._receivers
         return Connection(since=0.0, level=SUPPORTED_LEVEL) if is_up and link in self._streams else None
+
+    async def _exchange(self, link: Link, kind: str, serve: Callable[[], Awaitable[T]]) -> T:
+        """Carry a request to the link's target, which runs ``serve``, and carry the reply back."""
+        for listener in self.on_request:
+            listener(link, kind)
+        await self._request_passes(link)
+        late: asyncio.Future[T]
+        if self.held.holds(link, kind):
+            late = self._loop.create_future()
+            reply = await self._await_release(link, kind, partial(self._serve_late, serve, late), late)
+        else:
+            reply = await serve()
+        if self.held.holds(link[::-1], f"{kind}-reply"):
+            late = self._loop.create_future()
+            await self._await_release(link[::-1], f"{kind}-reply", partial(_resolve, late, reply), late)
+        await self._answer_passes(link)
+        return reply
 
     async def _request_passes(self, link: Link) -> None:
         await asyncio.sleep(self.conditions.longest)
@@ -213,7 +250,8 @@ class SimNetwork:
                 self._link_restored(link)
 
     def restore_all(self) -> None:
-        """Undo all cuts except the permanent ones."""
+        """Undo all cuts except the permanent ones, and discard all held messages."""
+        self.held.clear()
         links, self._cut = list(self._cut), {}
         for link in links:
             self._link_restored(link)
@@ -222,6 +260,55 @@ class SimNetwork:
         if not self.is_cut(link):
             self._tracer.link_restored(self._loop.now, link)
             self._connect(link)
+
+    # ---------------------------------------------------------------- held messages
+
+    def _hold(self, link: Link, message: Message) -> bool:
+        """Keep a message if it is selected. Return whether it is held back, and not just copied."""
+        kind = MESSAGE_KINDS[type(message)]
+        if link[1] not in self._receivers:
+            return False
+        is_held = self.held.holds(link, kind)
+        if is_held or self.held.copies(link, kind):
+            ends = self._introductions[link[0]], self._introductions[link[1]]
+            self.held.keep(link, kind, message.term, partial(self._arrive_late, message, *ends))
+        if is_held:
+            self.counts["held"] += 1
+            self._tracer.lost(self._loop.now, self._tracer.sent(self._loop.now, message), "held")
+        return is_held
+
+    def _arrive_late(self, message: Message, sender: Introduction, addressee: Introduction) -> None:
+        link = (message.source, message.target)
+        current = self._introductions[link[1]]
+        if link[1] not in self._receivers or current.storage_id != addressee.storage_id:
+            return  # the sender's handshake would not have accepted a wiped member
+        if self._open_stream(link, sender):
+            self.counts["released"] += 1
+            self._last_arrival[link] = max(self._loop.now, self._last_arrival.get(link, 0.0))
+            for listener in self.on_late_arrival:
+                listener(message, addressee)
+            self._deliver(link, encode_message(message), self._tracer.sent(self._loop.now, message))
+
+    async def _await_release(
+        self, link: Link, kind: str, deliver: Callable[[], None], reply: "asyncio.Future[T]"
+    ) -> T:
+        self.counts["held"] += 1
+        self.held.keep(link, kind, 0, deliver)
+        try:
+            async with asyncio.timeout(STALL_SECONDS):
+                return await reply
+        except TimeoutError:
+            raise PeerUnavailable(f"no progress from {link[0]} to {link[1]} for {STALL_SECONDS} s") from None
+
+    def _serve_late(self, serve: Callable[[], Awaitable[T]], reply: "asyncio.Future[T]") -> None:
+        """Execute a released request, even if its sender has given up or crashed."""
+
+        async def run() -> None:
+            with suppress(RaftKvError):  # the sender times out
+                _resolve(reply, await serve())
+
+        self.counts["released"] += 1
+        self._late_requests.append(self._loop.create_task(run()))
 
     # ---------------------------------------------------------------- delivery
 
@@ -265,13 +352,16 @@ class SimNetwork:
         if not self._open_stream(link, sender):
             self._tracer.lost(self._loop.now, number, "handshake failed")
             return
+        self._deliver(link, frame, number)
+
+    def _deliver(self, link: Link, frame: bytes, number: int) -> None:
         self._tracer.arrived(self._loop.now, number)
         self.counts["arrived"] += 1
         self._on_frame(*link, frame)
         message = decode_message(frame)
         for listener in self.on_arrival:
             listener(message)
-        receiver.receive(message)
+        self._receivers[link[1]].receive(message)
 
     def _lose(self, link: Link) -> None:
         """Drop a message, and notify its sender once per outage."""
@@ -301,6 +391,11 @@ class SimNetwork:
         source, peer = link
         if (receiver := self._receivers.get(source)) is not None and peer in self._peers.get(source, ()):
             receiver.peer_event(peer, event)
+
+
+def _resolve(future: "asyncio.Future[T]", value: T) -> None:
+    if not future.done():
+        future.set_result(value)
 
 
 async def _nobody_serves(member: int, index: int, term: int, offset: int) -> SnapshotChunk | None:

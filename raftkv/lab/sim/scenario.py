@@ -12,6 +12,7 @@
     at 3.2 crash n1 sectors
     at 4.1 start n1
     at 5 cut n1>n2 n2>n1 for 2.5
+    at 5 when elected isolate it out for 1
     at 5.25 c1 via n2 put k1 v17
     at 5.5 c2 via n1 get k1
     heal at 24 with n1 n2 others deaf
@@ -331,9 +332,9 @@ def parse_conditions(words: Sequence[str]) -> Conditions:
     for word in left:
         match word:
             case "loss":
-                network = replace(network, loss=_parse_percent(next(left, "")))
+                network = replace(network, loss=parse_percent(next(left, "")))
             case "duplicate":
-                network = replace(network, duplication=_parse_percent(next(left, "")))
+                network = replace(network, duplication=parse_percent(next(left, "")))
             case "reorder":
                 network = replace(network, reordering=True)
             case _:
@@ -356,7 +357,8 @@ def parse_delay(text: str) -> float:
     return _rounded(seconds)
 
 
-def _parse_percent(text: str) -> float:
+def parse_percent(text: str) -> float:
+    """Parse ``2%`` as 0.02. Raises ConfigError."""
     try:
         percent = float(text[:-1]) if text.endswith("%") else math.nan
     except ValueError:

@@ -9,7 +9,7 @@ from random import Random
 
 from raftkv.errors import ConfigError
 from raftkv.lab.sim import damage
-from raftkv.lab.sim.driver import EXTENSIONS
+from raftkv.lab.sim.driver import EXTENSIONS, KILL, ROLES
 from raftkv.lab.sim.fault_kinds import MEMBER, Argument, one_of
 from raftkv.lab.sim.members import SIZES
 from raftkv.lab.sim.scenario import (
@@ -22,6 +22,7 @@ from raftkv.lab.sim.scenario import (
     parse_scenario,
     parse_seconds,
 )
+from raftkv.lab.sim.triggers import effect_of, with_members
 from raftkv.lab.sim.world import OPTIONS, OUTCOMES
 from raftkv.lab.workloads import make
 from raftkv.text import TextError, decode
@@ -48,7 +49,7 @@ def _factor(word: str) -> None:
         raise ConfigError(f"{word!r} is not a factor such as 1.5")
 
 
-_MEMBER_OR_LEADER: Argument = ("MEMBER|leader", lambda word: word == "leader" or member_number(word))
+_DIRECTION = one_of(("out", "in", "both", "one"))
 _FILE = one_of(("wal", "snapshot"))
 _ARGUMENTS: dict[str, Sequence[Argument]] = {
     **dict.fromkeys(("kill", "start", "pause", "full-disk", "disk-error"), (MEMBER,)),
@@ -56,14 +57,16 @@ _ARGUMENTS: dict[str, Sequence[Argument]] = {
     **dict.fromkeys(("slow-disk", "drift"), (MEMBER, ("FACTOR", _factor))),
     "crash": (MEMBER, one_of(OUTCOMES)),
     "leader-crash": (one_of(OUTCOMES),),
-    "leader-cut": (one_of(("out", "in", "both", "one")),),
+    "restart": (MEMBER, one_of([*OUTCOMES, KILL])),
+    "isolate": (MEMBER, _DIRECTION),
+    "leader-cut": (_DIRECTION,),
     "coups": (one_of(("out", "in", "both")), ("DURATION", parse_delay)),
     "weather": (("1ms..30ms", str),),
     "rot": (MEMBER, _FILE),
     "damage": (MEMBER, _FILE, one_of(damage.DAMAGE_KINDS)),
     "jump": (MEMBER, ("DURATION", parse_seconds)),
     **dict.fromkeys(("wipe", "copy-disk", "rollback"), (MEMBER,)),
-    **dict.fromkeys(("remove", "hung-disk"), (_MEMBER_OR_LEADER,)),
+    **dict.fromkeys(("remove", "hung-disk"), (MEMBER,)),
     **{name: kind.arguments for name, kind in EXTENSIONS.items()},
 }
 """The required arguments of each kind of fault."""
@@ -86,7 +89,7 @@ def read_scenario(path: Path) -> Scenario:
         make(scenario.workload, clients=1, random=Random(0))
     for fault in scenario.faults:
         with _at(scenario, fault):
-            _check_fault(fault)
+            _check_fault(with_members(effect_of(fault), dict.fromkeys(ROLES, "n1")))
     with _at(scenario, "heal"):
         for name in scenario.heal.core if scenario.heal else ():
             member_number(name)

@@ -120,6 +120,7 @@ class World:
         self.on_down: list[Callable[[Member], None]] = []
         self.on_fault: list[Callable[[Fault], None]] = []
         self.on_request: list[Callable[[Member, Any, asyncio.Task[Any]], None]] = []
+        self.on_disk_call: list[Callable[[Member, str, str], None]] = []
         self._digest = blake2b(digest_size=16)
         self.random = Random(f"{scenario.seed}:world")
         self._disk_random = Random(f"{scenario.seed}:disks")
@@ -242,6 +243,12 @@ class World:
     def _set_disk(self, member: Member) -> None:
         disk, random, speed = member.disk, self._disk_random, self.scenario.disk
         span = speed.longest - speed.shortest
+
+        def on_call(action: str, path: str) -> None:
+            for listener in self.on_disk_call:
+                listener(member, action, path)
+
+        disk.on_call = on_call
 
         def delay(action: str) -> float:
             if action in ("sync", "sync directory"):

@@ -24,6 +24,7 @@ from raftkv.lab.sim.search.core_tier import run_batch
 from raftkv.lab.sim.search.generate import generate_scenario
 from raftkv.lab.sim.search.partitions import PARTITIONS
 from raftkv.lab.sim.search.tiers import DEFAULT, Plan, Tier, plan_of
+from raftkv.lab.sim.triggers import effect_of
 from raftkv.lab.sim.world import describe_error
 from raftkv.raft import Part
 
@@ -40,6 +41,9 @@ FAULTS = (
     "coups",
     "crash",
     "leader-crash",
+    "restart",
+    "isolate",
+    "when",
     "kill",
     "pause",
     "leader-freeze",
@@ -136,7 +140,9 @@ class Job(NamedTuple):
 
 def _without(scenario: Scenario, missing: frozenset[Part]) -> Scenario:
     """Return the scenario without anything that needs one of the ``missing`` parts."""
-    faults = tuple(fault for fault in scenario.faults if REQUIRED_PART.get(fault.kind) not in missing)
+    faults = tuple(
+        fault for fault in scenario.faults if REQUIRED_PART.get(effect_of(fault).kind) not in missing
+    )
     never = {"snapshot-count": NEVER} if Part.SNAPSHOTS in missing else {}
     heal = scenario.heal._replace(others=OFF) if scenario.heal and missing & PARTIAL_LINKS else scenario.heal
     return replace(scenario, faults=faults, heal=heal, options={**scenario.options, **never})

@@ -9,6 +9,7 @@ from random import Random
 
 from raftkv.lab.sim.damage import DAMAGE_KINDS
 from raftkv.lab.sim.scenario import SAFETY_END, Fault
+from raftkv.lab.sim.search.event_patterns import EVENT_PATTERNS
 from raftkv.lab.sim.search.partitions import KINDS, PARTITIONS
 
 WARM_UP_SECONDS = 2.0
@@ -25,7 +26,9 @@ DISK_KINDS = {"wipe": 0.15, "rollback": 0.3, "hung disk": 0.25}
 Pattern = Callable[[Random, int], Iterable[Fault]]
 """Generates all faults of one kind for a run, given its own random stream and the number of members."""
 
-PATTERNS: dict[str, Pattern] = {}
+PATTERNS: dict[str, Pattern] = {
+    **EVENT_PATTERNS,
+}
 """The kinds that other modules generate, by their name in a profile."""
 
 

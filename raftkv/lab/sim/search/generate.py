@@ -18,6 +18,7 @@ from random import Random
 from raftkv.errors import ConfigError
 from raftkv.lab.sim.network import Conditions
 from raftkv.lab.sim.scenario import OFF, SAFETY_END, DiskSpeed, Heal, Operation, Scenario
+from raftkv.lab.sim.search.event_patterns import EVENT_KINDS
 from raftkv.lab.sim.search.faults import DISK_KINDS, WARM_UP_SECONDS, generate_faults
 from raftkv.lab.workloads import NAMES, make
 from raftkv.lab.workloads.kv import SIZES, STYLES, KvWorkload, key_names
@@ -100,6 +101,7 @@ DEFAULT_KINDS = {
     "members": 0.3,
     "snapshot": 0.4,
     "lag": 0.3,
+    **EVENT_KINDS,
     **DISK_KINDS,
 }
 

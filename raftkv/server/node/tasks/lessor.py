@@ -217,7 +217,11 @@ class Lessor:
         granted = self._leases.granted(lease)
         if granted is None:
             return -1, 0
-        return max(0, ceil(self._deadline(lease) - self._clock.now()) - 1), granted
+        return max(0, ceil(self.seconds_left(lease)) - 1), granted
+
+    def seconds_left(self, lease: int) -> float:
+        """Return the time until an existing lease expires, without confirming that this node still leads."""
+        return self._deadline(lease) - self._clock.now()
 
     async def by_deadline(self) -> list[int]:
         """Return the ids of all leases. On the leader they are sorted by deadline, in slices."""

@@ -1,0 +1,270 @@
+"""Generates faults that aim at states: triggers, old messages, and sequences that reach rare states.
+
+Each pattern is one kind of fault in a profile. Most repeat an *episode* of a few scenario lines
+throughout the run. The lines are independent faults, so shrinking can drop any of them.
+"""
+
+from collections.abc import Callable, Iterator
+from random import Random
+
+from raftkv.lab.sim.held_messages import KINDS
+from raftkv.lab.sim.scenario import SAFETY_END, Fault
+from raftkv.lab.sim.trigger_events import EVENTS
+from raftkv.lab.sim.triggers import WHEN
+
+FIRST_SECONDS = 1.5
+"""The time of the earliest episode, by which a leader has usually been elected."""
+
+SNAPSHOT_INSTALLS = "snapshot installs"
+"""The kind whose seeds retain almost no log after a snapshot, so that a short lag requires an install."""
+
+_CRASHES = ("nothing", "nothing", "all", "prefix", "torn", "sectors", "kill")
+
+_FREQUENT_EVENTS = (
+    *("appending", "acknowledged", "forwarding", "reading", "read-confirmed", "calling"),
+    *("writing", "syncing", "snapshotting", "fetching"),
+)
+"""Events that come in bursts. A trigger picks one of them instead of firing on several in a row."""
+
+_MISLEADING = (
+    ("vote-reply pre-vote-reply", "campaigning", "*>it"),
+    ("append-reply heartbeat-reply", "elected", "*>it"),
+    ("proposal read-index rpc", "elected", "*>it"),
+    ("read-index-reply rpc-reply", "reading", "*>it"),
+    ("read-index-reply append heartbeat", "started", "*>it"),
+    ("append-reply vote-reply proposal read-index", "started", "it>*"),
+    ("append heartbeat snapshot-offer chunk-reply", "installed", "*>it"),
+    ("append snapshot-offer", "compacted", "*>it"),
+    ("append heartbeat", "truncated", "*>it"),
+    ("append-reply chunk", "compacted", "*>it"),
+    ("timeout-now vote pre-vote append snapshot-offer", "following", "*>it"),
+    ("vote pre-vote", "started", "*>it"),
+    ("", "change-committed", "*>*"),
+)
+"""Kinds of message, an event after which an old one could do harm, and the links on which to release it."""
+
+
+def _fault(at: float, line: str, seconds: float = 0.0) -> Fault:
+    kind, *words = line.split()
+    return Fault(round(at, 3), kind, tuple(words), round(seconds, 3))
+
+
+def _when(at: float, event: str, line: str, seconds: float = 0.0, **options: float | str) -> Fault:
+    """Return a trigger. Options that have their default value are left out."""
+    words = [
+        f"{name} {round(value, 4) if isinstance(value, float) else value}"
+        for name, value in options.items()
+        if value and (name, value) != ("times", 1)
+    ]
+    return _fault(at, " ".join([WHEN, event, *words, line]), seconds)
+
+
+def _episodes(random: Random, *gaps: float) -> Iterator[float]:
+    """Yield the start times of episodes, about one of ``gaps`` seconds apart."""
+    gap = random.choice(gaps)
+    at = FIRST_SECONDS + random.uniform(0, gap)
+    while at < SAFETY_END - 1:
+        yield at
+        at += gap * random.uniform(0.6, 1.4)
+
+
+def _soon(random: Random) -> float:
+    """Return a delay that is often 0, and otherwise lasts from part of a disk call to a few round trips."""
+    return random.choice((0.0, 0.0, 0.002, 0.01, 0.05)) * random.random()
+
+
+def _new_election(random: Random, at: float) -> Fault:
+    """Return a fault that causes an election without the wait for a timeout."""
+    if random.random() < 0.5:
+        return _fault(at, "transfer follower")
+    return _fault(at, f"restart leader {random.choice(_CRASHES)}", random.uniform(0.05, 0.4))
+
+
+def _reaction(random: Random, event: str) -> tuple[str, float]:
+    """Return a fault to inject at an event, and its duration."""
+    member = random.choice(("it", "it", "it", "peer" if EVENTS[event].peer else "leader"))
+    short, long = random.uniform(0.01, 0.4), random.uniform(0.3, 2.5)
+    restart = f"restart {member} {random.choice(_CRASHES)}"
+    link = random.choice((f"{member}>*", f"*>{member}"))
+    return random.choice(
+        (
+            *((restart, short), (restart, short), (restart, long)),
+            (f"isolate {member} {random.choice(('in', 'out', 'both', 'both'))}", long),
+            (f"hold {link} {' '.join(random.sample(KINDS, len(KINDS) // 2))}", long),
+            (f"pause {member}", long),
+            (f"slow-disk {member} 100", long),
+            (f"full-disk {member}", long),
+            (f"snapshot {member}", 0.0),
+            (f"transfer {random.choice((member, 'follower'))}", 0.0),
+        )
+    )
+
+
+def _triggers(random: Random, _nodes: int) -> Iterator[Fault]:
+    """Combine a few events with arbitrary faults."""
+    events = random.sample(list(EVENTS), random.randint(2, 8))
+    for at in _episodes(random, 1.0, 2.0, 4.0):
+        event = random.choice(events)
+        is_frequent = event in _FREQUENT_EVENTS
+        skip, times = (random.randrange(8), 1) if is_frequent else (0, random.choice((1, 1, 2, 3)))
+        yield _when(at, event, *_reaction(random, event), skip=skip, times=times, after=_soon(random))
+
+
+def _interrupted_steps(random: Random, _nodes: int) -> Iterator[Fault]:
+    """Crash a member during the disk calls that follow an event, and sometimes again during its recovery."""
+    events = random.sample(("voted", "campaigning", "truncated", "offered", "installed", "compacted"), 3)
+    for at in _episodes(random, 1.5, 3.0):
+        event, crash = random.choice(events), f"restart it {random.choice(_CRASHES)}"
+        skip = random.randrange(10 if event in ("offered", "compacted") else 3)
+        down = random.uniform(0.005, 0.2)
+        yield _when(at, event, f"when writing on it within 1 skip {skip} {crash}", down)
+        if random.random() < 0.3:
+            yield _when(at, "stopped", f"when writing on it skip {random.randrange(4)} {crash}", down)
+
+
+def _old_messages(random: Random, nodes: int) -> Iterator[Fault]:
+    """Keep copies of all messages and hold some back, then release them when they are most misleading."""
+    yield _fault(0.0, "duplicate *>*", SAFETY_END)
+    aims = random.sample(_MISLEADING, random.randint(3, len(_MISLEADING)))
+    for kinds, event, link in aims:
+        release = f"release {link} {kinds} {random.choice((20, 50, 100))}%"
+        yield _when(random.uniform(FIRST_SECONDS, 8), event, release, times=20, after=_soon(random))
+    for at in _episodes(random, 2.0, 4.0):
+        member = random.choice(("leader", "follower", f"n{random.randint(1, nodes)}"))
+        link = random.choice((f"{member}>*", f"*>{member}"))
+        yield _fault(at, f"hold {link} {random.choice(aims)[0]}", random.uniform(0.05, 1.0))
+        yield _fault(at + random.uniform(0.1, 6), f"release {link} {random.choice((10, 30, 100))}%")
+
+
+def _late_replies(random: Random, nodes: int) -> Iterator[Fault]:
+    """Let a member hear only old replies when it asks again: as leader, as candidate or after a restart."""
+    for at in _episodes(random, 3.0, 5.0):
+        member, length = f"n{random.randint(1, nodes)}", random.uniform(0.2, 0.6)
+        event, kinds, back = random.choice(
+            (
+                ("elected", "append-reply heartbeat-reply", f"transfer {member}"),
+                ("campaigning", "vote-reply", f"transfer {member}"),
+                ("reading", "read-index-reply", ""),
+            )
+        )
+        end = at + 0.2 + length
+        if back:
+            yield _fault(at, back)
+            yield _fault(end + 0.5, back)
+            yield _fault(end + 1.0, back)
+        begin = at if event == "campaigning" else at + 0.2
+        yield _fault(begin, f"hold *>{member} {kinds}", end - begin)
+        if event == "elected":
+            yield _fault(end, f"restart {member} {random.choice(_CRASHES)}", 0.3)
+        elif event == "reading":
+            yield _fault(end, f"restart {member} kill", 0.05)
+        yield _when(end, event, f"isolate it {random.choice(('out', 'both'))}", 0.5, on=member, within=2.0)
+        yield _when(end, event, f"release *>it {kinds}", on=member, within=2.0, after=_soon(random))
+
+
+def _divergent_logs(random: Random, _nodes: int) -> Iterator[Fault]:
+    """Let leaders append entries that reach few or no followers, and replace those leaders quickly."""
+    for at in _episodes(random, 1.0, 1.5, 3.0):
+        times, lasts = random.choice((1, 1, 2, 3)), random.uniform(0.03, 0.25)
+        yield _new_election(random, at)
+        if random.random() < 0.2:
+            yield _when(at, "elected", "isolate it both", random.uniform(1, 2), within=2.0, times=times)
+            continue
+        # The followers still get heartbeats, so they notice the crash of their leader immediately.
+        hold = random.choice(("it>* append", "it>* append", "it>follower append", "*>it append-reply"))
+        yield _when(at, "campaigning", f"hold {hold}", lasts + 0.1, within=2.0, times=times)
+        crash, down = f"restart it {random.choice(('all', 'kill', 'prefix'))}", random.uniform(0.1, 0.6)
+        yield _when(at, "elected", crash, down, within=2.0, times=times, after=lasts)
+
+
+def _repeated_leaders(random: Random, nodes: int) -> Iterator[Fault]:
+    """Pass the leadership back and forth, so that members lead again with state left from the last time."""
+    for at in _episodes(random, 3.0, 6.0):
+        pair = random.sample(range(1, nodes + 1), min(2, nodes))
+        gap = random.choice((0.03, 0.1, 0.3))
+        for turn in range(random.randint(3, 8)):
+            yield _fault(at + turn * gap, f"transfer n{pair[turn % len(pair)]}")
+        if random.random() < 0.5:
+            yield _when(at, "reelected", *_reaction(random, "reelected"), within=3.0, after=_soon(random))
+
+
+def _snapshot_installs(random: Random, _nodes: int) -> Iterator[Fault]:
+    """Compact the leader's log while a follower or the previous leader is away, and disturb the install."""
+    for at in _episodes(random, 2.0, 3.0):
+        if random.random() < 0.4:  # the isolated leader keeps appending, so its log conflicts
+            away = random.uniform(1.5, 3.0)
+            yield _when(at, "appending", "isolate it both", away, within=1.0)
+            yield _when(at, "appending", "snapshot leader", within=1.0, after=away - 0.1)
+        else:
+            away = random.uniform(0.5, 1.2)
+            yield _fault(at, "isolate follower both", away)
+            yield _fault(at + away - 0.1, "snapshot leader")
+        yield from _disturbed_install(random, at + away - 0.1)
+
+
+def _disturbed_install(random: Random, at: float) -> Iterator[Fault]:
+    """Usually disturb the next installation of a snapshot."""
+    again = random.uniform(0.4, 1.0)
+    match random.randrange(5):
+        case 0 | 1:  # a second snapshot right after the first
+            yield _when(at, "installed", "isolate it both", again, within=2.0)
+            yield _when(at, "installed", "snapshot leader", within=2.0, after=again - 0.1)
+        case 2:  # the snapshot is out of date, or from a former leader, before it has arrived
+            meanwhile = random.choice(("snapshot peer", "transfer follower"))
+            yield _when(at, "offered", "hold peer>it chunk-reply", again, within=2.0)
+            yield _when(at, "offered", meanwhile, within=2.0, after=again / 2)
+            yield _when(at, "offered", "release peer>it chunk-reply", within=2.0, after=again + 0.01)
+        case 3:
+            event = random.choice(("offered", "fetching", "installed"))
+            yield _when(at, event, *_reaction(random, event), within=2.0, after=_soon(random))
+
+
+def _interrupted_changes(random: Random, nodes: int) -> Iterator[Fault]:
+    """Depose a leader whose membership change is uncommitted, and request another one from its successor."""
+    joiners = [f"n{number}" for number in range(nodes + 4, nodes + 7)]  # after those of the kind "members"
+    added: list[str] = []
+
+    def change() -> str:
+        if joiners and random.random() < 0.5:
+            added.append(joiners.pop(0))
+            return f"add {added[-1]} {random.choice(('voter', ''))}"
+        if added and random.random() < 0.6:
+            return f"{random.choice(('promote', 'remove'))} {random.choice(added)}"
+        return f"remove {random.choice(('follower', 'follower', 'leader'))}"
+
+    for at in _episodes(random, 3.0, 5.0):
+        if random.random() < 0.5:
+            yield _when(at, "change-appended", "isolate it both", random.uniform(1.2, 2.5), within=1.0)
+        else:
+            yield _fault(at, f"hold leader>{random.choice(('*', '*', 'follower'))} append", 0.3)
+            crash = f"restart it {random.choice(('all', 'kill'))}"
+            yield _when(at, "change-appended", crash, random.uniform(0.3, 0.8), within=0.2, after=0.1)
+        yield _fault(at + 0.001, change())
+        if random.random() < 0.3:
+            event = random.choice(("elected", "elected", "change-appended"))
+            yield _when(at, event, change(), within=3.0)
+
+
+EVENT_PATTERNS: dict[str, Callable[[Random, int], Iterator[Fault]]] = {
+    "triggers": _triggers,
+    "interrupted steps": _interrupted_steps,
+    "old messages": _old_messages,
+    "late replies": _late_replies,
+    "divergent logs": _divergent_logs,
+    "repeated leaders": _repeated_leaders,
+    SNAPSHOT_INSTALLS: _snapshot_installs,
+    "interrupted changes": _interrupted_changes,
+}
+"""The patterns by their name in a profile."""
+
+EVENT_KINDS = {
+    "triggers": 0.4,
+    "interrupted steps": 0.3,
+    "old messages": 0.5,
+    "late replies": 0.2,
+    "divergent logs": 0.35,
+    "repeated leaders": 0.25,
+    SNAPSHOT_INSTALLS: 0.4,
+    "interrupted changes": 0.25,
+}
+"""The probability that a seed of the default profile uses each pattern."""
