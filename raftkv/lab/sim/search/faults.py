@@ -23,6 +23,11 @@ BLACKOUT_SECONDS = 0.3
 DISK_KINDS = {"wipe": 0.15, "rollback": 0.3, "hung disk": 0.25}
 """Faults that happen at most a few times per run, and so are generated separately."""
 
+FOCUS_WEIGHTS = (15, 35, 50)
+"""Percent of seeds: without event patterns, with them and only ``FOCUSED_KINDS`` other kinds, with all."""
+
+FOCUSED_KINDS = 2
+
 Pattern = Callable[[Random, int], Iterable[Fault]]
 """Generates all faults of one kind for a run, given its own random stream and the number of members."""
 
@@ -40,6 +45,7 @@ def generate_faults(
     ``kinds`` are the kinds that the seed uses. Those in ``DISK_KINDS`` are chosen here, by their ``odds``.
     ``damage`` holds the choices for the number of rounds of unrestricted disk corruption.
     """
+    kinds = _focused(Random(f"{seed}:focus"), kinds)
     generator = FaultGenerator(Random(f"{seed}:faults"), nodes, kinds)
     faults = [*generator.draw(), *_generate_disk_faults(Random(f"{seed}:disk faults"), odds, nodes)]
     if damage:
@@ -48,6 +54,16 @@ def generate_faults(
         if kind in PATTERNS:
             faults += (one for one in PATTERNS[kind](Random(f"{seed}:{kind}"), nodes) if one.at < SAFETY_END)
     return tuple(sorted(faults, key=lambda fault: fault.at)), generator.partitions
+
+
+def _focused(random: Random, kinds: list[str]) -> list[str]:
+    """Thin out the kinds in some seeds: an episode reaches its state more often if little else goes wrong."""
+    aimed = [kind for kind in kinds if kind in EVENT_PATTERNS]
+    others = [kind for kind in kinds if kind not in EVENT_PATTERNS]
+    if not aimed or not others:
+        return kinds
+    few = random.sample(others, min(len(others), FOCUSED_KINDS))
+    return random.choices((others, aimed + few, kinds), FOCUS_WEIGHTS)[0]
 
 
 def _generate_disk_faults(random: Random, odds: Mapping[str, float], nodes: int) -> Iterator[Fault]:
