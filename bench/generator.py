@@ -40,7 +40,7 @@ def load(
     Raises BenchError if a request fails. Without ``strict``, refused requests are only left out of the count.
     """
     each, more = divmod(connections, len(urls))
-    before = _used()
+    before = children_cpu_seconds()
     with ExitStack() as stack:
         runs = [
             stack.enter_context(
@@ -56,7 +56,7 @@ def load(
     # Percentiles cannot be combined, so report those of the slowest process.
     p50, p99, worst = (max(result[name] for result in results) / 1000 for name in ("p50", "p99", "max"))
     answered = sum(result["requests"] for result in results) - refused
-    return Load(answered / took, p50, p99, worst, (_used() - before) / took)
+    return Load(answered / took, p50, p99, worst, (children_cpu_seconds() - before) / took)
 
 
 @contextmanager
@@ -84,7 +84,7 @@ def wrk_result(process: "subprocess.Popen[str]") -> dict[str, int]:
     return result
 
 
-def _used() -> float:
+def children_cpu_seconds() -> float:
     """Return the CPU seconds used by child processes that have exited."""
     children = resource.getrusage(resource.RUSAGE_CHILDREN)
     return children.ru_utime + children.ru_stime

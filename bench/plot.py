@@ -58,7 +58,7 @@ def draw_ratios(result: dict[str, Any], picture: Path) -> None:
     axes.set_yticks(range(len(rows)), [row["work"] for row in rows])
     axes.set_xscale("log", base=2)
     axes.xaxis.set_major_formatter(lambda value, _: f"{value:g}")
-    axes.set(xlabel="raftkv as a multiple of etcd 3.5.1 (JSON gateway), three members each")
+    axes.set(xlabel="raftkv as a multiple of etcd (JSON gateway), three members each")
     axes.grid(alpha=0.3)
     axes.legend()
     picture.parent.mkdir(parents=True, exist_ok=True)

@@ -1,11 +1,16 @@
 """Compares raftkv with etcd over gRPC, with the same calls from the same load generator.
 
-    .venv/bin/python bench/rpc.py [--rounds K] [--seconds S] [--json FILE] [--folder DIR]
+    .venv/bin/python bench/rpc.py [--rounds K] [--seconds S] [--only TEXT] [--goals] [--json FILE]
+                                  [--baseline DIR] [--folder DIR]
 
-Both clusters have three members and run side by side. Each workload goes to one leader and then the other for
-S seconds, in K rounds; the result is the median of the per-round ratios. The generator is h2load, with one
-connection per call in flight. "One connection" multiplexes all calls, as etcd's client does. h2load ignores
-the gRPC status, so the puts are counted in the store afterwards.
+Both clusters have three members and run side by side. Each workload goes to one cluster and then the other
+for S seconds, in K rounds; the result is the median of the per-round ratios. Calls go to the leader, or with
+"follower" to a follower. ``--baseline`` puts another checkout of raftkv in etcd's place.
+
+The generator is h2load, with one connection per call in flight. "One connection" multiplexes all calls, as
+etcd's client does. Each keepalive is a stream of its own. The table gives the generator's CPU use, and the
+CPU time of all three members per call, which depends less on other load than the rate does. h2load ignores
+the gRPC status, so the response bytes are checked, and the puts are counted in the store afterwards.
 
 Exit codes: 0 measured, even if a goal is missed; 1 the run is invalid; 2 h2load is missing.
 """
@@ -18,88 +23,113 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack
 from pathlib import Path
-from statistics import median, quantiles
+from statistics import median
 from typing import NamedTuple
 
-from systems import BenchError, Cluster, Member, System, running, unwind_on_signals
+from generator import children_cpu_seconds
+from systems import (
+    BenchError,
+    Cluster,
+    Member,
+    add_comparison_arguments,
+    is_selected,
+    side_by_side,
+    unwind_on_signals,
+    versions,
+)
 
 from raftkv.schema import protobuf
 from raftkv.schema.kv import PutRequest, RangeRequest
+from raftkv.schema.lease import LeaseKeepAliveRequest
 
-SYSTEMS: tuple[System, ...] = ("etcd", "raftkv")
 MEMBERS = 3
 KEY = b"key"
+LEASE = 7777
 MISSING = "the load generator h2load is missing; on Debian and Ubuntu: apt install nghttp2-client"
 HEADERS = ("content-type: application/grpc", "te: trailers")
-MESSAGES = {"Put": PutRequest(KEY, b"v" * 256), "Range": RangeRequest(KEY)}
+CALLS = {
+    "put": ("KV/Put", PutRequest(KEY, b"v" * 256)),
+    "range": ("KV/Range", RangeRequest(KEY)),
+    "keepalive": ("Lease/LeaseKeepAlive", LeaseKeepAliveRequest(LEASE)),
+}
+MIN_RESPONSE_BYTES = 27
+"""A response has a header with two 64-bit ids, and so at least this size. A failed call has no data."""
+
 _FINISHED = re.compile(r"finished in [^,]*, ([\d.]+) req/s")
 _REQUESTS = re.compile(r"requests: \d+ total, \d+ started, (\d+) done, (\d+) succeeded, (\d+) failed")
+_DATA = re.compile(r"\((\d+)\) data")
 
 
 class Workload(NamedTuple):
-    """One row: a KV method, calls in flight, connections, and the goal as a fraction of etcd's rate."""
+    """One row: a key of ``CALLS``, calls in flight, connections, and the goal as a ratio to etcd's rate."""
 
-    method: str
-    calls: int
+    call: str
+    in_flight: int
     connections: int
     goal: float = 0.0
+    at_follower: bool = False
 
     @property
     def name(self) -> str:
-        one = ", one connection" if self.connections < self.calls else ""
-        return f"{self.method.lower()}, {self.calls}{one}"
+        one = ", one connection" if self.connections < self.in_flight else ""
+        return f"{self.call}, {self.in_flight}{one}{', follower' if self.at_follower else ''}"
 
 
 WORKLOADS = (
-    Workload("Put", 1, 1),
-    Workload("Put", 64, 64, 0.25),
-    Workload("Put", 256, 256, 0.2),
-    Workload("Put", 64, 1),
-    Workload("Range", 64, 64, 0.12),
-    Workload("Range", 256, 256, 0.08),
-    Workload("Range", 64, 1),
+    Workload("put", 1, 1, 1.0),
+    Workload("put", 64, 64, 1.0),
+    Workload("put", 256, 256),
+    Workload("put", 64, 1, 1.0),
+    Workload("range", 64, 64, 0.8),
+    Workload("range", 256, 256),
+    Workload("range", 64, 1, 0.8),
+    Workload("keepalive", 64, 64),
+    Workload("keepalive", 64, 64, 1.0, at_follower=True),
 )
 
 
 class Load(NamedTuple):
-    """Calls per second, and the median latency in milliseconds."""
+    """Calls per second, median latency in ms, the members' CPU µs per call, and the generator's CPU use."""
 
     rate: float
     p50: float
+    cpu: float
+    generator: float
 
 
-def run_load(member: Member, work: Workload, seconds: int, directory: Path) -> Load:
-    """Load one method with h2load. Raises BenchError if calls fail."""
-    data = protobuf.encode(MESSAGES[work.method])
-    body, log = directory / "body", directory / "log"
+Loads = dict[str, list[Load]]
+"""A ``Load`` per round for each system, with raftkv last."""
+
+
+def h2load(member: Member, work: Workload, seconds: int, body: Path, log: Path) -> str:
+    """Run the generator and return its output."""
+    method, message = CALLS[work.call]
+    data = protobuf.encode(message)
     body.write_bytes(b"\0" + len(data).to_bytes(4) + data)
     log.unlink(missing_ok=True)
-    before = version_of(member)
-    output = subprocess.run(
-        [
-            *(
-                "h2load",
-                "-t1",
-                f"-c{work.connections}",
-                f"-m{work.calls // work.connections}",
-                f"-D{seconds}",
-            ),
-            *(word for header in HEADERS for word in ("-H", header)),
-            *("-d", str(body), f"--log-file={log}", f"{member.url}/etcdserverpb.KV/{work.method}"),
-        ],
-        capture_output=True,
-        text=True,
-        check=False,
-    ).stdout
-    rate, requests = _FINISHED.search(output), _REQUESTS.search(output)
-    if rate is None or requests is None or int(requests[3]):
+    command = ["h2load", "-t1", f"-c{work.connections}", f"-m{work.in_flight // work.connections}"]
+    command += [f"-D{seconds}", *(word for header in HEADERS for word in ("-H", header))]
+    command += ["-d", str(body), f"--log-file={log}", f"{member.url}/etcdserverpb.{method}"]
+    return subprocess.run(command, capture_output=True, text=True, check=False).stdout
+
+
+def run_load(cluster: Cluster, work: Workload, seconds: int, directory: Path) -> Load:
+    """Run one workload. Raises BenchError if calls fail."""
+    member, log = cluster.follower() if work.at_follower else cluster.leader(), directory / "log"
+    puts, members_before, generator_before = version_of(member), cluster.cpu_seconds(), children_cpu_seconds()
+    output = h2load(member, work, seconds, directory / "body", log)
+    members, generator = cluster.cpu_seconds() - members_before, children_cpu_seconds() - generator_before
+    rate, requests, data = _FINISHED.search(output), _REQUESTS.search(output), _DATA.search(output)
+    if rate is None or requests is None or data is None or int(requests[3]) or not int(requests[1]):
         raise BenchError(f"h2load failed:\n{output}")
-    if work.method == "Put" and version_of(member) - before < int(requests[2]):
-        raise BenchError(f"{requests[2]} puts were acknowledged, but fewer were applied")
+    done = int(requests[1])
+    if int(data[1]) < done * MIN_RESPONSE_BYTES:
+        raise BenchError(f"{work.name}: {done} responses have only {data[1]} bytes, so calls failed")
+    if work.call == "put" and version_of(member) - puts < done:
+        raise BenchError(f"{done} puts were acknowledged, but fewer were applied")
     latencies = [int(line.split("\t")[2]) / 1000 for line in log.read_text("ascii").splitlines()]
-    return Load(float(rate[1]), quantiles(latencies, n=2)[0])
+    return Load(float(rate[1]), median(latencies), 1e6 * members / done, generator / seconds)
 
 
 def version_of(member: Member) -> int:
@@ -108,41 +138,41 @@ def version_of(member: Member) -> int:
     return int(found[0]["version"])
 
 
-def measure(directory: Path, rounds: int, seconds: int) -> dict[Workload, dict[System, list[Load]]]:
-    """Return a ``Load`` per round for each workload and system."""
-    loads: dict[Workload, dict[System, list[Load]]] = {work: {"etcd": [], "raftkv": []} for work in WORKLOADS}
-    with ExitStack() as stack:
-        clusters: dict[System, Cluster] = {
-            name: stack.enter_context(running(name, directory / name, MEMBERS)) for name in SYSTEMS
-        }
-        for number in range(rounds):
-            for place, work in enumerate(WORKLOADS):
-                for system in SYSTEMS if (place + number) % 2 else reversed(SYSTEMS):
-                    loads[work][system].append(run_load(clusters[system].leader(), work, seconds, directory))
+def measure(directory: Path, works: Sequence[Workload], options: argparse.Namespace) -> dict[Workload, Loads]:
+    """Return the results of each workload."""
+    with side_by_side(directory, MEMBERS, options.baseline) as clusters:
+        loads: dict[Workload, Loads] = {work: {name: [] for name in clusters} for work in works}
+        for cluster in clusters.values():
+            cluster.leader().post("/v3/lease/grant", {"ID": LEASE, "TTL": 3600})
+            run_load(cluster, Workload("put", 64, 64), 1, directory)  # warms up, and creates the key
+        for number in range(options.rounds):
+            for place, work in enumerate(works):
+                for name in clusters if (place + number) % 2 else reversed(clusters):
+                    loads[work][name].append(run_load(clusters[name], work, options.seconds, directory))
                 latest = ", ".join(f"{name} {of[-1].rate:,.0f}/s" for name, of in loads[work].items())
-                print(f"{number + 1}/{rounds} {work.name}: {latest}", file=sys.stderr, flush=True)
+                print(f"{number + 1}/{options.rounds} {work.name}: {latest}", file=sys.stderr, flush=True)
     return loads
 
 
-def ratio(loads: dict[System, list[Load]], figure: str) -> float:
-    """Return the median over the rounds of raftkv's figure as a multiple of etcd's."""
-    pairs = zip(loads["raftkv"], loads["etcd"], strict=True)
-    return median(getattr(ours, figure) / getattr(theirs, figure) for ours, theirs in pairs)
-
-
-def markdown(measured: dict[Workload, dict[System, list[Load]]]) -> Iterator[str]:
+def markdown(measured: dict[Workload, Loads]) -> Iterator[str]:
     """Yield the lines of a table."""
-    yield "| call, in flight | etcd /s | raftkv /s | ratio | goal | etcd p50 ms | raftkv p50 ms | ratio |"
-    yield f"| --- |{' ---: |' * 7}"
+    other, _ = next(iter(measured.values()))
+    columns = [f"{other} /s", "raftkv /s", "ratio", "(rounds)", "goal", f"{other} p50, ms", "raftkv p50, ms"]
+    columns += [f"{other} CPU, µs", "raftkv CPU, µs", "h2load"]
+    yield f"| call, in flight | {' | '.join(columns)} |"
+    yield f"| --- |{' ---: |' * len(columns)}"
     for work, loads in measured.items():
-        rates = [median(load.rate for load in loads[system]) for system in SYSTEMS]
-        latencies = [median(load.p50 for load in loads[system]) for system in SYSTEMS]
+        ratios = [ours.rate / theirs.rate for theirs, ours in zip(*loads.values(), strict=True)]
+        medians = [Load(*map(median, zip(*rounds, strict=True))) for rounds in loads.values()]
+        verdict = "met" if median(ratios) >= work.goal else "MISSED"
         cells = [
-            *(f"{rate:,.0f}" for rate in rates),
-            f"**{ratio(loads, 'rate'):.2f}**",
-            f"{work.goal:g}" if work.goal else "-",
-            *(f"{latency:.2f}" for latency in latencies),
-            f"{ratio(loads, 'p50'):.2f}",
+            *(f"{load.rate:,.0f}" for load in medians),
+            f"**{median(ratios):.2f}**",
+            f"{min(ratios):.2f}-{max(ratios):.2f}",
+            f"{work.goal:g} {verdict}" if work.goal and other == "etcd" else "-",
+            *(f"{load.p50:.2f}" for load in medians),
+            *(f"{load.cpu:.0f}" for load in medians),
+            f"{100 * max(load.generator for load in medians):.0f} %",
         ]
         yield f"| {work.name} | {' | '.join(cells)} |"
 
@@ -150,24 +180,20 @@ def markdown(measured: dict[Workload, dict[System, list[Load]]]) -> Iterator[str
 def main(arguments: Sequence[str] | None = None) -> int:
     """Measure and print."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0], allow_abbrev=False)
-    parser.add_argument("--rounds", type=int, default=3, metavar="K", help="default: 3")
-    parser.add_argument(
-        "--seconds", type=int, default=5, metavar="S", help="duration of each run (default: 5)"
-    )
-    parser.add_argument("--json", type=Path, metavar="FILE", help="write all results to this file")
-    parser.add_argument(
-        "--folder", type=Path, default=Path.cwd(), metavar="DIR", help="directory for the data"
-    )
+    add_comparison_arguments(parser)
     options = parser.parse_args(arguments)
     if shutil.which("h2load") is None:
         parser.error(MISSING)
+    works = [work for work in WORKLOADS if is_selected(options, work.name, has_goal=bool(work.goal))]
+    if not works:
+        parser.error("--only and --goals select no workload")
     try:
         with tempfile.TemporaryDirectory(prefix=".raftkv-bench-", dir=options.folder) as directory:
-            measured = measure(Path(directory), options.rounds, options.seconds)
+            measured = measure(Path(directory), works, options)
     except (BenchError, OSError) as error:
         print(f"rpc.py: {error}", file=sys.stderr)
         return 1
-    print("\n".join(markdown(measured)))
+    print("\n".join([*markdown(measured), "", versions(options.baseline)]))
     if options.json is not None:
         found = {
             work.name: {system: [load._asdict() for load in of] for system, of in loads.items()}

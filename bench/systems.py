@@ -1,19 +1,24 @@
 """Starts, kills and inspects local raftkv and etcd clusters through one interface.
 
 Both get the same flags where possible, the same directory and their default timeouts. Members are observed
-only from outside: through the pid, /proc and the client port.
+only from outside: through the pid, /proc and the client port. etcd is the program named in
+``RAFTKV_TEST_ETCD``, or else the packaged 3.5.1.
 """
 
+import argparse
 import json
 import os
+import platform
 import shutil
 import signal
+import subprocess
 import sys
 import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from importlib.metadata import version
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
 from urllib.parse import urlsplit
@@ -21,9 +26,9 @@ from urllib.parse import urlsplit
 from raftkv.lab.cluster import LocalError
 from raftkv.lab.cluster.launcher import MemberChild, MemberConfig, bundled_etcd
 
-ETCD = Path(bundled_etcd() or "etcd")
+ETCD = Path(os.environ.get("RAFTKV_TEST_ETCD") or bundled_etcd() or "etcd")
 ROOT = Path(__file__).parent.parent
-WATCHED = Path(__file__).with_name("watched_member.py")
+WATCHED = Path("bench", "watched_member.py")
 HOST = "127.0.0.1"
 START_SECONDS = 120.0
 POLL_SECONDS = 0.01
@@ -43,10 +48,11 @@ class Memory(NamedTuple):
 
 
 class Member:
-    """One member of a cluster, running or not."""
+    """One member of a cluster, running or not. ``checkout`` has the source of a raftkv member."""
 
-    def __init__(self, system: System, name: str, directory: Path) -> None:
+    def __init__(self, system: System, name: str, directory: Path, checkout: Path = ROOT) -> None:
         self.system: System = system
+        self._checkout = checkout
         self.name = name
         self.directory = directory
         self.config = MemberConfig.on_free_ports(name, self.data)
@@ -76,7 +82,7 @@ class Member:
         level = "error" if self.system == "etcd" else "info"
         command = [*self._program(), *self.config.flags(cluster), "--log-level", level, *flags]
         name = f"{self.system} {self.name}"
-        self._process = MemberChild(name, command, self.log, environment(), own_group=True)
+        self._process = MemberChild(name, command, self.log, environment(self._checkout), own_group=True)
 
     def kill(self) -> None:
         """Kill the process without letting it shut down."""
@@ -167,15 +173,17 @@ class Member:
     def _program(self) -> list[str]:
         if self.system == "etcd":
             return [str(ETCD)]
-        return [sys.executable, str(WATCHED), str(self._pauses), "serve"]
+        return [sys.executable, str(self._checkout / WATCHED), str(self._pauses), "serve"]
 
 
 class Cluster:
     """A cluster of raftkv or of etcd."""
 
-    def __init__(self, system: System, directory: Path, size: int, flags: Sequence[str] = ()) -> None:
+    def __init__(
+        self, system: System, directory: Path, size: int, flags: Sequence[str] = (), checkout: Path = ROOT
+    ) -> None:
         self.system: System = system
-        self.members = [Member(system, f"n{n + 1}", directory / f"n{n + 1}") for n in range(size)]
+        self.members = [Member(system, f"n{n + 1}", directory / f"n{n + 1}", checkout) for n in range(size)]
         self._flags = flags
 
     def start(self, *members: Member) -> None:
@@ -201,6 +209,15 @@ class Cluster:
                         return member
             time.sleep(0.1)
         raise BenchError(f"{self.system}: no leader was elected")
+
+    def follower(self) -> Member:
+        """Wait for a leader and return another member."""
+        leader = self.leader()
+        return next(member for member in self.members if member is not leader)
+
+    def cpu_seconds(self) -> float:
+        """Return the CPU time that the running members have used so far."""
+        return sum(member.cpu_seconds() for member in self.members if member.runs)
 
     def kill(self) -> None:
         """Kill all members."""
@@ -235,10 +252,16 @@ def unwind_on_signals() -> None:
 
 @contextmanager
 def running(
-    system: System, directory: Path, size: int, flags: Sequence[str] = (), but: Sequence[int] = ()
+    system: System,
+    directory: Path,
+    size: int,
+    flags: Sequence[str] = (),
+    but: Sequence[int] = (),
+    *,
+    checkout: Path = ROOT,
 ) -> Iterator[Cluster]:
     """Run a cluster during the block. ``but`` lists the indexes of members not to start."""
-    cluster = Cluster(system, directory, size, flags)
+    cluster = Cluster(system, directory, size, flags, checkout)
     try:
         cluster.start(*(member for place, member in enumerate(cluster.members) if place not in but))
         cluster.wait_ready()
@@ -248,7 +271,65 @@ def running(
         shutil.rmtree(directory, ignore_errors=True)
 
 
-def environment() -> dict[str, str]:
+@contextmanager
+def side_by_side(directory: Path, size: int, baseline: Path | None) -> Iterator[dict[str, Cluster]]:
+    """Run two clusters, by name: first etcd or the checkout ``baseline``, then this checkout's raftkv."""
+    name = "etcd" if baseline is None else "baseline"
+    system: System = "etcd" if baseline is None else "raftkv"
+    with (
+        running(system, directory / name, size, checkout=baseline or ROOT) as theirs,
+        running("raftkv", directory / "raftkv", size) as ours,
+    ):
+        yield {name: theirs, "raftkv": ours}
+
+
+def add_comparison_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the options that compare.py and rpc.py share."""
+    add = parser.add_argument
+    add("--rounds", type=_positive, default=3, metavar="K", help="default: 3")
+    add("--seconds", type=_positive, default=5, metavar="S", help="duration of each run (default: 5)")
+    add("--only", action="append", metavar="TEXT", help="only workloads with TEXT in their name; repeatable")
+    add("--goals", action="store_true", help="only workloads that have a goal")
+    add("--baseline", type=_checkout, metavar="DIR", help="compare with another checkout of raftkv, not etcd")
+    add("--json", type=Path, metavar="FILE", help="write all results to this file")
+    add("--folder", type=Path, default=Path.cwd(), metavar="DIR", help="directory for the data (default: .)")
+
+
+def is_selected(options: argparse.Namespace, name: str, *, has_goal: bool) -> bool:
+    """Return whether ``--only`` and ``--goals`` select a workload."""
+    return any(text in name for text in options.only or [""]) and (has_goal or not options.goals)
+
+
+def _positive(text: str) -> int:
+    if not text.isdecimal() or int(text) < 1:
+        raise argparse.ArgumentTypeError("must be a whole number of at least 1")
+    return int(text)
+
+
+def _checkout(text: str) -> Path:
+    if not (Path(text) / WATCHED).is_file():
+        raise argparse.ArgumentTypeError(f"{text} is not a checkout of raftkv: it has no {WATCHED}")
+    return Path(text).resolve()
+
+
+def versions(baseline: Path | None) -> str:
+    """Return the versions of the measured software."""
+    others = ", ".join(f"{name} {version(name)}" for name in ("aiohttp", "uvloop"))
+    ours = f"raftkv {_commit(ROOT)} on CPython {platform.python_version()} with {others}"
+    if baseline is not None:
+        return f"{ours}; baseline {_commit(baseline)}."
+    return f"{ours}; etcd {_output(str(ETCD), '--version').split()[2]}."
+
+
+def _commit(checkout: Path) -> str:
+    return _output("git", "-C", str(checkout), "describe", "--always", "--dirty") or f"in {checkout}"
+
+
+def _output(*command: str) -> str:
+    return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
+
+
+def environment(checkout: Path) -> dict[str, str]:
     """Return this process's environment without settings of either system."""
     kept = {name: value for name, value in os.environ.items() if not name.startswith(("RAFTKV_", "ETCD_"))}
-    return {**kept, "PYTHONPATH": str(ROOT)}
+    return {**kept, "PYTHONPATH": str(checkout)}
