@@ -8,7 +8,7 @@ error, argument]``. An older member rejects a kind that it does not know with No
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple, TypeAlias
 
 import msgpack
@@ -25,6 +25,7 @@ from raftkv.errors import (
     RequestTimedOut,
 )
 from raftkv.raft import NO_NODE, ChangeKind
+from raftkv.server.node.renewals import MAX_BATCH_LEASES, RenewalBatcher
 from raftkv.server.node.transport import Transport
 
 
@@ -40,6 +41,15 @@ class KeepAlive(NamedTuple):
     """Renew a lease. Returns its TTL in seconds, or 0 if it does not exist. Idempotent."""
 
     lease: int
+
+
+class KeepAliveBatch(NamedTuple):
+    """Renew several leases. Idempotent.
+
+    Returns a list with ``KeepAlive``'s result for each lease, or None for one that must be sent alone.
+    """
+
+    leases: list[int]
 
 
 class TimeToLive(NamedTuple):
@@ -60,9 +70,15 @@ class HashAt(NamedTuple):
     revision: int
 
 
-RpcRequest: TypeAlias = ChangeMembers | KeepAlive | TimeToLive | HashAt
+RpcRequest: TypeAlias = ChangeMembers | KeepAlive | TimeToLive | HashAt | KeepAliveBatch
 
-_KINDS: dict[int, type[RpcRequest]] = {1: ChangeMembers, 2: KeepAlive, 3: TimeToLive, 4: HashAt}
+_KINDS: dict[int, type[RpcRequest]] = {
+    1: ChangeMembers,
+    2: KeepAlive,
+    3: TimeToLive,
+    4: HashAt,
+    5: KeepAliveBatch,
+}
 """Request kinds on the wire. A number never changes its meaning, because versions are mixed in an upgrade."""
 
 _NUMBERS = {cls: number for number, cls in _KINDS.items()}
@@ -113,6 +129,8 @@ def decode_rpc_request(data: bytes) -> RpcRequest:
             return TimeToLive(lease)
         case [4, int(revision)]:
             return HashAt(revision)
+        case [5, list(leases)] if len(leases) <= MAX_BATCH_LEASES and all(type(one) is int for one in leases):
+            return KeepAliveBatch(leases)
     raise PeerProtocolError(f"malformed RPC request: {data[:40]!r}")
 
 
@@ -176,14 +194,16 @@ class LeaderRpc:
         self._pause = pause
         self._changed = asyncio.Event()
         self._stopping = False
+        self._renewals = RenewalBatcher(self._send_renewals)
 
     def leader_changed(self) -> None:
         """Wake the calls that are waiting for a leader."""
         self._changed.set()
 
     def stop(self) -> None:
-        """Fail the calls that are waiting for a leader, and later ones, with NodeStopped."""
+        """Fail the calls that are waiting for a leader or in a batch, and later ones, with NodeStopped."""
         self._stopping = True
+        self._renewals.stop()
         self._changed.set()
 
     async def call(self, request: RpcRequest) -> Any:
@@ -219,8 +239,27 @@ class LeaderRpc:
         leader = await self._find_leader(deadline)
         if leader == self._member_id:
             return await self._handle(request)
-        seconds = min(attempt_seconds, deadline - asyncio.get_running_loop().time())
+        now = asyncio.get_running_loop().time
+        if isinstance(request, KeepAlive):
+            ttl = await self._renewals.renew(leader, request.lease, min(attempt_seconds, deadline - now()))
+            if ttl is not None:
+                return ttl
+        return await self._send(leader, request, min(attempt_seconds, deadline - now()))
+
+    async def _send(self, leader: int, request: RpcRequest, seconds: float) -> Any:
         return decode_rpc_response(await self._transport.call(leader, encode_rpc_request(request), seconds))
+
+    async def _send_renewals(self, leader: int, leases: list[int], seconds: float) -> Sequence[int | None]:
+        """Send a batch of renewals. Return each lease's TTL, or None if it has to be sent alone."""
+        if len(leases) == 1:
+            return [await self._send(leader, KeepAlive(leases[0]), seconds)]
+        try:
+            ttls = await self._send(leader, KeepAliveBatch(leases), seconds)
+        except errors.NotCapable:  # the leader runs an older version
+            return [None] * len(leases)
+        if not isinstance(ttls, list) or len(ttls) != len(leases):
+            raise PeerProtocolError(f"malformed response to {len(leases)} renewals")
+        return ttls
 
     async def _pause_before(self, deadline: float, error: RaftKvError) -> None:
         """Sleep before the next attempt, or raise ``error`` if the deadline has passed."""
@@ -236,14 +275,13 @@ class LeaderRpc:
             return encode_rpc_error(error)
 
     async def _find_leader(self, deadline: float) -> int:
-        try:
-            async with asyncio.timeout_at(deadline):
-                while True:
-                    if self._stopping:
-                        raise NodeStopped("the member is stopping")
-                    self._changed.clear()
-                    if (leader := self._leader()) != NO_NODE:
-                        return leader
+        while not self._stopping:
+            if (leader := self._leader()) != NO_NODE:
+                return leader
+            self._changed.clear()
+            try:
+                async with asyncio.timeout_at(deadline):
                     await self._changed.wait()
-        except TimeoutError:
-            raise NoLeader("no leader was found in time") from None
+            except TimeoutError:
+                raise NoLeader("no leader was found in time") from None
+        raise NodeStopped("the member is stopping")

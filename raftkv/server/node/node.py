@@ -32,7 +32,15 @@ from raftkv.raft import (
 )
 from raftkv.server.auth.tokens import SimpleTokens, Tokens
 from raftkv.server.config import Config
-from raftkv.server.node.leader_rpc import ChangeMembers, HashAt, KeepAlive, LeaderRpc, RpcRequest, TimeToLive
+from raftkv.server.node.leader_rpc import (
+    ChangeMembers,
+    HashAt,
+    KeepAlive,
+    KeepAliveBatch,
+    LeaderRpc,
+    RpcRequest,
+    TimeToLive,
+)
 from raftkv.server.node.loop import ReadyLoop
 from raftkv.server.node.membership import CHANGE_OF, MembershipChanges
 from raftkv.server.node.outbound import Outbound
@@ -300,6 +308,10 @@ class Node:
                 seconds = await self.lessor.keep_alive(lease)
                 self.metrics.renewed_leases += seconds > 0
                 return seconds
+            case KeepAliveBatch(leases):
+                ttls = await self.lessor.keep_alive_batch(leases)
+                self.metrics.renewed_leases += sum(map(bool, ttls))
+                return ttls
             case TimeToLive(lease):
                 return await self.lessor.time_to_live(lease)
             case HashAt(revision):

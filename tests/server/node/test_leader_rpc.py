@@ -14,6 +14,7 @@ from raftkv.raft import ChangeKind
 from raftkv.server.node.leader_rpc import (
     ChangeMembers,
     KeepAlive,
+    KeepAliveBatch,
     LeaderRpc,
     RpcRequest,
     TimeToLive,
@@ -31,7 +32,9 @@ from tests.server.node.test_membership import ready_leader
 REQUEST = ChangeMembers(ChangeKind.ADD_LEARNER, 2**64 - 1, b"\x00\xff")
 
 
-@pytest.mark.parametrize("sent", [REQUEST, KeepAlive(-(2**63)), TimeToLive(2**63 - 1)])
+@pytest.mark.parametrize(
+    "sent", [REQUEST, KeepAlive(-(2**63)), TimeToLive(2**63 - 1), KeepAliveBatch([7, -1])]
+)
 def test_request_round_trips(sent: RpcRequest) -> None:
     decoded = decode_rpc_request(encode_rpc_request(sent))
     assert (type(decoded), decoded) == (type(sent), sent)
@@ -48,6 +51,9 @@ def test_request_round_trips(sent: RpcRequest) -> None:
         msgpack.packb([2]),
         msgpack.packb([2, "7"]),
         msgpack.packb([3, 7, 7]),
+        msgpack.packb([5, 7]),
+        msgpack.packb([5, [7, [7]]]),
+        pytest.param(msgpack.packb([5, [7] * 501]), id="oversized batch"),
     ],
 )
 def test_malformed_request_is_rejected(data: bytes) -> None:

@@ -86,6 +86,20 @@ async def test_any_member_serves_keepalive_and_time_to_live() -> None:
 
 
 @on_virtual_time
+async def test_concurrent_keepalives_at_a_follower_get_their_own_ttls() -> None:
+    async with SimulatedCluster() as cluster:
+        leader = cluster.node(await cluster.leader())
+        follower = cluster.node(leader.member_id % 3 + 1)
+        for lease in range(5, 10):
+            await grant(follower, lease, lease, b"k%d" % lease)
+        for _ in range(3):
+            await asyncio.sleep(4.0)
+            renewals = (follower.forward_to_leader_with_retry(KeepAlive(lease)) for lease in range(5, 11))
+            assert await asyncio.gather(*renewals) == [5, 6, 7, 8, 9, 0]
+        assert (held(leader), leader.metrics.renewed_leases) == (5, 15)
+
+
+@on_virtual_time
 async def test_new_leader_grants_the_full_ttl_again() -> None:
     async with SimulatedCluster() as cluster:
         await grant(cluster.node(await cluster.leader()), 7, 5, b"a")

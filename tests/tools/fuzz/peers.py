@@ -16,6 +16,7 @@ from raftkv.server.node.leader_rpc import (
     ChangeMembers,
     HashAt,
     KeepAlive,
+    KeepAliveBatch,
     TimeToLive,
     decode_rpc_request,
     decode_rpc_response,
@@ -135,7 +136,8 @@ def check_answer(data: bytes) -> None:
 
 def question_examples() -> Iterator[bytes]:
     change = ChangeMembers(ChangeKind.ADD_LEARNER, 2**64 - 1, b"\x00\xff")
-    return map(encode_rpc_request, (change, KeepAlive(-(2**63)), TimeToLive(2**63 - 1), HashAt(300)))
+    leases = (KeepAlive(-(2**63)), KeepAliveBatch([7, 2**63 - 1]), TimeToLive(2**63 - 1))
+    return map(encode_rpc_request, (change, *leases, HashAt(300)))
 
 
 def answer_examples() -> Iterator[bytes]:

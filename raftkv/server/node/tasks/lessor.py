@@ -193,13 +193,36 @@ class Lessor:
         while (granted := self._leases.granted(lease)) is not None:
             if self._is_expired(lease):
                 await self._wait_for_revocation(lease)
-            elif self._leases.has_checkpoint(lease) or lease in self._logged:
+            elif self._has_checkpoint(lease):
                 await self._clear_checkpoint(lease, term)
             else:
                 self._start(lease, granted)
                 return granted
             self._check_still_leader(term)
         return 0
+
+    async def keep_alive_batch(self, leases: list[int]) -> list[int | None]:
+        """Like ``keep_alive`` for several leases, with one confirmation of leadership.
+
+        A lease that would have to wait for a log entry gets None, so that it does not delay the others.
+        """
+        for lease in leases:
+            self._renew_on_arrival(lease)
+        await self._confirm_leadership()
+        return [self._renew_without_waiting(lease) for lease in leases]
+
+    def _renew_without_waiting(self, lease: int) -> int | None:
+        granted = self._leases.granted(lease)
+        if granted is None:
+            return 0
+        if self._is_expired(lease) or self._has_checkpoint(lease):
+            return None
+        self._start(lease, granted)
+        return granted
+
+    def _has_checkpoint(self, lease: int) -> bool:
+        """Return whether a checkpoint of the lease is applied or proposed."""
+        return self._leases.has_checkpoint(lease) or lease in self._logged
 
     def _renew_on_arrival(self, lease: int) -> None:
         """Keep a lease from expiring while its keepalive waits; the client is answered after the barrier."""

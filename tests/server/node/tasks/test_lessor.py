@@ -412,6 +412,45 @@ async def test_keepalive_clears_the_checkpoint_before_it_returns(
     assert await checkpointing.check(301.0) == [CheckpointLeases(3, [LeaseCheckpoint(7, 399)], 0)]
 
 
+@pytest.mark.parametrize("applied", [True, False])
+async def test_batch_leaves_out_the_leases_that_would_have_to_wait(
+    checkpointing: Leader, applied: bool
+) -> None:
+    checkpointing.grant(1, 700)
+    await checkpointing.check(301.0)
+    if applied:
+        checkpointing.apply()
+    proposed, checkpointing.log = checkpointing.log, []
+    checkpointing.grant(2, 5)
+    checkpointing.grant(3, 60)
+    checkpointing.log = proposed
+    checkpointing.clock.now += 10.0
+    assert await checkpointing.lessor.keep_alive_batch([1, 2, 3, 4, 3]) == [None, None, 60, 0, 60]
+    assert await checkpointing.lessor.time_to_live(2) == (0, 5)
+    assert await checkpointing.lessor.time_to_live(3) == (59, 60)
+
+
+async def test_batch_is_renewed_on_arrival_and_again_after_the_confirmation(leader: Leader) -> None:
+    leader.grant(7, 5)
+    leader.clock.now += 4.0
+    leader.barrier_open.clear()
+    batch = await started(leader.lessor.keep_alive_batch([7]))
+    assert await leader.check(4.0) == []
+    assert not batch.done()
+    leader.barrier_open.set()
+    assert await batch == [5]
+    assert await leader.check(4.9) == []
+
+
+async def test_batch_fails_if_the_leader_is_deposed_before_the_confirmation(leader: Leader) -> None:
+    leader.grant(7, 5)
+    leader.barrier_open.clear()
+    batch = await started(leader.lessor.keep_alive_batch([7]))
+    leader.lead(0)
+    with pytest.raises(NotLeader):
+        await batch
+
+
 async def test_regranted_lease_does_not_inherit_a_checkpoint(checkpointing: Leader) -> None:
     checkpointing.grant(7, 700)
     await checkpointing.check(301.0)

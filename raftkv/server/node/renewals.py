@@ -1,0 +1,88 @@
+"""Batching of the lease renewals that a follower forwards to the leader.
+
+An RPC costs both members far more than a renewal does. So while one is in flight, further renewals are
+collected, and they leave together when it ends. A renewal never joins a batch that has left: the leader must
+confirm its leadership after the renewal arrived (see ``tasks.lessor``).
+
+A batch is one attempt. Each renewal keeps its own deadline and retries in ``LeaderRpc``.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import NamedTuple, TypeAlias
+
+from raftkv.errors import NodeStopped
+
+MAX_BATCH_LEASES = 500
+"""Renewals per batch, a few milliseconds on the leader. A full batch leaves immediately."""
+
+MAX_DELAY_SECONDS = 0.01
+"""How long a batch waits for those in flight. It then leaves anyway, so a stuck RPC holds up no other."""
+
+SendBatch: TypeAlias = Callable[[int, list[int], float], Awaitable[Sequence[int | None]]]
+"""Sends renewals (leader, leases, timeout in seconds), and returns one result for each lease."""
+
+
+class _Batch(NamedTuple):
+    leader: int
+    seconds: float
+    leases: list[int]
+    results: list[asyncio.Future[int | None]]
+    timer: asyncio.TimerHandle
+
+    def fail(self, error: Exception) -> None:
+        for future in self.results:
+            if not future.done():
+                future.set_exception(error)
+
+
+class RenewalBatcher:
+    """Collects renewals into batches, and passes each batch to ``send``."""
+
+    def __init__(self, send: SendBatch) -> None:
+        self._send = send
+        self._open: _Batch | None = None
+        self._in_flight: dict[asyncio.Task[None], _Batch] = {}
+
+    def renew(self, leader: int, lease: int, seconds: float) -> Awaitable[int | None]:
+        """Add a renewal to the next batch. Awaiting it gives the result or the error of ``send``."""
+        loop = asyncio.get_running_loop()
+        if self._open is not None and (self._open.leader != leader or self._open.seconds != seconds):
+            self._flush()
+        if self._open is None:
+            self._open = _Batch(leader, seconds, [], [], loop.call_later(MAX_DELAY_SECONDS, self._flush))
+        result: asyncio.Future[int | None] = loop.create_future()
+        self._open.leases.append(lease)
+        self._open.results.append(result)
+        if not self._in_flight or len(self._open.leases) == MAX_BATCH_LEASES:
+            self._flush()
+        return result
+
+    def stop(self) -> None:
+        """Fail all renewals with NodeStopped, and abandon their RPCs."""
+        self._flush()
+        for task, batch in self._in_flight.items():
+            batch.fail(NodeStopped("the member is stopping"))
+            task.cancel()
+
+    def _flush(self) -> None:
+        batch, self._open = self._open, None
+        if batch is not None:
+            batch.timer.cancel()
+            task = asyncio.create_task(self._run(batch), name="renewals")
+            self._in_flight[task] = batch
+            task.add_done_callback(self._on_done)
+
+    async def _run(self, batch: _Batch) -> None:
+        try:
+            results = await self._send(batch.leader, batch.leases, batch.seconds)
+        except Exception as error:  # noqa: BLE001 - it is raised in every caller
+            batch.fail(error)
+            return
+        for future, result in zip(batch.results, results, strict=True):
+            if not future.done():  # its caller may have been cancelled
+                future.set_result(result)
+
+    def _on_done(self, task: asyncio.Task[None]) -> None:
+        del self._in_flight[task]
+        self._flush()

@@ -1,0 +1,169 @@
+"""Batching of the renewals that a follower forwards, against a leader that the test answers for."""
+
+import asyncio
+
+import pytest
+
+from raftkv.errors import NodeStopped, NotCapable, NotLeader, PeerProtocolError, PeerUnavailable
+from raftkv.server.node.leader_rpc import (
+    KeepAlive,
+    KeepAliveBatch,
+    LeaderRpc,
+    decode_rpc_request,
+    encode_rpc_error,
+    encode_rpc_response,
+)
+from raftkv.server.node.renewals import MAX_BATCH_LEASES, MAX_DELAY_SECONDS
+from tests.server.node.simulated import on_virtual_time
+
+PAUSE = 0.1
+
+
+class Follower:
+    """Member 1 and its transport. ``sent`` has the (peer, request) of each RPC so far."""
+
+    def __init__(self):
+        self.leader = 2
+        self.sent = []
+        self.responses = []
+        self.rpc = LeaderRpc(1, self, lambda: self.leader, None, timeout=7.0, pause=PAUSE)
+
+    async def call(self, peer, request, seconds):
+        self.sent.append((peer, decode_rpc_request(request)))
+        self.responses.append(asyncio.get_running_loop().create_future())
+        return await self.responses[-1]
+
+    async def renew(self, *leases):
+        tasks = [asyncio.create_task(self.rpc.call_with_retry(KeepAlive(lease), 2.0)) for lease in leases]
+        await settle()
+        return tasks
+
+    async def respond(self, number, value):
+        encode = encode_rpc_error if isinstance(value, Exception) else encode_rpc_response
+        self.responses[number].set_result(encode(value))
+        await settle()
+
+    async def batch_in_flight(self, *leases):
+        """Make RPC 1 a batch of ``leases``, and return their tasks."""
+        _, *tasks = await self.renew(99, *leases)
+        await self.respond(0, 60)
+        assert self.sent[1:] == [(2, KeepAliveBatch(list(leases)))]
+        return tasks
+
+
+async def settle():
+    await asyncio.sleep(MAX_DELAY_SECONDS / 100)
+
+
+@on_virtual_time
+async def test_single_renewal_leaves_immediately_in_the_form_that_every_version_knows():
+    follower = Follower()
+    (task,) = await follower.renew(7)
+    assert follower.sent == [(2, KeepAlive(7))]
+    await follower.respond(0, 60)
+    assert await task == 60
+
+
+@on_virtual_time
+async def test_renewal_does_not_join_a_batch_that_has_left():
+    follower = Follower()
+    early = await follower.batch_in_flight(7, 8)
+    (late,) = await follower.renew(7)
+    await follower.respond(1, [70, 0])
+    assert [task.result() for task in early] == [70, 0]
+    assert not late.done()
+    assert follower.sent[2:] == [(2, KeepAlive(7))]
+    await follower.respond(2, 0)
+    assert await late == 0
+
+
+@on_virtual_time
+async def test_stuck_rpc_does_not_hold_up_later_renewals():
+    follower = Follower()
+    stuck, *later = await follower.renew(6, 7, 8)
+    await asyncio.sleep(MAX_DELAY_SECONDS)
+    await follower.respond(1, [70, 80])
+    assert [task.result() for task in later] == [70, 80]
+    await follower.respond(0, 60)
+    assert await stuck == 60
+
+
+@on_virtual_time
+async def test_lease_that_the_leader_left_out_is_sent_alone():
+    follower = Follower()
+    expired, live = await follower.batch_in_flight(7, 8)
+    await follower.respond(1, [None, 80])
+    assert (live.result(), follower.sent[2:]) == (80, [(2, KeepAlive(7))])
+    await follower.respond(2, 0)
+    assert await expired == 0
+
+
+@on_virtual_time
+async def test_older_leader_gets_the_renewals_one_by_one():
+    follower = Follower()
+    tasks = await follower.batch_in_flight(7, 8)
+    await follower.respond(1, NotCapable("question 5 is not known to this version"))
+    assert follower.sent[2:] == [(2, KeepAlive(7)), (2, KeepAlive(8))]
+    await follower.respond(2, 70)
+    await follower.respond(3, 80)
+    assert await asyncio.gather(*tasks) == [70, 80]
+
+
+@pytest.mark.parametrize("error", [NotLeader(3), PeerUnavailable("reset")])
+@on_virtual_time
+async def test_failed_batch_is_retried_at_the_new_leader_without_cancelled_callers(error):
+    follower = Follower()
+    gone, task = await follower.batch_in_flight(7, 8)
+    gone.cancel()
+    follower.leader = 3
+    follower.responses[1].set_exception(error)
+    await asyncio.sleep(1.5 * PAUSE)
+    assert follower.sent[2:] == [(3, KeepAlive(8))]
+    await follower.respond(2, 80)
+    assert await task == 80
+
+
+@on_virtual_time
+async def test_cancelled_caller_does_not_affect_its_batch():
+    follower = Follower()
+    gone, task = await follower.batch_in_flight(7, 8)
+    gone.cancel()
+    await follower.respond(1, [70, 80])
+    assert await task == 80
+
+
+@on_virtual_time
+async def test_batches_are_limited_in_size_and_have_one_leader():
+    follower = Follower()
+    tasks = await follower.renew(*range(MAX_BATCH_LEASES + 2))
+    follower.leader = 3
+    tasks += await follower.renew(7, 8)
+    await asyncio.sleep(MAX_DELAY_SECONDS)
+    assert follower.sent == [
+        (2, KeepAlive(0)),
+        (2, KeepAliveBatch(list(range(1, MAX_BATCH_LEASES + 1)))),
+        (2, KeepAlive(MAX_BATCH_LEASES + 1)),
+        (3, KeepAliveBatch([7, 8])),
+    ]
+    follower.rpc.stop()
+    await asyncio.gather(*tasks, return_exceptions=True)
+
+
+@pytest.mark.parametrize("response", [70, [70], [70, 80, 90]])
+@on_virtual_time
+async def test_malformed_response_fails_the_whole_batch(response):
+    follower = Follower()
+    tasks = await follower.batch_in_flight(7, 8)
+    await follower.respond(1, response)
+    assert [type(task.exception()) for task in tasks] == [PeerProtocolError] * 2
+
+
+@on_virtual_time
+async def test_stop_fails_sent_and_unsent_renewals():
+    follower = Follower()
+    tasks = await follower.renew(6, 7, 8)
+    follower.rpc.stop()
+    await asyncio.sleep(2 * MAX_DELAY_SECONDS)
+    assert [type(task.exception()) for task in tasks] == [NodeStopped] * 3
+    assert follower.sent == [(2, KeepAlive(6))]
+    assert follower.responses[0].cancelled()
