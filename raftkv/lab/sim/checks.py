@@ -5,15 +5,11 @@ they replay the committed log and compare it with the clients' responses, the sn
 member's state.
 """
 
-import sys
-import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable
+from collections.abc import Iterable
+from collections.abc import Mapping
 from hashlib import sha256
 from math import isinf
-from typing import NamedTuple
-
-import msgpack
-
 from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
@@ -22,18 +18,34 @@ from raftkv.lab.invariants.ledger import Step
 from raftkv.lab.invariants.partial_log import PartialLog
 from raftkv.lab.invariants.rules import Observer
 from raftkv.lab.sim.disk import SimDisk
-from raftkv.lab.sim.members import CLUSTER_ID, SNAPSHOTS
-from raftkv.lab.workloads.port import Change, Finding, Truth
+from raftkv.lab.sim.limits import default_sizes
+from raftkv.lab.sim.members import CLUSTER_ID
+from raftkv.lab.sim.members import SNAPSHOTS
+from raftkv.lab.workloads.port import Change
+from raftkv.lab.workloads.port import Finding
+from raftkv.lab.workloads.port import Truth
 from raftkv.lab.workloads.record import operation_text
-from raftkv.raft import Configuration, Entry, EntryKind, Snapshot, decode_configuration
+from raftkv.raft import Configuration
+from raftkv.raft import Entry
+from raftkv.raft import EntryKind
+from raftkv.raft import Snapshot
+from raftkv.raft import decode_configuration
 from raftkv.server.node.node import Node
+from raftkv.server.state.leases import Leases
 from raftkv.server.state.machine import Machine
-from raftkv.server.state.mvcc.dump import CHANGES, VERSIONS
+from raftkv.server.state.mvcc.dump import CHANGES
+from raftkv.server.state.mvcc.dump import VERSIONS
 from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.mvcc.versions import Version
 from raftkv.server.state.sections import unpack_block
-from raftkv.server.storage.snapshot_format import SnapshotDecoder, SnapshotMeta
-from raftkv.trace import Event, SnapshotTaken
+from raftkv.server.storage.snapshot_format import SnapshotDecoder
+from raftkv.server.storage.snapshot_format import SnapshotMeta
+from raftkv.trace import Event
+from raftkv.trace import SnapshotTaken
+from typing import NamedTuple
+import msgpack
+import sys
+import time
 
 MAX_EXTRA_ENTRIES = 5_500
 """Entries that a log may hold beyond three times ``snapshot-count`` before the check "bounds" fails.
@@ -77,11 +89,12 @@ class Replay:
     def run(self, wanted: Iterable[int] = (), end: int | None = None) -> None:
         """Apply the entries up to ``end``, or all. Record the snapshot digest at each index in ``wanted``."""
         wanted = set(wanted)
-        for entry in self._entries[self.index : end]:
-            self._apply(entry)
-            self.index = entry.index
-            if entry.index in wanted:
-                self.snapshots[entry.index] = self._snapshot_at(entry)
+        with default_sizes():
+            for entry in self._entries[self.index : end]:
+                self._apply(entry)
+                self.index = entry.index
+                if entry.index in wanted:
+                    self.snapshots[entry.index] = self._snapshot_at(entry)
 
     def _snapshot_at(self, entry: Entry) -> bytes:
         """Return the digest that a snapshot of the current state must have."""
@@ -145,11 +158,13 @@ def snapshot_digest(meta: SnapshotMeta | None, blocks: Iterable[tuple[str, int, 
     """Return a SHA-256 digest of a snapshot's logical content.
 
     The store's block boundaries depend on which writes arrived during the dump, so its rows are hashed one by
-    one.
+    one. So are the leases, whose block size a scenario may set.
     """
     hashed, pack = sha256(repr(meta).encode()), msgpack.Packer().pack
     for part, version, data in blocks:
-        match unpack_block(data) if part == Store.name else ():
+        match unpack_block(data) if part in (Store.name, Leases.name) else ():
+            case leases if part == Leases.name:
+                hashed.update(b"".join(map(pack, leases)))
             case (int(kind), tuple(rows)) if kind in (VERSIONS, CHANGES):
                 hashed.update(b"".join([pack((kind, row)) for row in rows]))
             case _:

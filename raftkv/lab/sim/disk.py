@@ -8,7 +8,8 @@ durable. Neither modifies the original, so a test can try many outcomes of one c
 
 ``delay`` returns the latency of an I/O call in seconds. Every call is one step, and a write with fsync is
 two. At step ``crash_at`` the disk crashes instead of performing the call, and all later calls fail without
-effect. At step ``no_space_at`` the call raises NoSpace, whatever its kind.
+effect. At step ``no_space_at`` the call raises NoSpace, whatever its kind. ``intercept`` can fail any call,
+before its effect, after a part of it, or after all of it.
 """
 
 import asyncio
@@ -16,7 +17,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import Enum
 from random import Random
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from raftkv.errors import DataDirInUse, NoSpace, StorageError
 
@@ -43,6 +44,21 @@ class Outcome(Enum):
     PREFIX = "the first calls are kept whole"
     TORN = "a prefix is kept, cut at any byte"
     SECTORS = "any sectors and any names are kept"
+
+
+class Effect(Enum):
+    """How much of a failed call takes effect."""
+
+    NONE = "none"
+    PARTIAL = "a prefix of the bytes, writes or names; all of an atomic call"
+    COMPLETE = "all"
+
+
+class Failure(NamedTuple):
+    """The failure of one call. Without an ``error``, the call never returns, because the member crashes."""
+
+    error: StorageError | None
+    effect: Effect
 
 
 @dataclass(slots=True)
@@ -77,7 +93,7 @@ NameChange = tuple[str, str | None, Inode | None]
 
 def _without(some: list[T], gone: list[T]) -> list[T]:
     """Return ``some`` without its sublist ``gone``, comparing elements by identity."""
-    if len(some) == len(gone):
+    if len(some) == len(gone) and (not some or some[-1] is gone[-1]):
         return []  # nothing was added since `gone` was copied
     left = {id(one) for one in gone}
     return [one for one in some if id(one) not in left]
@@ -85,6 +101,11 @@ def _without(some: list[T], gone: list[T]) -> list[T]:
 
 def _no_delay(action: str) -> float:
     return 0.0
+
+
+def _raise(failure: Failure | None) -> None:
+    if failure is not None and failure.error is not None:
+        raise failure.error
 
 
 def overwrite(content: bytearray, offset: int, data: bytes) -> None:
@@ -116,7 +137,10 @@ class SimDisk:
         self.no_space_at: int | None = None
         self.fenced = False
         self.has_failed = False
-        """Whether an error from ``fail_next`` has been raised. The member will stop because of it."""
+        """Whether an error has been raised that the member will stop for, possibly only at its next write."""
+        self.failed_calls: set[str] = set()
+        """The kinds of call for which an error was injected, including those that found the disk full."""
+        self.intercept: Callable[[str, str], Failure | None] | None = None
         self.names: dict[str, Inode] = {}
         self.durable_names: dict[str, Inode] = {}
         self.name_changes: list[NameChange] = []
@@ -218,9 +242,10 @@ class SimDisk:
 
     async def create(self, path: str) -> "SimFile":
         """Create an empty file, replacing any file of that name."""
-        await self.step("create", path)
+        failure = await self.step("create", path)
         inode = Inode()  # as with O_TRUNC, the old content may vanish at any time
         self._change((path, None, inode))
+        _raise(failure)
         return SimFile(self, path, inode)
 
     async def open(self, path: str) -> "SimFile":
@@ -232,24 +257,28 @@ class SimDisk:
 
     async def rename(self, source: str, target: str) -> None:
         """Rename a file atomically, but not durably."""
-        await self.step("rename", source)
+        failure = await self.step("rename", source)
         if source not in self.names:
             raise StorageError(f"{source}: rename failed: no such file")
         self._change((target, source, self.names[source]))
+        _raise(failure)
 
     async def remove(self, path: str) -> None:
         """Remove a file, but not durably."""
-        await self.step("remove", path)
+        failure = await self.step("remove", path)
         self._change((path, None, None))
+        _raise(failure)
 
     async def sync_directory(self, path: str) -> None:
         """Make the directory's changes durable, except those made while this call is in progress."""
         start = path + "/"
         begun = [change for change in self.name_changes if change[0].startswith(start)]
-        await self.step("sync directory", path)
+        failure = await self.step("sync directory", path)
+        begun = begun[: self.completed(len(begun), failure)]
         for change in begun:
             change_names(self.durable_names, change)
         self.name_changes = _without(self.name_changes, begun)
+        _raise(failure)
 
     async def lock(self, path: str) -> "SimLock":
         """Take an exclusive lock. Raises DataDirInUse if it is already held."""
@@ -271,8 +300,11 @@ class SimDisk:
 
     # Used by `SimFile`
 
-    async def step(self, action: str, path: str, *, waits: bool = True) -> None:
-        """Wait for the call's latency, count the step, and raise any crash or error planned for it."""
+    async def step(self, action: str, path: str, *, waits: bool = True) -> Failure | None:
+        """Wait for the call's latency, count the step, and raise any crash or error planned for it.
+
+        A failure that follows the call's effect is returned instead, and the caller raises it.
+        """
         if waits:
             self.on_call(action, path)
             await asyncio.sleep(self.delay(action))
@@ -283,16 +315,33 @@ class SimDisk:
         if self.fenced:
             raise DiskCrashed(f"{path}: {action} after the crash")
         if len(self.steps) == self.no_space_at:
+            self.failed_calls.add(action)
             raise NoSpace(f"{path}: {action} failed: no space left on device")
         for fault in self._faults:
             if fault[0] == action and path.endswith(fault[1]):
                 self._faults.remove(fault)
                 self.has_failed = True
+                self.failed_calls.add(action)
                 raise fault[2]
+        if self.intercept is None or (failure := self.intercept(action, path)) is None:
+            return None
+        if failure.error is None:
+            await asyncio.Event().wait()
+        self.failed_calls.add(action)
+        if failure.effect is Effect.NONE or action in READ_CALLS:
+            _raise(failure)
+        return failure
+
+    def completed(self, count: int, failure: Failure | None) -> int:
+        """Return how many of a call's ``count`` bytes, writes or names take effect."""
+        if failure is None or failure.effect is Effect.COMPLETE:
+            return count
+        return self.random.randrange(count) if count else 0
 
     def check_space(self, size: int) -> None:
         """Raise NoSpace unless ``size`` more bytes fit."""
         if self.capacity is not None and size > 0 and self._used() + size > self.capacity:
+            self.failed_calls.add("write")
             raise NoSpace("no room on the simulated disk")
 
     def _used(self) -> int:
@@ -328,25 +377,30 @@ class SimFile:
     async def write(self, offset: int, data: bytes, *, sync: bool) -> None:
         """Write ``data`` at ``offset``, and fsync if ``sync`` is set."""
         # As on the real disk, a write with fsync is one call, and the fsync accounts for its latency.
-        await self._step("write", waits=not sync)
+        failure = await self._step("write", waits=not sync)
+        data = data[: self._disk.completed(len(data), failure)]
         self._disk.check_space(max(0, offset + len(data) - len(self._inode.live)))
         self._inode.write(offset, data)
+        _raise(failure)
         if sync:
             await self.sync()
 
     async def preallocate(self, size: int) -> None:
         """Extend the file with zeros to ``size`` bytes."""
-        await self._step("preallocate")
+        failure = await self._step("preallocate")
         missing = max(0, size - len(self._inode.live))
         self._disk.check_space(missing)
         # Record the length even if no bytes are missing: it is not durable after a failed fsync.
-        self._inode.write(size - missing, bytes(missing))
+        self._inode.write(size - missing, bytes(self._disk.completed(missing, failure)))
+        _raise(failure)
 
     async def sync(self) -> None:
         """Make earlier writes durable, but not those made while this call is in progress."""
         begun = list(self._inode.pending)
         try:
-            await self._step("sync")
+            if (failure := await self._step("sync")) is not None:
+                self._inode.sync(begun[: self._disk.completed(len(begun), failure)])
+                _raise(failure)
         except StorageError:
             if not self._disk.fenced:
                 self._failed = True
@@ -360,11 +414,11 @@ class SimFile:
         """Close the file. Any later use fails an assertion."""
         self._closed = True
 
-    async def _step(self, action: str, *, waits: bool = True) -> None:
+    async def _step(self, action: str, *, waits: bool = True) -> Failure | None:
         assert not self._closed, f"{action} on closed file {self._path}"
         if self._failed:
             raise StorageError(f"{self._path}: {action} failed: an earlier sync of this file failed")
-        await self._disk.step(action, self._path, waits=waits)
+        return await self._disk.step(action, self._path, waits=waits)
 
 
 class SimLock:

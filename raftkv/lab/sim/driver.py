@@ -115,6 +115,8 @@ class Driver:
             "slow-disk": self._slow_disk,
             "full-disk": self._full_disk,
             "disk-error": self._disk_error,
+            "io-error": self._arm_io_fault,
+            "crash-at": self._arm_io_fault,
             "hung-disk": self._hung_disk,
             "wipe": self._wipe,
             "copy-disk": self._copy_disk,
@@ -384,6 +386,11 @@ class Driver:
         if member.running is not None:
             self._goes_down(member)  # it stops at its next fsync
             member.disk.fail_next("sync", StorageError(f"{LOG}: sync failed: Input/output error"))
+
+    def _arm_io_fault(self, fault: Fault) -> None:
+        member = self._leader() if fault.words[0] == "leader" else self._member(fault)
+        if member is not None:
+            member.io_faults.arm(fault.words[1:], fault.seconds)
 
     def _rot(self, fault: Fault) -> None:
         """Flip a bit on a stopped member, in its newest snapshot or well before the end of its WAL."""

@@ -116,6 +116,7 @@ def _repair(world: World, member: Member) -> None:
     if member.disk.has_failed:
         world.crash(member, "")  # it would stop at its next WAL write, possibly much later
     member.disk.heal()
+    member.io_faults.clear()
     if member.running is not None and member.running.incarnation.paused:
         world.loop.resume(member.running.incarnation)
         world.tracer.resumed(world.loop.now, member.name)

@@ -11,6 +11,8 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.invariants.checked import CheckedCore
 from raftkv.lab.invariants.rules import Observer
 from raftkv.lab.sim.disk import SimDisk
+from raftkv.lab.sim.io_faults import IoFaults
+from raftkv.lab.sim.limits import limits_in
 from raftkv.lab.sim.loop import Incarnation
 from raftkv.lab.sim.services import Services
 from raftkv.raft import Consensus, Entry, HardState, Snapshot, bootstrap_entry, make_core
@@ -38,8 +40,8 @@ NOT_HEALED = "not healed"
 LOG = "data/wal"
 SNAPSHOTS = "data/snap"
 
-SIZES = ("append-entries", "append-bytes", "chunk-bytes", "tiny-slices", "lockstep")
-"""The scenario options that set ``Sizes``. They are not server flags."""
+SWITCHES = ("tiny-slices", "lockstep")
+"""The scenario options in ``Sizes`` that are true or false. The others are in ``limits.LIMITS``."""
 
 
 class Sizes(NamedTuple):
@@ -58,12 +60,17 @@ class Sizes(NamedTuple):
     chunk_bytes: int = 0
     tiny_slices: bool = False
     lockstep: bool = False
+    segment_bytes: int = SEGMENT_BYTES
 
     @staticmethod
     def of(options: Mapping[str, str]) -> "Sizes":
         """Read the sizes from a scenario's options."""
-        entries, size, chunk = (int(options.get(name, "0")) for name in SIZES[:3])
-        return Sizes(entries, size, chunk, *(options.get(name) == "true" for name in SIZES[3:]))
+        limits = limits_in(options)
+        entries, size, chunk = (
+            limits.get(name, 0) for name in ("append-entries", "append-bytes", "chunk-bytes")
+        )
+        tiny_slices, lockstep = (options.get(name) == "true" for name in SWITCHES)
+        return Sizes(entries, size, chunk, tiny_slices, lockstep, limits.get("segment-bytes", SEGMENT_BYTES))
 
     def set_core(self, core: Consensus) -> None:
         """Apply the AppendEntries limits to a core, if it has such limits."""
@@ -99,6 +106,7 @@ class Process:
     restored: Snapshot | None = None
     started: int = 0  # see ``Identity``
     requests: dict[Any, None] = field(default_factory=dict)
+    is_supervised: bool = False  # an ``io-error`` struck, so the member is restarted if it stops
 
 
 @dataclass(slots=True)
@@ -120,6 +128,7 @@ class Member:
     drift: float = 1.0
     offset: float = 0.0
     slowness: float = 1.0
+    io_faults: IoFaults = field(default_factory=IoFaults)
 
     @property
     def name(self) -> str:
@@ -208,8 +217,9 @@ class MemberFactory:
             await running.node.run()
 
     async def _open_log(self, member: Member, disk: SimDisk) -> tuple[Wal, Recovered]:
+        size = self._sizes.segment_bytes
         if await Wal.exists(disk, LOG):
-            return await Wal.open(disk, LOG, segment_bytes=SEGMENT_BYTES)
+            return await Wal.open(disk, LOG, segment_bytes=size)
         entries: list[Entry] = []
         hard_state = HardState()
         if member.number in self._founders:
@@ -219,7 +229,7 @@ class MemberFactory:
             entries = [bootstrap_entry(self._founders, encode_bootstrap(members))]
             hard_state = HardState(term=1, commit=1)
         metadata = Metadata(CLUSTER_ID, member.number, member.name)
-        return await Wal.create(disk, LOG, metadata, hard_state, entries, segment_bytes=SEGMENT_BYTES)
+        return await Wal.create(disk, LOG, metadata, hard_state, entries, segment_bytes=size)
 
 
 def peer_url(number: int) -> str:

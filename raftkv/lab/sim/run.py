@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.checkers.verdict import Validity
-from raftkv.lab.sim import checks, healing
+from raftkv.lab.sim import checks, healing, limits
 from raftkv.lab.sim.clients import lease_slack_seconds
 from raftkv.lab.sim.coverage import Coverage
 from raftkv.lab.sim.disk import SimDisk
@@ -110,7 +110,8 @@ def run_scenario(
     collecting = gc.isenabled()
     gc.disable()  # finalizers must not run at points that differ between runs
     try:
-        result = _play(scenario, make, listener, tracer, safety_only=safety_only)
+        with limits.applied(scenario.options):
+            result = _play(scenario, make, listener, tracer, safety_only=safety_only)
     finally:
         if collecting:
             gc.collect(0)  # all of the run's objects are still in the youngest generation

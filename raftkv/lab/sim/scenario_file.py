@@ -1,32 +1,39 @@
 """Reads scenario files, and validates them before the run starts."""
 
-import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
+from collections.abc import Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
-from random import Random
-
 from raftkv.errors import ConfigError
 from raftkv.lab.sim import damage
-from raftkv.lab.sim.driver import EXTENSIONS, KILL, ROLES
-from raftkv.lab.sim.fault_kinds import MEMBER, Argument, one_of
-from raftkv.lab.sim.members import SIZES
-from raftkv.lab.sim.scenario import (
-    Fault,
-    Scenario,
-    member_number,
-    parse_conditions,
-    parse_delay,
-    parse_links,
-    parse_scenario,
-    parse_seconds,
-)
-from raftkv.lab.sim.triggers import effect_of, with_members
-from raftkv.lab.sim.world import OPTIONS, OUTCOMES
+from raftkv.lab.sim import io_faults
+from raftkv.lab.sim.driver import EXTENSIONS
+from raftkv.lab.sim.driver import KILL
+from raftkv.lab.sim.driver import ROLES
+from raftkv.lab.sim.fault_kinds import Argument
+from raftkv.lab.sim.fault_kinds import MEMBER
+from raftkv.lab.sim.fault_kinds import one_of
+from raftkv.lab.sim.limits import LIMITS
+from raftkv.lab.sim.members import SWITCHES
+from raftkv.lab.sim.scenario import Fault
+from raftkv.lab.sim.scenario import Scenario
+from raftkv.lab.sim.scenario import member_number
+from raftkv.lab.sim.scenario import parse_conditions
+from raftkv.lab.sim.scenario import parse_delay
+from raftkv.lab.sim.scenario import parse_links
+from raftkv.lab.sim.scenario import parse_scenario
+from raftkv.lab.sim.scenario import parse_seconds
+from raftkv.lab.sim.triggers import effect_of
+from raftkv.lab.sim.triggers import with_members
+from raftkv.lab.sim.world import OPTIONS
+from raftkv.lab.sim.world import OUTCOMES
 from raftkv.lab.workloads import make
-from raftkv.text import TextError, decode
+from raftkv.text import TextError
+from raftkv.text import decode
 from raftkv.text.durations import whole_duration
+from random import Random
+import math
 
 MAX_BYTES = 64 * 1024 * 1024
 """Maximum size of a scenario file in bytes. A larger file is rejected."""
@@ -51,6 +58,12 @@ def _factor(word: str) -> None:
 
 _DIRECTION = one_of(("out", "in", "both", "one"))
 _FILE = one_of(("wal", "snapshot"))
+_DISK_CALL = (
+    _MEMBER_OR_LEADER,
+    one_of((*io_faults.CALLS, io_faults.ANY)),
+    one_of((*io_faults.FILES, io_faults.ANY)),
+    ("SKIP", io_faults.parse_skip),
+)
 _ARGUMENTS: dict[str, Sequence[Argument]] = {
     **dict.fromkeys(("kill", "start", "pause", "full-disk", "disk-error"), (MEMBER,)),
     **dict.fromkeys(("transfer", "snapshot", "add", "promote"), (MEMBER,)),
@@ -62,6 +75,8 @@ _ARGUMENTS: dict[str, Sequence[Argument]] = {
     "leader-cut": (_DIRECTION,),
     "coups": (one_of(("out", "in", "both")), ("DURATION", parse_delay)),
     "weather": (("1ms..30ms", str),),
+    "io-error": (*_DISK_CALL, one_of(io_faults.ERRORS)),
+    "crash-at": (*_DISK_CALL, one_of((*OUTCOMES, io_faults.KILL))),
     "rot": (MEMBER, _FILE),
     "damage": (MEMBER, _FILE, one_of(damage.DAMAGE_KINDS)),
     "jump": (MEMBER, ("DURATION", parse_seconds)),
@@ -128,9 +143,9 @@ def _check_fault(fault: Fault) -> None:
 
 def _option_value(name: str, value: str) -> str:
     """Return the value of an option in the form that the simulator reads."""
-    if name not in OPTIONS and name not in SIZES:
-        raise ConfigError(f"unknown option {name!r}; use one of {', '.join([*OPTIONS, *SIZES])}")
-    if OPTIONS.get(name) is bool or name in SIZES[3:]:
+    if name not in (known := [*OPTIONS, *SWITCHES, *LIMITS]):
+        raise ConfigError(f"unknown option {name!r}; use one of {', '.join(known)}")
+    if OPTIONS.get(name) is bool or name in SWITCHES:
         if value not in _SWITCH_VALUES:
             raise ConfigError(f"option {name} must be 'true' or 'false'")
         return _SWITCH_VALUES[value]
@@ -139,6 +154,9 @@ def _option_value(name: str, value: str) -> str:
             raise ConfigError(f"option {name} must be whole milliseconds above 0, such as 100, 100ms or 1s")
         return str(duration)
     try:
-        return str(int(value))
+        number = int(value)
     except ValueError:
         raise ConfigError(f"option {name} must be a whole number") from None
+    if name in LIMITS and number and number < LIMITS[name].minimum:
+        raise ConfigError(f"option {name} must be at least {LIMITS[name].minimum}, or 0 for the default")
+    return str(number)

@@ -8,6 +8,7 @@ import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from contextlib import aclosing, asynccontextmanager
+from functools import partial
 from hashlib import blake2b
 from random import Random
 from struct import Struct
@@ -23,13 +24,17 @@ from raftkv.errors import (
     RaftKvError,
     SnapshotDamaged,
     StorageCorrupt,
+    StorageError,
 )
 from raftkv.lab.core_loader import in_words
 from raftkv.lab.invariants.rules import RuleViolated
-from raftkv.lab.sim.disk import WRITE_CALLS, Outcome, SimDisk
+from raftkv.lab.sim.disk import WRITE_CALLS, Effect, Failure, Outcome, SimDisk
+from raftkv.lab.sim.io_faults import ERRORS, KILL, RESTART_SECONDS
+from raftkv.lab.sim.limits import LIMITS, flags_of
 from raftkv.lab.sim.loop import Incarnation, SimLoop
 from raftkv.lab.sim.members import (
-    SIZES,
+    LOG,
+    SWITCHES,
     CoreFactory,
     Member,
     MemberFactory,
@@ -222,11 +227,21 @@ class World:
         found = leaf_errors(error) if error is not None else []
         self.note(f"end {member.name} {[type(one).__name__ for one in found]}")
         self.tracer.ended(self.loop.now, member.name, found)
+        failed = member.disk.failed_calls
+        # A member cannot tell a snapshot that is unreadable for now from a corrupt one.
+        corruption = [
+            one
+            for one in found
+            if isinstance(one, CORRUPTION_ERRORS)
+            and not (isinstance(one, SnapshotDamaged) and "read" in failed)
+        ]
         for one in found:
             if not is_expected(one):
                 self.fail(check_of(one), f"{member.name}: {describe_error(one)}")
-            elif isinstance(one, CORRUPTION_ERRORS) and not member.corrupted:
+            elif one in corruption and not member.corrupted:
                 self.fail("refused start", f"{member.name} reported corruption on an intact disk: {one}")
+            elif isinstance(one, StorageError) and not (failed or member.corrupted):
+                self.fail("refused start", f"{member.name} reported a disk error, but no call failed: {one}")
             elif isinstance(one, MemberRefused) and not member.wiped:
                 self.fail(
                     "refused start", f"{member.name} was rejected although its disk was not wiped: {one}"
@@ -236,9 +251,39 @@ class World:
         # Only the process has exited, so its unsynced writes survive.
         member.disk = member.disk.kill()
         self._set_disk(member)
-        refuses = running.node is None and any(isinstance(one, CORRUPTION_ERRORS) for one in found)
+        refuses = running.node is None and bool(corruption)
         if refuses or any(isinstance(one, MemberRemoved) for one in found):
             member.gone = str(found[0])  # other errors may be gone after a restart
+        if running.is_supervised:
+            self._restart_soon(member)
+
+    def _restart_soon(self, member: Member) -> None:
+        def restart(starts: int) -> None:
+            if member.starts == starts:
+                self.start(member)
+
+        self.loop.call_world_at(self.loop.now + RESTART_SECONDS, restart, member.starts)
+
+    def _intercept(self, member: Member, call: str, path: str) -> Failure | None:
+        """Return how a member's disk call fails, if an ``io-error`` or a ``crash-at`` strikes it."""
+        running = member.running
+        if running is None or (outcome := member.io_faults.strike(self.loop.now, call, path)) is None:
+            return None
+        self.note(f"{member.name} {call} {path} {outcome}")
+        self.marks["DiskCallStruck"] += 1
+        if outcome not in ERRORS:
+            self.loop.call_world_at(self.loop.now, self._crash_and_restart, member, running, outcome)
+            return Failure(None, Effect.NONE)
+        running.is_supervised = True
+        error, text, effect = ERRORS[outcome]
+        # The WAL prepares segments in the background, and reports a failure only at the next write.
+        member.disk.has_failed |= path.startswith(LOG) and (error is StorageError or call == "sync")
+        return Failure(error(f"{path}: {call} failed: {text}"), effect)
+
+    def _crash_and_restart(self, member: Member, running: Process, outcome: str) -> None:
+        if member.running is running:
+            self.crash(member, "" if outcome == KILL else outcome)
+            self._restart_soon(member)
 
     def _set_disk(self, member: Member) -> None:
         disk, random, speed = member.disk, self._disk_random, self.scenario.disk
@@ -257,11 +302,12 @@ class World:
             return speed.shortest * WRITE_LATENCY_RATIO if action in WRITE_CALLS else 0.0
 
         disk.delay = delay
+        disk.intercept = partial(self._intercept, member)
 
     def _config(self, name: str) -> Config:
-        settings: dict[str, Any] = {}
+        settings: dict[str, Any] = flags_of(self.scenario.options)
         for option, value in self.scenario.options.items():
-            if option in SIZES:
+            if option in LIMITS or option in SWITCHES:
                 continue
             field = option.replace("-", "_")
             settings[field] = value == "true" if OPTIONS[option] is bool else int(value)

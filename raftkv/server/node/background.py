@@ -37,7 +37,7 @@ async def _notify_watchers(node: Node) -> None:
         more = True
         while more:
             with node.latency.timed("watch"):
-                more = node.watches.step()
+                more = node.watches.step(WATCH_STEP_SIZE)
             if more and node.watches.synced > WATCH_STEP_SIZE:
                 await node.scheduler.next()
             else:
