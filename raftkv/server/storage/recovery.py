@@ -177,8 +177,24 @@ async def repair(disk: Disk, directory: str, log: RecoveredLog) -> TornTailCut |
     if (tear := log.tear) is None:
         return None
     length = tear.end - tear.start
-    await tear.segment.file.write(tear.start, bytes(length), sync=True)
+    if tear.segment is log.current:
+        await tear.segment.file.write(tear.start, bytes(length), sync=True)
+    else:
+        await _remove_unused(disk, directory, log)
     return TornTailCut(segment_name(tear.segment.sequence), tear.start, length)
+
+
+async def _remove_unused(disk: Disk, directory: str, log: RecoveredLog) -> None:
+    """Remove a segment whose first write is torn, and any empty ones after it, newest first.
+
+    Zeroing it is not enough. If that fsync failed, the next start would read zeros from the page cache and
+    append to the previous segment, and a power loss would bring back a header that contradicts the log.
+    """
+    while log.unused:
+        segment = log.unused.pop()
+        await segment.file.close()
+        await disk.remove(segment.path)
+        await disk.sync_directory(directory)
 
 
 async def _read_image(segment: Segment) -> _Image:

@@ -280,6 +280,27 @@ class SnapshotDirectory:
             await self._disk.rename(self._path(name), self._path(name + DAMAGED_SUFFIX))
             await self._disk.sync_directory(self._directory)
 
+    async def reinstate(self, refs: Sequence[SnapshotRef]) -> None:
+        """Undo ``mark_damaged`` for those of ``refs`` that are intact after all: a read error can pass."""
+        names = await self._disk.list(self._directory) if refs else []
+        for ref in refs:
+            name = snapshot_name(ref.snapshot)
+            if name + DAMAGED_SUFFIX in names and await self._is_intact(name + DAMAGED_SUFFIX, ref):
+                await self._disk.rename(self._path(name + DAMAGED_SUFFIX), self._path(name))
+                await self._disk.sync_directory(self._directory)
+
+    async def _is_intact(self, name: str, ref: SnapshotRef) -> bool:
+        file = await self._disk.open(self._path(name))
+        try:
+            async with aclosing(_verified(file, self._path(name), ref)) as blocks:
+                async for _ in blocks:
+                    pass
+        except (SnapshotDamaged, FormatTooNew):
+            return False
+        finally:
+            await file.close()
+        return True
+
     async def keep(self, refs: Sequence[SnapshotRef]) -> None:
         """Remove all snapshots except ``refs``, and all temporary files left by an earlier run.
 

@@ -34,8 +34,9 @@ async def restore(wal: Wal, recovered: Recovered, directory: SnapshotDirectory, 
     """Load a member's state, and delete snapshot files that are not registered in the WAL.
 
     Raises FormatTooNew, StorageError, or SnapshotDamaged if no snapshot is intact and the log does not start
-    at its first entry. In that last case nothing on disk is changed.
+    at its first entry. In that last case no file is deleted or marked as corrupt.
     """
+    await directory.reinstate(recovered.snapshots)
     machine, kept, damaged = await load_newest(directory, recovered.snapshots, recovered.base_index)
     snapshot = kept[-1].snapshot if kept else None
     base_index = snapshot.index if snapshot is not None else 0

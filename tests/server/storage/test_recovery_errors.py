@@ -1,0 +1,54 @@
+"""Disk errors during WAL recovery: every call fails in turn, and a later start still finds an intact log."""
+
+from contextlib import suppress
+from itertools import count
+
+import pytest
+
+from raftkv.errors import StorageError
+from raftkv.lab.sim.disk import Effect, Failure, Outcome, SimDisk
+from raftkv.server.storage.wal import Wal
+from tests.server.storage.logs import DIRECTORY, SEGMENT, abandon, append, create, reopen
+
+SAVES = {"within a segment": 2, "first of a segment": 4}
+
+
+async def torn(saves: int) -> SimDisk:
+    """Return a disk on which only the first 300 bytes of the last of ``saves`` writes are durable."""
+    disk = SimDisk()
+    wal = await create(disk)
+    for index in range(2, 1 + saves):
+        await wal.save([append(index, size=400)])
+    await wal.reserve()
+    disk.crash_at = len(disk.steps) + 2  # the fsync
+    with pytest.raises(StorageError):
+        await wal.save([append(1 + saves, size=400)])
+    await abandon(wal)
+    (inode,) = [inode for inode in disk.names.values() if inode.pending]
+    ((offset, data),) = inode.pending
+    assert (offset == 0) == (saves == SAVES["first of a segment"])
+    inode.pending = [(offset, data[:300])]
+    return disk.power_loss(Outcome.ALL)
+
+
+@pytest.mark.parametrize("effect", Effect)
+@pytest.mark.parametrize("place", SAVES)
+async def test_error_while_a_torn_tail_is_erased_leaves_the_log_intact(place: str, effect: Effect) -> None:
+    """After a failed fsync, zeros that replace a torn write stay readable but never reach the disk."""
+    before = await torn(SAVES[place])
+    for step in count(1):
+        disk = before.kill()
+        failure = Failure(StorageError("input/output error"), effect)
+        disk.intercept = lambda call, path, disk=disk, step=step, failure=failure: (
+            failure if len(disk.steps) == step else None
+        )
+        with suppress(StorageError):
+            await reopen(disk)
+        if not disk.failed_calls:
+            break
+        disk = disk.kill()
+        wal, recovered = await Wal.open(disk, DIRECTORY, segment_bytes=SEGMENT)
+        assert len(recovered.entries) == SAVES[place]
+        assert (await reopen(disk.power_loss(Outcome.NOTHING))).entries == recovered.entries
+        await wal.close()
+    assert step > 15
