@@ -52,6 +52,8 @@ FAULTS = (
     "full-disk",
     "hung-disk",
     "disk-error",
+    "io-error",
+    "crash-at",
     "wipe",
     "copy-disk",
     "rollback",
