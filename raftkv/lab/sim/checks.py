@@ -5,11 +5,15 @@ they replay the committed log and compare it with the clients' responses, the sn
 member's state.
 """
 
-from collections.abc import Callable
-from collections.abc import Iterable
-from collections.abc import Mapping
+import sys
+import time
+from collections.abc import Callable, Iterable, Mapping
 from hashlib import sha256
 from math import isinf
+from typing import NamedTuple
+
+import msgpack
+
 from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
@@ -19,33 +23,19 @@ from raftkv.lab.invariants.partial_log import PartialLog
 from raftkv.lab.invariants.rules import Observer
 from raftkv.lab.sim.disk import SimDisk
 from raftkv.lab.sim.limits import default_sizes
-from raftkv.lab.sim.members import CLUSTER_ID
-from raftkv.lab.sim.members import SNAPSHOTS
-from raftkv.lab.workloads.port import Change
-from raftkv.lab.workloads.port import Finding
-from raftkv.lab.workloads.port import Truth
+from raftkv.lab.sim.members import CLUSTER_ID, SNAPSHOTS
+from raftkv.lab.workloads.port import Change, Finding, Truth
 from raftkv.lab.workloads.record import operation_text
-from raftkv.raft import Configuration
-from raftkv.raft import Entry
-from raftkv.raft import EntryKind
-from raftkv.raft import Snapshot
-from raftkv.raft import decode_configuration
+from raftkv.raft import Configuration, Entry, EntryKind, Snapshot, decode_configuration
 from raftkv.server.node.node import Node
 from raftkv.server.state.leases import Leases
 from raftkv.server.state.machine import Machine
-from raftkv.server.state.mvcc.dump import CHANGES
-from raftkv.server.state.mvcc.dump import VERSIONS
+from raftkv.server.state.mvcc.dump import CHANGES, VERSIONS
 from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.mvcc.versions import Version
 from raftkv.server.state.sections import unpack_block
-from raftkv.server.storage.snapshot_format import SnapshotDecoder
-from raftkv.server.storage.snapshot_format import SnapshotMeta
-from raftkv.trace import Event
-from raftkv.trace import SnapshotTaken
-from typing import NamedTuple
-import msgpack
-import sys
-import time
+from raftkv.server.storage.snapshot_format import SnapshotDecoder, SnapshotMeta
+from raftkv.trace import Event, SnapshotTaken
 
 MAX_EXTRA_ENTRIES = 5_500
 """Entries that a log may hold beyond three times ``snapshot-count`` before the check "bounds" fails.

@@ -75,7 +75,7 @@ def _check_recovered(probe: Probe, stored: _Stored, startup: Startup) -> None:
     ):
         probe.fail(RECOVERED, f"recovered {_described(found)}, but had stored {_described(stored.durable)}")
     newest = recovered.snapshots[-1].snapshot.index if recovered.snapshots else 0
-    if probe.applied != newest and not (member.corrupted or member.disk.has_failed):
+    if probe.applied != newest and not (member.corrupted or "read" in member.disk.failed_calls):
         probe.fail(RECOVERED, f"did not restore its newest snapshot, at index {newest}, from an intact disk")
 
 
