@@ -388,9 +388,7 @@ class Driver:
             member.disk.fail_next("sync", StorageError(f"{LOG}: sync failed: Input/output error"))
 
     def _arm_io_fault(self, fault: Fault) -> None:
-        member = self._leader() if fault.words[0] == "leader" else self.member_of(fault)
-        if member is not None:
-            member.io_faults.arm(fault.words[1:], fault.seconds)
+        self.member_of(fault).io_faults.arm(fault.words[1:], fault.seconds)
 
     def _rot(self, fault: Fault) -> None:
         """Flip a bit on a stopped member, in its newest snapshot or well before the end of its WAL."""

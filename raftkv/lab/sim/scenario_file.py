@@ -1,39 +1,33 @@
 """Reads scenario files, and validates them before the run starts."""
 
-from collections.abc import Iterator
-from collections.abc import Sequence
+import math
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
+from random import Random
+
 from raftkv.errors import ConfigError
-from raftkv.lab.sim import damage
-from raftkv.lab.sim import io_faults
-from raftkv.lab.sim.driver import EXTENSIONS
-from raftkv.lab.sim.driver import KILL
-from raftkv.lab.sim.driver import ROLES
-from raftkv.lab.sim.fault_kinds import Argument
-from raftkv.lab.sim.fault_kinds import MEMBER
-from raftkv.lab.sim.fault_kinds import one_of
+from raftkv.lab.sim import damage, io_faults
+from raftkv.lab.sim.driver import EXTENSIONS, KILL, ROLES
+from raftkv.lab.sim.fault_kinds import MEMBER, Argument, one_of
 from raftkv.lab.sim.limits import LIMITS
 from raftkv.lab.sim.members import SWITCHES
-from raftkv.lab.sim.scenario import Fault
-from raftkv.lab.sim.scenario import Scenario
-from raftkv.lab.sim.scenario import member_number
-from raftkv.lab.sim.scenario import parse_conditions
-from raftkv.lab.sim.scenario import parse_delay
-from raftkv.lab.sim.scenario import parse_links
-from raftkv.lab.sim.scenario import parse_scenario
-from raftkv.lab.sim.scenario import parse_seconds
-from raftkv.lab.sim.triggers import effect_of
-from raftkv.lab.sim.triggers import with_members
-from raftkv.lab.sim.world import OPTIONS
-from raftkv.lab.sim.world import OUTCOMES
+from raftkv.lab.sim.scenario import (
+    Fault,
+    Scenario,
+    member_number,
+    parse_conditions,
+    parse_delay,
+    parse_links,
+    parse_scenario,
+    parse_seconds,
+)
+from raftkv.lab.sim.triggers import effect_of, with_members
+from raftkv.lab.sim.world import OPTIONS, OUTCOMES
 from raftkv.lab.workloads import make
-from raftkv.text import TextError
-from raftkv.text import decode
+from raftkv.text import TextError, decode
 from raftkv.text.durations import whole_duration
-from random import Random
-import math
 
 MAX_BYTES = 64 * 1024 * 1024
 """Maximum size of a scenario file in bytes. A larger file is rejected."""
@@ -59,7 +53,7 @@ def _factor(word: str) -> None:
 _DIRECTION = one_of(("out", "in", "both", "one"))
 _FILE = one_of(("wal", "snapshot"))
 _DISK_CALL = (
-    _MEMBER_OR_LEADER,
+    MEMBER,
     one_of((*io_faults.CALLS, io_faults.ANY)),
     one_of((*io_faults.FILES, io_faults.ANY)),
     ("SKIP", io_faults.parse_skip),
