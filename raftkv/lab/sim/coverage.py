@@ -222,7 +222,7 @@ class Coverage:
         self._offered[name] = event.source
         if (node := self._world.members[member_number(name)].node) is not None:
             log = node.status().log
-            self._log_ends[name] = log.last_index, log.last_term
+            self._log_ends[name] = log.last_index, log.term(log.last_index) or 0
 
     def _snapshot_installed(self, name: str, event: Event) -> None:
         assert isinstance(event, SnapshotInstalled), f"wrong handler for {event}"
