@@ -21,7 +21,8 @@ from raftkv.lab.sim.coverage import Coverage
 from raftkv.lab.sim.disk import SimDisk
 from raftkv.lab.sim.driver import PROBES, Driver
 from raftkv.lab.sim.durability import DurabilityCheck
-from raftkv.lab.sim.loop import Deadlock, Incarnation, Livelock, SimLoop, close_tasks
+from raftkv.lab.sim.endless import interrupting_endless_loops
+from raftkv.lab.sim.loop import OWNER, Deadlock, Incarnation, Livelock, SimLoop, close_tasks
 from raftkv.lab.sim.members import CoreFactory, Member
 from raftkv.lab.sim.scenario import OFF, SAFETY_END, Operation, Scenario, member_name, member_number
 from raftkv.lab.sim.steps import StepChecks
@@ -138,7 +139,8 @@ def _play(
         run.world.listeners.append(listener)
     try:
         asyncio.set_event_loop(loop)
-        loop.run_until_complete(run.play(safety_only=safety_only))
+        with interrupting_endless_loops(lambda: loop.now if OWNER.get() else None):
+            loop.run_until_complete(run.play(safety_only=safety_only))
     except (Deadlock, Livelock) as error:  # raised by the loop itself, outside any task
         run.fail("progress", str(error), loop.now)
     finally:

@@ -29,6 +29,7 @@ from raftkv.errors import (
 from raftkv.lab.core_loader import in_words
 from raftkv.lab.invariants.rules import RuleViolated
 from raftkv.lab.sim.disk import WRITE_CALLS, Effect, Failure, Outcome, SimDisk
+from raftkv.lab.sim.endless import EndlessLoop
 from raftkv.lab.sim.io_faults import ERRORS, KILL, RESTART_SECONDS
 from raftkv.lab.sim.limits import LIMITS, flags_of
 from raftkv.lab.sim.loop import Incarnation, SimLoop
@@ -508,6 +509,8 @@ def check_of(error: BaseException) -> str:
     """Name the check that an unexpected error fails. The same bug always gives the same name."""
     if isinstance(error, RuleViolated):
         return f"rule {error.violation.rule.name}"
+    if isinstance(error, EndlessLoop):
+        return "progress"
     place = error.__traceback__
     while place is not None and place.tb_next is not None:
         place = place.tb_next
@@ -522,7 +525,7 @@ def describe_error(error: BaseException, *, located: bool = True) -> str:
     Only an unexpected exception is named by its type, which is needed to find the bug. With ``located``, such
     an exception or a failed assertion also gets the line of the user's own code that it came from, if any.
     """
-    if isinstance(error, RuleViolated | RaftKvError):
+    if isinstance(error, RuleViolated | RaftKvError | EndlessLoop):
         return str(error)
     name = type(error).__name__
     text = in_words(error) if located else f"{name}: {error}".removesuffix(": ")

@@ -16,6 +16,7 @@ from raftkv.lab.ddmin import ddmin
 from raftkv.lab.rafttest.cluster import CoreMaker
 from raftkv.lab.rafttest.playback import NotLive, Playback
 from raftkv.lab.rafttest.swarm import first_command, play_random
+from raftkv.lab.sim.endless import interrupting_endless_loops
 from raftkv.lab.sim.run import Result
 from raftkv.lab.sim.search.shrink import LimitReached, Limits
 from raftkv.lab.sim.world import check_of, describe_error
@@ -67,9 +68,10 @@ def run_schedule(
     """Call ``play`` on the cluster that ``first`` creates. Return the result and the executed commands."""
     begun, result, commands, disks = time.perf_counter(), Result(0), [first], []
     try:
-        playback = Playback(first, make)
-        commands, disks = playback.commands, [playback.group.members]
-        play(playback)
+        with interrupting_endless_loops(lambda: len(commands)):
+            playback = Playback(first, make)
+            commands, disks = playback.commands, [playback.group.members]
+            play(playback)
     except NotLive as error:
         result.check, result.detail = LIVENESS, str(error)
     except Exception as error:  # noqa: BLE001 - any exception of a core is a finding
