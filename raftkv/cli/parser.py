@@ -46,6 +46,7 @@ _FAULTS = Group(
     ["kill", "stop", "restart", "pause", "resume", "partition", "slow", "drop", "clock", "disk", "heal"],
     "partition '1|2,3'",
 )
+_KUBE = Group("Run a Kubernetes API server on it", ["kube"], "kube up")
 _KEYS = Group(
     "Use keys, leases and locks, as with etcdctl",
     [
@@ -72,7 +73,7 @@ _TOOLS = Group(
     ["help", "manual", "shell", "completion", "version", "sbom"],
     "help lease grant",
 )
-GROUPS = (_LOCAL, _FAULTS, _KEYS, _ADMIN, _SERVER, _LAB, _COURSE, _TOOLS)
+GROUPS = (_LOCAL, _FAULTS, _KUBE, _KEYS, _ADMIN, _SERVER, _LAB, _COURSE, _TOOLS)
 
 
 def build_parser(first: str = "", *, as_json: bool = False) -> Parser:

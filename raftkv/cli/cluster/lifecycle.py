@@ -52,6 +52,12 @@ def cluster_directory(arguments: argparse.Namespace) -> Path:
     return Path(arguments.data) if arguments.data else default_root(os.environ, Path.cwd())
 
 
+def requested_ports(arguments: argparse.Namespace) -> tuple[int, ...]:
+    """Return the members' ports from ``--ports`` or ``RAFTKV_PORTS``, or () for the default ones."""
+    text = arguments.ports or os.environ.get("RAFTKV_PORTS", "")
+    return parse_ports(text) if text else ()
+
+
 def open_cluster(arguments: argparse.Namespace) -> LocalCluster:
     """Open the local cluster, with progress messages on stderr. Raises NoCluster."""
     return LocalCluster.open(cluster_directory(arguments), print_stderr, StatusLine(), clients_of(arguments))
@@ -78,8 +84,7 @@ def report(arguments: argparse.Namespace, text: str, **fields: object) -> int:
 
 
 def _up(root: Path, arguments: argparse.Namespace) -> int:
-    text = arguments.ports or os.environ.get("RAFTKV_PORTS", "")
-    ports = parse_ports(text) if text else ()
+    ports = requested_ports(arguments)
     size = arguments.size if arguments.size is not None or not ports else len(ports) // 2
     core = None if arguments.core is None else _core(arguments.core)
     if arguments.core_on and not core:

@@ -5,11 +5,15 @@ import re
 from functools import partial
 from typing import Any
 
-from raftkv.cli.args import DATA, JSON, MEMBER_NAME, PASSWORD, USER, Later, parent, subcommand
+from raftkv.cli.args import DATA, JSON, MEMBER_NAME, PASSWORD, USER, Later, nested, parent, subcommand
 
 _CLUSTER = (DATA, JSON)
 _CLUSTER_WITH_LOGIN = (USER, PASSWORD, DATA, JSON)
 _ONE_MEMBER = (MEMBER_NAME, DATA, JSON)
+_PORTS_HELP = (
+    "client port and peer port of each member of a new cluster "
+    "(default: $RAFTKV_PORTS, else 2379,2380,22379,22380,32379,32380)"
+)
 _NEGATIVE_OFFSET = re.compile(r"-\.?\d")
 
 _lifecycle = partial(Later, "cluster.lifecycle.run")
@@ -35,18 +39,14 @@ def add_subcommands(subparsers: Any) -> None:
     _add_network_faults(subparsers)
     _add_machine_faults(subparsers)
     subcommand(subparsers, "heal", "clear all network, clock and disk faults", _faults("heal"), *_CLUSTER)
+    _add_kube(subparsers)
 
 
 def _add_up(subparsers: Any) -> None:
     text = "start the local cluster, creating it if necessary, and wait until it is healthy"
     add = subcommand(subparsers, "up", text, _lifecycle("up"), *_CLUSTER).add_argument
     add("-n", dest="size", type=int, metavar="N", help="number of members of a new cluster (default: 3)")
-    add(
-        "--ports",
-        metavar="C1,P1,...",
-        help="client port and peer port of each member of a new cluster "
-        "(default: $RAFTKV_PORTS, else 2379,2380,22379,22380,32379,32380)",
-    )
+    add("--ports", metavar="C1,P1,...", help=_PORTS_HELP)
     add("--tmp", action="store_true", help="keep the data in a temporary directory, which `down` deletes")
     add("--tls", action="store_true", help="create the cluster with TLS, using certificates in its directory")
     text = "enable the members' fault-injection API, which accepts only local requests with a token"
@@ -54,6 +54,19 @@ def _add_up(subparsers: Any) -> None:
     add("--core", metavar="FILE:CLASS", help="run this consensus core; '' switches back to the built-in one")
     text = "run --core only on these members, and the built-in core on the others (default: all)"
     add("--core-on", metavar="NAME,...", help=text)
+
+
+def _add_kube(subparsers: Any) -> None:
+    details = "It needs the program kube-apiserver, in $KUBEBUILDER_ASSETS or on PATH."
+    kube = nested(subparsers, "kube", "run a real Kubernetes API server on the local cluster", details)
+    text = "start the local cluster with --chaos and a kube-apiserver on it, and print the kubeconfig's path"
+    add = subcommand(kube, "up", text, Later("cluster.kube.up"), *_CLUSTER).add_argument
+    add("--ports", metavar="C1,P1,...", help=_PORTS_HELP)
+    text = "the API server's port on 127.0.0.1 (default: the one it last had, else 6443)"
+    add("--secure-port", type=int, metavar="PORT", help=text)
+    add("flags", nargs="*", default=[], metavar="FLAG", help="more flags for kube-apiserver, after --")
+    text = "stop the API server and the local cluster, and keep the data; the same as `down`"
+    subcommand(kube, "down", text, _lifecycle("down"), *_CLUSTER)
 
 
 def _add_views(subparsers: Any) -> None:

@@ -5,6 +5,8 @@ from typing import Any
 
 from raftkv.cli.output import print_table
 from raftkv.lab.cluster import ClusterView, LocalCluster, MemberProcess
+from raftkv.lab.cluster.errors import command_hint
+from raftkv.lab.cluster.kube import ApiServer
 from raftkv.lab.cluster.status import PAUSED, ClusterDetails, fetch_details
 
 POLL_TIMEOUT_SECONDS = 2.0
@@ -19,6 +21,7 @@ class ClusterStatus:
     def __init__(self, cluster: LocalCluster, *, with_connectivity: bool) -> None:
         self.view: ClusterView = cluster.look()
         self.processes = cluster.processes()
+        self._api_server = cluster.api_server
         self._core = Path(cluster.layout.core).name
         self.cores = [member.name for member in cluster.layout.members if cluster.layout.core_of(member)]
         silent = [member.name for member in self.view.members if not member.member_id]
@@ -29,7 +32,7 @@ class ClusterStatus:
         )
 
     def print(self) -> None:
-        """Print the member table, then any custom core and active faults."""
+        """Print the member table, then any custom core, active faults and API server."""
         header = ["NAME", "ROLE", "TERM", "COMMIT", "APPLIED", "LAG", "HEALTH"]
         header += ["SEES"] if self.sight is not None else []
         rows = []
@@ -47,6 +50,11 @@ class ClusterStatus:
             print(f"core: {', '.join(self.cores)} {'runs' if len(self.cores) == 1 else 'run'} {self._core}")
         if self.sight is not None and self.sight.faults:
             print(f"faults: {'; '.join(self.sight.faults)}")
+        if server := _api_server_json(self._api_server):
+            state = "ready" if server["ready"] else f"not ready, {server['reason']}"
+            running = f"{server['url']} (pid {server['pid']}) is {state}"
+            stopped = f"not running; start it with: {command_hint('kube up')}"
+            print(f"kube-apiserver: {running if server['pid'] else stopped}")
 
     def as_json(self) -> dict[str, Any]:
         """Return the status for JSON output."""
@@ -70,7 +78,25 @@ class ClusterStatus:
                 fields["sees"] = None if sees is None else list(sees)
             members.append(fields)
         whole: dict[str, Any] = {"leader": self.view.leader, "healthy": self.view.healthy, "members": members}
+        if server := _api_server_json(self._api_server):
+            whole["api_server"] = server
         return whole if self.sight is None else {**whole, "faults": list(self.sight.faults)}
+
+
+def _api_server_json(server: ApiServer) -> dict[str, Any] | None:
+    """Return the state of the API server, or None if the cluster never had one."""
+    settings, process = server.settings(), server.process()
+    if settings is None:
+        return None
+    reason = "not running" if process is None else server.why_not_ready(settings)
+    return {
+        "pid": None if process is None else process.pid,
+        "url": settings.url,
+        "ready": not reason,
+        "reason": reason,
+        "kubeconfig": str(server.kubeconfig),
+        "log": str(server.log),
+    }
 
 
 def health(reason: str, process: MemberProcess) -> str:

@@ -9,6 +9,7 @@ one directory, where later commands find it::
         n1/process.json         the process of n1: pid, start time, command line
         n1/log                  n1's stdout and stderr
         n1/data/                n1's --data-dir
+        kube-apiserver/         the files of `kube up`; see ``kube``
 
 A pid from a file is signalled only after checking that it still belongs to the process that was started.
 """

@@ -25,7 +25,8 @@ from raftkv.lab.cluster.errors import (
     command_hint,
 )
 from raftkv.lab.cluster.fault_client import ClusterFaults
-from raftkv.lab.cluster.layout import Layout, MemberPlace
+from raftkv.lab.cluster.kube import ApiServer
+from raftkv.lab.cluster.layout import API_SERVER, Layout, MemberPlace
 from raftkv.lab.cluster.lock import exclusive, is_locked
 from raftkv.lab.cluster.membership import Membership
 from raftkv.lab.cluster.ports import free_ports, is_free, owner
@@ -74,6 +75,7 @@ class LocalCluster:
     ) -> None:
         self.layout = layout
         self.clients = clients or Clients()
+        self.api_server = ApiServer(layout.root)
         self._say = say
         self._note = note
 
@@ -165,17 +167,45 @@ class LocalCluster:
                 raise
             return [member.name for member in started]
 
+    def up_with_api_server(self, port: int | None = None, flags: Sequence[str] = ()) -> list[str]:
+        """Run ``up``, start a kube-apiserver unless one is running, and wait until it is ready.
+
+        Return the names of the processes started. After an error, those are stopped again.
+        """
+        server, started = self.api_server, self.up()
+        members = [self.layout.member(name) for name in started]
+        try:
+            if not wait_until(lambda: bool(self.look().leader), START_SECONDS, 0.05):
+                raise NotHealthy(self._why_not_healthy(START_SECONDS))
+            with exclusive(self.layout.root):
+                settings = server.plan(port, flags)
+                if server.process() is None:
+                    started.append(API_SERVER)
+                    server.start(self.layout, settings)
+                    self._say(f"started {API_SERVER}, waiting until it is ready")
+                elif not server.kubeconfig.exists():
+                    server.write_kubeconfig(settings)
+            server.wait_ready(settings, self._note)
+        except BaseException:
+            with processes.uninterrupted():
+                if API_SERVER in started:
+                    server.stop()
+                self._stop_members(members)
+            raise
+        return started
+
     def down(self) -> list[str]:
-        """Stop all members and return the names of those that were running.
+        """Stop the API server, if any, and all members. Return the names of those that were running.
 
         Only temporary data is deleted.
         """
         with exclusive(self.layout.root):
             running = [member for member in self.layout.members if self._process(member) is not None]
+            stopped = [API_SERVER] if self.api_server.stop() else []
             self._stop_members(running)
         if self.layout.temporary:
             self.clean()
-        return [member.name for member in running]
+        return [*stopped, *(member.name for member in running)]
 
     def pause(self, name: str) -> int | None:
         """Pause a member with SIGSTOP. Return its pid, or None if it was not running."""
@@ -340,15 +370,16 @@ class LocalCluster:
     # ---------------------------------------------------------------- state and cleanup
 
     def check_stopped(self) -> None:
-        """Raise ``ClusterRunning`` if any member is running."""
+        """Raise ``ClusterRunning`` if any member or the API server is running."""
         running = [
-            member
+            member.name
             for member in self.layout.members
             if self._process(member) is not None or is_locked(self.layout.data(member) / "member/wal/lock")
         ]
+        running += [API_SERVER] if self.api_server.process() else []
         if running:
             raise ClusterRunning(
-                f"still running: {_names(running)}; stop the cluster first: {command_hint('down')}"
+                f"still running: {', '.join(running)}; stop the cluster first: {command_hint('down')}"
             )
 
     def clean(self) -> list[Path]:
@@ -368,6 +399,7 @@ class LocalCluster:
             for member in self.layout.members:
                 if self.layout.folder(member).exists():
                     shutil.rmtree(self.layout.folder(member))
+            self.api_server.remove()
             (root / layouts.MARKER).unlink()
             self.layout.token_file.unlink(missing_ok=True)
             if self.layout.tls and self.layout.certs.is_dir() and not self.layout.certs.is_symlink():

@@ -1,0 +1,63 @@
+"""``raftkv kube up``: start the local cluster and a kube-apiserver on it."""
+
+import argparse
+import os
+import shlex
+import shutil
+import sys
+from contextlib import redirect_stdout
+
+from raftkv.cli.cluster.lifecycle import cluster_directory, requested_ports
+from raftkv.cli.cluster.view import ClusterStatus
+from raftkv.cli.exits import Exit
+from raftkv.cli.output import print_json, print_stderr
+from raftkv.cli.progress import StatusLine
+from raftkv.lab.cluster import ClusterRunning, LocalCluster, WrongArguments
+from raftkv.lab.cluster.errors import command_hint
+from raftkv.lab.cluster.kube import ApiServer, find_program
+
+
+def up(arguments: argparse.Namespace) -> int:
+    """Run ``raftkv kube up``. Only the ``export`` line goes to stdout, so a shell can evaluate the output."""
+    root, ports, port = cluster_directory(arguments), requested_ports(arguments), arguments.secure_port
+    if port is not None and not 0 < port < 65536:
+        raise WrongArguments(f"--secure-port {port}: expected a number from 1 to 65535")
+    for flag in arguments.flags:
+        if flag.partition("=")[0] in ("--secure-port", "--bind-address"):
+            raise WrongArguments(
+                f"{flag}: the API server listens only on 127.0.0.1; to choose its port, "
+                "give --secure-port before --"
+            )
+    ApiServer(root.resolve()).plan(port, arguments.flags)  # fail before the cluster is created
+    size = len(ports) // 2 if ports else None
+    try:
+        cluster = LocalCluster.open_or_create(
+            root, size, ports, say=print_stderr, note=StatusLine(), chaos=True
+        )
+    except ClusterRunning:
+        cluster = LocalCluster.open(root, print_stderr, StatusLine())
+        print_stderr(
+            "the members are running without --chaos, so network, clock and disk faults will not work; "
+            f"to enable them: {command_hint('down')}, then {command_hint('kube up')}"
+        )
+    started = cluster.up_with_api_server(port, arguments.flags)
+    status = ClusterStatus(cluster, with_connectivity=False)
+    if arguments.json:
+        print_json({"started": started, **status.as_json()})
+        return Exit.OK
+    if not started:
+        print_stderr("the cluster and the API server are already running; nothing was changed")
+    with redirect_stdout(sys.stderr):
+        status.print()
+    _print_usage(str(cluster.api_server.kubeconfig))
+    return Exit.OK
+
+
+def _print_usage(kubeconfig: str) -> None:
+    kubectl = "kubectl" if shutil.which("kubectl") else find_program("kubectl", os.environ) or "kubectl"
+    print_stderr(f"\nrun the line below, then try: {shlex.quote(kubectl)} get namespaces")
+    if os.pathsep in kubeconfig:
+        print_stderr(
+            f"KUBECONFIG splits this path at {os.pathsep!r}, so give it to kubectl with --kubeconfig"
+        )
+    print(f"export KUBECONFIG={shlex.quote(kubeconfig)}")
