@@ -9,7 +9,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from tests import examples, guardian
-from tests.programs import SKIP_PREFIX
+from tests.programs import SKIP_PREFIX, how_to_install
 
 if "CI" not in os.environ:  # in CI, Hypothesis does this by itself
     settings.register_profile("busy", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -141,8 +141,7 @@ def pytest_terminal_summary(terminalreporter):
         one.removeprefix(SKIP_PREFIX) for one in _skip_reasons.values() if one.startswith(SKIP_PREFIX)
     ]
     if packages:
-        names = " ".join(sorted(set(packages)))
-        write(f"{len(packages)} skipped for a missing program; on Debian: sudo apt install {names}")
+        write(f"{len(packages)} skipped for a missing program; {how_to_install(packages)}")
     for test in forbidden_skips():
         write(f"a skip is a failure in CI: {test}")
     ran, skipped = (recorded_sum(terminalreporter, f"commands {what}") for what in ("run", "skipped"))

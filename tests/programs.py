@@ -16,6 +16,9 @@ PACKAGES = {
 }
 """Debian package -> the programs of which any one will do. ``.ci/run`` installs the same packages."""
 
+CONDA_PACKAGES = {"kubernetes-client": "kubectl", "kubernetes-server": "kube-apiserver"}
+"""conda-forge package -> its program, which may also be in ``KUBEBUILDER_ASSETS``."""
+
 SKIP_PREFIX = "needs the package "
 
 
@@ -23,7 +26,23 @@ def require(package):
     """Return the path of a package's program, or skip the test. The virtual environment is not searched."""
     own = Path(sys.executable).parent
     path = os.pathsep.join(directory for directory in os.get_exec_path() if Path(directory) != own)
+    if package in CONDA_PACKAGES:
+        from raftkv.lab.cluster.kube import find_program  # late: every test run imports this module
+
+        found = find_program(CONDA_PACKAGES[package], {**os.environ, "PATH": path})
+        return found or pytest.skip(SKIP_PREFIX + package)
     for program in PACKAGES[package]:
         if found := shutil.which(program, path=path):
             return found
     pytest.skip(SKIP_PREFIX + package)
+
+
+def how_to_install(packages):
+    """Return the commands that install these packages."""
+    advice = []
+    if debian := sorted(PACKAGES.keys() & packages):
+        advice.append(f"on Debian: sudo apt install {' '.join(debian)}")
+    if CONDA_PACKAGES.keys() & packages:
+        create = f"micromamba create -p DIR -c conda-forge {' '.join(CONDA_PACKAGES)}"
+        advice.append(f"for Kubernetes: {create}, then set KUBEBUILDER_ASSETS=DIR/bin")
+    return "; ".join(advice)

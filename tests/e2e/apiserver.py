@@ -1,4 +1,4 @@
-"""A model of the etcd requests that kube-apiserver makes, as described in docs/kubernetes.md.
+"""A model of the etcd requests that kube-apiserver makes, for the soak test ``tests.e2e.kubernetes``.
 
 It follows the behaviour of Kubernetes' storage layer, with bytes in place of objects.
 """
