@@ -10,6 +10,7 @@ from random import Random
 from raftkv.lab.sim.damage import DAMAGE_KINDS
 from raftkv.lab.sim.scenario import SAFETY_END, Fault
 from raftkv.lab.sim.search.event_patterns import EVENT_PATTERNS
+from raftkv.lab.sim.search.io_patterns import crash_points, io_errors
 from raftkv.lab.sim.search.partitions import KINDS, PARTITIONS
 
 WARM_UP_SECONDS = 2.0
@@ -33,6 +34,8 @@ Pattern = Callable[[Random, int], Iterable[Fault]]
 
 PATTERNS: dict[str, Pattern] = {
     **EVENT_PATTERNS,
+    "io error": io_errors,
+    "crash point": crash_points,
 }
 """The kinds that other modules generate, by their name in a profile."""
 

@@ -16,10 +16,12 @@ from math import ceil
 from random import Random
 
 from raftkv.errors import ConfigError
+from raftkv.lab.sim.limits import draw_limits
 from raftkv.lab.sim.network import Conditions
 from raftkv.lab.sim.scenario import OFF, SAFETY_END, DiskSpeed, Heal, Operation, Scenario
 from raftkv.lab.sim.search.event_patterns import EVENT_KINDS
 from raftkv.lab.sim.search.faults import DISK_KINDS, WARM_UP_SECONDS, generate_faults
+from raftkv.lab.sim.search.io_patterns import storage_limits
 from raftkv.lab.workloads import NAMES, make
 from raftkv.lab.workloads.kv import SIZES, STYLES, KvWorkload, key_names
 from raftkv.lab.workloads.lock import UNFENCED
@@ -95,6 +97,9 @@ DEFAULT_KINDS = {
     "slow disk": 0.3,
     "full disk": 0.15,
     "disk error": 0.15,
+    "io error": 0.35,
+    "crash point": 0.35,
+    "small limits": 0.8,
     "rot": 0.25,
     "clock": 0.3,
     "transfer": 0.35,
@@ -146,6 +151,10 @@ def generate_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:
     sizes = Random(f"{seed}:sizes")
     drawn = {name: sizes.choice(choices) for name, choices in profile.sizes.items()}
     options |= {name: value for name, value in drawn.items() if value}
+    if "small limits" in kinds:
+        options |= draw_limits(Random(f"{seed}:limits"), options)
+    if "io error" in kinds or "crash point" in kinds:
+        options = storage_limits(Random(f"{seed}:storage limits")) | options
     faults, partitions = generate_faults(seed, nodes, kinds, profile.kinds, profile.damage)
     workload = Random(f"{seed}:workload").choice(profile.workloads)
     return Scenario(
