@@ -72,6 +72,8 @@ MIN_LEASE_MARGIN_INTERVALS = 2
 
 _LEADER, _FOLLOWER = Role.LEADER, Role.FOLLOWER
 _FROM_LEADER = (AppendEntries, Heartbeat, InstallSnapshot)
+_TO_LEADER = (AppendEntriesReply, HeartbeatReply)
+_ELECTORAL = (RequestVote, RequestPreVote, RequestVoteReply, PreVoteReply)
 _VALID_IN_ANY_TERM = (ForwardProposals, ReadIndex, RemovedNotice)
 _NEEDS_REFUSAL = (*_FROM_LEADER, RequestVote, RequestPreVote)
 
@@ -192,7 +194,7 @@ class CoreAudit:
             return
         if isinstance(message, _FROM_LEADER):
             self._step_from_leader(step, message, before)
-        elif isinstance(message, AppendEntriesReply | HeartbeatReply) and message.term == before.term:
+        elif isinstance(message, _TO_LEADER) and message.term == before.term:
             self._step_reply(step, message, before)
         else:
             self._step_other(step, message, before)
@@ -216,10 +218,10 @@ class CoreAudit:
         if message.term < before.term:
             valid = isinstance(message, _VALID_IN_ANY_TERM)
             return None if valid else ("stale_message_ignored", "its term is over")
-        if isinstance(message, AppendEntriesReply | HeartbeatReply):
+        if isinstance(message, _TO_LEADER):
             if message.term == before.term and (before.role is not _LEADER or source not in core.progress):
                 return "stale_message_ignored", "this member does not replicate to its sender"
-        elif isinstance(message, RequestVote | RequestPreVote | RequestVoteReply | PreVoteReply):
+        elif isinstance(message, _ELECTORAL):
             return self._reason_to_ignore_election(message, before)
         return None
 

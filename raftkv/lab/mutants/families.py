@@ -17,6 +17,11 @@ ELECTION_SAFETY = _rules(
     "vote_for_up_to_date_log",
     "pre_vote_changes_nothing",
     "term_grows",
+    "vote_is_decided",
+    "votes_are_counted",
+    "pre_vote_is_passive",
+    "higher_term_adopted",
+    "stale_message_ignored",
 )
 SENT_IS_DURABLE = (
     *_rules(
@@ -27,11 +32,17 @@ SENT_IS_DURABLE = (
         "restart_recovers",
     ),
     "sent before durable",
+    "recovered log",
 )
 LOG_MATCHING = _rules(
-    "match_is_durable", "log_matching", "log_is_ordered", "leader_appends_only", "leader_uses_own_term"
+    "match_is_durable",
+    "log_matching",
+    "log_is_ordered",
+    "leader_appends_only",
+    "leader_uses_own_term",
+    "follower_obeys_leader",
 )
-LEADER_COMPLETENESS = _rules("leader_completeness", "vote_for_up_to_date_log")
+LEADER_COMPLETENESS = _rules("leader_completeness", "vote_for_up_to_date_log", "vote_is_decided")
 QUORUM_DURABLE = _rules(
     "committed_is_on_majority",
     "match_is_durable",
@@ -39,9 +50,19 @@ QUORUM_DURABLE = _rules(
     "match_grows",
     "commit_own_term",
     "applied_is_durable",
+    "reply_updates_progress",
+    "follower_obeys_leader",
 )
 STATE_MACHINE_SAFETY = (
-    *_rules("committed_is_the_same", "committed_stays", "commit_grows", "applied_in_order"),
+    *_rules(
+        "committed_is_the_same",
+        "committed_stays",
+        "commit_grows",
+        "applied_in_order",
+        "follower_obeys_leader",
+    ),
+    "apply ",
+    "restored state",
     "AssertionError in Raft.truncate_from",
     "AssertionError in Raft.applied",
     "AssertionError in Machine.apply_command",
@@ -55,16 +76,46 @@ MEMBERSHIP = _rules(
     "notice_is_true",
     "removed_leader_leaves",
     "moving_leader_appends_nothing",
+    "transfer_is_orderly",
+    "foreign_message_ignored",
 )
 SNAPSHOT = (
     *_rules("snapshot_is_committed_prefix", "snapshot_covers_the_gap"),
     "snapshot content",
+    "restored state",
+    "apply result",
     "equal content",
 )
-FRESH_READS = (*_rules("read_is_fresh"), "linearizability")
-LOST_WRITE = ("durability", "exactly once", "wrong answer", "linearizability", *_rules("restart_recovers"))
-REFUSED_START = ("refused start", "liveness")
-LIVENESS = ("liveness", "progress", "disruption")
+FRESH_READS = (
+    *_rules("read_is_fresh", "read_is_confirmed", "live_leader_protected", "vote_is_decided"),
+    "read state",
+    "read round",
+    "linearizability",
+)
+LOST_WRITE = (
+    "durability",
+    "exactly once",
+    "wrong answer",
+    "linearizability",
+    "apply ",
+    "recovered log",
+    "needed file",
+    *_rules("restart_recovers"),
+)
+REFUSED_START = ("refused start", "liveness", "needed file")
+LIVENESS = (
+    "liveness",
+    "progress",
+    "disruption",
+    *_rules(
+        "timer_resets",
+        "campaign_has_cause",
+        "vote_is_decided",
+        "live_leader_protected",
+        "leader_checks_quorum",
+        "leader_sends_heartbeats",
+    ),
+)
 WATCH_ANOMALIES = (
     "reliable",
     "resumable",
@@ -75,5 +126,7 @@ WATCH_ANOMALIES = (
     "atomic",
     "future",
     "compacted",
+    "watch events",
+    "watch progress",
 )
-"""The anomalies that the watch checker reports."""
+"""The anomalies that the watch checker reports, and the step checks of watches."""

@@ -19,8 +19,8 @@ from raftkv.server.state.leases import Leases
 from raftkv.server.state.machine import LeaseRequest, Machine
 from raftkv.server.state.sections import CopiedDump
 
-LEASES = ("early", "eternal", "grows", "lost", "revived", "revoke", "split", "stale", "undead")
-"""The anomalies that the lease checker reports."""
+LEASES = ("early", "eternal", "grows", "lost", "revived", "revoke", "split", "stale", "undead", "lease ")
+"""The anomalies that the lease checker reports, and the prefix of the step checks of leases."""
 
 
 def s6_leases_left_out(patch: Patch) -> None:
@@ -88,9 +88,9 @@ def z5_lock_after_lease_expiry(patch: Patch) -> None:
 
 
 MUTANTS = (
-    Mutant("S6b", "snapshot without the leases", s6_leases_left_out, (*LEASES, "linearizability")),
-    Mutant("Z1", "new leader expires leases too early", z1_not_reset, ("early",)),
-    Mutant("Z2", "lease revoked by a deposed leader", z2_deposed_leader_revokes, ("early",)),
+    Mutant("S6b", "snapshot without the leases", s6_leases_left_out, (*LEASES, *SNAPSHOT, "linearizability")),
+    Mutant("Z1", "new leader expires leases too early", z1_not_reset, ("early", "lease expiry")),
+    Mutant("Z2", "lease revoked by a deposed leader", z2_deposed_leader_revokes, ("early", "lease expiry")),
     Mutant("Z4", "lease expires on one member only", z4_one_member_alone, (*SNAPSHOT, *LEASES)),
     Mutant(
         "Z5",

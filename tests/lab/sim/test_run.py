@@ -130,7 +130,7 @@ def test_invariant_violation_is_reported_under_its_name() -> None:
     assert run_scenario(CALM, CommitsAlone).check == "rule committed_is_on_majority"
 
 
-def test_a_stale_read_fails_linearizability() -> None:
+def test_a_stale_read_fails_linearizability(monkeypatch: pytest.MonkeyPatch) -> None:
     class ServesAtOnce(Raft):
         def read_index(self, context: int) -> None:
             self._read_states.append(ReadState(context, 1))
@@ -146,6 +146,8 @@ def test_a_stale_read_fails_linearizability() -> None:
     operations = (Operation(1.6, "c1", *write), Operation(5.0, "c2", *read))
     scenario = replace(CALM, faults=(cut,), operations=operations, heal=Heal(6.0, CALM.members))
     assert run_scenario(scenario, ServesAtOnce).check == "rule read_is_fresh"
+    assert run_scenario(scenario, ServesAtOnce, tracer=Lenient()).check == "read state"
+    monkeypatch.setattr("raftkv.lab.sim.run.StepChecks", lambda world: None)
     assert failed(run_scenario(scenario, ServesAtOnce, tracer=Lenient()), "linearizability")
 
 
