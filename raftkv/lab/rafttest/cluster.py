@@ -266,6 +266,7 @@ class Group:
         for node in self.voters:
             self.members[node] = Member(node, SimulatedDisk(HardState(1, 0, 1), figure_log([1], self.voters)))
         self._last_context = 0
+        self._is_batching = False
         for node in self.voters:
             self._adopt_disk(node)
             self.restart(node)
@@ -445,6 +446,16 @@ class Group:
         """Deliver the message at ``position`` in a link's queue. It is lost if its target is down."""
         self._arrive(self._take(source, target, position))
 
+    def deliver_batch(self, target: int) -> None:
+        """Deliver all messages in flight to ``target``, and call ``ready`` only after the last one."""
+        sources = [source for (source, to), queue in self.links.items() if to == target for _ in queue]
+        try:
+            for number, source in enumerate(sources, 1):
+                self._is_batching = number < len(sources)
+                self.deliver(source, target)
+        finally:
+            self._is_batching = False
+
     def hold(self, label: str, source: int, target: int, position: int = 0) -> None:
         """Take a message off its link until ``release``. It outlasts partitions and restarts."""
         if label in self.held:
@@ -554,7 +565,7 @@ class Group:
         except MemberRemoved:
             self._stop_removed(member)
             return False
-        effects = self._drain(member)
+        effects = [] if self._is_batching else self._drain(member)
         sent = (*after, *(message for ready in effects for message in ready.messages))
         step = Step(node, before, event, member.status, tuple(effects), sent)
         self.tracer.stepped(step)

@@ -6,6 +6,7 @@ pass 3                      advance all clocks together by three heartbeat inter
 ahead n1                    give n1 the tick of the next interval early
 pause n1, resume n1         stop n1 while time passes; it then gets one tick that reports the pause
 settle                      end all faults; the cluster must elect a leader, commit, serve reads and converge
+settle without hints        the same, but leaders are not told which of their snapshots were lost
 settle around 4             the same, but one dispensable member, selected by the number, stays partly cut off
 ==========================  ==============================================================================
 
@@ -19,6 +20,7 @@ from typing import Any
 
 from raftkv.lab.invariants.own_core import audit
 from raftkv.lab.rafttest.cluster import CoreMaker, Impossible, parts_of
+from raftkv.lab.rafttest.describe import name
 from raftkv.lab.rafttest.schedules import Schedule
 from raftkv.lab.rafttest.script import link, member
 from raftkv.raft import Consensus, Entry, HardState, Part, make_core
@@ -33,12 +35,16 @@ REQUIRED_PART = {
     "start": Part.MEMBERSHIP,
     "snapshot": Part.SNAPSHOTS,
     "failed": Part.SNAPSHOTS,
+    "restarted": Part.PEER_RESTARTS,
     "read": Part.READ_INDEX,
 }
 """The optional part of a core that a command needs."""
 
 BREAK_LEASES = ("tick", "timeout", "stand")
 """The commands that let one member run ahead of the others, which a leader lease assumes cannot happen."""
+
+CATCH_UP_INTERVALS = 200
+"""Heartbeat intervals that members get to catch up with a stable leader. After that ``settle`` fails."""
 
 
 class NotLive(AssertionError):
@@ -55,6 +61,7 @@ class Playback(Schedule):
         self._make = make
         self._limits: dict[str, int] = {}
         self._is_nested = False
+        self._gives_hints = True
         self._own: dict[str, Callable[[list[str]], None]] = {
             "limit": self._limit,
             "pass": self._pass,
@@ -176,9 +183,10 @@ class Playback(Schedule):
 
     def _settle(self, words: list[str]) -> None:
         for node in sorted(self.paused):
-            self._resume([f"n{node}"])
+            self._resume([name(node)])
         try:
-            if not words:
+            if words[:1] != ["around"]:
+                self._gives_hints = not words
                 self.settle()
             elif self.parts >= {Part.PRE_VOTE, Part.CHECK_QUORUM}:
                 self.settle_around(int(words[1]))
@@ -186,6 +194,45 @@ class Playback(Schedule):
             if isinstance(error, Impossible) or _is_raised_by_schedule(error):
                 raise NotLive(str(error)) from None
             raise
+
+    def _report_lost_snapshots(self) -> None:
+        if self._gives_hints:
+            super()._report_lost_snapshots()
+
+    def _check_progress(self) -> None:
+        """Check catch-up and reads before anything is proposed, because new entries can hide a stall."""
+        for _ in range(CATCH_UP_INTERVALS):
+            if not (problem := self._describe_lag()):
+                break
+            self._run_without_faults(1)
+            self._report_lost_snapshots()
+        else:
+            raise NotLive(f"{problem}, {CATCH_UP_INTERVALS} heartbeat intervals after the cluster settled")
+        if Part.READ_INDEX in self.parts:
+            self._check_read(self.group.leaders()[0])
+        super()._check_progress()
+
+    def _describe_lag(self) -> str:
+        """Describe why the members have not all applied the log of a single leader, or return ""."""
+        leaders = self.group.leaders()
+        if len(leaders) != 1:
+            return f"there are {len(leaders)} leaders"
+        last = self.group.members[leaders[0]].status.log.last_index
+        for node in self.configuration(leaders[0]).members:
+            if (applied := len(self.group.members[node].applied)) < last:
+                return (
+                    f"{name(node)} has applied {applied} of the {last} entries of leader {name(leaders[0])}"
+                )
+        return ""
+
+    def _check_read(self, leader: int) -> None:
+        context = self.group.read(leader)
+        for _ in range(CATCH_UP_INTERVALS):
+            self.do("stabilize")
+            if any(read.context == context for read in self.group.members[leader].reads):
+                return
+            self.pass_interval()
+        raise NotLive(f"leader {name(leader)} does not serve a read while nothing is written")
 
 
 def _is_raised_by_schedule(error: AssertionError) -> bool:

@@ -21,7 +21,8 @@ USAGE = {
     "cluster": "SIZE[ slow disks][ lease reads] chance SEED",
     "limit": f"({'|'.join(LIMITS)}) COUNT",
     **dict.fromkeys(("start", "restart", "timeout", "stand", "read", "ahead", "pause", "resume"), "MEMBER"),
-    **dict.fromkeys(("transfer", "unreachable", "connected", "failed"), "MEMBER MEMBER"),
+    **dict.fromkeys(("transfer", "unreachable", "connected", "gone", "restarted", "failed"), "MEMBER MEMBER"),
+    "batch": "MEMBER",
     **dict.fromkeys(("drop", "duplicate"), "LINK[ (COUNT|all)]"),
     **dict.fromkeys(("heal", "stabilize"), ""),
     "tick": "MEMBER COUNT",
@@ -36,7 +37,7 @@ USAGE = {
     "crash": "MEMBER[ keeping NUMBER]",
     "partition": "MEMBERS / MEMBERS",
     "cut": "LINK",
-    "settle": "[around NUMBER]",
+    "settle": "[(around NUMBER|without hints)]",
 }
 """The arguments of each command. ``/`` stands for a literal ``|``."""
 

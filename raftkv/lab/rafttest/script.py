@@ -27,10 +27,12 @@ transfer n1 n2                      ask n1 to transfer leadership to n2
 snapshot n1 [keeping 2]             take a snapshot at n1, keeping two of the covered entries in the log
 snapshot n1 begins, ... ends        the same in two steps: take it, then store it
 unreachable n1 n2, connected n1 n2  give n1 a transport hint about n2
+gone n1 n2, restarted n1 n2         the same, with the hint that n2 seems to have exited, or has restarted
 failed n1 n2                        report to n1 that its snapshot did not reach n2
 persist n1 [2]                      make all writes of n1 durable, or the oldest two
 deliver [4]                         deliver all messages in flight, link by link, for one round or four
 deliver n1->n2 [2|all]              deliver the first message on a link, or the second, or all
+batch n1                            deliver all messages to n1, which handles their effects together
 drop n1->n2 [2|all], drop n1        drop such messages, or all messages from and to n1
 duplicate n1->n2 [2]                append a copy of such a message to the link
 hold m1 n1->n2 [2], release m1      take such a message off its link, and deliver it at any later time
@@ -105,11 +107,14 @@ class Story:
             "unreachable": lambda words: self._report(words, PeerEvent.UNREACHABLE),
             "connected": lambda words: self._report(words, PeerEvent.CONNECTED),
             "failed": lambda words: self._report(words, PeerEvent.SNAPSHOT_FAILED),
+            "gone": lambda words: self._report(words, PeerEvent.GONE),
+            "restarted": lambda words: self._report(words, PeerEvent.RESTARTED),
             "change": self._change,
             "transfer": lambda words: self.group.transfer(*map(member, words)),
             "snapshot": self._snapshot,
             "persist": lambda words: self.group.persist(member(words[0]), *map(int, words[1:])),
             "deliver": self._deliver,
+            "batch": lambda words: self.group.deliver_batch(member(words[0])),
             "drop": self._drop,
             "duplicate": lambda words: self._on_link(words, self.group.duplicate),
             "hold": lambda words: self._on_link(words[1:], partial(self.group.hold, words[0])),

@@ -9,18 +9,20 @@ membership changes and stale messages behind for the single steps to work on.
 # ruff: noqa: D401 (the docstring of an action says what happens)
 
 from collections.abc import Sequence
+from itertools import permutations
 from random import Random
 
 from raftkv.lab.rafttest import schedules
+from raftkv.lab.rafttest.cluster import ELECTION_TICKS
 from raftkv.lab.rafttest.describe import name
 from raftkv.lab.rafttest.playback import LIMITS, Playback
-from raftkv.lab.rafttest.schedules import Kind, Schedule, random_choices, weighted
+from raftkv.lab.rafttest.schedules import MAX_MEMBERS, Choice, Kind, Schedule, weighted
 from raftkv.raft import Part
 
 SIZES = (3, 3, 3, 3, 3, 3, 5, 5, 5, 5, 4, 4, 2, 1)
 """Weighted choices for the number of members."""
 
-LENGTHS = (60, 120, 200)
+LENGTHS = (40, 80, 160)
 """Choices for the number of actions in a schedule."""
 
 LIMIT_VALUES = (0, 0, 1, 1, 2, 5)
@@ -29,8 +31,11 @@ LIMIT_VALUES = (0, 0, 1, 1, 2, 5)
 LEASE_SHARE = 0.2
 """The fraction of schedules that use lease reads."""
 
-AROUND_SHARE = 0.04
-"""The fraction of schedules that end with ``settle around``, which costs as much as several schedules."""
+COPY_SHARE = 0.1
+"""The fraction of deliveries in a compound action that leave a held copy behind."""
+
+ENDINGS = {"settle": 82, "settle without hints": 15, "settle around {}": 3}
+"""The weights of the liveness checks that end a schedule. The rarer ones cost more."""
 
 
 def first_command(random: Random, size: int = 0) -> str:
@@ -52,9 +57,9 @@ def play_random(playback: Playback, random: Random) -> None:
         weights |= {kind: weight * factor for kind, weight in group.items()}
     playback.kinds = weighted(weights)
     elect(playback, 0, 0)
-    for choice in random_choices(random, random.choice(LENGTHS)):
-        playback.choose(choice._replace(kind=random.randrange(len(playback.kinds))))
-    playback.do(f"settle around {random.randrange(60)}" if random.random() < AROUND_SHARE else "settle")
+    for _ in range(random.choice(LENGTHS)):
+        playback.choose(Choice(*(random.getrandbits(16) for _ in Choice._fields)))
+    playback.do(random.choices(list(ENDINGS), list(ENDINGS.values()))[0].format(random.randrange(60)))
 
 
 # ---------------------------------------------------------------- time
@@ -80,7 +85,7 @@ def pause_or_resume(schedule: Schedule, who: int, detail: int) -> str | None:
         schedule.do(f"resume {node}")
         return f"read {node}"
     leader = schedule.leader(who)
-    return f"pause {name(leader)}" if leader and schedule.lease_reads else None
+    return f"pause {name(leader)}" if leader and schedule.lease_reads and detail % 3 == 0 else None
 
 
 # ---------------------------------------------------------------- old messages
@@ -139,43 +144,154 @@ def _peers(schedule: Schedule, node: int, count: int, first: int) -> Sequence[in
     return [others[(first + offset) % len(others)] for offset in range(min(count, len(others)))]
 
 
-def elect(schedule: Schedule, who: int, detail: int) -> str | None:
-    """A member campaigns among a bare majority. If it wins, nobody has its first entry yet."""
-    group = schedule.group
-    leaders = group.leaders()
-    nodes = [node for node in schedule.awake() if node not in leaders]
-    if not nodes:
+def _exchange(schedule: Schedule, node: int, peers: Sequence[int], rounds: int, random: Random) -> None:
+    """Run rounds of requests and replies between a member and its peers, and hold copies of a few."""
+    for _ in range(rounds):
+        for peer in peers:
+            _flush(schedule, node, peer, keep_copy=random.random() < COPY_SHARE)
+            _flush(schedule, peer, node, keep_copy=random.random() < COPY_SHARE)
+
+
+def _drop(schedule: Schedule, source: int, target: int) -> None:
+    _persist(schedule, source)
+    if schedule.group.links[source, target]:
+        schedule.do(f"drop {name(source)}->{name(target)} all")
+
+
+def _heartbeat(schedule: Schedule, leader: int) -> None:
+    schedule.do("pass 1" if schedule.lease_reads else f"tick {name(leader)} 1")
+
+
+def _write(schedule: Schedule, leader: int, count: int) -> None:
+    for _ in range(count):
+        schedule.proposed += 1
+        schedule.do(f"propose {name(leader)} c{schedule.proposed}")
+
+
+def _act(schedule: Schedule, kind: Kind, random: Random) -> None:
+    """Execute one action, if the schedule uses actions of its kind."""
+    if kind in schedule.kinds and (command := kind(schedule, random.getrandbits(16), random.getrandbits(16))):
+        schedule.do(command)
+
+
+def _newest_leader(schedule: Schedule) -> int | None:
+    leaders = [node for node in schedule.group.leaders() if node not in schedule.paused]
+    return max(leaders, key=lambda node: schedule.group.members[node].status.term, default=None)
+
+
+def _campaign(schedule: Schedule, nodes: list[int], random: Random) -> int | None:
+    """Let one of ``nodes`` campaign among a bare majority of them. Return it if it wins."""
+    group, leaders = schedule.group, schedule.group.leaders()
+    random.shuffle(nodes)
+    if random.random() < 0.5:  # the member with the best log can win
+        logs = {node: group.members[node].status.log for node in nodes}
+        nodes.sort(
+            key=lambda node: (logs[node].term(logs[node].last_index) or 0, logs[node].last_index),
+            reverse=True,
+        )
+    node = next((one for one in nodes if one not in leaders), None)
+    if node is None:
         return None
-    node = nodes[who % len(nodes)]
-    peers = _peers(schedule, node, len(schedule.configuration(node).voters) // 2 + (detail % 5 == 0), detail)
-    if schedule.lease_reads:
-        _elect_in_time(schedule, [node, *peers])
-        return None
-    if Part.TRANSFER in schedule.parts and detail % 8:
+    voters = schedule.configuration(node).voters
+    peers = [one for one in nodes if one != node and one in voters][
+        : len(voters) // 2 + (random.random() < 0.2)
+    ]
+    if Part.TRANSFER in schedule.parts and random.random() < 0.9:
         schedule.do(f"stand {name(node)}")
     else:
         for peer in peers:
             schedule.do(f"tick {name(peer)} 10")
         schedule.do(f"timeout {name(node)}")
-    for _ in range(2):  # PreVote, then the vote
-        for peer in peers:
-            if node in group.leaders():
-                return None
-            _flush(schedule, node, peer, keep_copy=detail % 7 == 0)
-            _flush(schedule, peer, node, keep_copy=detail % 7 == 1)
+    for peer in (*peers, *peers):  # PreVote, then the vote
+        if node not in group.leaders():
+            _exchange(schedule, node, [peer], 1, random)
+    return node if node in group.leaders() else None
+
+
+def _elect_in_time(schedule: Schedule, nodes: Sequence[int]) -> int | None:
+    """Let time pass, with messages flowing only among ``nodes``, until one of them leads. Return it."""
+    for _ in range(2 * ELECTION_TICKS):
+        for _ in range(2):  # PreVote, then the vote
+            for source, target in permutations(nodes, 2):
+                _flush(schedule, source, target)
+                _flush(schedule, target, source)
+        if leaders := [node for node in schedule.group.leaders() if node in nodes]:
+            return leaders[0]
+        schedule.do("pass 1")
     return None
 
 
-def _elect_in_time(schedule: Schedule, nodes: Sequence[int]) -> None:
-    """Let time pass, with messages flowing only among ``nodes``, until one of them leads."""
-    for _ in range(12):
-        if not set(nodes).isdisjoint(schedule.group.leaders()):
-            return
-        schedule.do("pass 2")
-        for _ in range(3):
-            for source in nodes:
-                for target in nodes:
-                    _flush(schedule, source, target)
+def elect(schedule: Schedule, who: int, detail: int) -> str | None:
+    """A member campaigns. If it wins, few members have its first entry yet."""
+    if not schedule.lease_reads:
+        _campaign(schedule, schedule.awake(), Random(detail))
+    elif schedule.leader(who) is None and detail % 2 == 0:
+        _elect_in_time(schedule, schedule.awake())
+    return None
+
+
+def depose(schedule: Schedule, who: int, detail: int) -> str | None:
+    """The others replace a leader without its knowledge. It has entries that they lack, or holds a lease."""
+    leader, random = _newest_leader(schedule), Random(detail)
+    others = [node for node in schedule.awake() if node != leader]
+    if leader is None or not others:
+        return None
+    random.shuffle(others)
+    if schedule.lease_reads:
+        _starve(schedule, leader, others, random)
+        successor = _elect_in_time(schedule, [node for node in others if node in schedule.awake()])
+    else:
+        _exchange(schedule, leader, others, random.choice((0, 2, 3)), random)
+        _write(schedule, leader, random.randrange(4))
+        _act(schedule, schedules.change, random)
+        _exchange(schedule, leader, others[: random.choice((0, 0, 1))], 1, random)
+        for peer in others if random.random() < 0.7 else ():
+            _drop(schedule, leader, peer)
+        successor = _campaign(schedule, [node for node in others if node in schedule.awake()], random)
+    if successor is not None and (schedule.lease_reads or random.random() < 0.7):
+        _exchange(schedule, successor, [node for node in others if node != successor], 3, random)
+    schedule.do(f"resume {name(leader)}")
+    return f"read {name(leader)}"
+
+
+def _starve(schedule: Schedule, leader: int, others: Sequence[int], random: Random) -> None:
+    """Renew a leader's lease without the first of ``others``, until that one is about to campaign."""
+    starved, *rest = others
+    schedule.do("pass 1")
+    _exchange(schedule, leader, others, 3, random)
+    for _ in range(random.randrange(2 * ELECTION_TICKS)):
+        schedule.do("pass 1")
+        _drop(schedule, leader, starved)
+        _exchange(schedule, leader, rest, 1, random)
+        if schedule.group.links[starved, leader]:
+            break
+    for node in rest:  # neither may end the promise to the leader
+        if random.random() < 0.25:
+            schedule.do(f"gone {name(node)} {name(leader)}")
+        elif random.random() < 0.3:
+            schedule.do(f"crash {name(node)}")
+            schedule.do(f"restart {name(node)}")
+    if random.random() < 0.3:
+        schedule.do(f"pause {name(leader)}")
+
+
+def outrun(schedule: Schedule, who: int, detail: int) -> str | None:
+    """A leader commits and compacts without hearing from one follower, and then offers it the snapshot."""
+    leader, random = _newest_leader(schedule), Random(detail)
+    if leader is None or not (others := _peers(schedule, leader, MAX_MEMBERS, who)):
+        return None
+    slow, *rest = others
+    for is_last in (False, True):
+        _write(schedule, leader, random.randrange(3) if is_last else random.randint(1, 3))
+        _exchange(schedule, leader, rest, random.choice((0, 2) if is_last else (2, 3)), random)
+        random.choice((_drop, _flush))(schedule, leader, slow)
+        _drop(schedule, slow, leader)
+    schedule.do(f"snapshot {name(leader)} keeping {random.choice((0, 0, 1))}")
+    if random.random() < 0.5:
+        schedule.do(f"unreachable {name(leader)} {name(slow)}")
+    _heartbeat(schedule, leader)
+    _exchange(schedule, leader, [slow], random.randrange(4), random)
+    return None
 
 
 def replicate(schedule: Schedule, who: int, detail: int) -> str | None:
@@ -185,21 +301,30 @@ def replicate(schedule: Schedule, who: int, detail: int) -> str | None:
         return None
     peers = _peers(schedule, leader, (1, 1, 2, 2, 6)[detail % 5], who // 2)
     if not all(schedule.group.links[leader, peer] for peer in peers):
-        schedule.do("pass 1" if schedule.lease_reads else f"tick {name(leader)} 1")
-    for turn in range(1 + detail % 4):
-        for peer in peers:
-            _flush(schedule, leader, peer, keep_copy=(detail + turn) % 7 == 0)
-            _flush(schedule, peer, leader, keep_copy=(detail + turn) % 7 == 1)
+        _heartbeat(schedule, leader)
+    _exchange(schedule, leader, peers, 1 + detail % 4, Random(detail))
     return None
 
 
 def write(schedule: Schedule, who: int, detail: int) -> str | None:
     """A leader appends a few entries."""
-    leader = schedule.leader(who)
-    for _ in range(1 + detail % 3 if leader else 0):
-        schedule.proposed += 1
-        schedule.do(f"propose {name(leader or 0)} c{schedule.proposed}")
+    if (leader := schedule.leader(who)) is not None:
+        _write(schedule, leader, 1 + detail % 3)
     return None
+
+
+def batch(schedule: Schedule, who: int, detail: int) -> str | None:
+    """A member receives everything that is in flight to it before it handles the effects."""
+    links = schedule.group.busy_links()
+    return f"batch {name(links[who % len(links)][1])}" if links else None
+
+
+def hint(schedule: Schedule, who: int, detail: int) -> str | None:
+    """The transport gives a member a hint about a peer, which may be wrong."""
+    node, members = schedule.running(who), list(schedule.group.members)
+    peer = name(members[detail // 5 % len(members)])
+    verb = ("unreachable", "connected", "failed", "gone", "restarted")[detail % 5]
+    return None if node in (None, peer) else f"{verb} {node} {peer}"
 
 
 def lose_output(schedule: Schedule, who: int, detail: int) -> str | None:
@@ -209,12 +334,6 @@ def lose_output(schedule: Schedule, who: int, detail: int) -> str | None:
         if source == node:
             schedule.do(f"drop {name(source)}->{name(target)} all")
     return None
-
-
-def compact_leader(schedule: Schedule, who: int, detail: int) -> str | None:
-    """A leader compacts its log, so that the followers that lag need its snapshot."""
-    leader = schedule.leader(who)
-    return f"snapshot {name(leader)}" if leader and not schedule.group.members[leader].making else None
 
 
 def bounce(schedule: Schedule, who: int, detail: int) -> str | None:
@@ -230,7 +349,7 @@ def bounce(schedule: Schedule, who: int, detail: int) -> str | None:
 ESSENTIAL: dict[Kind, int] = {
     schedules.deliver: 12,
     schedules.persist: 5,
-    elect: 4,
+    elect: 2,
     replicate: 8,
     write: 4,
     tick: 2,
@@ -241,6 +360,8 @@ OPTIONAL: tuple[dict[Kind, int], ...] = (
     {schedules.deliver_later_one: 4, schedules.duplicate: 2},
     {schedules.drop: 2, lose_output: 3},
     {schedules.deliver_round: 3},
+    {batch: 5},
+    {depose: 2},
     {hold: 2},
     {release: 5},
     {schedules.propose: 3},
@@ -249,8 +370,8 @@ OPTIONAL: tuple[dict[Kind, int], ...] = (
     {schedules.crash_or_restart: 1, schedules.restart_at_once: 2},
     {bounce: 2},
     {schedules.partition_or_heal: 1},
-    {schedules.hint: 2},
-    {schedules.snapshot: 2, compact_leader: 3},
+    {hint: 3},
+    {schedules.snapshot: 2, outrun: 2},
     {schedules.change: 5, schedules.start: 4},
     {schedules.transfer: 2},
 )
