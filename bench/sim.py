@@ -3,6 +3,7 @@
 ::
 
     python bench/sim.py 0..20                 CPU seconds per seed, operations, share of time with a fault
+    python bench/sim.py 0..20 --profile light one tier or profile instead of all tiers
     python bench/sim.py 0..20 --ablation      also without Raft's invariants, and without clients
 
 Each seed runs ``--repeat`` times and the fastest counts, to filter out noise from other processes. Simulated
@@ -19,7 +20,8 @@ from typing import NamedTuple
 from raftkv.lab.sim.checks import TimedObserver
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import SAFETY_END, Scenario
-from raftkv.lab.sim.search.generate import generate_scenario, profile_named
+from raftkv.lab.sim.search.campaign import Job, run_seed
+from raftkv.lab.sim.search.tiers import Tier
 from raftkv.lab.sim.tracer import NO_TRACER, Tracer
 
 
@@ -81,14 +83,24 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--ablation", action="store_true")
     options = parser.parse_args(arguments)
     begin, end = map(int, options.seeds.split(".."))
-    profile = profile_named(options.profile)
-    scenarios = [generate_scenario(seed, profile) for seed in range(begin, end)]
-    sys.stdout.write(line("all checks", measure(scenarios, options.repeat)))
+    job = Job(options.profile)
+    seeds = {tier: [seed for seed in range(begin, end) if job.plan(seed).tier is tier] for tier in Tier}
+    if batches := seeds.pop(Tier.CORE):
+        spent = [min(run_seed(job, seed).cpu_seconds for _ in range(options.repeat)) for seed in batches]
+        sys.stdout.write(f"core tier: {sum(spent) / len(spent):.3f} CPU seconds per seed\n")
+    for tier, some in seeds.items():
+        if some:
+            report(tier, [job.scenario(seed) for seed in some], options)
+    return 0
+
+
+def report(tier: Tier, scenarios: Sequence[Scenario], options: argparse.Namespace) -> None:
+    """Measure and print the whole-node runs of one tier."""
+    sys.stdout.write(line(f"{tier.value} tier", measure(scenarios, options.repeat)))
     if options.ablation:
         sys.stdout.write(line("no invariants", measure(scenarios, options.repeat, NoInvariants())))
         idle = [replace(scenario, operations=()) for scenario in scenarios]
         sys.stdout.write(line("no clients", measure(idle, options.repeat)))
-    return 0
 
 
 if __name__ == "__main__":

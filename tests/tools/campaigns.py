@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftkv.lab.sim.search.campaign import Job, Totals, local_executor, run_seed, run_seeds
+from raftkv.lab.sim.search.tiers import Tier
 from tests.sources import digest
 
 PAGE = Path(__file__).parents[2] / "docs" / "lab" / "results.md"
@@ -41,7 +42,7 @@ class Row(NamedTuple):
             self.sources,
             self.runs + totals.seeds,
             self.operations + totals.completed,
-            self.hours + totals.run_seconds / 3600,
+            self.hours + totals.cpu_seconds / 3600,
             ", ".join([*before, *failed]) or "none",
         )
 
@@ -71,8 +72,9 @@ def with_row(row: Row, page: str) -> str:
 
 
 def sources_of_a_run() -> str:
-    """Run one seed, and return a digest of all raftkv modules that it loaded."""
-    run_seed(Job(), 0)
+    """Run a seed of each tier, and return a digest of all raftkv modules that they loaded."""
+    for tier in Tier:
+        run_seed(Job(tier.value), 0)
     modules = [module for name, module in sys.modules.items() if name.partition(".")[0] == "raftkv"]
     return digest({str(module.__file__) for module in modules})
 

@@ -20,7 +20,8 @@ from pathlib import Path
 
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import Heal, Scenario
-from raftkv.lab.sim.search.generate import generate_scenario, profile_named
+from raftkv.lab.sim.search.campaign import Job, run_seed
+from raftkv.lab.sim.search.tiers import Tier
 from tests.lab.sim.pythons import Python, installed_pythons, this_python, versions
 
 ROOT = Path(__file__).parents[2]
@@ -31,7 +32,7 @@ SHORT_SECONDS = 4.0
 
 def scenario_of(seed: int, *, short: bool) -> Scenario:
     """Return a seed's scenario, optionally shortened to ``SHORT_SECONDS``."""
-    scenario = generate_scenario(seed, profile_named("default"))
+    scenario = Job().scenario(seed)
     if not short or scenario.heal is None:
         return scenario
     return replace(
@@ -43,8 +44,9 @@ def scenario_of(seed: int, *, short: bool) -> Scenario:
 
 
 def digest_of(seed: int, *, short: bool = True) -> str:
-    """Run a seed and return a line with its digest and verdict."""
-    result = run_scenario(scenario_of(seed, short=short))
+    """Run a seed of the default campaign and return a line with its digest and verdict."""
+    is_core_only = Job().plan(seed).tier is Tier.CORE
+    result = run_seed(Job(), seed) if is_core_only else run_scenario(scenario_of(seed, short=short))
     return f"{seed} {result.digest} {result.check or 'passed'}"
 
 

@@ -23,10 +23,21 @@ from raftkv.lab.rafttest.cluster import CoreMaker, Impossible, parts_of
 from raftkv.lab.rafttest.describe import name
 from raftkv.lab.rafttest.schedules import Schedule
 from raftkv.lab.rafttest.script import link, member
-from raftkv.raft import Consensus, Entry, HardState, Part, make_core
+from raftkv.raft import Consensus, Entry, HardState, Part
 
-LIMITS = {"append-entries": "max_append_entries", "append-bytes": "max_append_bytes"}
-"""The attribute of the core that each ``limit`` sets."""
+LIMITS = {
+    "append-entries": (1, 1, 2, 5),
+    "append-bytes": (1, 5, 10),
+    "in-flight-appends": (1, 2, 3),
+    "apply-entries": (1, 2),
+    "forward-entries": (1, 2),
+    "forward-bytes": (1, 5),
+    "uncommitted-bytes": (5, 20),
+}
+"""The limits that ``limit`` can lower, with the values that generated schedules choose from."""
+
+ATTRIBUTES = {"append-entries": "max_append_entries", "append-bytes": "max_append_bytes"}
+"""The limits that are attributes of a core. The others are constants of ``raftkv.raft``."""
 
 REQUIRED_PART = {
     "stand": Part.TRANSFER,
@@ -55,10 +66,11 @@ class Playback(Schedule):
     """Executes commands on the cluster that ``first``, a ``cluster`` command, creates.
 
     ``commands`` lists those that were executed, without the steps that ``pass`` and ``settle`` consist of.
+    ``set_constant(name, value)`` lowers a limit that is a module constant; the caller restores it afterwards.
     """
 
-    def __init__(self, first: str, make: CoreMaker = make_core) -> None:
-        self._make = make
+    def __init__(self, first: str, make: CoreMaker, set_constant: Callable[[str, str], object]) -> None:
+        self._make, self._set_constant = make, set_constant
         self._limits: dict[str, int] = {}
         self._is_nested = False
         self._gives_hints = True
@@ -141,7 +153,10 @@ class Playback(Schedule):
         return [member(words[0])] if words and words[0].startswith("n") else []
 
     def _limit(self, words: list[str]) -> None:
-        self._limits[LIMITS[words[0]]] = int(words[1])
+        if words[0] not in ATTRIBUTES:
+            self._set_constant(*words)
+            return
+        self._limits[ATTRIBUTES[words[0]]] = int(words[1])
         for node in self.group.running():
             self._set_limits(self.group.members[node].running)
 

@@ -25,8 +25,8 @@ SIZES = (3, 3, 3, 3, 3, 3, 5, 5, 5, 5, 4, 4, 2, 1)
 LENGTHS = (40, 80, 160)
 """Choices for the number of actions in a schedule."""
 
-LIMIT_VALUES = (0, 0, 1, 1, 2, 5)
-"""Weighted choices for each limit; 0 keeps the default."""
+LIMIT_SHARE = 0.3
+"""The fraction of schedules in which a given limit is small."""
 
 LEASE_SHARE = 0.2
 """The fraction of schedules that use lease reads."""
@@ -48,9 +48,9 @@ def first_command(random: Random, size: int = 0) -> str:
 
 def play_random(playback: Playback, random: Random) -> None:
     """Draw limits and actions, execute them, then check liveness."""
-    for limit in LIMITS:
-        if value := random.choice(LIMIT_VALUES):
-            playback.do(f"limit {limit} {value}")
+    for limit, values in LIMITS.items():
+        if random.random() < LIMIT_SHARE:
+            playback.do(f"limit {limit} {random.choice(values)}")
     weights = {kind: weight * random.choice((1, 1, 3)) for kind, weight in ESSENTIAL.items()}
     for group in OPTIONAL:
         factor = random.choice((0, 0, 1, 1, 3))
@@ -152,8 +152,11 @@ def _exchange(schedule: Schedule, node: int, peers: Sequence[int], rounds: int, 
             _flush(schedule, peer, node, keep_copy=random.random() < COPY_SHARE)
 
 
-def _drop(schedule: Schedule, source: int, target: int) -> None:
+def _drop(schedule: Schedule, source: int, target: int, random: Random) -> None:
+    """Lose what the source has sent to the target, except that one message may be held instead."""
     _persist(schedule, source)
+    if (count := len(schedule.group.links[source, target])) and random.random() < 0.3:
+        _hold(schedule, source, target, random.randrange(count), copy=False)
     if schedule.group.links[source, target]:
         schedule.do(f"drop {name(source)}->{name(target)} all")
 
@@ -238,6 +241,8 @@ def depose(schedule: Schedule, who: int, detail: int) -> str | None:
         return None
     random.shuffle(others)
     if schedule.lease_reads:
+        if who % 3:  # it takes two election timeouts, which is expensive
+            return None
         _starve(schedule, leader, others, random)
         successor = _elect_in_time(schedule, [node for node in others if node in schedule.awake()])
     else:
@@ -246,10 +251,12 @@ def depose(schedule: Schedule, who: int, detail: int) -> str | None:
         _act(schedule, schedules.change, random)
         _exchange(schedule, leader, others[: random.choice((0, 0, 1))], 1, random)
         for peer in others if random.random() < 0.7 else ():
-            _drop(schedule, leader, peer)
+            _drop(schedule, leader, peer, random)
         successor = _campaign(schedule, [node for node in others if node in schedule.awake()], random)
     if successor is not None and (schedule.lease_reads or random.random() < 0.7):
         _exchange(schedule, successor, [node for node in others if node != successor], 3, random)
+        if random.random() < 0.3:
+            _act(schedule, outrun, random)
     schedule.do(f"resume {name(leader)}")
     return f"read {name(leader)}"
 
@@ -261,7 +268,7 @@ def _starve(schedule: Schedule, leader: int, others: Sequence[int], random: Rand
     _exchange(schedule, leader, others, 3, random)
     for _ in range(random.randrange(2 * ELECTION_TICKS)):
         schedule.do("pass 1")
-        _drop(schedule, leader, starved)
+        _drop(schedule, leader, starved, random)
         _exchange(schedule, leader, rest, 1, random)
         if schedule.group.links[starved, leader]:
             break
@@ -280,14 +287,24 @@ def outrun(schedule: Schedule, who: int, detail: int) -> str | None:
     leader, random = _newest_leader(schedule), Random(detail)
     if leader is None or not (others := _peers(schedule, leader, MAX_MEMBERS, who)):
         return None
-    slow, *rest = others
-    for is_last in (False, True):
-        _write(schedule, leader, random.randrange(3) if is_last else random.randint(1, 3))
-        _exchange(schedule, leader, rest, random.choice((0, 2) if is_last else (2, 3)), random)
-        random.choice((_drop, _flush))(schedule, leader, slow)
-        _drop(schedule, slow, leader)
+    slow, *rest = sorted(others, key=lambda node: node not in schedule.group.leaders())  # a deposed one first
+    hears = random.random() < 0.5
+    if hears:
+        _heartbeat(schedule, leader)
+        _exchange(schedule, leader, others, 3, random)
+    _write(schedule, leader, random.randint(1, 3))
+    for peer in rest:
+        _flush(schedule, leader, peer)
+    _write(schedule, leader, random.randrange(3))  # these entries will usually follow the snapshot
+    if hears:  # the follower gets all entries, but not their commit index
+        _flush(schedule, leader, slow)
+        _drop(schedule, slow, leader, random)
+    for peer in rest:
+        _flush(schedule, peer, leader)
+    _exchange(schedule, leader, rest, random.choice((0, 0, 1) if hears else (1, 3)), random)
+    _drop(schedule, leader, slow, random)
     schedule.do(f"snapshot {name(leader)} keeping {random.choice((0, 0, 1))}")
-    if random.random() < 0.5:
+    if random.random() < 0.7:
         schedule.do(f"unreachable {name(leader)} {name(slow)}")
     _heartbeat(schedule, leader)
     _exchange(schedule, leader, [slow], random.randrange(4), random)
@@ -350,6 +367,7 @@ ESSENTIAL: dict[Kind, int] = {
     schedules.deliver: 12,
     schedules.persist: 5,
     elect: 2,
+    depose: 2,
     replicate: 8,
     write: 4,
     tick: 2,
@@ -361,7 +379,6 @@ OPTIONAL: tuple[dict[Kind, int], ...] = (
     {schedules.drop: 2, lose_output: 3},
     {schedules.deliver_round: 3},
     {batch: 5},
-    {depose: 2},
     {hold: 2},
     {release: 5},
     {schedules.propose: 3},
@@ -371,7 +388,7 @@ OPTIONAL: tuple[dict[Kind, int], ...] = (
     {bounce: 2},
     {schedules.partition_or_heal: 1},
     {hint: 3},
-    {schedules.snapshot: 2, outrun: 2},
+    {schedules.snapshot: 2, outrun: 3},
     {schedules.change: 5, schedules.start: 4},
     {schedules.transfer: 2},
 )

@@ -7,7 +7,7 @@ first failure, and the commands of the failing schedule are the script that is r
 import hashlib
 import time
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from functools import partial
 from random import Random
@@ -17,6 +17,7 @@ from raftkv.lab.rafttest.cluster import CoreMaker
 from raftkv.lab.rafttest.playback import NotLive, Playback
 from raftkv.lab.rafttest.swarm import first_command, play_random
 from raftkv.lab.sim.endless import interrupting_endless_loops
+from raftkv.lab.sim.limits import applied
 from raftkv.lab.sim.run import Result
 from raftkv.lab.sim.search.shrink import LimitReached, Limits
 from raftkv.lab.sim.world import check_of, describe_error
@@ -68,8 +69,12 @@ def run_schedule(
     """Call ``play`` on the cluster that ``first`` creates. Return the result and the executed commands."""
     begun, result, commands, disks = time.perf_counter(), Result(0), [first], []
     try:
-        with interrupting_endless_loops(lambda: len(commands)):
-            playback = Playback(first, make)
+        with (
+            applied({}),  # keeps out other threads, which may set limits
+            interrupting_endless_loops(lambda: len(commands)),
+            ExitStack() as limits,
+        ):
+            playback = Playback(first, make, lambda name, value: limits.enter_context(applied({name: value})))
             commands, disks = playback.commands, [playback.group.members]
             play(playback)
     except NotLive as error:
