@@ -44,6 +44,7 @@ WATCH = script(
 )
 GRANT = ("workload lease", "at 1 c1 via n1 grant 1 2")
 LEASE = script(*GRANT, "at 2 c1 via n2 keepalive 1", end=9)
+BATCH = script(*GRANT, *[f"at 2 c{n} via n{n % 3 + 1} keepalive 1" for n in range(1, 10)])
 ELECTION = script(*GRANT, "at 2 transfer n3", "at 2.1 transfer n2", end=6)
 
 BUGS = [
@@ -92,6 +93,7 @@ BUGS = [
     ("watch progress", WATCH, WatchStream, "_tick", "watches.delivered", "watches.delivered + 1"),
     ("lease renewal", LEASE, Lessor, "keep_alive", "return granted", "return granted + 1"),
     ("read round", LEASE, Lessor, "keep_alive", "await self._confirm_leadership()", "self._leader_term()"),
+    ("read round", BATCH, Lessor, "keep_alive_batch", "await self._confirm_leadership()", "pass"),
     ("lease expiry", LEASE, Lessor, "_start", "now() + seconds", "now() + seconds - 1"),
     ("lease expiry", ELECTION, Lessor, "_deadline", " + self._grace", ""),
     ("lease overdue", LEASE, Lessor, "_start", "now() + seconds", "now() + seconds * 10"),

@@ -9,7 +9,7 @@ from typing import Any
 
 from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.sim.steps.probe import Probe
-from raftkv.lab.sim.steps.reads import ReadCheck
+from raftkv.lab.sim.steps.reads import Arrival, ReadCheck
 from raftkv.raft import Entry, Role
 from raftkv.server.state.commands import ExpireLease, decode_command
 
@@ -55,6 +55,7 @@ class LeaseCheck:
         intercept(probe.node, "on_leader_change", self._leader_changed)
         intercept(probe.node, "on_tick", self._tick)
         intercept(probe.node.lessor, "keep_alive", self._keep_alive)
+        intercept(probe.node.lessor, "keep_alive_batch", self._keep_alive_batch)
         intercept(probe.node.lessor, "time_to_live", self._time_to_live)
         intercept(probe.node.lessor, "_propose", self._propose)
 
@@ -120,10 +121,28 @@ class LeaseCheck:
             )
 
     async def _keep_alive(self, keep_alive: Callable[[int], Awaitable[int]], lease: int) -> int:
-        arrival, term = self._reads.arrival(), self._leading_term()
-        if (timer := self._timers.get(lease)) is not None:
-            timer.grace, timer.healthy_ticks = 0.0, 0  # the lessor restarts its timer on arrival
+        arrival, term = self._keepalives_arrived([lease])
         seconds = await keep_alive(lease)
+        self._check_renewal(lease, seconds, arrival, term)
+        return seconds
+
+    async def _keep_alive_batch(
+        self, keep_alive: Callable[[list[int]], Awaitable[list[int | None]]], leases: list[int]
+    ) -> list[int | None]:
+        arrival, term = self._keepalives_arrived(leases)
+        answers = await keep_alive(leases)
+        for lease, seconds in zip(leases, answers, strict=True):
+            if seconds is not None:  # otherwise it is sent again on its own
+                self._check_renewal(lease, seconds, arrival, term)
+        return answers
+
+    def _keepalives_arrived(self, leases: list[int]) -> tuple[Arrival, int]:
+        for lease in leases:
+            if (timer := self._timers.get(lease)) is not None:
+                timer.grace, timer.healthy_ticks = 0.0, 0  # the lessor restarts its timer on arrival
+        return self._reads.arrival(), self._leading_term()
+
+    def _check_renewal(self, lease: int, seconds: int, arrival: Arrival, term: int) -> None:
         self._check_leader(term, f"answered a keepalive of lease {lease}")
         self._reads.check(arrival, f"a keepalive of lease {lease}")
         granted, timer = self._machine.leases.granted(lease) or 0, self._timers.get(lease)
@@ -137,7 +156,6 @@ class LeaseCheck:
             )
         elif seconds:
             self._timers[lease] = _Timer(self._probe.local_time(), seconds)
-        return seconds
 
     async def _time_to_live(self, time_to_live: Callable[[int], Awaitable[Any]], lease: int) -> Any:
         arrival, term = self._reads.arrival(), self._leading_term()

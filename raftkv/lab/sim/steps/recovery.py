@@ -28,6 +28,7 @@ class _Stored:
 
     start: int  # the value of ``Member.starts`` when it was last opened
     durable: LogState
+    failed_calls: set[str]  # of the disk since that start
     attempted: list[LogState] = field(default_factory=list)  # batches whose outcome is unknown
     segments: dict[int, str] = field(default_factory=dict)  # by index: the path that holds the entry
     committed: int = 0  # the highest index committed anywhere when the last batch was written
@@ -47,7 +48,7 @@ class RecoveryCheck:
     def attach(self, probe: Probe, startup: Startup) -> None:
         """Check what a member has just recovered, and follow its WAL and its files from now on."""
         member, wal = probe.member, probe.node.wal
-        stored = _Stored(member.starts, wal._state, committed=probe.committed.end)
+        stored = _Stored(member.starts, wal._state, member.disk.failed_calls, committed=probe.committed.end)
         if (earlier := self._stored.get(member.number)) is not None:
             _check_recovered(probe, earlier, startup)
             stored.segments = {} if earlier.attempted else earlier.segments
@@ -75,7 +76,9 @@ def _check_recovered(probe: Probe, stored: _Stored, startup: Startup) -> None:
     ):
         probe.fail(RECOVERED, f"recovered {_described(found)}, but had stored {_described(stored.durable)}")
     newest = recovered.snapshots[-1].snapshot.index if recovered.snapshots else 0
-    if probe.applied != newest and not (member.corrupted or "read" in member.disk.failed_calls):
+    # After a read error, an earlier start may have set the file aside without updating the WAL yet.
+    read_failed = missed_a_start or "read" in stored.failed_calls | member.disk.failed_calls
+    if probe.applied != newest and not (member.corrupted or read_failed):
         probe.fail(RECOVERED, f"did not restore its newest snapshot, at index {newest}, from an intact disk")
 
 
