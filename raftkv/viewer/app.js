@@ -678,9 +678,9 @@ function writeHead() {
   if (trace.checked === false) return;
   at("verdict").className = failure ? "failed" : "";
   if (!failure) return at("verdict").append(make("strong", "", "No check failed."));
-  at("facts").prepend([failure.rule && `${failure.check} (${failure.source})`, trace.facts.length && " "].filter(Boolean).join(" \u00b7"));
+  at("facts").prepend([failure.rule ? `${failure.check} (${failure.source})` : failure.headline && failure.check, trace.facts.length && " "].filter(Boolean).join(" \u00b7"));
   at("verdict").append(
-    make("p", "", make("strong", "", failure.rule ? `Violated: ${failure.rule}` : `Failed: ${failure.check}.`)),
+    make("p", "", make("strong", "", failure.rule ? `Violated: ${failure.rule}` : failure.headline ?? `Failed: ${failure.check}.`)),
     make("p", "", `Observed: ${clipped(failure.detail, MAX_DETAIL_CHARS)}`),
   );
   if (failure.place) at("verdict").append(make("p", "", `Look at ${failure.place} `, failure.code ? make("code", "", failure.code) : ""));

@@ -23,6 +23,7 @@ from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.core_loader import core_named
 from raftkv.lab.rafttest.schedule_file import format_schedule, is_schedule_file, read_schedule
 from raftkv.lab.sim.coverage import MARKS
+from raftkv.lab.sim.headline import headline, one_line
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Scenario
 from raftkv.lab.sim.scenario_file import read_scenario
@@ -146,6 +147,7 @@ def _as_object(result: Result) -> dict[str, Any]:
         **({"tier": result.tier, "cpu_seconds": round(result.cpu_seconds, 3)} if result.tier else {}),
     }
     failure = {"check": result.check, "detail": result.detail, "at": round(result.failed_at, 6)}
+    failure |= {"headline": headline(result.check, result.detail)}
     failure |= {"step": result.step} if result.step else {}
     noted = {"note": result.note} if result.note else {}
     return {**verdict, **noted} if result.passed else {**verdict, **failure}
@@ -300,6 +302,9 @@ def _shrink(arguments: argparse.Namespace) -> int:
         return Exit.OK
     if not arguments.output:
         print(script, end="")
+    print_stderr(
+        _report(shrunk.result, shrunk.scenario if isinstance(shrunk, Shrunk) else shrunk.commands, job)
+    )
     rest = "" if shrunk.complete else "; stopped at a limit, raise --runs or --time to shrink further"
     print_stderr(
         f"{shrunk.result.check}: {lines} lines after {shrunk.runs} runs in {shrunk.seconds:.1f} s{rest}"
@@ -370,13 +375,28 @@ def parse_seeds(text: str) -> tuple[int, int]:
 def print_failure(result: Result, target: str, job: Job) -> None:
     """Print a failure and the commands to replay and shrink it. ``target`` is the seed or script."""
     named = f"seed {target}" if target.isdecimal() else target
-    when = f"step {result.step} of a core-only schedule" if result.step else f"{result.failed_at:.3f} s"
-    print(f"{named} failed: {result.check}, at {when}")
-    print(f"  {' '.join(result.detail.split())[:MAX_DETAIL_CHARS]}")
+    failed: Scenario | Sequence[str] | None = None
+    if result.check != "simulator":
+        failed = _run_schedule(target, job)[1] if _is_core_only(target, job) else _scenario(target, job)
+    print(f"{named} failed: {_report(result, failed, job)}")
     words = [target, *job.options()]
     script = f"seed-{target}.txt" if target.isdecimal() else "shorter.txt"
     print(f"  replay it: {command_hint(shlex.join(['sim', 'replay', *words]))}")
     print(f"  shrink it: {command_hint(shlex.join(['sim', 'shrink', *words, '-o', script]))}", flush=True)
+
+
+def _report(result: Result, failed: Scenario | Sequence[str] | None, job: Job) -> str:
+    """Return the report on a failed scenario or schedule: a plain sentence, the check, and the cause."""
+    from raftkv.lab.sim.report import explain, explain_schedule
+
+    when = f"step {result.step} of a core-only schedule" if result.step else f"{result.failed_at:.3f} s"
+    lines = [headline(result.check, result.detail), f"check: {result.check}, at {when}"]
+    lines.append(one_line(result.detail)[:MAX_DETAIL_CHARS])
+    if isinstance(failed, Scenario):
+        lines += explain(failed, result, core_named(job.core))
+    elif failed is not None:
+        lines += explain_schedule(failed, result, core_named(job.core))
+    return "\n  ".join(lines)
 
 
 def print_note(result: Result) -> None:

@@ -51,6 +51,9 @@ MARKS: dict[str, str] = {
     "configuration rolled back": "the overwritten entries included a membership change",
     "follower told to back up": "a follower rejected an AppendEntries and returned a hint for nextIndex",
     "leader transfer during partition": "a leader transferred leadership while links were cut",
+    "healthy quorum during a fault": "a quorum was healthy for long enough to be checked for availability, "
+    "while another member was stopped, paused or partitioned",
+    "operator request refused": "a membership change, leadership transfer or compaction was refused",
     "removed member told": "a member was notified of its removal",
     "snapshot installed": "a member replaced its state and log with the leader's snapshot",
     "snapshot installed while the leader changed": "the leader changed between the offer of a snapshot and "
@@ -148,6 +151,14 @@ class Coverage:
             self._hit("damaged disk survived")
         elif member.corrupted and member.gone not in ("", NOT_HEALED):
             self._hit("damaged disk refused")
+
+    def healthy_quorum(self) -> None:
+        """Count that a leader became established although a member was faulty."""
+        self._hit("healthy quorum during a fault")
+
+    def operator_refused(self) -> None:
+        """Count that an operator's request was refused."""
+        self._hit("operator request refused")
 
     def no_majority(self) -> None:
         """Count that the members able to start are not a majority."""

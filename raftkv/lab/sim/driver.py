@@ -16,6 +16,7 @@ from raftkv.lab.sim.leader_churn import LeaderChurn, links_between
 from raftkv.lab.sim.lost_data import LostData
 from raftkv.lab.sim.members import LOG, SNAPSHOTS, Member, peer_url
 from raftkv.lab.sim.message_faults import MESSAGE_FAULTS
+from raftkv.lab.sim.operator_requests import OPERATOR_FAULTS, Operator
 from raftkv.lab.sim.scenario import (
     SAFETY_END,
     Fault,
@@ -66,6 +67,7 @@ KILL = "kill"
 
 EXTENSIONS: dict[str, FaultKind] = {
     **MESSAGE_FAULTS,
+    **OPERATOR_FAULTS,
 }
 """The faults that other modules implement, by their name in scenarios."""
 
@@ -96,6 +98,7 @@ class Driver:
         self.sessions: dict[str, Client] = {}
         self.prepared: asyncio.Task[bool] | None = None
         self.serving: Callable[[], list[Member]] | None = None
+        self.operator = Operator(world, self._may_change)
         self._lost_data = LostData(world)
         self._triggers = Triggers(self, self._inject_triggered)
         self._random = Random(f"{world.scenario.seed}:roles")
@@ -493,7 +496,8 @@ class Driver:
         """
         voters = self._world.voters()
         others = [
-            (kind, number, tuple(v for v in voters if v != number)) for kind, number in self._changes.values()
+            (kind, number, tuple(v for v in voters if v != number))
+            for kind, number in (*self._changes.values(), *self.operator.pending)
         ]
         return [
             rest if kind is ChangeKind.REMOVE else (*rest, number)

@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 from raftkv.errors import RaftKvError
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.sim import checks, healing, limits
+from raftkv.lab.sim.availability import Availability
 from raftkv.lab.sim.clients import lease_slack_seconds
 from raftkv.lab.sim.coverage import Coverage
 from raftkv.lab.sim.disk import SimDisk
@@ -29,7 +30,7 @@ from raftkv.lab.sim.steps import StepChecks
 from raftkv.lab.sim.tracer import NO_TRACER, Tracer
 from raftkv.lab.sim.world import CheckFailed, EventListener, World, describe_error
 from raftkv.lab.workloads.port import Finding, Truth
-from raftkv.raft import Role, make_core
+from raftkv.raft import Part, Role, make_core
 from raftkv.text.values import plain
 
 T = TypeVar("T")
@@ -60,8 +61,8 @@ class Result:
     """The result of one run.
 
     ``check`` names the first check that failed ("" if none), ``detail`` describes the failure and
-    ``failed_at`` is its time. ``early`` means that it happened before healing. ``note`` is set if too few
-    members could be healed to serve.
+    ``failed_at`` is its time. ``early`` means that it happened before healing, and ``at_end`` that a check of
+    the whole history or state found it. ``note`` is set if too few members could be healed to serve.
 
     ``seconds`` and ``check_seconds`` are wall-clock times; all others are simulated seconds.
     ``safety_seconds`` runs until healing or the failure, and ``fault_seconds`` is the part of it with an
@@ -74,6 +75,7 @@ class Result:
     note: str = ""
     failed_at: float = 0.0
     early: bool = False
+    at_end: bool = False
     digest: str = ""
     seconds: float = 0.0
     simulated: float = 0.0
@@ -155,6 +157,7 @@ class _Run:
         self.scenario = scenario
         self.loop = loop
         self.world = World(scenario, loop, make, tracer)
+        tracer.attach(self.world)
         self.driver = Driver(self.world)
         self.workload = self.driver.workload
         self.driver.check(scenario.faults)
@@ -162,6 +165,9 @@ class _Run:
             cause = f"heal at {scenario.heal.at:g}: members need {MIN_HEAL_SECONDS:g} s to start"
             raise scenario.error_at("heal", cause)
         self.coverage = Coverage(self.world)
+        parts = getattr(make, "parts", frozenset(Part))
+        self.availability = Availability(self.world, parts, self.coverage.healthy_quorum)
+        self.driver.operator.on_refusal = self.coverage.operator_refused
         self.durability = DurabilityCheck(self.world)
         self.steps = StepChecks(self.world)
         self.snapshots = checks.SnapshotRecorder(self._disk_of)
@@ -196,12 +202,15 @@ class _Run:
         else:
             await self._minority_phase()
         self._raise_if_failed()
+        self.result.at_end = True
         self._final_checks()
+        self.result.at_end = False
 
     def fail(self, check: str, detail: str, at: float) -> None:
         """Record a failed check as the run's result."""
         self.result.check, self.result.detail, self.result.failed_at = check, detail, at
         self.result.early = self.driver.healed_at is None
+        self.world.tracer.stop()
         self._finish_result()
 
     async def _safety_phase(self) -> None:
@@ -231,6 +240,8 @@ class _Run:
             self._raise_if_failed()
 
     def _raise_if_failed(self) -> None:
+        if not self.world.failures:
+            self.driver.operator.check_log()
         if self.world.failures:
             raise self.world.failures[0]
         for owner, context in self.loop.failures:
@@ -289,7 +300,9 @@ class _Run:
             try:
                 await self._with_timeout("last words", self._run_final_operations(), FINAL_OPERATIONS_SECONDS)
             except CheckFailed as never_ended:
-                raise self._first_anomaly(self._replay_all()) or never_ended from None
+                anomaly = self._first_anomaly(self._replay_all())
+                self.result.at_end = anomaly is not None
+                raise anomaly or never_ended from None
             deadline = max(deadline, self.loop.now)
         while not self._agrees() or not self._idle():
             self._raise_if_failed()

@@ -22,6 +22,7 @@ from raftkv.lab.invariants.ledger import (
 )
 from raftkv.lab.invariants.rules import RuleViolated, Violation
 from raftkv.lab.sim.checks import TimedObserver
+from raftkv.lab.sim.headline import headline
 from raftkv.lab.sim.members import CoreFactory
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Scenario, member_name
@@ -260,6 +261,8 @@ class Timeline(Tracer):
     def document(self, scenario: Scenario, result: Result) -> Document:
         """Return the document of a finished run."""
         failure = self._failure(result) if result.check else None
+        if failure is not None:
+            failure["headline"] = headline(result.check, result.detail)
         title = f"raftkv simulation, seed {scenario.seed}"
         return self.drawn(title, _facts(scenario, result), result.simulated, failure)
 
@@ -421,7 +424,7 @@ class Swimlane:
         return fresh[::-1]
 
     def _text(self, step: Step) -> str:
-        text = _event_text(step)
+        text = event_text(step)
         if self.event_texts:
             return f"{text}: {'; '.join(self.event_texts)}"
         return text
@@ -444,7 +447,8 @@ def _weight(step: Step, changed: dict[str, Any], *, is_beat: bool, has_events: b
     return 0 if quiet and not has_events and not set(changed) - {"applied", "elapsed", "timeout"} else 1
 
 
-def _event_text(step: Step) -> str:
+def event_text(step: Step) -> str:
+    """Describe the input of a step."""
     match step.event:
         case Started():
             return f"starts in term {step.after.term} with last index {step.after.log.last_index}"

@@ -1,10 +1,14 @@
 """Hooks for recording a run, as the timeline does. Tracing never changes the run."""
 
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from raftkv.lab.sim.checks import TimedObserver
 from raftkv.raft import Message
 from raftkv.trace import Event
+
+if TYPE_CHECKING:
+    from raftkv.lab.sim.world import World
 
 Link = tuple[int, int]
 """A directed link: (source, target)."""
@@ -20,6 +24,12 @@ class Tracer:
     def observer(self, clock: Callable[[], float]) -> TimedObserver:
         """Return the run's invariant observer, which sees every step of every core."""
         return TimedObserver()
+
+    def attach(self, world: "World") -> None:
+        """Get access to the world, before any member starts."""
+
+    def stop(self) -> None:
+        """Trace that the run has failed. The members are still running."""
 
     def sent(self, now: float, message: Message) -> int:
         """Record that one copy of a message was sent."""

@@ -79,8 +79,14 @@ CLIENT_LATENCY_SECONDS = 0.0005
 _ARRIVAL = Struct("<QQd")
 """A frame's source, target and arrival time, as hashed into the digest."""
 
-OPTIONS = {"lease-reads": bool, "snapshot-count": int, "heartbeat-interval": int, "election-timeout": int}
+OPTIONS = {
+    "lease-reads": bool,
+    **dict.fromkeys(("snapshot-count", "heartbeat-interval", "election-timeout", "max-learners"), int),
+}
 """The server flags that a scenario may set, with their types."""
+
+MAX_LEARNERS = 100
+"""The default of the option ``max-learners``: so many that the scenario decides how many there are."""
 
 
 class CheckFailed(Exception):
@@ -306,7 +312,7 @@ class World:
         disk.intercept = partial(self._intercept, member)
 
     def _config(self, name: str) -> Config:
-        settings: dict[str, Any] = flags_of(self.scenario.options)
+        settings: dict[str, Any] = {"max_learners": MAX_LEARNERS, **flags_of(self.scenario.options)}
         for option, value in self.scenario.options.items():
             if option in LIMITS or option in SWITCHES:
                 continue
@@ -318,7 +324,6 @@ class World:
             initial_advertise_peer_urls=(peer_url(int(name[1:])),),
             advertise_client_urls=(f"http://{name}:2379",),
             experimental_watch_progress_notify_interval=PROGRESS_NOTIFY_INTERVAL,
-            max_learners=100,  # the scenario decides how many learners there are
             **settings,
         )
 

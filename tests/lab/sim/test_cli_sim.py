@@ -58,18 +58,19 @@ def test_failing_seed_ends_the_campaign_and_suggested_commands_work(
 ) -> None:
     assert main(["sim", "run", "--core", BROKEN, "--profile", "calm", "--seeds", "5..9"]) == 1
     output = capsys.readouterr().out
-    assert output.startswith(f"seed 5 failed: {CHECK}, at ")
+    assert output.startswith("seed 5 failed: Member n")
+    assert output.splitlines()[1].startswith(f"  check: {CHECK}, at ")
     assert "1 seeds of calm with 3 nodes: 0 passed, 1 failed" in output
     commands = re.findall(r"^  (\w+) it: raftkv (.*)$", output, re.M)
     assert [name for name, _ in commands] == ["replay", "shrink"]
     monkeypatch.chdir(tmp_path)
     assert main(shlex.split(commands[0][1])) == 1
-    assert f"seed 5 failed: {CHECK}" in capsys.readouterr().out
+    assert f"  check: {CHECK}, at " in capsys.readouterr().out
     assert main(shlex.split(commands[1][1])) == 0
     assert f"{CHECK}: " in capsys.readouterr().err
     script = str(tmp_path / "seed-5.txt")
     assert main(["sim", "replay", script, "--core", BROKEN]) == 1
-    assert f"{script} failed: {CHECK}" in capsys.readouterr().out
+    assert f"  check: {CHECK}, at " in capsys.readouterr().out
     assert main(["sim", "replay", script]) == 0
     assert "passed: digest " in capsys.readouterr().out
 
@@ -198,7 +199,8 @@ def test_shrunk_scenario_is_printed_without_an_output_file(capsys: pytest.Captur
     output, errors = capsys.readouterr()
     assert output.startswith(f"# raftkv scenario 1\n# {CHECK}: ")
     assert f"# from seed 1 --profile calm --core {BROKEN}\n" in output
-    assert errors.startswith(f"{CHECK}: {len(output.splitlines())} lines after ")
+    assert errors.startswith("Member n") and "first wrong step" in errors
+    assert errors.splitlines()[-1].startswith(f"{CHECK}: {len(output.splitlines())} lines after ")
 
 
 def test_reaching_the_shrink_limit_is_reported(capsys: pytest.CaptureFixture[str]) -> None:

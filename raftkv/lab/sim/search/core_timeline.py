@@ -7,6 +7,7 @@ from raftkv.errors import ConfigError
 from raftkv.lab.invariants.rules import RuleViolated, Violation
 from raftkv.lab.rafttest.cluster import CoreMaker
 from raftkv.lab.rafttest.playback import Playback
+from raftkv.lab.sim.headline import headline
 from raftkv.lab.sim.scenario import member_name
 from raftkv.lab.sim.script_timeline import ScriptTimeline
 from raftkv.lab.sim.search.core_tier import run_schedule
@@ -40,6 +41,7 @@ def record_schedule(commands: Sequence[str], make: CoreMaker, target: str) -> Do
     timeline = timelines[0]
     failure: dict[str, Any] = {"step": timeline.chapters[-1]["step"], "check": result.check}
     failure |= {"rule": "", "source": "", "detail": result.detail}
+    failure["headline"] = headline(result.check, result.detail)
     for violation in violations:
         failure |= {
             "rule": violation.rule.text,

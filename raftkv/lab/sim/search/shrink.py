@@ -63,6 +63,12 @@ LAST_SECONDS = (1.0, 2.0, 4.0, 8.0, 12.0)
 BEGIN_SECONDS = 1.0
 """The time in seconds at which that period is made to start; a leader exists by then."""
 
+WAITING_FAULTS = ("when", "io-error", "crash-at")
+"""Faults that wait for an event, and so may take effect long after their time."""
+
+TRIGGER_OPTIONS = ("on", "within", "skip", "times", "after")
+"""The optional arguments of ``when``, each of which is followed by a value."""
+
 
 class Limits(NamedTuple):
     """The search stops after this many runs or wall-clock seconds."""
@@ -252,6 +258,10 @@ class _Search:
         self._try(replace(self.best, network=replace(network, reordering=False)))
         self._try(replace(self.best, network=replace(network, loss=0.0, duplication=0.0)))
         self._try(replace(self.best, disk=DEFAULT_DISK_SPEED), RETRY_SEEDS)
+        if len(self.best.options) > LARGE_PART:  # a seed may have dozens of small limits
+            self._minimize(
+                tuple(self.best.options.items()), lambda kept: replace(self.best, options=dict(kept))
+            )
         for name in sorted(self.best.options):
             options = {other: value for other, value in self.best.options.items() if other != name}
             if not self._try(replace(self.best, options=options), RETRY_SEEDS) and name == "snapshot-count":
@@ -267,6 +277,10 @@ class _Search:
         self._minimize(self.best.faults, lambda kept: replace(self.best, faults=kept))
         for number in range(len(self.best.faults)):
             self._remove_links(number)
+            while self._first_of(
+                with_fault(self.best, number, one) for one in simpler_faults(self.best.faults[number])
+            ):
+                pass
 
     def _remove_links(self, number: int) -> None:
         """Remove links from a ``cut`` fault."""
@@ -354,6 +368,17 @@ def with_fault(scenario: Scenario, number: int, fault: Fault) -> Scenario:
     return in_order(replace(scenario, faults=(*faults[:number], fault, *faults[number + 1 :])))
 
 
+def simpler_faults(fault: Fault) -> Iterator[Fault]:
+    """Yield a trigger without one of its options, or a disk call fault that skips no calls."""
+    words = fault.words
+    if fault.kind == "when":
+        for position, word in enumerate(words):
+            if word in TRIGGER_OPTIONS:
+                yield fault._replace(words=words[:position] + words[position + 2 :])
+    elif fault.kind in WAITING_FAULTS and words[3] != "0":
+        yield fault._replace(words=(*words[:3], "0", *words[4:]))
+
+
 def with_operation(scenario: Scenario, number: int, operation: Operation) -> Scenario:
     """Replace the operation at position ``number``."""
     operations = scenario.operations
@@ -428,7 +453,8 @@ def sooner(scenario: Scenario, begin: float, seconds: float) -> Scenario:
 def last_seconds(scenario: Scenario, end: float, seconds: float, begin: float) -> Scenario:
     """Keep only the events in the ``seconds`` before ``end``, shifted to start at ``begin``.
 
-    A fault that started earlier and is still active starts at ``begin``. The healing is shifted too.
+    A fault that started earlier and is still active, or may still be waiting, starts at ``begin``. The
+    healing is shifted too.
     """
     start = end - seconds
 
@@ -439,6 +465,8 @@ def last_seconds(scenario: Scenario, end: float, seconds: float, begin: float) -
     for fault in scenario.faults:
         if start <= fault.at < end:
             faults.append(fault._replace(at=moved(fault.at)))
+        elif fault.at < start and fault.kind in WAITING_FAULTS:
+            faults.append(fault._replace(at=begin))
         elif fault.at < start < fault.at + fault.seconds:
             left = round(fault.at + fault.seconds - start, 3)
             faults.append(fault._replace(at=begin, seconds=max(left, 0.001)))

@@ -1,0 +1,70 @@
+"""The plain sentence with which every failure report starts."""
+
+import re
+
+SENTENCES = {
+    "sent before durable": "A member sent a message before the state that it promises was on its disk.",
+    "liveness of members": "Too few members started after the faults had ended.",
+    "liveness of elections": "A healthy quorum did not elect a leader.",
+    "liveness of clients": "Clients got no answers although the faults had ended.",
+    "liveness of requests": "A member that should have answered a request did not.",
+    "liveness of last words": "The clients' final operations did not succeed although the faults had ended.",
+    "liveness of replication": "A healthy member stopped catching up with its leader's log.",
+    "liveness of step-down": "A leader that had lost its quorum did not step down.",
+    "liveness of transfers": "A leadership transfer was neither completed nor aborted.",
+    "liveness of the core": "The cores did not elect a leader and converge after the faults had ended.",
+    "progress": "The simulation deadlocked, or spun without time advancing.",
+    "refused start": "A member with an intact disk could not start, or was rejected by its peers.",
+    "wiped member accepted": "A member whose disk had been wiped was accepted by its peers.",
+    "disruption": "A leader with a healthy quorum was deposed.",
+    "wrong answer": "A member gave a response that does not fit its request.",
+    "unsafe request accepted": "An operator's request was accepted although it was invalid or unsafe.",
+    "wrong refusal": "An operator's request was refused without cause, or took effect although refused.",
+    "past reads": "A read at an old revision did not return the state at that revision.",
+    "snapshot content": "A snapshot does not hold the state at its index.",
+    "linearizability": "A client got a response that no sequential order of the requests explains.",
+    "durability": "An acknowledged write is not in the committed log at the revision that was reported.",
+    "exactly once": "The store has a change that was applied twice, or that no successful request made.",
+    "equal content": "A member's state differs from what its committed log produces.",
+    "bounds": "A member's log or its pending requests grew without bound.",
+    "loose end": "A background task ended with an error that nothing handled.",
+    "callback": "A callback raised an exception that nothing handled.",
+    "simulator": "The simulator itself failed.",
+}
+"""The sentence for each check that is not an invariant, an exception or an anomaly of a workload."""
+
+MAX_CHARS = 200
+"""A sentence that is taken from the detail of a step check is truncated to this many characters."""
+
+_EXCEPTION = re.compile(r"([A-Z][A-Za-z]*[a-z]) in ([\w.<>]+)")
+_VIOLATION = re.compile(r"(?:thesis|paper) [^:]*: (.*?) Member (\d+): ", re.DOTALL)
+_WRONG_STEP = re.compile(r"(n[0-9]+ .*) \(term [0-9]+, applied index [0-9]+\)", re.DOTALL)
+_FIRST_MEMBER = re.compile(r"n[1-9][0-9]*\b")
+
+
+def one_line(text: str) -> str:
+    """Return a text on one line, with the padding of the workloads' long values shortened."""
+    return re.sub(r"\.{4,}", "...", " ".join(text.split()))
+
+
+def is_exception(check: str) -> bool:
+    """Return whether a check's name stands for an unexpected exception."""
+    return _EXCEPTION.fullmatch(check) is not None
+
+
+def headline(check: str, detail: str) -> str:
+    """Return one plain sentence that says what went wrong."""
+    if check in SENTENCES:
+        return SENTENCES[check]
+    if check.startswith("rule ") and (violation := _VIOLATION.search(detail)):
+        return f"Member n{violation[2]} violated an invariant: {' '.join(violation[1].split())}"
+    member = _FIRST_MEMBER.match(detail)
+    who = f"Member {member[0]}" if member else "A member"
+    if exception := _EXCEPTION.fullmatch(check):
+        what = "failed an assertion" if exception[1] == "AssertionError" else f"raised {exception[1]}"
+        return f"{who} {what} in {exception[2]}."
+    if step := _WRONG_STEP.fullmatch(detail):
+        return f"Member {one_line(step[1]):.{MAX_CHARS}}."
+    if member:
+        return f"{who} took a step that the check '{check}' forbids."
+    return f"What the clients observed violates the guarantee '{check}'."
