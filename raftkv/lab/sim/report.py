@@ -3,7 +3,7 @@
 import re
 import traceback
 from bisect import bisect_right
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import accumulate
 from operator import attrgetter
 from pathlib import Path
@@ -16,6 +16,7 @@ from raftkv.lab.invariants.ledger import Received, Started, Step
 from raftkv.lab.invariants.rules import RuleViolated
 from raftkv.lab.rafttest.cluster import Tracer as ScheduleTracer
 from raftkv.lab.rafttest.playback import Playback
+from raftkv.lab.sim import limits
 from raftkv.lab.sim.divergence import APPLIED, STARTED, StateProbe, replayed
 from raftkv.lab.sim.failure_trace import Call, FailureTrace
 from raftkv.lab.sim.headline import is_exception, one_line
@@ -26,6 +27,7 @@ from raftkv.lab.sim.scenario import Scenario, member_name
 from raftkv.lab.sim.search.core_tier import run_schedule
 from raftkv.lab.sim.timeline import event_text
 from raftkv.lab.sim.world import check_of
+from raftkv.lab.workloads.outcomes import is_definite
 from raftkv.raft import Entry, EntryKind, make_core
 from raftkv.schema.kv import RangeRequest
 from raftkv.server.state.commands import decode_command
@@ -46,7 +48,7 @@ NOTES_PER_TOPIC = {"election": 2, "configuration": 2, "heal": 1}
 
 _MEMBER = re.compile(r"\bn[1-9][0-9]*\b")
 _NUMBERED_MEMBER = re.compile(r"\b[Mm]ember ([1-9][0-9]*)\b")
-_INDEX = re.compile(r"\b(?:entry|index) ([1-9][0-9]*)\b")
+_INDEX = re.compile(r"\b(?:entry|(?<!applied )index) ([1-9][0-9]*)\b")
 _PACKAGE = Path(raftkv.__file__).parent
 
 
@@ -69,7 +71,10 @@ def explain(scenario: Scenario, result: Result, make: CoreFactory = make_core) -
     if run_scenario(scenario, make, tracer=trace).check != result.check:
         return []
     if result.at_end:
-        cause = _diverged(trace, scenario, make) or _applied_twice(trace) or _wrong_answer(trace, result)
+        with limits.applied(scenario.options):  # some limits are part of the state machine
+            causes = [_diverged(trace, scenario, make), _applied_twice(trace), _failed_but_applied(trace)]
+        earlier = [one for one in causes if one is not None and one.at <= result.failed_at]
+        cause = min(earlier, key=attrgetter("at")) if earlier else _wrong_answer(trace, result)
     elif result.check.startswith("liveness") or result.check == "progress":
         cause = _stuck(trace, result)
     else:
@@ -96,7 +101,7 @@ def explain_schedule(commands: Sequence[str], result: Result, make: CoreFactory 
         return []
     steps, members, index = tracer.history.steps, _members_in(result.detail), _INDEX.search(result.detail)
     if isinstance(errors[0], RuleViolated):
-        lines = _describe_step(steps[-1])
+        lines = _describe_step(_last_call(steps))
         members += _senders(steps[-1])
     else:
         latest = {one.step.node_id: one for one in steps}
@@ -176,7 +181,7 @@ def _failed_step(trace: FailureTrace, result: Result) -> Cause:
         lines += _describe_call(max(calls, key=lambda one: one.ended or 0)) if calls else []
     is_step = result.check.startswith("rule ") or result.check in ("disruption", "sent before durable")
     if steps and is_step:
-        lines += _describe_step(steps[-1])
+        lines += _describe_step(_last_call(steps))
         members += _senders(steps[-1])
     elif not is_exception(result.check) or not lines:
         lines += [f"{name} {trace.states[name]}" for name in members if name in trace.states]
@@ -203,6 +208,16 @@ def _frames(error: BaseException) -> list[str]:
             continue
         lines.append(f"  {path}:{frame.lineno} in {frame.name}: {frame.line}")
     return [f"{type(error).__name__} was raised here, innermost call first:", *lines[::-1][:MAX_FRAMES]]
+
+
+def _last_call(steps: Sequence[TimedStep]) -> TimedStep:
+    """Return the last step, with the state from before its call: a call's Ready is a step of its own."""
+    last = first = steps[-1]
+    for one in reversed(steps):
+        if one.step.event is not last.step.event:
+            break
+        first = one
+    return last._replace(step=last.step._replace(before=first.step.before), last_before=first.last_before)
 
 
 def _describe_step(timed: TimedStep) -> list[str]:
@@ -289,14 +304,19 @@ def _describe_entry(entry: Entry) -> str:
     return f"entry {entry.index} of term {entry.term}: {what}"
 
 
-def _applied_twice(trace: FailureTrace) -> Cause | None:
-    """Describe the first request id whose entries changed the store twice."""
-    first: dict[object, Entry] = {}
+def _effective_entries(trace: FailureTrace) -> Iterator[Entry]:
+    """Yield the committed commands that made a new revision."""
     revision = 1
     for entry, machine in replayed(trace.world.observer.ledger):
         changed, revision = machine.store.revision != revision, machine.store.revision
-        if not changed or entry.kind != EntryKind.COMMAND:
-            continue
+        if changed and entry.kind == EntryKind.COMMAND:
+            yield entry
+
+
+def _applied_twice(trace: FailureTrace) -> Cause | None:
+    """Describe the first request id whose entries changed the store twice."""
+    first: dict[object, Entry] = {}
+    for entry in _effective_entries(trace):
         request_id = decode_command(entry.data).request_id
         if (earlier := first.setdefault(request_id, entry)) is not entry:
             lines = [
@@ -305,6 +325,19 @@ def _applied_twice(trace: FailureTrace) -> Cause | None:
             ]
             at = next(one.at for one in trace.history.steps if one.step.after.commit_index >= entry.index)
             return Cause(at, lines, [member_name(request_id.member)], entry.index)
+    return None
+
+
+def _failed_but_applied(trace: FailureTrace) -> Cause | None:
+    """Describe the first write that changed the store although its client was told that it had failed."""
+    failed = [one for one in trace.calls if isinstance(one.error, RaftKvError) and is_definite(one.error)]
+    for entry in _effective_entries(trace) if failed else ():
+        request = decode_command(entry.data).request
+        for call in failed:
+            if call.message == request and sum(one.message == request for one in trace.calls) == 1:
+                lines = [f"{call.member} reported that a write had failed, but it took effect"]
+                lines += [*_describe_call(call), f"it is committed as {_describe_entry(entry)}"]
+                return Cause(call.ended or 0.0, lines, [call.member], entry.index)
     return None
 
 

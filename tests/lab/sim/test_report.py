@@ -2,6 +2,7 @@
 
 import pytest
 
+from raftkv.errors import NoLeader
 from raftkv.lab.mutants.catalogue import BY_ID
 from raftkv.lab.mutants.mutant import installed
 from raftkv.lab.sim.headline import SENTENCES, headline
@@ -56,6 +57,20 @@ def test_stale_read_names_the_member_and_its_role(monkeypatch):
     text = report(f"at 1.9 cut n1>n3 for 0.45; {PUTS}; at 2.3 c2 via n3 get k1; heal at 3 with n1 n2 n3")
     assert "n3" in text.splitlines()[2] and "follower of n1" in text
     assert "fault: cut n1>n3" in text
+
+
+def test_write_that_is_reported_as_failed_is_named(monkeypatch):
+    put = KvService.put
+
+    async def denying(self, request):
+        response = await put(self, request)
+        if request.value == b"b":
+            raise NoLeader("no leader is known")
+        return response
+
+    monkeypatch.setattr(KvService, "put", denying)
+    text = report(f"option dedup-window 2; {PUTS}; heal at 3 with n1 n2 n3")
+    assert "n1 reported that a write had failed, but it took effect" in text
 
 
 def test_exception_shows_the_innermost_frames(monkeypatch):
