@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 from raftkv.errors import InvalidRequest, TooManyOps
 from raftkv.schema.base import ZERO, FieldSpec, Kind, fields_of
-from raftkv.schema.codegen import make_function
+from raftkv.schema.codegen import link, make_function
 from raftkv.schema.size import encoded_size, varint_size
 
 M = TypeVar("M")
@@ -50,18 +50,17 @@ def encode(message: Any) -> bytes:
     return encoder_of(message.__class__)(message)
 
 
+@lru_cache(maxsize=4096)
 def varint(number: int) -> bytes:
-    """Return a number as a varint; a negative one takes ten bytes."""
+    """Return a number as a varint; a negative one takes ten bytes.
+
+    Cached, because responses repeat ids, terms and lengths, and a lookup is faster than any Python function.
+    """
     if 0 <= number < 128:
         return _ONE_BYTE[number]
     if 0 <= number < 16384:
         return bytes((number & 127 | 128, number >> 7))
-    return _long_varint(number & _MASK)
-
-
-@lru_cache(maxsize=1024)
-def _long_varint(number: int) -> bytes:
-    """Encode a long varint. Cached, because every response repeats the same member and cluster ids."""
+    number &= _MASK
     groups = bytearray()
     while number > 127:
         groups.append(number & 127 | 128)
@@ -73,11 +72,12 @@ def _long_varint(number: int) -> bytes:
 @cache
 def encoder_of(cls: type) -> Encode:
     """Generate the encoder for a message class."""
-    namespace: dict[str, Any] = {"varint": varint, "encoder_of": encoder_of}
+    namespace: dict[str, Any] = {"varint": varint}
     lines = ["parts = []"]
     for index, spec in enumerate(fields_of(cls)):
         namespace[f"tag{index}"] = _tag_of(spec)
-        namespace[f"of{index}"] = spec.of
+        if spec.kind is Kind.MESSAGE:
+            link(namespace, f"encode{index}", encoder_of, spec.of)
         lines += [f"value = message.{spec.name}", "if value:"]
         lines += [f"    {line}" for line in _encode_lines(spec, index)]
     encode_fields: Encode = make_function(
@@ -95,7 +95,7 @@ def _encode_lines(spec: FieldSpec, index: int) -> Iterator[str]:
     """Yield the source lines that append a non-zero field to ``parts``."""
     content = {Kind.BYTES: "%s", Kind.STRING: "%s.encode('utf-8', 'replace')"}
     if spec.kind in (*content, Kind.MESSAGE):
-        text = content.get(spec.kind, f"encoder_of(of{index})(%s)")
+        text = content.get(spec.kind, f"encode{index}(%s)")
         if spec.repeated:
             yield "for item in value:"
             yield f"    data = {text % 'item'}"
@@ -216,7 +216,9 @@ def decode(cls: type[M], data: bytes, max_parts: int = MAX_PARTS) -> M:
 def _decode_into(message: Any, data: bytes, position: int, end: int, bounds: _Bounds) -> None:
     readers = _readers_of(message.__class__)
     while position < end:
-        _count_part(bounds)
+        bounds.parts -= 1  # ``_count_part``, inlined
+        if bounds.parts < 0:
+            raise TooManyOps
         tag = data[position]
         position += 1
         if tag > 127:

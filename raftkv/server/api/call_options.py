@@ -3,6 +3,7 @@
 import asyncio
 import re
 from collections.abc import Mapping
+from functools import lru_cache
 from ipaddress import IPv4Address, ip_address, ip_network
 from typing import NamedTuple
 
@@ -44,9 +45,12 @@ def address_of(transport: asyncio.BaseTransport | None) -> str:
     For IPv6 it is the /64 prefix: one client has all of it.
     """
     peer = None if transport is None else transport.get_extra_info("peername")
-    if not isinstance(peer, tuple):
-        return ""
-    found = ip_address(peer[0].partition("%")[0])
+    return _client_of(peer[0]) if isinstance(peer, tuple) else ""
+
+
+@lru_cache(maxsize=1024)
+def _client_of(host: str) -> str:
+    found = ip_address(host.partition("%")[0])
     if isinstance(found, IPv4Address):
         return str(found)
     if found.ipv4_mapped is not None:
@@ -66,12 +70,15 @@ def timeout_of(headers: Mapping[str, str]) -> float | None:
     Raises InvalidRequest with etcd's text.
     """
     text = headers.get("Grpc-Timeout")
-    if not text:
-        return None
+    return (seconds_of(text) or None) if text else None
+
+
+def seconds_of(text: str) -> float:
+    """Parse a gRPC timeout such as ``500m``. Raises InvalidRequest with etcd's text."""
     match = _TIMEOUT.fullmatch(text)
     if match is None:
         raise InvalidRequest(f"invalid grpc-timeout: {text}")
-    return int(match[1]) * _SECONDS[match[2]] or None
+    return int(match[1]) * _SECONDS[match[2]]
 
 
 def check_deadline(seconds: float | None) -> None:

@@ -310,11 +310,11 @@ async def _within(seconds: float, call: Unary[R], message: R) -> object:
 
 def item_count(response: object) -> int:
     """Return the number of key-value pairs, keys, leases or operations in a response."""
+    if type(response) is PutResponse:  # the most common ones first: a class pattern is slow
+        return 0
+    if type(response) is RangeResponse:
+        return len(response.kvs)
     match response:
-        case PutResponse():
-            return 0  # first, because it is the most common
-        case RangeResponse():
-            return len(response.kvs)
         case DeleteRangeResponse():
             return len(response.prev_kvs)
         case TxnResponse():

@@ -18,7 +18,7 @@ from raftkv.schema.watch import WatchRequest
 from raftkv.server.api.call_metrics import PATHS, VERSION_HEADER, Call, is_overloaded
 from raftkv.server.api.call_options import CallOptions, address_of, check_deadline, options_of
 from raftkv.server.api.grpc import replies
-from raftkv.server.api.grpc.headers import Headers
+from raftkv.server.api.grpc.headers import Headers, PreparedCall
 from raftkv.server.api.grpc.message_reader import ENCODINGS, Compressed, MessageReader, decompress, prefix
 from raftkv.server.api.grpc.receivers import DiscardReceiver, StreamCall, UnaryCall
 from raftkv.server.api.grpc.sender import Sender
@@ -122,9 +122,9 @@ class GrpcCalls:
         reader = partial(MessageReader, limit=self._limit, encoding=encoding)
         if isinstance(route, Route):
             held = partial(reader, budget=self._budgets.calls)
-            return partial(UnaryCall, held, partial(self._unary, route, options))
+            return PreparedCall(partial(UnaryCall, held, partial(self._unary, route)), options)
         held = partial(reader, budget=self._budgets.streams)
-        return partial(StreamCall, held, partial(self._stream, route, options))
+        return PreparedCall(partial(StreamCall, held, partial(self._stream, route)), options)
 
     def _unknown(self, path: str) -> Status:
         service, slash, name = path.removeprefix("/").rpartition("/")
@@ -200,7 +200,11 @@ class GrpcCalls:
                 scope = streams.stream_scope(
                     self._node, options.seconds, stream.transport, needs_leader=options.needs_leader
                 )
-                responses = self._responses(route, requests)
+                responses = (
+                    route.call(requests)
+                    if isinstance(route, DuplexRoute)
+                    else self._responses(route, requests)
+                )
                 with acting_as(caller):
                     async with aclosing(requests), scope, aclosing(responses):
                         async for response in responses:
@@ -216,13 +220,9 @@ class GrpcCalls:
                 sender.end(None)
 
     async def _responses(
-        self, route: StreamRoute | DuplexRoute, requests: AsyncGenerator[Any, None]
+        self, route: StreamRoute, requests: AsyncGenerator[Any, None]
     ) -> AsyncGenerator[Any, None]:
-        if isinstance(route, DuplexRoute):
-            async with aclosing(route.call(requests)) as responses:
-                async for response in responses:
-                    yield response
-            return
+        """Yield the responses to the one request of a server-streaming call."""
         request = await anext(requests, None)
         if request is None:
             raise CallFailed("EOF")

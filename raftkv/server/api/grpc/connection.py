@@ -198,13 +198,9 @@ class Http2Connection(asyncio.Protocol):
 
     def _process_frames(self, data: bytes) -> int:
         """Process complete frames, and return the offset of the first unprocessed byte."""
-        position, size, taken = 0, len(data), 0
+        position, size, taken = self._read_preface(data) if self._preface else 0, len(data), 0
         if self._preface:
-            if not data.startswith(self._preface[:size]):
-                raise Http2Error(ErrorCode.PROTOCOL_ERROR, "invalid HTTP/2 connection preface")
-            if size < len(self._preface):
-                return 0
-            position, self._preface = len(self._preface), b""
+            return 0
         while size - position >= FRAME_HEADER_BYTES:
             length, kind, flags, stream_id = frames.read_frame_header(data, position)
             if length > DEFAULT_MAX_FRAME_BYTES:
@@ -219,17 +215,27 @@ class Http2Connection(asyncio.Protocol):
                 break
             taken += 1
             position = start + length
-            self._process_frame(kind, flags, stream_id, data[start:position])
+            if self._block or not self._has_settings:
+                self._check_order(kind, stream_id)
+            handle = self._handlers.get(kind)
+            if handle is not None:  # PRIORITY and GOAWAY need no action; unknown types are ignored (§4.1)
+                handle(flags, stream_id, data[start:position])
         return position
 
-    def _process_frame(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
+    def _read_preface(self, data: bytes) -> int:
+        """Check the connection preface, and return its length once it is complete, else 0."""
+        if not data.startswith(self._preface[: len(data)]):
+            raise Http2Error(ErrorCode.PROTOCOL_ERROR, "invalid HTTP/2 connection preface")
+        if len(data) < len(self._preface):
+            return 0
+        self._preface = b""
+        return len(PREFACE)
+
+    def _check_order(self, kind: int, stream_id: int) -> None:
         if self._block and (kind != FrameType.CONTINUATION or stream_id != self._block_of[0]):
             raise Http2Error(ErrorCode.PROTOCOL_ERROR, "expected a CONTINUATION frame")
         if not self._has_settings and kind != FrameType.SETTINGS:
             raise Http2Error(ErrorCode.PROTOCOL_ERROR, "the first frame must be SETTINGS")
-        handle = self._handlers.get(kind)
-        if handle is not None:  # PRIORITY and GOAWAY need no action; unknown types are ignored (§4.1)
-            handle(flags, stream_id, payload)
 
     # ---------------------------------------------------------------- requests
 
@@ -255,9 +261,10 @@ class Http2Connection(asyncio.Protocol):
                 self._limits.on_reject("max-header-bytes")
                 raise Http2Error(ErrorCode.ENHANCE_YOUR_CALM, "header block is too large")
             return
-        block = b"".join((*self._block, payload))
-        self._block.clear()
-        begin = self._headers.read(block)
+        if self._block:
+            payload = b"".join((*self._block, payload))
+            self._block.clear()
+        begin = self._headers.read(payload)
         stream = self._streams.get(stream_id)
         if stream is not None:
             if not flags & Flag.END_STREAM or stream.is_ended:

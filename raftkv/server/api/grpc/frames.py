@@ -15,7 +15,9 @@ MAX_WINDOW: Final = (1 << 31) - 1
 DEFAULT_MAX_FRAME_BYTES: Final = 16_384
 MAX_FRAME_BYTES: Final = (1 << 24) - 1
 
-_FRAME_HEADER: Final = Struct(">BHBBL")
+_FRAME_HEADER: Final = Struct(">LBL")
+"""Length (24 bits) and type (8 bits) as one number, then flags and stream id."""
+
 _SETTING: Final = Struct(">HL")
 _NUMBER: Final = Struct(">L")
 
@@ -33,6 +35,9 @@ class FrameType(IntEnum):
     GOAWAY = 7
     WINDOW_UPDATE = 8
     CONTINUATION = 9
+
+
+_DATA, _HEADERS = FrameType.DATA.value, FrameType.HEADERS.value
 
 
 class Flag:
@@ -81,8 +86,8 @@ class Http2Error(Exception):
 
 def read_frame_header(data: bytes, position: int) -> tuple[int, int, int, int]:
     """Return the length, type, flags and stream id of the frame at ``position``."""
-    high, low, kind, flags, stream = _FRAME_HEADER.unpack_from(data, position)
-    return high << 16 | low, kind, flags, stream & MAX_WINDOW
+    first, flags, stream = _FRAME_HEADER.unpack_from(data, position)
+    return first >> 8, first & 0xFF, flags, stream & MAX_WINDOW
 
 
 def frame(kind: FrameType, flags: int, stream: int, payload: bytes = b"") -> bytes:
@@ -92,7 +97,22 @@ def frame(kind: FrameType, flags: int, stream: int, payload: bytes = b"") -> byt
 
 def frame_header(size: int, kind: int, flags: int, stream: int) -> bytes:
     """Return the frame header for a payload of ``size`` bytes."""
-    return _FRAME_HEADER.pack(size >> 16, size & 0xFFFF, kind, flags, stream)
+    return _FRAME_HEADER.pack(size << 8 | kind, flags, stream)
+
+
+def response(stream: int, headers: bytes, data: bytes, trailers: bytes) -> bytes:
+    """Return the three frames of a complete response. Each part must fit into one frame."""
+    pack = _FRAME_HEADER.pack
+    return b"".join(
+        (
+            pack(len(headers) << 8 | _HEADERS, Flag.END_HEADERS, stream),
+            headers,
+            pack(len(data) << 8 | _DATA, 0, stream),
+            data,
+            pack(len(trailers) << 8 | _HEADERS, Flag.END_HEADERS | Flag.END_STREAM, stream),
+            trailers,
+        )
+    )
 
 
 def header_block(stream: int, block: bytes) -> bytes:

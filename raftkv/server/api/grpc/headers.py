@@ -1,24 +1,56 @@
-"""HPACK decoding of request headers (RFC 7541), with a cache for repeated header blocks."""
+"""HPACK decoding of request headers (RFC 7541), with caches for repeated headers.
 
+A client without deadlines repeats its header blocks byte for byte. With a deadline, each call has another
+``grpc-timeout``, which grpc-go also adds to the dynamic table. Such a block must be decoded, but its other
+fields still lead to the same call.
+"""
+
+import re
 from collections.abc import Callable, Iterable
-from typing import Final
+from contextlib import suppress
+from itertools import chain
+from typing import Final, NamedTuple
 
 from hpack import Decoder, HPACKError, OversizedHeaderListError
 from hpack.table import HeaderTable
 
+from raftkv.errors import InvalidRequest
+from raftkv.server.api.call_options import CallOptions, seconds_of
 from raftkv.server.api.grpc.frames import ErrorCode, Http2Error
-from raftkv.server.api.grpc.stream import StartCall
+from raftkv.server.api.grpc.stream import Receiver, StartCall, Stream
 from raftkv.server.api.limits import ConnectionLimits
 
 MAX_CACHED_BLOCKS: Final = 64
 MAX_CACHED_BLOCK_BYTES: Final = 1024
 """Compressed size of a cached header block; a larger one is decoded every time."""
 
+MAX_CACHED_CALLS: Final = 16
+"""Calls with a deadline that are cached per connection; beyond this all are forgotten."""
+
 HEADER_BYTES_PER_CALL: Final = 1024
 """A call costs one more unit of stream quota for this many header bytes, since it keeps, say, its token."""
 
 SIZE_UPDATES: Final = tuple(bytes((first,)) for first in range(0x20, 0x40))
 """First bytes of a header block that starts with a dynamic table size update (RFC 7541 §6.3)."""
+
+FIELD_OVERHEAD_BYTES: Final = 32
+"""What a field adds to the size of a header list, besides its name and value (RFC 9113 §6.5.2)."""
+
+_INDEXED_FIELDS: Final = re.compile(rb"[\x81-\xfe]{0,32}(?![\x20-\x3f])")
+"""Fields of one byte, which is an index into the table (RFC 7541 §6.1), unless a size update follows."""
+
+Field = tuple[bytes, bytes]
+
+
+class PreparedCall(NamedTuple):
+    """A ``StartCall`` for a gRPC method, whose options can be replaced."""
+
+    start: Callable[[CallOptions, Stream], Receiver]
+    options: CallOptions
+
+    def __call__(self, stream: Stream) -> Receiver:
+        """Start the call."""
+        return self.start(self.options, stream)
 
 
 class Headers(dict[str, str]):
@@ -53,6 +85,7 @@ class HeaderDecoder:
         self._decoder = Decoder(max_header_list_size=limits.header_bytes)
         self._table = self._decoder.header_table = TrackedTable()
         self._cache: dict[bytes, StartCall] = {}
+        self._timed_calls: dict[tuple[Field, ...], PreparedCall] = {}  # by all fields except the timeout
 
     def read(self, block: bytes) -> StartCall:
         """Return the function that starts a block's call.
@@ -64,19 +97,46 @@ class HeaderDecoder:
             self.cost = 1
             return begin
         try:
-            fields = self._decoder.decode(block, raw=True)
+            fields = self._decode(block)
         except HPACKError as error:
             if isinstance(error, OversizedHeaderListError):
                 self._limits.on_reject("max-header-bytes")
             raise Http2Error(ErrorCode.COMPRESSION_ERROR, f"headers: {error}") from None
-        headers = Headers((_text(name), _text(value)) for name, value in fields)
-        self.cost = 1 + sum(len(name) + len(value) for name, value in fields) // HEADER_BYTES_PER_CALL
-        begin = self._calls(headers)
+        begin = self._call_for(fields)
         if self._table.has_changed or block[:1] in SIZE_UPDATES:
             self._table.has_changed = False
             self._cache.clear()  # cached blocks may refer to old table entries
         elif len(self._cache) < MAX_CACHED_BLOCKS and len(block) <= MAX_CACHED_BLOCK_BYTES:
             self._cache[block] = begin
+        return begin
+
+    def _decode(self, block: bytes) -> list[Field]:
+        """Return a block's fields, and set ``cost``. Raises HPACKError.
+
+        Most fields are indexes at the start of the block. Looking them up directly is much faster.
+        """
+        found = _INDEXED_FIELDS.match(block)
+        indexes = found[0] if found else b""
+        fields = [self._table.get_by_index(byte & 0x7F) for byte in indexes]
+        fields += self._decoder.decode(block[len(indexes) :], raw=True)
+        size, limit = sum(map(len, chain.from_iterable(fields))), self._limits.header_bytes
+        if size + FIELD_OVERHEAD_BYTES * len(fields) > limit:
+            raise OversizedHeaderListError(f"the header list is larger than {limit} bytes")
+        self.cost = 1 + size // HEADER_BYTES_PER_CALL
+        return fields
+
+    def _call_for(self, fields: list[Field]) -> StartCall:
+        """Return the call for these fields, from an earlier one if only the timeout differs."""
+        timeout = dict(fields).get(b"grpc-timeout")
+        others = tuple([field for field in fields if field[0] != b"grpc-timeout"])
+        if timeout and (known := self._timed_calls.get(others)):
+            with suppress(InvalidRequest):  # ``calls`` makes the error response
+                return PreparedCall(known.start, known.options._replace(seconds=seconds_of(_text(timeout))))
+        begin = self._calls(Headers((_text(name), _text(value)) for name, value in fields))
+        if timeout and isinstance(begin, PreparedCall) and self.cost == 1:
+            if len(self._timed_calls) >= MAX_CACHED_CALLS:
+                self._timed_calls.clear()
+            self._timed_calls[others] = begin
         return begin
 
 

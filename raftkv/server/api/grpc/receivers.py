@@ -3,10 +3,10 @@
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine
-from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 from raftkv.errors import RaftKvError
+from raftkv.server.api.call_options import CallOptions
 from raftkv.server.api.grpc import replies
 from raftkv.server.api.grpc.frames import ErrorCode
 from raftkv.server.api.grpc.message_reader import PREFIX_BYTES, MessageReader, is_single_message
@@ -16,7 +16,9 @@ from raftkv.server.api.status import CallFailed, Status
 
 _log = logging.getLogger("raftkv.api")
 
-Answer = Callable[[], Coroutine[Any, Any, None]]
+T = TypeVar("T")
+Answer = Callable[[CallOptions, Stream, T], Coroutine[Any, Any, None]]
+"""Serves a call, given its input: a request, or the reader of a stream of them."""
 
 
 class DiscardReceiver:
@@ -38,16 +40,18 @@ class DiscardReceiver:
 class UnaryCall:
     """Receiver for a unary call. It passes the request, or the error in receiving it, to ``answer``."""
 
-    __slots__ = ("_answer", "_make_reader", "_reader", "_stream", "_task")
+    __slots__ = ("_answer", "_make_reader", "_options", "_reader", "_stream", "_task")
 
     def __init__(
         self,
         reader: Callable[[Stream], MessageReader],
-        answer: Callable[[Stream, bytes | RaftKvError], Coroutine[Any, Any, None]],
+        answer: Answer[bytes | RaftKvError],
+        options: CallOptions,
         stream: Stream,
     ) -> None:
         self._stream = stream
         self._answer = answer
+        self._options = options
         self._make_reader = reader
         self._reader: MessageReader | None = None
         self._task: asyncio.Task[None] | None = None
@@ -96,7 +100,9 @@ class UnaryCall:
     def _begin(self, request: bytes | RaftKvError) -> None:
         if self._reader is not None:
             self._reader.release()
-        self._task = _start(partial(self._answer, self._stream, request), self._stream)
+        self._task = asyncio.get_running_loop().create_task(
+            _guarded(self._answer, self._options, self._stream, request)
+        )
 
 
 class StreamCall:
@@ -105,12 +111,13 @@ class StreamCall:
     def __init__(
         self,
         reader: Callable[[Stream], MessageReader],
-        answer: Callable[[Stream, MessageReader], Coroutine[Any, Any, None]],
+        answer: Answer[MessageReader],
+        options: CallOptions,
         stream: Stream,
     ) -> None:
         self._stream = stream
         self._reader = reader(stream)
-        self._task = _start(partial(answer, stream, self._reader), stream)
+        self._task = asyncio.get_running_loop().create_task(_guarded(answer, options, stream, self._reader))
         self._task.add_done_callback(lambda _: self._reader.release())
 
     def data_received(self, data: bytes) -> None:
@@ -135,14 +142,11 @@ def _fail(stream: Stream, status: Status) -> None:
     stream.end(replies.trailers(status) if stream.headers_sent else replies.trailers_only(status))
 
 
-def _start(answer: Answer, stream: Stream) -> "asyncio.Task[None]":
-    return asyncio.get_running_loop().create_task(_guarded(answer, stream))
-
-
-async def _guarded(answer: Answer, stream: Stream) -> None:
+async def _guarded(answer: Answer[T], options: CallOptions, stream: Stream, given: T) -> None:
     """Run a call, and reset its stream if the client stops reading or an internal error occurs."""
     try:
-        await answer()  # created here, so a call cancelled before it starts leaves no coroutine unawaited
+        # created here, so a call cancelled before it starts leaves no coroutine unawaited
+        await answer(options, stream, given)
     except ClientGone:
         stream.reset(ErrorCode.CANCEL)
     except Exception:  # noqa: BLE001 - as aiohttp's server: log it and serve the other calls

@@ -26,6 +26,7 @@ class Sender:
         """Send messages, batching small ones. A None among them yields to the event loop."""
         waiting: list[bytes] = []
         size = 0
+        is_first = not self._stream.headers_sent
         for pieces in messages:
             if pieces is None:
                 await asyncio.sleep(0)
@@ -39,8 +40,10 @@ class Sender:
                 waiting, size = [], 0
         if waiting:
             await self._flush(waiting)
-        # sending never blocks for a fast reader, so yield to the event loop explicitly
-        await asyncio.sleep(0)
+        # Sending never blocks for a fast reader, so yield to the event loop explicitly. The first response is
+        # exempt: if it is the only one, it then shares a socket write with the trailers.
+        if not (is_first and self._stream.headers_sent):
+            await asyncio.sleep(0)
 
     async def _flush(self, pieces: list[bytes]) -> None:
         if not self._stream.headers_sent:

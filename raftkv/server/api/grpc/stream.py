@@ -126,17 +126,7 @@ class Stream:
         if size > self.window or not connection.can_send(size):
             return False
         connection.window -= size  # the stream's own window no longer matters
-        connection.end(
-            self,
-            frames.frame_header(len(headers), FrameType.HEADERS, Flag.END_HEADERS, self.id)
-            + headers
-            + frames.frame_header(size, FrameType.DATA, 0, self.id)
-            + data
-            + frames.frame_header(
-                len(trailers), FrameType.HEADERS, Flag.END_HEADERS | Flag.END_STREAM, self.id
-            )
-            + trailers,
-        )
+        connection.end(self, frames.response(self.id, headers, data, trailers))
         return True
 
     def begin(self, headers: bytes) -> None:

@@ -321,6 +321,18 @@ async def test_call_with_an_expired_deadline_is_not_started(port: int, node: Fak
         assert not node.proposed
 
 
+async def test_each_call_on_a_connection_has_its_own_deadline(port: int, node: FakeNode) -> None:
+    async with connected(port) as connection:
+        await connection.begin()
+        statuses = []
+        for number, timeout in enumerate(("9S", "0n", "8S", "soon", "1n", "9S")):
+            await connection.call(2 * number + 1, PutRequest(b"a"), [*HEADERS, ("grpc-timeout", timeout)])
+            answer = await connection.until(ResponseReceived)
+            statuses.append(dict(answer.headers).get("grpc-status", "0"))
+        assert statuses == ["0", "4", "0", "13", "4", "0"]
+        assert len(node.proposed) == 3
+
+
 async def test_only_short_header_blocks_are_cached() -> None:
     parsed: list[int] = []
 
