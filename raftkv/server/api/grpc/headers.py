@@ -8,8 +8,9 @@ fields still lead to the same call.
 import re
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from dataclasses import dataclass
 from itertools import chain
-from typing import Final, NamedTuple
+from typing import Final
 
 from hpack import Decoder, HPACKError, OversizedHeaderListError
 from hpack.table import HeaderTable
@@ -42,7 +43,8 @@ _INDEXED_FIELDS: Final = re.compile(rb"[\x81-\xfe]{0,32}(?![\x20-\x3f])")
 Field = tuple[bytes, bytes]
 
 
-class PreparedCall(NamedTuple):
+@dataclass(slots=True)
+class PreparedCall:
     """A ``StartCall`` for a gRPC method, whose options can be replaced."""
 
     start: Callable[[CallOptions, Stream], Receiver]
