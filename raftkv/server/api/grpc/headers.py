@@ -35,7 +35,7 @@ SIZE_UPDATES: Final = tuple(bytes((first,)) for first in range(0x20, 0x40))
 """First bytes of a header block that starts with a dynamic table size update (RFC 7541 §6.3)."""
 
 FIELD_OVERHEAD_BYTES: Final = 32
-"""What a field adds to the size of a header list, besides its name and value (RFC 9113 §6.5.2)."""
+"""Bytes that a field adds to a header list, besides its name and value (RFC 9113 §6.5.2)."""
 
 _INDEXED_FIELDS: Final = re.compile(rb"[\x81-\xfe]{0,32}(?![\x20-\x3f])")
 """Fields of one byte, which is an index into the table (RFC 7541 §6.1), unless a size update follows."""
