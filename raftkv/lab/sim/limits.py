@@ -28,14 +28,12 @@ class Limit(NamedTuple):
     it starts with ``raft.``. ``flag`` is a field of ``Config``. A limit with neither is set by ``Sizes``.
 
     A ``replicated`` limit is part of the state machine's behaviour. No other limit may affect the state.
-    A limit that ``rejects`` makes a healthy member refuse or delay requests.
     """
 
     values: tuple[int, ...]
     constants: str = ""
     flag: str = ""
     replicated: bool = False
-    rejects: bool = False
     minimum: int = 1
 
 
@@ -47,21 +45,22 @@ LIMITS = {
     "forward-entries": Limit((1, 3), "raft.forwarding:MAX_APPEND_ENTRIES"),
     "forward-bytes": Limit((1, 200), "raft.forwarding:MAX_APPEND_BYTES"),
     "apply-entries": Limit((1, 2, 5), "raft.core:MAX_COMMITTED_ENTRIES"),
-    "uncommitted-bytes": Limit((1000, 4000), "raft.core:MAX_UNCOMMITTED_BYTES", rejects=True),
+    "uncommitted-bytes": Limit((1000, 4000), "raft.core:MAX_UNCOMMITTED_BYTES"),
     "deferred-entries": Limit((1, 2, 4), "node.outbound:FULL_BATCH_ENTRIES"),
     "deferred-bytes": Limit((1, 100), "node.outbound:FULL_BATCH_BYTES"),
     "introductions": Limit((1, 2), "node.peer_gate:MAX_INTRODUCTIONS"),
     "logged-peers": Limit((1,), "node.peers:MAX_LOGGED_PEERS"),
     # Requests
-    "pending-writes": Limit((2, 4, 8), flag="max_pending_writes", rejects=True),
-    "pending-bytes": Limit((200, 2000), flag="max_uncommitted_bytes", rejects=True),
-    "streams": Limit((4, 8), flag="max_streams", rejects=True),
+    "pending-writes": Limit((2, 4, 8), flag="max_pending_writes"),
+    "pending-bytes": Limit((200, 2000), flag="max_uncommitted_bytes"),
+    "streams": Limit((4, 8), flag="max_streams"),
+    "quota-bytes": Limit((2000, 8000), flag="quota_backend_bytes"),
     "proposal-batch": Limit((1, 2, 3), "node.proposals:FULL_BATCH"),
-    "dedup-window": Limit((2, 4, 7, 16, 64), "state.dedup:WINDOW", replicated=True, rejects=True),
+    "dedup-window": Limit((2, 4, 7, 16, 64), "state.dedup:WINDOW", replicated=True),
     "dedup-boots": Limit((1, 2), "state.dedup:MAX_BOOTS", replicated=True),
     "scheduler-batch": Limit((1, 2), "runtime.scheduler:MAX_BATCH_SLICES"),
     "small-txn-cost": Limit((1, 2, 4), "runtime.scheduler:SMALL_COST"),
-    "in-flight-txn-cost": Limit((8, 32), "runtime.scheduler:MAX_IN_FLIGHT_COST", rejects=True),
+    "in-flight-txn-cost": Limit((8, 32), "runtime.scheduler:MAX_IN_FLIGHT_COST"),
     "queued-txn-cost": Limit((1, 3), "runtime.scheduler:QUEUED_COST_PER_WRITE"),
     "range-slice-keys": Limit((1, 2, 3), "service.kv:RANGE_SLICE_KEYS"),
     "range-spare-keys": Limit((1, 2), "state.mvcc.range:_SPARE_KEYS"),
@@ -122,8 +121,8 @@ LIMITS = {
     "catch-up-revisions": Limit((1, 2, 5), "state.watch.unsynced:MAX_REVISIONS"),
     "catch-up-bytes": Limit((1, 300), "state.watch.unsynced:MAX_REPLY_BYTES"),
     # Leases
-    "leases": Limit((4, 16), flag="max_leases", rejects=True),
-    "revokes-per-check": Limit((4, 8), "node.tasks.lessor:MAX_REVOKES_PER_CHECK", rejects=True),
+    "leases": Limit((4, 16), flag="max_leases"),
+    "revokes-per-check": Limit((4, 8), "node.tasks.lessor:MAX_REVOKES_PER_CHECK"),
     "revokes-per-slice": Limit((1, 2), "node.tasks.lessor:REVOKES_PER_SLICE"),
     "checkpoint-seconds": Limit((1, 2), "node.tasks.lessor:CHECKPOINT_SECONDS"),
     "checkpoints-per-check": Limit((1, 2), "node.tasks.lessor:MAX_CHECKPOINTS_PER_CHECK"),
@@ -158,11 +157,6 @@ def draw_limits(random: Random, options: Mapping[str, str]) -> dict[str, str]:
 def limits_in(options: Mapping[str, str]) -> dict[str, int]:
     """Return the limits that a scenario's options set."""
     return {name: int(value) for name, value in options.items() if name in LIMITS and int(value)}
-
-
-def may_reject(options: Mapping[str, str]) -> bool:
-    """Return whether these options let a healthy member refuse or delay requests."""
-    return any(LIMITS[name].rejects for name in limits_in(options))
 
 
 def flags_of(options: Mapping[str, str]) -> dict[str, int]:

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Mapping
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
 from random import Random
 from typing import Any, NamedTuple
@@ -16,9 +16,10 @@ from raftkv.lab.sim.limits import limits_in
 from raftkv.lab.sim.loop import Incarnation
 from raftkv.lab.sim.services import Services
 from raftkv.raft import Consensus, Entry, HardState, Snapshot, bootstrap_entry, make_core
+from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
 from raftkv.server.config import Config
 from raftkv.server.node.background import standard_tasks
-from raftkv.server.node.node import Identity, Node
+from raftkv.server.node.node import BackgroundTask, Identity, Node
 from raftkv.server.node.snapshots.restore import Restored, restore
 from raftkv.server.node.transport import Transport
 from raftkv.server.state.membership import MemberInfo, encode_bootstrap
@@ -33,6 +34,9 @@ SEGMENT_BYTES = 16 << 10
 
 SLICE_PAUSE_SECONDS = 0.001
 """Seconds that a tiny slice of a command takes, so that messages, reads and faults arrive in the middle."""
+
+OPERATOR_SECONDS = 1.0
+"""Seconds between two checks of the simulated operator for a NOSPACE alarm."""
 
 NOT_HEALED = "not healed"
 """The value of ``Member.gone`` for a member that healing abandoned."""
@@ -207,7 +211,7 @@ class MemberFactory:
                 wal=wal,
                 restored=restored,
                 transport=transport,
-                tasks=standard_tasks(),
+                tasks=[*standard_tasks(), BackgroundTask("operator", _raise_quota)],
                 emit=emit,
             )
             self._sizes.set_node(running.node, restored)
@@ -230,6 +234,16 @@ class MemberFactory:
             hard_state = HardState(term=1, commit=1)
         metadata = Metadata(CLUSTER_ID, member.number, member.name)
         return await Wal.create(disk, LOG, metadata, hard_state, entries, segment_bytes=size)
+
+
+async def _raise_quota(node: Node) -> None:
+    """With a small quota, act as the operator: after a NOSPACE alarm, raise the quota and clear the alarm."""
+    while node.config.quota_backend_bytes:
+        await asyncio.sleep(OPERATOR_SECONDS)
+        for alarm in node.machine.alarms.raised(AlarmType.NOSPACE):
+            node.quota.limit = 4 * max(node.machine.size_bytes, node.config.quota_backend_bytes)
+            with suppress(RaftKvError):  # the next check tries again
+                await node.propose_internal(AlarmRequest(AlarmAction.DEACTIVATE, alarm.memberID, alarm.alarm))
 
 
 def peer_url(number: int) -> str:

@@ -166,7 +166,7 @@ def test_snapshot_that_was_unreadable_once_is_used_at_the_next_start() -> None:
             heal=6,
         )
     )
-    assert result.coverage["damaged snapshot made anew"]
+    assert result.marks["SnapshotDamaged"]
 
 
 def test_member_that_could_not_read_its_only_snapshot_starts_later() -> None:

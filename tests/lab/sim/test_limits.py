@@ -19,6 +19,7 @@ from raftkv.lab.sim.scenario_file import read_scenario
 from raftkv.server.config import Config
 from raftkv.server.state import dedup
 from raftkv.server.state.mvcc import dump, key_index
+from tests.lab.sim.cluster import SimCluster
 
 ROOT = Path(raftkv.__file__).parent
 PACKAGES = ["raft", *(f"server/{name}" for name in ("node", "storage", "state", "service", "runtime"))]
@@ -41,7 +42,8 @@ EXCUSED = {
     "part of the API, so the workloads' models depend on it": """
         state.mvcc.validate:* service.txn_cost:* service.checks:* service.auth:* raft.membership:*
         service.maintenance:_MAX_INT64 Config:max_request_bytes Config:max_txn_ops""",
-    "operator requests in the scenario reach it": "Config:max_learners Config:max_backups Config:quota_bytes",
+    "limits an operator's requests, not a client's": "Config:max_learners Config:max_backups",
+    "derived from the flag quota_backend_bytes": "Config:quota_bytes",
     "a weight in an estimate": """
         node.snapshots.retention:ENTRY_BYTES state.leases:LEASE_BYTES state.alarms:PUT_OVERHEAD_BYTES
         state.mvcc.versions:VERSION_OVERHEAD_BYTES state.mvcc.txn:READ_OVERHEAD_KEYS
@@ -110,7 +112,9 @@ def test_new_limit_is_noticed() -> None:
 def test_values_are_valid_and_below_the_default(name: str) -> None:
     limit = LIMITS[name]
     defaults = [getattr(*place) for place in constants_of(limit)]
-    defaults += [field.default for field in fields(Config) if field.name == limit.flag]
+    defaults += [
+        field.default or Config().quota_bytes for field in fields(Config) if field.name == limit.flag
+    ]
     assert bool(defaults) == bool(limit.constants or limit.flag)
     assert all(limit.minimum <= value < default for value in limit.values for default in defaults)
 
@@ -160,6 +164,19 @@ def test_replay_keeps_only_the_replicated_limits_small() -> None:
         with default_sizes():
             assert (4, default) == (dedup.WINDOW, key_index._BLOCK_KEYS)
         assert key_index._BLOCK_KEYS == 2
+
+
+def test_small_quota_raises_the_alarm_and_the_operator_clears_it() -> None:
+    cluster = SimCluster(Scenario(options={"quota-bytes": "2000"}))
+    try:
+        node = cluster.member(cluster.leader()).node
+        cluster.play(*(f"c1 via n{node.member_id} put k{number} v*900" for number in (1, 2)))
+        assert node.machine.alarms.raised() and node.machine.store.live_keys == 1
+        cluster.wait_for(lambda: not node.machine.alarms.raised())
+        cluster.play(f"c1 via n{node.member_id} put k2 v*900")
+        assert node.machine.store.live_keys == 2
+    finally:
+        cluster.close()
 
 
 def found_only_with(option: str, *lines: str) -> str:

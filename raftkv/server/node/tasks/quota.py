@@ -25,7 +25,7 @@ class Quota:
     def __init__(
         self, limit: int, member_id: int, machine: Machine, propose: Callable[[Any], Awaitable[Any]]
     ) -> None:
-        self._limit = limit
+        self.limit = limit
         self._member_id = member_id
         self._machine = machine
         self._propose = propose
@@ -34,7 +34,7 @@ class Quota:
     def admits(self, request: Any) -> bool:
         """Return whether a request fits into the quota. One that cannot add data always does."""
         growth = growth_of(request)
-        return growth == 0 or self._limit < 0 or self._machine.size_bytes + growth < self._limit
+        return growth == 0 or self.limit < 0 or self._machine.size_bytes + growth < self.limit
 
     async def refuse(self) -> None:
         """Raise the alarm for this member, then raise QuotaExceeded."""
@@ -48,10 +48,10 @@ class Quota:
         write.
         """
         seen = self._machine.store.writes
-        while self._limit >= 0:
+        while self.limit >= 0:
             await asyncio.sleep(CHECK_SECONDS)
             store = self._machine.store
-            if store.writes != seen and self._machine.size_bytes >= self._limit:
+            if store.writes != seen and self._machine.size_bytes >= self.limit:
                 await self._raise_alarm()
             seen = store.writes
 

@@ -53,12 +53,18 @@ def test_each_seed_enables_its_own_subset_of_fault_kinds() -> None:
     assert len({kinds_of(scenario) for scenario in generated()}) > len(generated()) / 4
 
 
-@pytest.mark.parametrize("kind", DEFAULT_KINDS)
+@pytest.mark.parametrize("kind", [kind for kind in DEFAULT_KINDS if kind != "small limits"])
 def test_each_kind_generates_faults_on_its_own(kind: str) -> None:
     """A kind that never produced a fault would be a gap in every campaign."""
     alone = replace(QUIET, kinds={kind: 1.0})
     faults = [fault for seed in range(20) for fault in generate_scenario(seed, alone).faults]
     assert faults and all(fault.at < SAFETY_END for fault in faults)
+
+
+def test_small_limits_are_drawn_only_if_the_profile_has_them() -> None:
+    for odds in (0.0, 1.0):
+        profile = replace(QUIET, kinds={"small limits": odds})
+        assert any("watch-step" in generate_scenario(seed, profile).options for seed in range(30)) == odds
 
 
 def test_each_partition_is_counted_once_by_its_shape() -> None:
