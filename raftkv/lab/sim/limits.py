@@ -122,7 +122,7 @@ LIMITS = {
     "catch-up-bytes": Limit((1, 300), "state.watch.unsynced:MAX_REPLY_BYTES"),
     # Leases
     "leases": Limit((4, 16), flag="max_leases"),
-    "renewal-batch": Limit((1, 2, 3), "node.renewals:MAX_BATCH_LEASES"),
+    "renewal-batch": Limit((1, 2, 3), "node.renewals:MAX_BATCH_LEASES node.leader_rpc:MAX_BATCH_LEASES"),
     "revokes-per-check": Limit((4, 8), "node.tasks.lessor:MAX_REVOKES_PER_CHECK"),
     "revokes-per-slice": Limit((1, 2), "node.tasks.lessor:REVOKES_PER_SLICE"),
     "checkpoint-seconds": Limit((1, 2), "node.tasks.lessor:CHECKPOINT_SECONDS"),
