@@ -6,6 +6,8 @@ from contextlib import AbstractAsyncContextManager
 from random import Random
 from typing import Any
 
+from raftkv.lab.sim.api.generate import API_WORKLOADS
+from raftkv.lab.sim.api.workload import ApiWorkload
 from raftkv.lab.sim.members import Member
 from raftkv.lab.sim.scenario import DEFAULT_WORKLOAD, Scenario
 from raftkv.lab.sim.world import World
@@ -30,9 +32,17 @@ def workload_of(scenario: Scenario) -> Workload:
     return KvWorkload(clients, keys=keys, alone=True)
 
 
+def workload_in(world: World) -> Workload:
+    """Like ``workload_of``, including the workloads that need the world's committed log."""
+    name = world.scenario.workload
+    return ApiWorkload(name, world) if name in API_WORKLOADS else workload_of(world.scenario)
+
+
 def probes_of(workload: Workload) -> Workload:
     """Return the workload of the probe clients, which check at the end that every member serves."""
-    return workload if workload.name == DEFAULT_WORKLOAD else KvWorkload(2, probe=PROBE_KEY, prefix="")
+    if workload.name in (DEFAULT_WORKLOAD, *API_WORKLOADS):
+        return workload
+    return KvWorkload(2, probe=PROBE_KEY, prefix="")
 
 
 def lease_slack_seconds(scenario: Scenario) -> float:
@@ -54,7 +64,7 @@ class SimPort:
 
     def __init__(self, world: World, member: Member) -> None:
         self._world = world
-        self._member = member
+        self.member = member
         self.requests = 0
 
     def now(self) -> float:
@@ -68,14 +78,14 @@ class SimPort:
     async def call(self, message: Any) -> Any:
         """Send a request and return its response."""
         self.requests += 1
-        return await self._world.ask(self._member, message)
+        return await self._world.ask(self.member, message)
 
     def watch(self, request: WatchCreateRequest) -> AbstractAsyncContextManager[AsyncIterator[WatchResponse]]:
         """Open a watch stream."""
         self.requests += 1
-        return self._world.watch(self._member, request)
+        return self._world.watch(self.member, request)
 
     def observe(self, request: LeaderRequest) -> AbstractAsyncContextManager[AsyncIterator[LeaderResponse]]:
         """Open a stream of an election's leaders."""
         self.requests += 1
-        return self._world.watch(self._member, request)
+        return self._world.watch(self.member, request)

@@ -9,7 +9,7 @@ from random import Random
 
 from raftkv.errors import ChangeRefused, ConfigError, LeaderMoving, NotLeader, RaftKvError, StorageError
 from raftkv.lab.checkers.history import Outcome
-from raftkv.lab.sim.clients import SimPort, probes_of, workload_of
+from raftkv.lab.sim.clients import SimPort, probes_of, workload_in
 from raftkv.lab.sim.damage import damage, rot
 from raftkv.lab.sim.fault_kinds import FaultKind
 from raftkv.lab.sim.leader_churn import LeaderChurn, links_between
@@ -81,7 +81,7 @@ class Driver:
 
     def __init__(self, world: World) -> None:
         self._world = world
-        self.workload = workload_of(world.scenario)
+        self.workload = workload_in(world)
         self.probes = probes_of(self.workload)
         self._active = 0
         self._active_since = 0.0

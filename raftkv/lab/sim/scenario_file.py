@@ -9,6 +9,7 @@ from random import Random
 
 from raftkv.errors import ConfigError
 from raftkv.lab.sim import damage, io_faults
+from raftkv.lab.sim.api.generate import API_WORKLOADS
 from raftkv.lab.sim.driver import EXTENSIONS, KILL, ROLES
 from raftkv.lab.sim.fault_kinds import MEMBER, Argument, one_of
 from raftkv.lab.sim.limits import LIMITS
@@ -95,7 +96,8 @@ def read_scenario(path: Path) -> Scenario:
         if not 1 <= scenario.nodes <= MAX_NODES:
             raise ConfigError(f"nodes must be from 1 to {MAX_NODES}")
     with _at(scenario, "workload"):
-        make(scenario.workload, clients=1, random=Random(0))
+        if scenario.workload not in API_WORKLOADS:
+            make(scenario.workload, clients=1, random=Random(0))
     for fault in scenario.faults:
         with _at(scenario, fault):
             _check_fault(with_members(effect_of(fault), dict.fromkeys(ROLES, "n1")))

@@ -3,11 +3,14 @@
 import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import aclosing
+from contextlib import AbstractContextManager, aclosing
+from copy import deepcopy
 from dataclasses import replace
 from typing import Any
 
+from raftkv.lab.sim.calls import Call, Duplex
 from raftkv.lab.sim.loop import SimLoop
+from raftkv.schema import auth
 from raftkv.schema.election import CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest
 from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from raftkv.schema.lease import (
@@ -18,13 +21,26 @@ from raftkv.schema.lease import (
     LeaseTimeToLiveRequest,
 )
 from raftkv.schema.lock import LockRequest, UnlockRequest
+from raftkv.schema.maintenance import AlarmRequest
 from raftkv.schema.watch import WatchCreateRequest, WatchRequest, WatchResponse
+from raftkv.server.auth.principal import acting_as
 from raftkv.server.node.node import Node
-from raftkv.server.service import ElectionService, Events, KvService, LeaseService, LockService, WatchService
+from raftkv.server.service import (
+    AuthService,
+    ElectionService,
+    Events,
+    KvService,
+    LeaseService,
+    LockService,
+    MaintenanceService,
+    WatchService,
+)
+from raftkv.server.service.checks import authorize
 from raftkv.server.service.watch_replies import FragmentSizes, WatchReply
+from raftkv.server.state.auth.store import ANONYMOUS, Principal
 from raftkv.server.state.mvcc.store import Store
 
-Streamed = WatchCreateRequest | LeaderRequest
+Streamed = WatchCreateRequest | LeaderRequest | Duplex
 """The requests that open a response stream."""
 
 FRAGMENT_BYTES = 200
@@ -32,6 +48,37 @@ FRAGMENT_BYTES = 200
 
 BLOCKING_REQUESTS = (LockRequest, CampaignRequest)
 """Requests that block on other clients. They are cancelled when the client gives up, as on a disconnect."""
+
+
+def password_hash(password: str) -> str:
+    """Return the stand-in for a bcrypt hash, which needs a thread and a random salt."""
+    return f"hash of {password}"
+
+
+class _AuthService(AuthService):
+    async def _hash(self, password: str) -> str:
+        return password_hash(password)
+
+
+def _auth_methods(service: AuthService) -> dict[type, Callable[[Any], Awaitable[Any]]]:
+    return {
+        auth.AuthEnableRequest: service.enable,
+        auth.AuthDisableRequest: service.disable,
+        auth.AuthStatusRequest: service.status,
+        auth.AuthUserAddRequest: service.user_add,
+        auth.AuthUserGetRequest: service.user_get,
+        auth.AuthUserListRequest: service.user_list,
+        auth.AuthUserDeleteRequest: service.user_delete,
+        auth.AuthUserChangePasswordRequest: service.user_change_password,
+        auth.AuthUserGrantRoleRequest: service.user_grant_role,
+        auth.AuthUserRevokeRoleRequest: service.user_revoke_role,
+        auth.AuthRoleAddRequest: service.role_add,
+        auth.AuthRoleGetRequest: service.role_get,
+        auth.AuthRoleListRequest: service.role_list,
+        auth.AuthRoleDeleteRequest: service.role_delete,
+        auth.AuthRoleGrantPermissionRequest: service.role_grant_permission,
+        auth.AuthRoleRevokePermissionRequest: service.role_revoke_permission,
+    }
 
 
 class Services:
@@ -60,11 +107,36 @@ class Services:
             ProclaimRequest: elections.proclaim,
             LeaderRequest: elections.leader,
             ResignRequest: elections.resign,
+            AlarmRequest: MaintenanceService(node).alarm,
+            **_auth_methods(_AuthService(node)),
         }
 
     async def serve(self, message: Any) -> Any:
         """Handle a unary request."""
+        if isinstance(message, Call):
+            return await self._serve_call(message)
         return await self._methods[type(message)](message)
+
+    async def _serve_call(self, call: Call) -> Any:
+        """Handle a request as its user, and record the applied indexes between which it ran."""
+        self._receive(call)
+        try:
+            with self._as_user(call.user):
+                authorize(self._node, call.request)
+                return await self._methods[type(call.request)](call.request)
+        finally:
+            call.after = self._applied_index
+
+    @property
+    def _applied_index(self) -> int:
+        return max(self._node.applied_index, self._node.machine.applied_index)
+
+    def _receive(self, call: Call) -> None:
+        call.before, call.config = self._applied_index, self._node.config
+
+    def _as_user(self, user: str) -> AbstractContextManager[None]:
+        """Act as a client with a valid simple token, which always has the member's current auth revision."""
+        return acting_as(lambda: Principal(user, self._node.machine.auth.revision) if user else ANONYMOUS)
 
     async def _keep_alive(self, request: LeaseKeepAliveRequest) -> Any:
         async with aclosing(self._leases.keep_alive(_only(request))) as answers:
@@ -73,16 +145,36 @@ class Services:
     async def feed(self, request: Streamed, send: Callable[[Any], Awaitable[None]]) -> None:
         """Handle a streaming request, passing each response to ``send`` until the stream ends."""
         if isinstance(request, LeaderRequest):
-            async with aclosing(self._elections.observe(request)) as leaders:
-                async for leader in leaders:
-                    await send(leader)
-            return
-        create = WatchRequest(create_request=request)
-        async with aclosing(self._watch.watch(_only(create))) as stream:
+            await _send_all(self._elections.observe(request), send)
+        elif isinstance(request, WatchCreateRequest):
+            await self._feed_watches(_only(WatchRequest(create_request=request)), send)
+        else:
+            with self._as_user(request.user):
+                if request.kind is WatchRequest:
+                    await self._feed_watches(self._requests_of(request), send)
+                else:
+                    await _send_all(self._leases.keep_alive(self._requests_of(request)), send)
+
+    async def _requests_of(self, stream: Duplex) -> AsyncIterator[Any]:
+        while True:
+            call = await stream.calls.get()
+            self._receive(call)
+            yield deepcopy(call.request)  # the watch service fills in defaults
+
+    async def _feed_watches(
+        self, requests: AsyncIterator[WatchRequest], send: Callable[[Any], Awaitable[None]]
+    ) -> None:
+        async with aclosing(self._watch.watch(requests)) as stream:
             async for replies in stream:
                 for reply in replies:
                     for piece in _fragments(reply, self._node.machine.store):
                         await send(piece)
+
+
+async def _send_all(responses: AsyncGenerator[Any, None], send: Callable[[Any], Awaitable[None]]) -> None:
+    async with aclosing(responses):
+        async for response in responses:
+            await send(response)
 
 
 def _fragments(reply: WatchReply, store: Store) -> Iterator[WatchResponse]:

@@ -44,7 +44,7 @@ def run(seed: int, name: str, *, faults: bool = True) -> Result:
 
 def test_half_of_the_default_seeds_use_kv_and_the_rest_cover_all_workloads() -> None:
     assert WORKLOADS.count("kv") * 2 == len(WORKLOADS)
-    assert set(WORKLOADS) == set(NAMES) - {"unfenced"}
+    assert set(WORKLOADS) == {*NAMES, "api", "sessions"} - {"unfenced"}
     quiet = replace(profile_named("default"), pause_seconds=60.0)  # few operations, to generate quickly
     drawn = {generate_scenario(seed, quiet).workload for seed in range(150)}
     assert drawn == set(WORKLOADS)

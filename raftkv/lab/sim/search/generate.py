@@ -11,23 +11,36 @@ must never return a wrong result.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from dataclasses import field
 from math import ceil
-from random import Random
-
 from raftkv.errors import ConfigError
+from raftkv.lab.sim.api.generate import API_WORKLOADS
+from raftkv.lab.sim.api.generate import generate_operations
 from raftkv.lab.sim.limits import draw_limits
 from raftkv.lab.sim.network import Conditions
-from raftkv.lab.sim.scenario import OFF, SAFETY_END, DiskSpeed, Heal, Operation, Scenario
+from raftkv.lab.sim.scenario import DiskSpeed
+from raftkv.lab.sim.scenario import Heal
+from raftkv.lab.sim.scenario import OFF
+from raftkv.lab.sim.scenario import Operation
+from raftkv.lab.sim.scenario import SAFETY_END
+from raftkv.lab.sim.scenario import Scenario
 from raftkv.lab.sim.search.event_patterns import EVENT_KINDS
-from raftkv.lab.sim.search.faults import DISK_KINDS, WARM_UP_SECONDS, generate_faults
+from raftkv.lab.sim.search.faults import DISK_KINDS
+from raftkv.lab.sim.search.faults import WARM_UP_SECONDS
+from raftkv.lab.sim.search.faults import generate_faults
 from raftkv.lab.sim.search.io_patterns import storage_limits
 from raftkv.lab.sim.search.long_faults import with_long_fault
 from raftkv.lab.sim.search.operator_faults import with_operator_requests
-from raftkv.lab.workloads import NAMES, make
-from raftkv.lab.workloads.kv import SIZES, STYLES, KvWorkload, key_names
+from raftkv.lab.workloads import NAMES
+from raftkv.lab.workloads import make
+from raftkv.lab.workloads.kv import KvWorkload
+from raftkv.lab.workloads.kv import SIZES
+from raftkv.lab.workloads.kv import STYLES
+from raftkv.lab.workloads.kv import key_names
 from raftkv.lab.workloads.lock import UNFENCED
 from raftkv.lab.workloads.mixed import MixedWorkload
+from random import Random
 
 OTHERS = (OFF, OFF, "cut", "deaf", "mute")
 """Weighted choices for the fate of members that are not healed."""
@@ -79,7 +92,7 @@ class Profile:
     light: bool = False
 
 
-OTHER_WORKLOADS = tuple(name for name in NAMES if name not in (KvWorkload.name, UNFENCED))
+OTHER_WORKLOADS = tuple(name for name in NAMES if name not in (KvWorkload.name, UNFENCED)) + API_WORKLOADS
 """All other workloads that a correct cluster passes."""
 
 WORKLOADS = (KvWorkload.name,) * (len(OTHER_WORKLOADS) + 1) + (MixedWorkload.name,) + OTHER_WORKLOADS
@@ -124,7 +137,7 @@ PROFILES: dict[str, Profile] = {
         Profile("calm", {}),
         Profile("beyond", BEYOND_KINDS, damage=(1, 1, 2, 3)),
         Profile("lease-reads", DEFAULT_KINDS, options=(("lease-reads", "true"),)),
-        *(Profile(name, DEFAULT_KINDS, workloads=(name,)) for name in NAMES),
+        *(Profile(name, DEFAULT_KINDS, workloads=(name,)) for name in (*NAMES, *API_WORKLOADS)),
     )
 }
 
@@ -202,6 +215,8 @@ def _generate_operations(seed: int, profile: Profile, nodes: int, name: str) -> 
     found = _generate_kv_operations(Random(f"{seed}:clients"), profile, nodes)
     if name == KvWorkload.name:
         return _with_read_only_periods(Random(f"{seed}:quiet"), found)
+    if name in API_WORKLOADS:
+        return generate_operations(Random(f"{seed}:words"), name, found, nodes)
     clients, random = len({one.client for one in found}), Random(f"{seed}:words")
     workload = make(name, clients=clients, random=random)
     return tuple(one._replace(words=workload.draw(random, int(one.client[1:]))) for one in found)

@@ -16,6 +16,8 @@ from typing import NamedTuple, TypeVar
 
 from raftkv.errors import ConfigError
 from raftkv.lab.ddmin import ddmin
+from raftkv.lab.sim.api.generate import API_WORKLOADS
+from raftkv.lab.sim.api.text import simpler_requests
 from raftkv.lab.sim.network import RELIABLE
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import (
@@ -175,6 +177,7 @@ class _Search:
             if format_scenario(self.best) == before:
                 break
         self._use_fewer_keys()
+        self._use_fewer_fields()
         self._close_gaps()
         self._round_times()
         self._remove_faults()
@@ -333,6 +336,15 @@ class _Search:
                 continue
         values = [word for one in self.best.operations for word in one.words[1:] if word[0] == "c"]
         self._try(with_names(self.best, {old: f"v{i}" for i, old in enumerate(dict.fromkeys(values), 1)}))
+
+    def _use_fewer_fields(self) -> None:
+        """Remove fields from the requests of the API workloads."""
+        for number in range(len(self.best.operations) if self.best.workload in API_WORKLOADS else 0):
+            while self._first_of(
+                with_operation(self.best, number, self.best.operations[number]._replace(words=words))
+                for words in simpler_requests(self.best.operations[number].words)
+            ):
+                pass
 
     # ---------------------------------------------------------------- times
 

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invariant, rule
 
 from raftkv import errors
+from raftkv.lab.sim.api.store_model import Model
 from raftkv.schema.kv import (
     CompactionRequest,
     Compare,
@@ -27,7 +28,6 @@ from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.mvcc.txn import OpenTxn
 from raftkv.server.state.mvcc.versions import KEY, MOD, VERSION
 from tests.examples import scaled
-from tests.server.state.model import Model
 from tests.server.state.requests import EVERYTHING
 
 KEYS = st.sampled_from([b"\x00", b"a", b"a\x00", b"ab", b"b", b"c", b"c\xff", b"\xff", b"\xff\xff"])
@@ -129,11 +129,7 @@ class StoreAgainstModel(RuleBasedStateMachine):
             validate.check_txn(request)
         except errors.DuplicateKey:
             return
-        if isinstance(got := outcome(self.store.txn, request), type):
-            # Other tests check which of a txn's errors takes precedence.
-            assert isinstance(outcome(self.model.txn, request), type)
-        else:
-            assert got == outcome(self.model.txn, request)
+        assert outcome(self.store.txn, request) == outcome(self.model.txn, request)
 
     @rule(target=txns, request=TXNS)
     def open_txn(self, request: TxnRequest) -> tuple[OpenTxn, TxnResponse] | None:

@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from raftkv.lab.sim.api.store_model import inside
 from raftkv.schema.kv import CompactionRequest
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.mvcc.bounds import bounds
@@ -13,7 +14,6 @@ from raftkv.server.state.mvcc.versions import KEY, MOD, VERSION, Version
 from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.state.watch import unsynced
 from raftkv.server.state.watch.watchers import Watches
-from tests.server.state.model import inside
 from tests.server.state.snapshots import MEMBERS, Recorded, small_slices, some_request
 from tests.server.state.watchers import Recorder, settle
 

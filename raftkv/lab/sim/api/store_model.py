@@ -4,6 +4,7 @@ It was written from the API's rules alone and shares no code with ``raftkv.serve
 """
 
 from dataclasses import dataclass, replace
+from typing import Any
 
 from raftkv import errors
 from raftkv.schema.kv import (
@@ -26,20 +27,22 @@ State = dict[bytes, KeyValue]
 
 
 def inside(key: bytes, start: bytes, end: bytes) -> bool:
+    """Return whether a key is in the range that a request gives as ``key`` and ``range_end``."""
     if not end:
         return key == start
     return key >= start and (end == b"\x00" or key < end)
 
 
 def select(state: State, start: bytes, end: bytes) -> list[KeyValue]:
+    """Return the pairs of a range, in key order."""
     return [state[key] for key in sorted(state) if inside(key, start, end)]
 
 
-def sort_value(kv: KeyValue, target: int) -> object:
+def _sort_value(kv: KeyValue, target: int) -> Any:
     return (kv.key, kv.version, kv.create_revision, kv.mod_revision, kv.value)[target]
 
 
-def passes(kv: KeyValue, request: RangeRequest) -> bool:
+def _passes(kv: KeyValue, request: RangeRequest) -> bool:
     if request.min_mod_revision and kv.mod_revision < request.min_mod_revision:
         return False
     if request.max_mod_revision and kv.mod_revision > request.max_mod_revision:
@@ -50,6 +53,7 @@ def passes(kv: KeyValue, request: RangeRequest) -> bool:
 
 
 def read(state: State, request: RangeRequest, current: int) -> RangeResponse:
+    """Answer a range request from ``state``; ``current`` is the header's revision."""
     matches = select(state, request.key, request.range_end)
     count = len(matches)
     if request.count_only:
@@ -62,11 +66,11 @@ def read(state: State, request: RangeRequest, current: int) -> RangeResponse:
     )
     if request.limit > 0 and request.sort_order == 0 and not any(filters):
         matches = matches[: request.limit + 1]
-    matches = [kv for kv in matches if passes(kv, request)]
+    matches = [kv for kv in matches if _passes(kv, request)]
     if request.sort_order in (0, 1, 2) and (request.sort_order, request.sort_target) != (0, 0):
         matches = sorted(
             matches,
-            key=lambda kv: sort_value(kv, request.sort_target),
+            key=lambda kv: _sort_value(kv, request.sort_target),
             reverse=request.sort_order == 2,
         )
     more = 0 < request.limit < len(matches)
@@ -77,13 +81,14 @@ def read(state: State, request: RangeRequest, current: int) -> RangeResponse:
 
 
 def compares(state: State, compare: Compare) -> bool:
+    """Return whether a compare holds for every key in its range."""
     found = select(state, compare.key, compare.range_end)
     if not found and compare.target == 3:
         return False
-    return all(compare_one(kv, compare) for kv in found or [KeyValue()])
+    return all(_compare_one(kv, compare) for kv in found or [KeyValue()])
 
 
-def compare_one(kv: KeyValue, compare: Compare) -> bool:
+def _compare_one(kv: KeyValue, compare: Compare) -> bool:
     if compare.target > 4:
         left, right = 0, 0
     else:
@@ -96,9 +101,16 @@ def compare_one(kv: KeyValue, compare: Compare) -> bool:
 
 @dataclass
 class Change:
+    """One put or deletion of a key."""
+
     revision: int
     key: bytes
-    deleted: bool
+    kv: KeyValue | None
+
+    @property
+    def deleted(self) -> bool:
+        """Whether the key was deleted."""
+        return self.kv is None
 
 
 class Model:
@@ -113,21 +125,25 @@ class Model:
 
     @property
     def now(self) -> State:
+        """The state at the current revision."""
         return self.states[self.revision]
 
     def check_revision(self, revision: int) -> None:
+        """Raise FutureRevision or Compacted unless a revision can be read."""
         if revision > self.revision:
             raise errors.FutureRevision
         if revision < self.compact_revision:
             raise errors.Compacted
 
     def range(self, request: RangeRequest) -> RangeResponse:
+        """Read a range."""
         if request.revision <= 0:
             return read(self.now, request, self.revision)
         self.check_revision(request.revision)
         return read(self.states[request.revision], request, self.revision)
 
     def compact(self, revision: int) -> None:
+        """Move the compact revision. The old states stay, for the checks."""
         if revision <= self.compact_revision:
             raise errors.Compacted
         if revision > self.revision:
@@ -135,42 +151,48 @@ class Model:
         self.compact_revision = revision
 
     def put(self, request: PutRequest) -> PutResponse:
+        """Write a key."""
         if request.lease and request.lease not in self.leases:
             raise errors.LeaseNotFound
-        attempt = Attempt(self)
+        attempt = _Attempt(self)
         response = attempt.put(request)
         attempt.commit()
         return response
 
     def delete_range(self, request: DeleteRangeRequest) -> DeleteRangeResponse:
-        attempt = Attempt(self)
+        """Delete a range."""
+        attempt = _Attempt(self)
         response = attempt.delete_range(request)
         attempt.commit()
         return response
 
     def revoke(self, lease: int) -> None:
+        """Remove a lease and delete its keys."""
         self.leases.remove(lease)
-        attempt = Attempt(self)
+        attempt = _Attempt(self)
         attempt.delete(self.attached(lease))
         attempt.commit()
 
     def attached(self, lease: int) -> list[KeyValue]:
+        """Return the pairs that are attached to a lease, in key order."""
         return [self.now[key] for key in sorted(self.now) if self.now[key].lease == lease]
 
     def txn(self, request: TxnRequest) -> TxnResponse:
-        attempt = Attempt(self)
+        """Run a txn."""
+        attempt = _Attempt(self)
         response = attempt.txn(request, outermost=True)
         attempt.commit()
         return response
 
 
-class Attempt:
+class _Attempt:
     """A write in progress on a copy of the state, which is discarded if any operation fails."""
 
     def __init__(self, model: Model) -> None:
         self.model = model
         self.state = dict(model.now)
         self.changes: list[Change] = []
+        self.read_error: errors.RequestError | None = None
 
     @property
     def next(self) -> int:
@@ -181,6 +203,8 @@ class Attempt:
         return self.next if self.changes else self.model.revision
 
     def commit(self) -> None:
+        if self.read_error is not None:  # etcd checks all puts of a txn before its ranges
+            raise self.read_error
         if self.changes:
             self.model.states[self.next] = self.state
             self.model.revision = self.next
@@ -198,7 +222,7 @@ class Attempt:
             if request.ignore_lease:
                 after.lease = before.lease
         self.state[request.key] = after
-        self.changes.append(Change(self.next, request.key, deleted=False))
+        self.changes.append(Change(self.next, request.key, after))
         header = ResponseHeader(revision=self.next)
         return PutResponse(header, before if request.prev_kv else None)
 
@@ -211,10 +235,10 @@ class Attempt:
     def delete(self, victims: list[KeyValue]) -> None:
         for kv in victims:
             del self.state[kv.key]
-            self.changes.append(Change(self.next, kv.key, deleted=True))
+            self.changes.append(Change(self.next, kv.key, None))
 
     def txn(self, request: TxnRequest, *, outermost: bool) -> TxnResponse:
-        """Compares look at the state before the outermost txn, operations at the state so far."""
+        """Run a txn. Compares see the state before the outermost txn, operations the state so far."""
         succeeded = all(compares(self.model.now, compare) for compare in request.compare)
         branch = request.success if succeeded else request.failure
         responses = [self.operation(op) for op in branch]
@@ -223,16 +247,21 @@ class Attempt:
 
     def operation(self, op: RequestOp) -> ResponseOp:
         if op.request_put is not None:
+            response = self.put(op.request_put)
             if op.request_put.lease and op.request_put.lease not in self.model.leases:
                 raise errors.LeaseNotFound
-            return ResponseOp(response_put=self.put(op.request_put))
+            return ResponseOp(response_put=response)
         if op.request_delete_range is not None:
             return ResponseOp(response_delete_range=self.delete_range(op.request_delete_range))
         if op.request_txn is not None:
             return ResponseOp(response_txn=self.txn(op.request_txn, outermost=False))
         assert op.request_range is not None
         request = op.request_range
-        if request.revision:
-            self.model.check_revision(request.revision)
+        try:
+            if request.revision:
+                self.model.check_revision(request.revision)
+        except errors.RequestError as error:
+            self.read_error = self.read_error or error
+            return ResponseOp()
         state = self.model.states[request.revision] if request.revision > 0 else self.state
         return ResponseOp(response_range=read(state, request, self.revision))

@@ -1,0 +1,170 @@
+"""Reference model of users, roles and permissions. It shares no code with ``raftkv.server.state``."""
+
+from dataclasses import dataclass, field
+from typing import Any
+
+from raftkv import errors
+from raftkv.lab.sim.api.store_model import inside
+from raftkv.schema import auth
+from raftkv.schema.auth import PermissionType
+from raftkv.schema.kv import ResponseHeader
+
+ROOT = "root"
+
+MEMBER = "\0member"
+"""The user name under which a member proposes its own requests."""
+
+
+def require(condition: object, error: type[errors.RequestError]) -> None:
+    """Raise ``error`` unless the condition holds."""
+    if not condition:
+        raise error
+
+
+@dataclass
+class User:
+    """A user. ``hashed`` is None for one without a password."""
+
+    hashed: str | None
+    roles: set[str] = field(default_factory=set)
+
+
+@dataclass
+class AuthModel:
+    """The users and roles. A role maps (key, range_end) to a permission type."""
+
+    enabled: bool = False
+    revision: int = 1
+    users: dict[str, User] = field(default_factory=dict)
+    roles: dict[str, dict[tuple[bytes, bytes], int]] = field(default_factory=dict)
+
+    def check_user(self, user: str, revision: int | None = None) -> None:
+        """Require a valid user who was authenticated at ``revision``; None means the current one."""
+        if self.enabled and user != MEMBER:
+            require(user, errors.UserEmpty)
+            require(revision is None or revision >= self.revision, errors.AuthOldRevision)
+            require(user in self.users, errors.PermissionDenied)
+
+    def is_unrestricted(self, user: str) -> bool:
+        """Return whether a user may do everything."""
+        return not self.enabled or user == MEMBER or (user in self.users and ROOT in self.users[user].roles)
+
+    def check_root(self, user: str) -> None:
+        """Require the root role."""
+        self.check_user(user)
+        require(self.is_unrestricted(user), errors.PermissionDenied)
+
+    def allows(self, user: str, access: PermissionType, key: bytes, end: bytes = b"") -> bool:
+        """Return whether a user may read or write a whole range.
+
+        The first key that is not covered would be the range's start or the end of a permission.
+        """
+        if self.is_unrestricted(user):
+            return True
+        granted = [
+            keys
+            for role in (sorted(self.users[user].roles) if user in self.users else ())
+            for keys, kind in self.roles.get(role, {}).items()
+            if kind in (access, PermissionType.READWRITE)
+        ]
+        ends = [last or first + b"\0" for first, last in granted]
+        if end == b"\0" and b"\0" not in ends:
+            return False
+        points = [key, *(point for point in ends if point != b"\0" and inside(point, key, end))]
+        return all(any(inside(point, *keys) for keys in granted) for point in points)
+
+    def read(self, request: Any, user: str, header: ResponseHeader) -> Any:
+        """Answer a request that changes nothing."""
+        require(user or not self.enabled, errors.UserEmpty)
+        is_root = self.is_unrestricted(user)
+        match request:
+            case auth.AuthUserGetRequest(name):
+                require(is_root or name == user, errors.PermissionDenied)
+                return auth.AuthUserGetResponse(header, sorted(self._user(name).roles))
+            case auth.AuthRoleGetRequest(role):
+                require(
+                    is_root or (user in self.users and role in self.users[user].roles),
+                    errors.PermissionDenied,
+                )
+                granted = sorted(self._role(role).items())
+                return auth.AuthRoleGetResponse(
+                    header, [auth.Permission(kind, *keys) for keys, kind in granted]
+                )
+        require(is_root, errors.PermissionDenied)
+        if isinstance(request, auth.AuthStatusRequest):
+            return auth.AuthStatusResponse(header, self.enabled, self.revision)
+        if isinstance(request, auth.AuthUserListRequest):
+            return auth.AuthUserListResponse(header, sorted(self.users))
+        return auth.AuthRoleListResponse(header, sorted(self.roles))
+
+    def change(self, request: Any) -> None:
+        """Apply a change."""
+        of_role = type(request).__name__.startswith("AuthRole")
+        self.revision += self._change_role(request) if of_role else self._change(request)
+
+    def _change(self, request: Any) -> bool:
+        """Apply a change other than to a role; return whether it increments the revision."""
+        match request:
+            case auth.AuthEnableRequest():
+                require(ROOT in self.users, errors.RootUserNotExist)
+                require(ROOT in self.users[ROOT].roles, errors.RootRoleNotExist)
+                self.enabled = True
+                return False
+            case auth.AuthDisableRequest():
+                was_enabled, self.enabled = self.enabled, False
+                return was_enabled
+            case auth.AuthUserAddRequest(name, _, options, hashed):
+                require(name, errors.UserEmpty)
+                require(name not in self.users, errors.UserAlreadyExist)
+                self.users[name] = User(None if options and options.no_password else hashed)
+            case auth.AuthUserDeleteRequest(name):
+                self._protect(name)
+                self._user(name)
+                del self.users[name]
+            case auth.AuthUserChangePasswordRequest(name, _, hashed):
+                if self._user(name).hashed is not None:
+                    self.users[name].hashed = hashed
+            case auth.AuthUserGrantRoleRequest(name, role):
+                roles = self._user(name).roles
+                require(role == ROOT or role in self.roles, errors.RoleNotFound)
+                if role in roles:
+                    return False
+                roles.add(role)
+            case auth.AuthUserRevokeRoleRequest(name, role):
+                self._protect(name, role)
+                require(role in self._user(name).roles, errors.RoleNotGranted)
+                self.users[name].roles.remove(role)
+        return True
+
+    def _change_role(self, request: Any) -> bool:
+        match request:
+            case auth.AuthRoleAddRequest(role):
+                require(role, errors.RoleEmpty)
+                require(role not in self.roles, errors.RoleAlreadyExist)
+                self.roles[role] = {}
+            case auth.AuthRoleDeleteRequest(role):
+                self._protect(role)
+                self._role(role)
+                del self.roles[role]
+                for user in self.users.values():
+                    user.roles.discard(role)
+            case auth.AuthRoleGrantPermissionRequest(role, perm):
+                if perm is None:
+                    raise errors.PermissionNotGiven
+                self._role(role)[perm.key, perm.range_end] = perm.permType
+            case auth.AuthRoleRevokePermissionRequest(role, key, end):
+                require((key, end) in self._role(role), errors.PermissionNotGranted)
+                del self.roles[role][key, end]
+        return True
+
+    def _protect(self, *names: str) -> None:
+        """Refuse to take away root's access while authentication is enabled."""
+        require(not self.enabled or any(name != ROOT for name in names), errors.InvalidAuthManagement)
+
+    def _user(self, name: str) -> User:
+        require(name in self.users, errors.UserNotFound)
+        return self.users[name]
+
+    def _role(self, name: str) -> dict[tuple[bytes, bytes], int]:
+        require(name in self.roles, errors.RoleNotFound)
+        return self.roles[name]

@@ -1,0 +1,290 @@
+"""Checks of unary requests against the reference model.
+
+A write must have an entry of its own in the log, between its call and its response, and the result that the
+model gives that entry. A read must equal the model's answer in a state between its call and its response.
+"""
+
+from collections import Counter
+from dataclasses import replace
+from math import ceil
+from typing import Any
+
+from raftkv import errors
+from raftkv.lab.sim.api.auth_model import MEMBER
+from raftkv.lab.sim.api.model import READ, WRITE, History, State, Write, adds_data, outcome, validate
+from raftkv.lab.sim.api.record import Mismatch
+from raftkv.lab.sim.api.sessions import CONTENDER
+from raftkv.lab.sim.calls import Call
+from raftkv.lab.sim.members import CLUSTER_ID
+from raftkv.lab.sim.services import password_hash
+from raftkv.schema import auth
+from raftkv.schema.kv import CompactionRequest, RangeRequest, ResponseHeader, TxnRequest
+from raftkv.schema.lease import (
+    LeaseGrantRequest,
+    LeaseKeepAliveRequest,
+    LeaseLeasesRequest,
+    LeaseTimeToLiveRequest,
+)
+from raftkv.schema.maintenance import AlarmAction, AlarmRequest
+from raftkv.schema.size import encoded_size
+from raftkv.server.config import Config
+from raftkv.text.values import plain
+
+RESPONSE, LOGGED = "model response", "exactly once"
+
+AUTH_READS = (
+    auth.AuthStatusRequest,
+    auth.AuthUserGetRequest,
+    auth.AuthUserListRequest,
+    auth.AuthRoleGetRequest,
+    auth.AuthRoleListRequest,
+)
+LEASE_QUERIES = (LeaseKeepAliveRequest, LeaseTimeToLiveRequest, LeaseLeasesRequest)
+
+PROPOSAL_OVERHEAD_BYTES = 20
+"""A request within this many bytes of ``--max-request-bytes`` may be refused as too large."""
+
+
+def mismatch(call: Call, expected: str, check: str = RESPONSE) -> Mismatch:
+    """Describe a call whose result is wrong."""
+    user = f" as {call.user}" if call.user else ""
+    return Mismatch(
+        check,
+        f"n{call.member} answered the {type(call.request).__name__} {plain(call.request)} of c{call.client}"
+        f"{user} with {_text(_observed(call))}, but {expected}",
+        call.ended,
+    )
+
+
+def _text(result: Any) -> str:
+    return f"the error {result.__name__}" if isinstance(result, type) else plain(result)
+
+
+def _observed(call: Call) -> Any:
+    """Return a call's result in the model's form: an error's class, or a response with a bare header."""
+    result = call.result
+    if isinstance(result, errors.RaftKvError):
+        return type(result)
+    return replace(result, header=result.header and ResponseHeader(revision=result.header.revision))
+
+
+def _is_read(request: Any) -> bool:
+    if isinstance(request, TxnRequest):
+        return all(op.request_range for op in (*request.success, *request.failure))
+    if isinstance(request, AlarmRequest):
+        return request.action == AlarmAction.GET
+    return isinstance(request, (RangeRequest, *AUTH_READS))
+
+
+def _is_serializable(request: Any) -> bool:
+    if isinstance(request, TxnRequest):
+        return all(_is_serializable(op.request_range) for op in (*request.success, *request.failure))
+    return isinstance(request, RangeRequest) and request.serializable
+
+
+def _check_on_arrival(state: State, call: Call, config: Config) -> None:
+    """Raise the error with which a member rejects a request immediately, in its own state."""
+    request = call.request
+    if isinstance(request, CompactionRequest) or (isinstance(request, AlarmRequest) and request.action):
+        state.auth.check_root(call.user)
+    elif isinstance(request, (LeaseGrantRequest, AlarmRequest, *LEASE_QUERIES)):
+        state.auth.check_user(call.user)
+    if isinstance(request, LeaseGrantRequest):
+        state.check_alarms(request)
+    validate(request, config.max_txn_ops)
+    if isinstance(request, LeaseGrantRequest) and len(state.leases) >= config.max_leases:
+        raise errors.TooManyLeases
+
+
+def _exceeds_a_limit(call: Call, config: Config) -> bool:
+    """Return whether a call was refused by a size limit that the scenario made small."""
+    if isinstance(call.result, errors.QuotaExceeded):
+        return config.quota_backend_bytes > 0 and adds_data(call.request)
+    is_too_large = isinstance(call.result, errors.RequestTooLarge)
+    return is_too_large and encoded_size(call.request) + PROPOSAL_OVERHEAD_BYTES > config.max_request_bytes
+
+
+def _has_empty_range(request: Any) -> bool:
+    if not isinstance(request, auth.AuthRoleGrantPermissionRequest) or request.perm is None:
+        return False
+    key, end = request.perm.key, request.perm.range_end
+    return not key or (end not in (b"", b"\0") and end <= key)
+
+
+class CallCheck:
+    """Checks all calls of a run. The methods raise Mismatch."""
+
+    def __init__(self, history: History, calls: list[Call]) -> None:
+        self._history = history
+        self._calls = [call for call in calls if call.user != CONTENDER]
+        self._chosen_ids = {one.request.ID for one in calls if isinstance(one.request, LeaseGrantRequest)}
+        self._unclaimed: dict[tuple[str, str], list[Write]] = {}
+        for write in history.writes:
+            if write.command.principal.user not in (MEMBER, CONTENDER):
+                key = self._key(write.command.request, write.command.principal.user)
+                self._unclaimed.setdefault(key, []).append(write)
+
+    def run(self) -> None:
+        """Check the answered calls in order, then the effective entries that none of them accounts for."""
+        unknown: Counter[tuple[str, str]] = Counter()
+        for call in sorted(self._calls, key=lambda call: call.ended or 0.0):
+            if call.config is None:
+                continue
+            if call.result is None:
+                unknown[self._key_of(call, call.config)] += 1
+            elif isinstance(call.result, errors.RequestError) or not isinstance(call.result, Exception):
+                self._check(call, call.config)
+        for key, unclaimed in self._unclaimed.items():
+            writes = [write for write in unclaimed if not isinstance(write.result, type)]
+            if len(writes) > unknown[key]:
+                request = writes[-1].command.request
+                raise Mismatch(
+                    LOGGED,
+                    f"entry {writes[-1].index} applies the {type(request).__name__} {plain(request)}, "
+                    "which was refused, already applied or never requested",
+                )
+
+    def _key(self, logged: Any, user: str) -> tuple[str, str]:
+        if isinstance(logged, LeaseGrantRequest) and logged.ID not in self._chosen_ids:
+            logged = replace(logged, ID=0)
+        return repr(logged), user
+
+    def _key_of(self, call: Call, config: Config) -> tuple[str, str]:
+        """Return the key of the entry that a call must produce."""
+        request = call.request
+        match request:
+            case LeaseGrantRequest():
+                request = replace(request, TTL=max(request.TTL, config.min_lease_ttl))
+            case auth.AuthUserAddRequest(name, _, options) if not name or (options and options.no_password):
+                request = replace(request, password="", hashedPassword="")
+            case auth.AuthUserAddRequest() | auth.AuthUserChangePasswordRequest():
+                request = replace(request, password="", hashedPassword=password_hash(request.password))
+        return self._key(request, call.user)
+
+    def _check(self, call: Call, config: Config) -> None:
+        observed = _observed(call)
+        if not isinstance(observed, type):
+            header = call.result.header
+            if header is None or (header.cluster_id, header.member_id) != (CLUSTER_ID, call.member):
+                raise mismatch(call, "its header does not name this cluster and member")
+        if max(call.before, call.after) >= len(self._history.states):
+            raise mismatch(call, "it had applied entries that are not committed")
+        rejected = outcome(_check_on_arrival, self._history.states[call.before], call, config)
+        if rejected is not None:
+            if observed is not rejected and not _exceeds_a_limit(call, config):
+                raise mismatch(call, f"the model rejects it with {_text(rejected)}")
+        elif isinstance(call.request, LEASE_QUERIES):
+            self._check_lease_query(call, observed, config)
+        elif _is_read(call.request):
+            self._check_read(call, observed)
+        else:
+            self._check_write(call, observed, config)
+
+    # ---------------------------------------------------------------- reads and writes
+
+    def _check_read(self, call: Call, observed: Any) -> None:
+        low = call.before if _is_serializable(call.request) else max(call.floor, call.before)
+        states = self._history.between(low, call.after)
+        if any(outcome(state.read, call.request, call.user) == observed for state in states):
+            return
+        if observed is errors.Compacted:  # a txn may choose its branch before a compaction, and read after it
+            for state in (state.successor() for state in states):
+                state.store.compact_revision = states[0].store.compact_revision
+                if outcome(state.read, call.request, call.user) is observed:
+                    return
+        for state in self._history.between(min(call.before, call.after), low):
+            if outcome(state.read, call.request, call.user) == observed:
+                raise mismatch(
+                    call, f"that is stale: index {low} was applied before the call", "linearizability"
+                )
+        revision = None if isinstance(observed, type) else observed.header.revision
+        state = next((state for state in states if state.store.revision == revision), states[0])
+        expected = outcome(state.read, call.request, call.user)
+        raise mismatch(call, f"at revision {state.store.revision} the model answers {_text(expected)}")
+
+    def _check_write(self, call: Call, observed: Any, config: Config) -> None:
+        writes = self._unclaimed.get(self._key_of(call, config), [])
+        candidates = [write for write in writes if call.floor < write.index <= call.ceiling]
+        if not _has_empty_range(call.request):
+            for write in candidates:
+                if write.result == observed:
+                    writes.remove(write)
+                    return
+        if _exceeds_a_limit(call, config) or observed in self._refusals(call):
+            return
+        if not candidates:
+            check = RESPONSE if isinstance(observed, type) else "durability"
+            raise mismatch(
+                call, "no entry for it was committed meanwhile, and nothing else explains that", check
+            )
+        write = candidates[0]
+        raise mismatch(call, f"the model answers entry {write.index} with {_text(write.result)}")
+
+    def _refusals(self, call: Call) -> list[Any]:
+        """Return the errors with which a member may refuse to propose a write, after a read barrier."""
+        states = self._history.between(max(call.floor, call.before), call.after)
+        oldest = self._history.states[call.before].auth.revision
+        found = [
+            outcome(one.authorize, call.request, call.user, at) for one in states for at in (None, oldest)
+        ]
+        if _has_empty_range(call.request) and None in found:
+            found.append(errors.InvalidAuthManagement)
+        return found
+
+    # ---------------------------------------------------------------- lease queries
+
+    def _check_lease_query(self, call: Call, observed: Any, config: Config) -> None:
+        """Check a query that combines the leader's state with the member's own, each read at its own time."""
+        local = self._history.between(call.before, call.ceiling)
+        denials = [outcome(_authorize_lease_query, state, call) for state in local]
+        if isinstance(observed, type):
+            if observed not in denials:
+                raise mismatch(call, "the model allows it")
+            return
+        if len(local) == 1 and denials[0] is not None and call.floor <= call.before:
+            raise mismatch(call, f"the model rejects it with {_text(denials[0])}")
+        if not local[-1].store.revision <= observed.header.revision <= local[0].store.revision:
+            raise mismatch(call, "the member was not at that revision")
+        if isinstance(call.request, LeaseLeasesRequest):
+            listed, known = (
+                sorted(one.ID for one in observed.leases),
+                [sorted(state.leases) for state in local],
+            )
+            if listed not in known:
+                raise mismatch(call, f"the model has the leases {plain(known[0])}")
+        else:
+            self._check_ttl(call, observed, config)
+
+    def _check_ttl(self, call: Call, observed: Any, config: Config) -> None:
+        lease, states = call.request.ID, self._history.between(call.floor, call.ceiling)
+        ttls = [state.leases[lease].ttl if lease in state.leases else 0 for state in states]
+        is_query = isinstance(call.request, LeaseTimeToLiveRequest)
+        granted = observed.grantedTTL if is_query else observed.TTL
+        if lease != observed.ID or granted not in ttls:
+            raise mismatch(
+                call,
+                f"in the model, lease {lease} " + (f"has TTL {ttls[0]}" if ttls[0] else "does not exist"),
+            )
+        if is_query:
+            longest = granted + ceil(config.election_timeout / 1000)
+            if not (0 <= observed.TTL <= longest if granted else observed.TTL == -1):
+                raise mismatch(call, "that remaining time is impossible")
+            keys = [state.keys_of(lease) if call.request.keys and granted else [] for state in states]
+            if sorted(observed.keys) not in keys:
+                raise mismatch(call, f"the model has the keys {plain(keys[0])}")
+
+
+def _authorize_lease_query(state: State, call: Call) -> None:
+    request = call.request
+    if isinstance(request, LeaseKeepAliveRequest):
+        state.auth.check_user(call.user)
+        leases, access = [request.ID], WRITE
+    elif isinstance(request, LeaseTimeToLiveRequest):
+        leases, access = [request.ID] if request.keys else [], READ
+    else:
+        leases, access = list(state.leases), READ
+    for lease in leases:
+        if state.keys_of(lease):
+            state.auth.check_user(call.user)
+        if not state.allows_keys_of(lease, call.user, access):
+            raise errors.PermissionDenied

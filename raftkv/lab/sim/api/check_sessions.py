@@ -1,0 +1,142 @@
+"""Checks of lease lifetimes, locks and elections against the reference model. All raise Mismatch."""
+
+from raftkv.errors import RaftKvError, SessionExpired
+from raftkv.lab.sim.api.check_calls import mismatch
+from raftkv.lab.sim.api.model import History
+from raftkv.lab.sim.api.record import Mismatch, Record, StreamRecord
+from raftkv.lab.sim.api.sessions import ELECTION
+from raftkv.lab.sim.api.store_model import State, select
+from raftkv.lab.sim.calls import Call
+from raftkv.schema.election import CampaignRequest
+from raftkv.schema.kv import KeyValue
+from raftkv.schema.lease import LeaseGrantRequest, LeaseKeepAliveRequest
+from raftkv.schema.lock import LockRequest
+from raftkv.schema.maintenance import AlarmType
+from raftkv.text.values import plain
+
+LEASE, QUEUE = "model lease", "model lock"
+
+LATE_SECONDS = 2.0
+"""Seconds by which a healthy leader may expire a lease later than its TTL plus an election timeout."""
+
+STUCK_SECONDS = 12.0
+"""Age in seconds from which a lock request can no longer be waiting for its own proposal."""
+
+
+def check_early_expiry(history: History, record: Record, slack: float) -> None:
+    """Check that no lease expired within its TTL of an acknowledged grant or keepalive."""
+    renewals: dict[int, list[Call]] = {}
+    for call in record.calls:
+        is_renewal = isinstance(call.request, LeaseGrantRequest | LeaseKeepAliveRequest)
+        if (
+            is_renewal
+            and call.result is not None
+            and not isinstance(call.result, RaftKvError)
+            and call.result.TTL
+        ):
+            renewals.setdefault(call.result.ID, []).append(call)
+    for expiry in history.expiries:
+        index, lease_id, lease = expiry.index, expiry.id, expiry.lease
+        expired = record.committed_by(index)
+        for call in renewals.get(lease_id, ()):
+            if expired < call.begun + lease.ttl - slack:
+                grants = {state.leases.get(lease_id) for state in history.between(call.floor, call.ceiling)}
+                if grants - {None} == {lease}:
+                    raise Mismatch(
+                        LEASE,
+                        f"lease {lease_id} with TTL {lease.ttl} expired at index {index}, at most "
+                        f"{expired - call.begun:.2f} s after c{call.client} sent a successful "
+                        f"{type(call.request).__name__} to n{call.member}",
+                        expired,
+                    )
+
+
+def check_late_expiry(history: History, record: Record) -> None:
+    """Check that a healthy leader has expired every lease that is not kept alive."""
+    configs = [call.config for call in record.calls if call.config is not None]
+    blocked = [index for index, state in enumerate(history.states) if state.has_alarm(AlarmType.CORRUPT)]
+    since = max(record.healthy_since, record.committed_by(blocked[-1] + 1) if blocked else 0.0)
+    keepalives = [call for call in record.calls if isinstance(call.request, LeaseKeepAliveRequest)]
+    for lease_id, lease in history.states[-1].leases.items() if configs else ():
+        timeout = configs[0].request_timeout
+        renewed = [
+            call.begun + timeout if call.result is None else call.ended or 0.0
+            for call in keepalives
+            if lease_id == call.request.ID
+        ]
+        idle = record.now - max(since, record.committed_by(lease.index), *renewed)
+        if idle > lease.ttl + configs[0].election_timeout / 1000 + LATE_SECONDS:
+            raise Mismatch(
+                LEASE,
+                f"lease {lease_id} with TTL {lease.ttl} still exists after {idle:.1f} s without a keepalive "
+                "under a healthy leader",
+            )
+
+
+def _owner(state: State, name: bytes) -> KeyValue | None:
+    """Return the oldest key in the queue of a lock or an election."""
+    return min(select(state, name + b"/", name + b"0"), key=lambda kv: kv.create_revision, default=None)
+
+
+def check_contenders(history: History, record: Record) -> None:
+    """Check that a lock or a leadership goes to the oldest contender, which is not left waiting."""
+    for call in record.calls:
+        if not isinstance(call.request, LockRequest | CampaignRequest):
+            continue
+        key = b"%s/%x" % (call.request.name, call.request.lease)
+        if call.ended is None:
+            _check_waiting(history, record, call, key)
+        elif isinstance(call.result, SessionExpired):
+            if all(key in state.store.now for state in history.between(call.floor, call.after)):
+                raise mismatch(call, "its key existed all the time", QUEUE)
+        elif call.result is not None and not isinstance(call.result, RaftKvError):
+            _check_winner(history, call, key)
+
+
+def _check_winner(history: History, call: Call, key: bytes) -> None:
+    name = call.request.name
+    if isinstance(call.request, LockRequest):
+        owner = _owner(history.revisions.get(call.result.header.revision, {}), name)
+        if owner is None or not owner.key == key == call.result.key:
+            raise mismatch(call, f"at that revision the lock's owner is {plain(owner or 'nobody')}", QUEUE)
+    else:
+        leader, owner = call.result.leader, _owner(history.states[call.after].store.now, name)
+        own = history.revisions.get(leader.rev, {}).get(key)
+        if own is None or (leader.key, leader.rev) != (key, own.create_revision):
+            raise mismatch(call, "its key was not created at that revision", QUEUE)
+        if owner is not None and owner.create_revision < leader.rev:
+            raise mismatch(call, f"the leader was still {plain(owner)}", QUEUE)
+
+
+def _check_waiting(history: History, record: Record, call: Call, key: bytes) -> None:
+    index = record.settled_index(call.member, call.begun + STUCK_SECONDS)
+    if index is not None:
+        owners = [
+            _owner(state.store.now, call.request.name) for state in history.between(index, record.committed)
+        ]
+        if all(owner is not None and owner.key == key for owner in owners):
+            raise Mismatch(
+                QUEUE,
+                f"c{call.client} still waits on the healthy n{call.member}, although {plain(key)} is first",
+            )
+
+
+def check_observer(history: History, record: Record, stream: StreamRecord) -> None:
+    """Check that an observer sees real leaders in order, and finally the current one."""
+    subject, seen = f"the observer c{stream.client} on n{stream.member}", (0, 0)
+    for response, at, _ in stream.received:
+        kv = response.kv
+        revisions = range(kv.mod_revision, response.header.revision + 1)
+        if not any(_owner(history.revisions.get(revision, {}), ELECTION) == kv for revision in revisions):
+            raise Mismatch(QUEUE, f"{subject} saw {plain(kv)}, which was not the leader", at)
+        if (kv.create_revision, kv.mod_revision) <= seen:
+            raise Mismatch(QUEUE, f"{subject} saw {plain(kv)} again or after a later leader", at)
+        seen = (kv.create_revision, kv.mod_revision)
+    index = record.settled_index(stream.member, stream.opened)
+    if stream.is_open and index is not None:
+        owner = _owner(history.states[index].store.now, ELECTION)
+        is_current = owner == _owner(history.states[-1].store.now, ELECTION)
+        if owner is not None and is_current and seen < (owner.create_revision, owner.mod_revision):
+            raise Mismatch(
+                QUEUE, f"{subject} never saw the leader {plain(owner)}, although its member is healthy"
+            )

@@ -1,0 +1,205 @@
+"""Check of a watch stream against the reference model: every response, and completeness at the end."""
+
+from collections import deque
+from dataclasses import replace
+
+from raftkv.lab.sim.api.model import READ, History, State
+from raftkv.lab.sim.api.record import Mismatch, Received, StreamRecord
+from raftkv.lab.sim.api.store_model import inside
+from raftkv.lab.sim.calls import Call
+from raftkv.schema.watch import Event, EventType, FilterType, WatchCreateRequest, WatchResponse
+from raftkv.text.values import plain
+
+CHECK = "model watch"
+
+NO_WATCH = -1
+"""The watch id of a response that concerns the whole stream, or a watch that was refused."""
+
+
+def _revision(event: Event) -> int:
+    return event.kv.mod_revision if event.kv else 0
+
+
+class _Watch:
+    """A created watch. ``due`` holds the events that it has yet to receive, and ``reached`` its progress."""
+
+    def __init__(self, call: Call, created: int, history: History) -> None:
+        self.call = call
+        request: WatchCreateRequest = call.request.create_request
+        self.request = request
+        self.key = request.key or b"\0"
+        self.start = request.start_revision or created + 1
+        self.reached = 0
+        self.is_compacted = False
+        self.must_be_compacted = self.start < history.states[call.before].store.compact_revision
+        hidden = {EventType.PUT: FilterType.NOPUT, EventType.DELETE: FilterType.NODELETE}
+        self.due = deque(
+            event
+            for event in history.events
+            if event.kv is not None
+            and event.kv.mod_revision >= self.start
+            and inside(event.kv.key, self.key, request.range_end)
+            and hidden[EventType(event.type)] not in request.filters
+        )
+
+    def lacks(self, revision: int) -> Event | None:
+        """Return the first event up to ``revision`` that has not arrived."""
+        return self.due[0] if self.due and _revision(self.due[0]) <= revision else None
+
+
+class WatchCheck:
+    """Follows the responses of one stream. The methods raise Mismatch."""
+
+    def __init__(self, history: History, stream: StreamRecord) -> None:
+        self._history = history
+        self._stream = stream
+        self._user = stream.duplex.user if stream.duplex else ""
+        self._creates = deque(call for call in stream.sent if call.request.create_request)
+        self._watches: dict[int, _Watch] = {}
+        self._at: float | None = None
+        self._ceiling = 0
+
+    def run(self, settled_index: int | None) -> None:
+        """Check all responses. An open stream must also be complete up to ``settled_index``, if given."""
+        for received in self._stream.received:
+            self._check(received)
+        if self._stream.is_open and settled_index is not None:
+            self._at = None
+            self._check_complete(self._history.states[settled_index].store.revision)
+
+    def _require(self, condition: object, problem: str, watch: _Watch | None = None) -> None:
+        if not condition:
+            raise self._mismatch(problem, watch)
+
+    def _mismatch(self, problem: str, watch: _Watch | None = None) -> Mismatch:
+        subject = f"the watch {plain(watch.request)}" if watch else "the watch stream"
+        return Mismatch(
+            CHECK, f"{subject} of c{self._stream.client} on n{self._stream.member} {problem}", self._at
+        )
+
+    def _since(self, index: int) -> list[State]:
+        return self._history.between(index, self._ceiling)
+
+    def _may_read(self, state: State, request: WatchCreateRequest) -> bool:
+        return state.auth.allows(self._user, READ, request.key or b"\0", request.range_end)
+
+    def _check(self, received: Received) -> None:
+        response: WatchResponse
+        response, self._at, self._ceiling = received
+        revision = response.header.revision if response.header else -1
+        newest = self._history.states[self._ceiling].store.revision
+        self._require(0 <= revision <= newest, "got a header revision that was not committed")
+        watch = self._watches.get(response.watch_id)
+        if response.created:
+            self._check_created(response, revision)
+        elif (
+            response.watch_id == NO_WATCH and not response.events and not response.canceled and watch is None
+        ):
+            self._require(
+                any(call.request.progress_request for call in self._stream.sent), "got unrequested progress"
+            )
+            for one in self._watches.values():
+                if not one.is_compacted:
+                    self._check_progress(one, revision)
+        elif watch is None:
+            raise self._mismatch(f"got a response for a watch that does not exist: {plain(response)}")
+        elif response.canceled:
+            self._check_canceled(watch, response)
+        elif response.events:
+            self._check_events(watch, response, revision)
+        elif response.watch_id == NO_WATCH:  # a watch with this id also gets the whole stream's progress
+            if not watch.is_compacted:
+                self._check_progress(watch, revision)
+        else:
+            self._require(watch.request.progress_notify, "got a progress notification without asking", watch)
+            self._check_progress(watch, revision)
+
+    def _check_created(self, response: WatchResponse, revision: int) -> None:
+        self._require(self._creates, "got more created responses than it asked for")
+        call = self._creates.popleft()
+        watch = _Watch(call, revision, self._history)
+        request = watch.request
+        states = [state for state in self._since(call.before) if state.store.revision == revision]
+        self._require(states, "was created at a revision that its member did not have then", watch)
+        is_empty = request.range_end not in (b"", b"\0") and request.range_end <= watch.key
+        is_invalid = request.start_revision < 0 or is_empty or (request.watch_id or None) in self._watches
+        refusals = [is_invalid or not self._may_read(state, request) for state in states]
+        verdict = f"was refused: {response.cancel_reason}" if response.canceled else "was not refused"
+        self._require(response.canceled in refusals, verdict, watch)
+        if not response.canceled:
+            is_right = request.watch_id in (0, response.watch_id) and response.watch_id not in self._watches
+            self._require(is_right, f"got the id {response.watch_id}", watch)
+            self._watches[response.watch_id] = watch
+
+    def _check_canceled(self, watch: _Watch, response: WatchResponse) -> None:
+        states = self._since(watch.call.before)
+        if compacted := response.compact_revision:
+            is_real = any(state.store.compact_revision == compacted for state in states)
+            is_needed = compacted > max(watch.start, watch.reached + 1)
+            self._require(is_real and is_needed, f"was wrongly canceled as compacted at {compacted}", watch)
+            watch.is_compacted = True
+            return
+        if response.cancel_reason:
+            was_anonymous = any(not state.auth.enabled for state in states)  # the token was not looked at
+            denied = [
+                one
+                for one in states
+                if one.auth.enabled and (was_anonymous or not self._may_read(one, watch.request))
+            ]
+            self._require(denied, f"was wrongly canceled: {response.cancel_reason}", watch)
+        else:
+            self._require(
+                self._was_canceled(response.watch_id, watch), "was canceled without a request", watch
+            )
+        del self._watches[response.watch_id]
+
+    def _was_canceled(self, watch_id: int, watch: _Watch) -> bool:
+        later = self._stream.sent[self._stream.sent.index(watch.call) :]
+        return any(cancel.watch_id == watch_id for call in later if (cancel := call.request.cancel_request))
+
+    def _check_progress(self, watch: _Watch, revision: int) -> None:
+        if (event := watch.lacks(revision)) is not None:
+            raise self._mismatch(
+                f"got progress up to revision {revision} before the event {plain(event)}", watch
+            )
+        self._require(
+            revision >= max(watch.reached, watch.start - 1), f"got progress back to {revision}", watch
+        )
+        watch.reached = revision
+
+    def _check_events(self, watch: _Watch, response: WatchResponse, revision: int) -> None:
+        self._require(not (watch.is_compacted or watch.must_be_compacted), "got compacted events", watch)
+        self._require(watch.request.fragment or not response.fragment, "got a fragment without asking", watch)
+        newest = self._history.states[self._ceiling]
+        for event in response.events:
+            expected = watch.due.popleft() if watch.due else None
+            if expected is not None:
+                is_gone = event.prev_kv is None and _revision(expected) <= newest.store.compact_revision
+                if is_gone or not watch.request.prev_kv:
+                    expected = replace(expected, prev_kv=None)
+            if event != expected:
+                raise self._mismatch(
+                    f"got {plain(event)} where the model has {plain(expected or 'no event')}", watch
+                )
+        last = _revision(response.events[-1])
+        self._require(last <= revision, "got an event beyond its header revision", watch)
+        if not response.fragment:
+            self._require(watch.lacks(last) is None, "got only part of a revision", watch)
+            watch.reached = last
+        if not self._may_read(newest, watch.request):
+            states = self._since(self._history.index_of[last])
+            allowed = any(self._may_read(state, watch.request) for state in states)
+            self._require(allowed, "got an event after its user had lost the permission", watch)
+
+    def _check_complete(self, revision: int) -> None:
+        self._require(not self._creates, "never got the response to a create request")
+        for watch_id, watch in self._watches.items():
+            self._require(
+                not self._was_canceled(watch_id, watch), "never got the response to its cancel", watch
+            )
+            if not watch.is_compacted:
+                self._require(
+                    not watch.must_be_compacted, "was never told that its start is compacted", watch
+                )
+                if (event := watch.lacks(revision)) is not None:
+                    raise self._mismatch(f"never got {plain(event)}, although its member is healthy", watch)

@@ -1,0 +1,98 @@
+"""Comparison of a member's state with the reference model."""
+
+from dataclasses import dataclass
+from itertools import zip_longest
+from typing import Any
+
+from raftkv.lab.sim.api.model import History
+from raftkv.schema.kv import KeyValue, RangeRequest
+from raftkv.server.state.machine import Machine
+from raftkv.server.state.mvcc.versions import MOD, Version
+from raftkv.text.values import plain
+
+
+@dataclass
+class Content:
+    """The parts of a member's state by name, at one time and applied index."""
+
+    member: str
+    at: float
+    index: int
+    parts: dict[str, Any]
+
+
+def content_of(member: str, machine: Machine, at: float) -> Content:
+    """Read a member's state. Watches use the change log and ranges the key index, so both are read."""
+    store, auth = machine.store, machine.auth
+    oldest = max(1, store.compact_revision)
+    _, *versions = store.content()
+    parts = {
+        "revision and compact revision": (store.revision, store.compact_revision),
+        "keys": store.range(RangeRequest(b"\0", b"\0")).kvs,
+        "number of keys": store.live_keys,
+        "keys at the compact revision": store.range(RangeRequest(b"\0", b"\0", revision=oldest)).kvs,
+        "change log": [_pair(one) for one in store.table.changes.read((oldest, 0), store.revision, 1 << 30)],
+        "key history": [_pair(one) for one in versions if oldest < one[MOD] <= store.revision],
+        "leases": [
+            (lease, ttl, index, store.table.attachments.keys_of(lease))
+            for lease, ttl, _, index in machine.leases.content()
+        ],
+        "alarms": [(one.alarm, one.memberID) for one in machine.alarms.raised()],
+        "auth status": (auth.enabled, auth.revision),
+        "users": [
+            (name, None if user.no_password else user.hashed, list(user.roles))
+            for name, user in sorted(auth.users.items())
+        ],
+        "roles": [
+            (name, [((one.key, one.range_end), one.permType) for one in granted])
+            for name, granted in sorted(auth.roles.items())
+        ],
+    }
+    return Content(member, at, machine.applied_index, parts)
+
+
+def _pair(version: Version) -> KeyValue:
+    revision, _, created, number, lease, key, value = version
+    return KeyValue(key, created, revision, number, value, lease)
+
+
+def _expected(history: History, index: int) -> dict[str, Any]:
+    state = history.states[index]
+    store, auth = state.store, state.auth
+    oldest = max(1, store.compact_revision)
+    changes = [one.kv for one in history.events if one.kv and oldest <= one.kv.mod_revision <= store.revision]
+    return {
+        "revision and compact revision": (store.revision, store.compact_revision),
+        "keys": [kv for _, kv in sorted(store.now.items())],
+        "number of keys": len(store.now),
+        "keys at the compact revision": [kv for _, kv in sorted(store.states[oldest].items())],
+        "change log": changes,
+        "key history": sorted((kv for kv in changes if kv.mod_revision > oldest), key=lambda kv: kv.key),
+        "leases": [
+            (lease, one.ttl, one.index, state.keys_of(lease)) for lease, one in sorted(state.leases.items())
+        ],
+        "alarms": sorted(state.alarms),
+        "auth status": (auth.enabled, auth.revision),
+        "users": [(name, user.hashed, sorted(user.roles)) for name, user in sorted(auth.users.items())],
+        "roles": [(name, sorted(granted.items())) for name, granted in sorted(auth.roles.items())],
+    }
+
+
+def difference(content: Content, history: History) -> str | None:
+    """Describe the first part of a member's state that differs from the model, or return None."""
+    if content.index >= len(history.states):
+        return f"{content.member} has applied index {content.index}, which is not committed"
+    for name, expected in _expected(history, content.index).items():
+        if content.parts[name] != expected:
+            found, wanted = _first_difference(content.parts[name], expected)
+            return (
+                f"{content.member} at index {content.index} differs from the model in its {name}: "
+                f"it has {plain(found)} where the model has {plain(wanted)}"
+            )
+    return None
+
+
+def _first_difference(found: Any, expected: Any) -> tuple[Any, Any]:
+    if not isinstance(found, list):
+        return found, expected
+    return next(pair for pair in zip_longest(found, expected, fillvalue="nothing") if pair[0] != pair[1])

@@ -1,0 +1,282 @@
+"""Draws the operations of the workloads ``api`` and ``sessions`` from the schema.
+
+Every field of a request is a candidate, so a new field is drawn without a change here. Values come from small
+pools, so that requests meet each other's keys, leases and revisions. Each seed has its own mix of requests
+and fields (swarm testing). The number of sessions does not depend on the request rate.
+"""
+
+import sys
+from collections.abc import Iterator, Sequence
+from itertools import accumulate
+from random import Random
+from typing import Any
+
+from raftkv.lab.sim.api.model import outcome, validate
+from raftkv.lab.sim.api.text import REQUESTS, parse_request, specs_of
+from raftkv.lab.sim.scenario import Operation
+from raftkv.lab.workloads.port import Words
+from raftkv.schema.base import FieldSpec, Kind
+from raftkv.schema.kv import Compare, CompareTarget, PutRequest, RequestOp
+
+API, SESSIONS = "api", "sessions"
+API_WORKLOADS = (API, SESSIONS)
+
+KEYS = ("a", "b", "c", "a%00", "ab", "d", "b%ff", "%ff", "e", "f", "g", "h")
+"""The keys, of which a seed uses the first few. Some are neighbours in byte order."""
+
+USERS = ("root", "ann", "bob")
+ROLES = ("r1", "r2", "root")
+
+WEIGHTS = {
+    "range": 20, "put": 25, "delete": 5, "txn": 25, "compact": 2,
+    "grant": 5, "revoke": 1.5, "keepalive": 2, "ttl": 3, "leases": 1,
+}  # fmt: skip
+"""Relative frequencies of the requests that every seed may use."""
+
+AUTH_WEIGHTS = {verb: 0.8 for verb in REQUESTS if verb.startswith(("auth-", "user-", "role-"))} | {
+    "auth-enable": 2, "user-add": 2, "user-grant": 3, "role-add": 2, "role-grant": 5, "role-revoke": 2,
+}  # fmt: skip
+
+AUTH_SHARE, ALARM_SHARE = 0.4, 0.3
+"""The fractions of ``api`` seeds with users and with alarms."""
+
+PRESENCE = {
+    **dict.fromkeys(("key", "name", "user", "role", "perm", "ID", "TTL", "value", "password"), 0.98),
+    **dict.fromkeys(("result", "target", "permType", "action", "alarm", "keys"), 0.8),
+    **dict.fromkeys(("range_end", "start_revision", "prev_kv"), 0.5),
+    **dict.fromkeys(("ignore_value", "ignore_lease", "count_only"), 0.08),
+    **dict.fromkeys(
+        ("min_mod_revision", "max_mod_revision", "min_create_revision", "max_create_revision"), 0.1
+    ),
+}
+"""The probability that a field is set, where it is not ``DEFAULT_PRESENCE``."""
+
+DEFAULT_PRESENCE = 0.3
+
+ODD_SHARE = 0.02
+"""The probability of an invalid or extreme choice, such as an unknown enum value."""
+
+INVALID_TXN_SHARE = 0.15
+"""The probability that an invalid txn is kept. Most random ones write a key twice."""
+
+TARGET_REQUESTS, MAX_BURST = 800, 5
+"""A light ``api`` run sends a burst in each time slot, since the idle cluster is most of its cost."""
+
+MAX_DEPTH = 2
+"""Levels of nested txns."""
+
+COMPARED = dict(
+    zip(CompareTarget, ("version", "create_revision", "mod_revision", "value", "lease"), strict=True)
+)
+
+SETUP_CLIENT, FIRST_SESSION_CLIENT = "c200", 201
+
+
+class RequestGenerator:
+    """Draws the requests of one seed."""
+
+    def __init__(self, random: Random, *, auth: bool, alarms: bool) -> None:
+        self._random = random
+        self.auth = auth
+        self._keys = KEYS[: random.choice((2, 4, 6, 12))]
+        self._padding = random.choice(("", "", "*60", "*400"))
+        self._values = 0
+        self._presence: dict[str, float] = {}
+        weights = WEIGHTS | (AUTH_WEIGHTS if auth else {}) | ({"alarm": 4} if alarms else {})
+        self._verbs = list(weights)
+        self._cumulative = list(accumulate(one * random.choice((0.2, 1, 1, 2)) for one in weights.values()))
+
+    def request(self, verb: str = "") -> Words:
+        """Draw a unary request, or one with the given verb."""
+        verb = verb or self._random.choices(self._verbs, cum_weights=self._cumulative)[0]
+        if verb == "compact":
+            return (verb, f"revision={self._revision()}", *self._fields(REQUESTS[verb], 0, ["revision"]))
+        if verb == "alarm" and self._random.random() < 0.7:  # so that alarms do not block most of the run
+            kind, member = self._random.choice(("nospace", "corrupt")), self._random.choice((0, 0, 1))
+            return (verb, "action=deactivate", f"alarm={kind}", f"memberID={member}")
+        while True:
+            words = (verb, *self._fields(REQUESTS[verb], 0))
+            if verb != "txn" or self._random.random() < INVALID_TXN_SHARE or _is_valid(words):
+                return words
+
+    def wide_watch(self) -> Words:
+        """Draw a watch of most keys."""
+        keys = self._random.choice((("key=a", "range_end=z"), ("key=a", "range_end=%00"), ("range_end=%00",)))
+        return ("watch", *keys, *self._fields(REQUESTS["watch"], 0, ["key", "range_end"]))
+
+    def user(self, verb: str = "") -> Words:
+        """Draw the word that names a request's user; none for an anonymous request."""
+        if not self.auth or self._is_odd():
+            return ()
+        is_admin = verb in AUTH_WEIGHTS or verb in ("alarm", "compact")
+        is_root = self._random.random() < (0.8 if is_admin else 0.2)
+        return (f"as={'root' if is_root else self._random.choice(USERS)}",)
+
+    def _is_odd(self) -> bool:
+        return self._random.random() < ODD_SHARE
+
+    def _is_set(self, name: str) -> bool:
+        if name not in self._presence:
+            usual = PRESENCE.get(name, DEFAULT_PRESENCE)
+            self._presence[name] = usual if usual > 0.5 else usual * self._random.choice((0.2, 1, 1, 1.8))
+        return self._random.random() < self._presence[name]
+
+    def _fields(self, cls: Any, depth: int, omitted: Sequence[str] = ()) -> list[str]:
+        specs = specs_of(cls)
+        if cls is RequestOp:
+            return self._operation(depth)
+        names = [name for name, spec in specs.items() if not spec.oneof and name not in omitted]
+        names = [name for name in names if specs[name].repeated or self._is_set(name)]
+        if cls is PutRequest and self._random.random() < 0.9:
+            names = [name for name in names if f"ignore_{name}" not in names]
+        words = [word for name in names for word in self._field(cls, specs[name], depth)]
+        if cls is Compare:
+            target = next((one for one in CompareTarget if f"target={one.name.lower()}" in words), None)
+            name = (
+                self._random.choice(list(COMPARED.values()))
+                if self._is_odd()
+                else COMPARED[target or CompareTarget.VERSION]
+            )
+            words += self._field(cls, specs[name], depth) if self._random.random() < 0.8 else ()
+        return words
+
+    def _operation(self, depth: int) -> list[str]:
+        if self._random.random() < ODD_SHARE / 4:
+            return []
+        specs = list(specs_of(RequestOp).values())
+        weights = [
+            {"request_txn": int(depth < MAX_DEPTH), "request_delete_range": 1.5}.get(one.name, 4)
+            for one in specs
+        ]
+        return list(self._field(RequestOp, self._random.choices(specs, weights)[0], depth + 1))
+
+    def _field(self, cls: type, spec: FieldSpec, depth: int) -> Iterator[str]:
+        counts = (
+            (0, 0, 0, 1, 1, 2) if spec.kind is Kind.ENUM or spec.name == "compare" else (0, 1, 1, 2, 2, 3, 4)
+        )
+        for _ in range(self._random.choice(counts) if spec.repeated else 1):
+            if spec.kind is Kind.MESSAGE:
+                yield from (f"{spec.name}{{", *self._fields(spec.of, depth), "}")
+            elif spec.kind is Kind.BOOL:
+                yield spec.name
+            else:
+                yield f"{spec.name}={self._value(cls, spec)}"
+
+    def _value(self, cls: type, spec: FieldSpec) -> object:
+        choice, name = self._random.choice, spec.name
+        if spec.kind is Kind.ENUM:
+            members: Any = spec.of
+            return 9 if self._is_odd() else choice(list(members)).name.lower()
+        if name.endswith("revision"):
+            return self._revision()
+        if name == "value":
+            self._values += cls is PutRequest
+            return f"v{max(0, self._values - choice((0, 0, 1, 2, 5)))}{self._padding}"
+        if name == "key":
+            return "%00" if self._random.random() < 0.03 else choice(self._keys)
+        if name == "range_end":
+            return choice(("%00", "%00", "z", "z", "c", choice(self._keys), choice(self._keys)))
+        if spec.kind is Kind.STRING:
+            is_role = name == "role" or cls.__name__.startswith("AuthRole")
+            return choice(("p1", "p2") if "assword" in name else ROLES if is_role else USERS)
+        if name == "TTL":
+            return (
+                choice((-1, 9_000_000_001, 9_000_000_000))
+                if self._is_odd()
+                else choice((1, 2, 3, 4, 600, 600))
+            )
+        if name == "memberID":
+            return choice((0, 1))
+        return -1 if self._is_odd() else choice((1, 1, 2, 2, 3, 4))
+
+    def _revision(self) -> str:
+        if self._is_odd():
+            return self._random.choice(("-1", "-2", "0", "1", "@+1000"))
+        return self._random.choice(
+            ("@", "@", "@-1", "@-1", "@-2", "@-3", "@-5", "@-10", "@-40", "@+1", "@+2")
+        )
+
+
+def _is_valid(words: Words) -> bool:
+    return outcome(validate, parse_request(words, 1), sys.maxsize) is None
+
+
+def generate_operations(
+    random: Random, name: str, slots: Sequence[Operation], nodes: int
+) -> tuple[Operation, ...]:
+    """Fill the time slots of a run with requests, and add the sessions."""
+    auth, alarms = random.random() < AUTH_SHARE, random.random() < ALARM_SHARE
+    requests = RequestGenerator(random, auth=auth and name == API, alarms=alarms and name == API)
+    found = [Operation(0.5, SETUP_CLIENT, "n1", words) for words in _setup(requests)]
+    burst = TARGET_REQUESTS // max(len(slots), TARGET_REQUESTS // MAX_BURST) if name == API else 1
+    for slot in [slot for slot in slots for _ in range(max(1, burst))]:
+        words = requests.request()
+        found.append(slot._replace(words=(*words, *requests.user(words[0]))))
+    end = max((slot.at for slot in slots), default=1.0)
+    kinds = [_watch_session] * random.randint(2, 4)
+    if name == SESSIONS:
+        kinds += [_watch_session, _crowded_stream, _observer, *[_lease_holder, _contender, _contender] * 3]
+    for number, kind in enumerate(kinds, FIRST_SESSION_CLIENT):
+        via = f"n{random.randint(1, nodes)}"
+        for at, words in sorted(kind(random, requests, end), key=lambda step: step[0]):
+            found.append(Operation(round(at, 3), f"c{number}", via, words))
+    return tuple(sorted(found, key=lambda operation: operation.at))
+
+
+def _setup(requests: RequestGenerator) -> Iterator[Words]:
+    """Yield the requests that give even a run with few requests some leases, users and permissions."""
+    lines = ["grant ID=1 TTL=600", "grant ID=2 TTL=600"]
+    if requests.auth:
+        lines += [f"user-add name={user} password=p1" for user in USERS]
+        lines += ["role-add name=r1", "role-add name=r2", "user-grant user=root role=root"]
+        lines += ["user-grant user=ann role=r1", "user-grant user=ann role=r2", "user-grant user=bob role=r2"]
+        lines += ["role-grant name=r1 perm{ permType=readwrite key=a range_end=c }"]
+        lines += ["role-grant name=r2 perm{ permType=readwrite key=b range_end=%00 }"]
+        lines += [*(" ".join(requests.request("role-grant")) for _ in range(3)), "auth-enable"]
+    return (tuple(line.split()) for line in lines)
+
+
+Steps = Iterator[tuple[float, Words]]
+
+
+def _seconds(random: Random, end: float) -> str:
+    """Draw the duration of a session: a few seconds, much of the run, or longer than the run."""
+    return f"{random.choice((random.uniform(0.5, 4), random.uniform(0.5, end), 1000)):.1f}"
+
+
+def _watch_session(random: Random, requests: RequestGenerator, end: float) -> Steps:
+    """One watch stream that lasts for the whole run, and usually begins with a wide range."""
+    user = requests.user()
+    yield 1.0, (*requests.wide_watch(), *user)
+    for at in [random.uniform(1, end) for _ in range(random.randint(1, 4))]:
+        yield at, (*requests.request("watch"), *user)
+    for _ in range(random.randint(0, 6)):
+        at, stall = random.uniform(1, end), ("stall", f"{random.uniform(0.2, 8):.1f}")
+        yield at, random.choice((("progress",), ("progress",), requests.request("cancel"), stall))
+    if random.random() < 0.2:
+        yield random.uniform(1, end), ("close",)
+
+
+def _crowded_stream(random: Random, requests: RequestGenerator, end: float) -> Steps:
+    """Enough watches on a stalled stream to fill the member's queue, even with few writes."""
+    at, stall = random.uniform(1, end), random.uniform(1, 4)
+    for _ in range(random.choice((5, 20))):
+        yield at, requests.wide_watch()
+    yield at, ("stall", f"{stall:.1f}")
+    yield at + stall, ("progress",)
+    yield at + stall + 1, ("close",)
+
+
+def _observer(random: Random, requests: RequestGenerator, end: float) -> Steps:
+    for at in (1.0, random.uniform(1, end)):
+        yield at, ("observe",)
+
+
+def _lease_holder(random: Random, requests: RequestGenerator, end: float) -> Steps:
+    yield random.uniform(1, end / 2 + 1), ("hold", str(random.randint(1, 4)), _seconds(random, end))
+
+
+def _contender(random: Random, requests: RequestGenerator, end: float) -> Steps:
+    verb, ending = random.choice(("lock", "campaign")), random.choice(("release", "abandon"))
+    seconds = _seconds(random, end) if random.random() < 0.3 else f"{random.uniform(0.5, 6):.1f}"
+    yield random.uniform(1, end * 0.7 + 1), (verb, str(random.randint(2, 4)), seconds, ending)

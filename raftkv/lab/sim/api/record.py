@@ -1,0 +1,148 @@
+"""The record of a run for the checks: calls, streams, commit times and samples of the members' state."""
+
+from bisect import bisect_left
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from raftkv.errors import RaftKvError
+from raftkv.lab.sim.api.content import Content, content_of
+from raftkv.lab.sim.calls import Call, Duplex
+from raftkv.lab.sim.members import Member
+from raftkv.lab.sim.scenario import SAFETY_END
+from raftkv.lab.sim.world import World
+from raftkv.lab.workloads.outcomes import is_definite
+from raftkv.raft import Role
+
+SAMPLE_SECONDS = 0.25
+"""Interval at which the commit index is sampled and restored members are looked for."""
+
+SETTLE_SECONDS = 3.0
+"""Seconds that a healthy member gets to send to its streams what it has applied."""
+
+FIRST_PROBE = 901
+"""Clients from this number on probe the healed members at the end of a run."""
+
+
+class Mismatch(Exception):
+    """The system differs from the model. ``check`` names the check, and ``at`` is the time if it is known."""
+
+    def __init__(self, check: str, text: str, at: float | None = None) -> None:
+        super().__init__(text)
+        self.check = check
+        self.at = at
+
+
+class Received(NamedTuple):
+    """A response on a stream, with the time and the commit index at which the client read it."""
+
+    response: Any
+    at: float
+    ceiling: int
+
+
+@dataclass(eq=False)
+class StreamRecord:
+    """A watch stream or an election observer. The client does not read it before ``stalled_until``."""
+
+    client: int
+    member: int
+    opened: float
+    duplex: Duplex | None = None
+    sent: list[Call] = field(default_factory=list)
+    received: list[Received] = field(default_factory=list)
+    stalled_until: float = 0.0
+    is_open: bool = True
+
+
+class Record:
+    """Sends the clients' requests and records them.
+
+    ``revision`` is the highest one in any response. ``healthy_since`` is the time since which, after healing,
+    one leader has kept up with its log.
+    """
+
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self.calls: list[Call] = []
+        self.watch_streams: list[StreamRecord] = []
+        self.observers: list[StreamRecord] = []
+        self.restored: list[Content] = []
+        self.revision = 1
+        self.healthy_since = 0.0
+        self._commits: list[tuple[int, float]] = []
+        self._stores: dict[int, object] = {}
+        self._leader = (0, 0, 0)
+
+    @property
+    def now(self) -> float:
+        """The simulated time in seconds."""
+        return self.world.loop.now
+
+    @property
+    def committed(self) -> int:
+        """The highest index that any member has committed."""
+        return len(self.world.observer.ledger.committed)
+
+    def begin(self, request: Any, user: str, client: int, member: Member) -> Call:
+        """Create the record of a request that is about to be sent."""
+        applied = [one.node.applied_index for one in self.world.members.values() if one.node is not None]
+        return Call(request, user, client, member.number, self.now, max(applied, default=0))
+
+    def end(self, call: Call, result: Any) -> None:
+        """Record a call's response or error."""
+        call.ended, call.ceiling = self.now, self.committed
+        if not isinstance(result, RaftKvError):
+            call.result = result
+            self.revision = max(self.revision, result.header.revision if result.header else 0)
+        elif is_definite(result):
+            call.result = result
+
+    async def call(self, request: Any, user: str, client: int, member: Member) -> Call:
+        """Send a unary request and wait for its end."""
+        call = self.begin(request, user, client, member)
+        self.calls.append(call)
+        try:
+            self.end(call, await self.world.ask(member, call))
+        except RaftKvError as error:
+            self.end(call, error)
+        return call
+
+    def sample(self) -> None:
+        """Take a sample now, and again at every interval."""
+        self._commits.append((self.committed, self.now))
+        for member in self.world.members.values():
+            node = member.node
+            if node is not None and self._stores.get(member.number) is not node.machine.store:
+                self._stores[member.number] = node.machine.store
+                self.restored.append(content_of(member.name, node.machine, self.now))
+        heal = self.world.scenario.heal
+        if self.now <= (heal.at if heal else SAFETY_END) or not self._leader_keeps_up():
+            self.healthy_since = self.now
+        self.world.loop.call_later(SAMPLE_SECONDS, self.sample)
+
+    def _leader_keeps_up(self) -> bool:
+        """Return whether the last sample's leader still leads, and has applied the log that it had then."""
+        states = [one.node.status() for one in self.world.members.values() if one.node is not None]
+        leader = max(
+            (one for one in states if one.role is Role.LEADER), key=lambda one: one.term, default=None
+        )
+        if leader is None:
+            return False
+        before, self._leader = self._leader, (leader.node_id, leader.term, leader.log.last_index)
+        return before[:2] == self._leader[:2] and leader.applied_index >= before[2]
+
+    def committed_by(self, index: int) -> float:
+        """Return a time by which an index was committed, at most one sampling interval late."""
+        place = bisect_left(self._commits, (index, 0.0))
+        return self._commits[place][1] if place < len(self._commits) else self.now
+
+    def settled_index(self, member: int, busy_until: float) -> int | None:
+        """Return an index whose effects a client of a healed member must have seen by now, or None.
+
+        ``busy_until`` is the time of the client's last request or the end of its last stall.
+        """
+        settled = self.now - SETTLE_SECONDS
+        probes = [call for call in self.calls if call.client >= FIRST_PROBE and call.member == member]
+        done = [call.after for call in probes if call.ended is not None and call.ended <= settled]
+        is_quiet = max(busy_until, self.healthy_since) <= settled and member in self.world.voters()
+        return max(done, default=None) if is_quiet else None

@@ -1,0 +1,140 @@
+"""The script form of API requests: a verb, and the fields by their names in the schema.
+
+``txn compare{ key=a target=mod mod_revision=@-2 } success{ request_put{ key=a value=v1 prev_kv } }``
+
+A flag is its bare name, and a repeated field is given several times. Bytes are percent-encoded (``%00``).
+``@``, ``@-2`` and ``@+1`` are relative to the highest revision that any client has seen. ``*N`` after a value
+pads it to N bytes.
+"""
+
+from collections.abc import Iterator
+from functools import cache
+from typing import Any
+from urllib.parse import unquote_to_bytes
+
+from raftkv.errors import ConfigError
+from raftkv.lab.workloads.port import Words
+from raftkv.schema import auth, kv, lease, watch
+from raftkv.schema.base import FieldSpec, Kind, fields_of
+from raftkv.schema.maintenance import AlarmRequest
+
+REQUESTS: dict[str, type] = {
+    "range": kv.RangeRequest,
+    "put": kv.PutRequest,
+    "delete": kv.DeleteRangeRequest,
+    "txn": kv.TxnRequest,
+    "compact": kv.CompactionRequest,
+    "grant": lease.LeaseGrantRequest,
+    "revoke": lease.LeaseRevokeRequest,
+    "keepalive": lease.LeaseKeepAliveRequest,
+    "ttl": lease.LeaseTimeToLiveRequest,
+    "leases": lease.LeaseLeasesRequest,
+    "alarm": AlarmRequest,
+    "auth-enable": auth.AuthEnableRequest,
+    "auth-disable": auth.AuthDisableRequest,
+    "auth-status": auth.AuthStatusRequest,
+    "user-add": auth.AuthUserAddRequest,
+    "user-get": auth.AuthUserGetRequest,
+    "user-list": auth.AuthUserListRequest,
+    "user-delete": auth.AuthUserDeleteRequest,
+    "user-password": auth.AuthUserChangePasswordRequest,
+    "user-grant": auth.AuthUserGrantRoleRequest,
+    "user-revoke": auth.AuthUserRevokeRoleRequest,
+    "role-add": auth.AuthRoleAddRequest,
+    "role-get": auth.AuthRoleGetRequest,
+    "role-list": auth.AuthRoleListRequest,
+    "role-delete": auth.AuthRoleDeleteRequest,
+    "role-grant": auth.AuthRoleGrantPermissionRequest,
+    "role-revoke": auth.AuthRoleRevokePermissionRequest,
+    "watch": watch.WatchCreateRequest,
+    "cancel": watch.WatchCancelRequest,
+    "progress": watch.WatchProgressRequest,
+}
+"""The request class of each verb."""
+
+MAX_DEPTH = 100
+"""Limit on the nesting of braces. A deeper request is rejected."""
+
+MAX_PADDING_BYTES = 1 << 20
+"""Limit on ``*N``. A longer value is rejected."""
+
+
+@cache
+def specs_of(cls: type) -> dict[str, FieldSpec]:
+    """Return the fields of a message class by name."""
+    return {spec.name: spec for spec in fields_of(cls)}
+
+
+def parse_request(words: Words, revision: int) -> Any:
+    """Build the request that ``words`` describe; ``@`` stands for ``revision``. Raises ConfigError."""
+    if words[0] not in REQUESTS:
+        raise ConfigError(f"unknown operation {words[0]!r}; the requests are {', '.join(REQUESTS)}")
+    messages = [REQUESTS[words[0]]()]
+    for word in words[1:]:
+        if word == "}":
+            messages.pop()
+        else:
+            messages += _set_field(messages[-1], word, revision)
+        if not 0 < len(messages) <= MAX_DEPTH:
+            break
+    if len(messages) != 1:
+        raise ConfigError(f"the braces do not match, or are nested more than {MAX_DEPTH} deep")
+    return messages[0]
+
+
+def _set_field(message: Any, word: str, revision: int) -> list[Any]:
+    """Set the field that a word names. Return the sub-message that it opens, if any."""
+    name, _, text = word.removesuffix("{").partition("=")
+    specs = specs_of(message.__class__)
+    if (spec := specs.get(name)) is None:
+        raise ConfigError(
+            f"{type(message).__name__} has no field {name!r}; it has {', '.join(specs) or 'none'}"
+        )
+    if word.endswith("{") != (spec.kind is Kind.MESSAGE):
+        raise ConfigError(f"{word!r}: write a sub-message as NAME{{ ... }} and other fields as NAME=VALUE")
+    if spec.oneof and any(getattr(message, one.name) for one in specs.values() if one.oneof == spec.oneof):
+        raise ConfigError(f"{word!r}: only one field of {spec.oneof} may be set")
+    try:
+        value = _value(spec, text, revision)
+    except (KeyError, ValueError):
+        raise ConfigError(f"{text!r} is not a valid {name}") from None
+    if spec.repeated:
+        getattr(message, name).append(value)
+    else:
+        setattr(message, name, value)
+    return [value] if spec.kind is Kind.MESSAGE else []
+
+
+def _value(spec: FieldSpec, text: str, revision: int) -> Any:
+    of: Any = spec.of
+    match spec.kind:
+        case Kind.MESSAGE:
+            return of()
+        case Kind.BOOL:
+            return {"": True, "true": True, "false": False}[text]
+        case Kind.STRING:
+            return text
+        case Kind.BYTES:
+            text, _, size = text.partition("*")
+            return unquote_to_bytes(text).ljust(_within(int(size or 0), 0, MAX_PADDING_BYTES), b".")
+        case Kind.ENUM if not text.isdigit():
+            return int(of[text.upper()])
+    number = max(0, revision + int(text[1:] or 0)) if text.startswith("@") else int(text)
+    return _within(number, -(2**63) if spec.kind is Kind.INT64 else 0, 2**63 - 1)
+
+
+def _within(number: int, low: int, high: int) -> int:
+    if not low <= number <= high:
+        raise ValueError(number)
+    return number
+
+
+def simpler_requests(words: Words) -> Iterator[Words]:
+    """Yield a request without one of its fields, for each field; a sub-message goes as a whole."""
+    for start, word in enumerate(words):
+        if start and word != "}":
+            end, depth = start + 1, int(word.endswith("{"))
+            while depth and end < len(words):
+                depth += words[end].endswith("{") - (words[end] == "}")
+                end += 1
+            yield words[:start] + words[end:]
