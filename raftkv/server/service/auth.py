@@ -162,7 +162,8 @@ class AuthService:
         try:
             self._auth.check_root(current_principal())
         except PermissionDenied:
-            if request.role not in self._auth.users[current_principal().user].roles:
+            user = self._auth.users.get(current_principal().user)  # a certificate may name an unknown user
+            if user is None or request.role not in user.roles:
                 raise
         if request.role not in self._auth.roles:
             raise RoleNotFound
