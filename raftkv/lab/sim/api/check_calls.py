@@ -250,7 +250,8 @@ class CallCheck:
                 sorted(one.ID for one in observed.leases),
                 [sorted(state.leases) for state in local],
             )
-            if listed not in known:
+            always, ever = set(known[0]).intersection(*known), set(known[0]).union(*known)
+            if not always <= set(listed) <= ever or len(set(listed)) < len(listed):  # it is listed in slices
                 raise mismatch(call, f"the model has the leases {plain(known[0])}")
         else:
             self._check_ttl(call, observed, config)

@@ -19,6 +19,9 @@ LEASE, QUEUE = "model lease", "model lock"
 LATE_SECONDS = 2.0
 """Seconds by which a healthy leader may expire a lease later than its TTL plus an election timeout."""
 
+BACKLOG_SECONDS = 1.0
+"""A leader that expired a lease this recently may have a backlog, since expiries are rate-limited."""
+
 STUCK_SECONDS = 12.0
 """Age in seconds from which a lock request can no longer be waiting for its own proposal."""
 
@@ -56,6 +59,8 @@ def check_late_expiry(history: History, record: Record) -> None:
     configs = [call.config for call in record.calls if call.config is not None]
     blocked = [index for index, state in enumerate(history.states) if state.has_alarm(AlarmType.CORRUPT)]
     since = max(record.healthy_since, record.committed_by(blocked[-1] + 1) if blocked else 0.0)
+    if history.expiries and record.committed_by(history.expiries[-1].index) > record.now - BACKLOG_SECONDS:
+        return
     keepalives = [call for call in record.calls if isinstance(call.request, LeaseKeepAliveRequest)]
     for lease_id, lease in history.states[-1].leases.items() if configs else ():
         timeout = configs[0].request_timeout
