@@ -371,15 +371,30 @@ class WatchStream:
         self._checked_auth = state
         auth = self._node.machine.auth
         principal = Principal(self._user, auth.revision)
-        denied = {watch for watch in self._watches.values() if not _may_read(auth, principal, watch.bounds)}
+        denied = [watch for watch in self._watches.values() if not _may_read(auth, principal, watch.bounds)]
         for watch in denied:
             self._node.watches.remove(self._watches.pop(watch.id))
             self._unsynced.pop(watch, None)
-        queue = self._queue
-        self._queue = [item for item in queue if isinstance(item, WatchResponse) or item[0] not in denied]
+        self._withhold_unreadable(principal)
         for watch in denied:
             response = WatchResponse(watch_id=watch.id, canceled=True, cancel_reason=DENIED)
             self._respond(self._store.revision, response)
+
+    def _withhold_unreadable(self, principal: Principal) -> None:
+        """Drop the queued events that the user may not read, also those of watches that it has canceled.
+
+        Later progress notifications are dropped too, because they would claim that those events were sent.
+        """
+        queue, self._queue = self._queue, []
+        incomplete: set[int] = set()
+        for item in queue:
+            if isinstance(item, WatchResponse):
+                if item.created or item.canceled or item.watch_id not in incomplete:
+                    self._queue.append(item)
+            elif _may_read(self._node.machine.auth, principal, item[0].bounds):
+                self._queue.append(item)
+            else:
+                incomplete |= {item[0].id, NO_WATCH}
 
     def _take_queued(self) -> list[WatchReply]:
         queue, self._queue = self._queue, []

@@ -286,6 +286,21 @@ def test_watch_may_have_the_id_of_stream_wide_progress():
     assert result.passed, result.detail
 
 
+STALLED = "; ".join([USERS, "watch key=a watch_id=1 as=ann", "stall 2", *["put key=a as=root"] * 20])
+"""A watch of ann whose client has stopped reading, so that the member queues its replies."""
+
+
+def test_canceled_watch_gets_no_events_from_after_its_permission_was_revoked():
+    lines = f"{STALLED}; role-delete role=r as=root; put key=a as=root; put key=b as=root; cancel watch_id=1"
+    result = run_scenario(script(lines))
+    assert result.passed, result.detail
+
+
+def test_progress_does_not_cover_events_that_were_withheld():
+    result = run_scenario(script(f"{STALLED}; progress; role-delete role=r as=root"))
+    assert result.passed, result.detail
+
+
 def test_shrinking_removes_irrelevant_fields(monkeypatch):
     break_method(monkeypatch, *BUGS["nested txn has a header"][0])
     scenario = script("put key=b; txn success{ request_put{ key=a prev_kv } } success{ request_txn{ } }")
