@@ -11,36 +11,24 @@ must never return a wrong result.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
-from dataclasses import field
+from dataclasses import dataclass, field
 from math import ceil
+from random import Random
+
 from raftkv.errors import ConfigError
-from raftkv.lab.sim.api.generate import API_WORKLOADS
-from raftkv.lab.sim.api.generate import generate_operations
+from raftkv.lab.sim.api.generate import API_WORKLOADS, generate_operations
 from raftkv.lab.sim.limits import draw_limits
 from raftkv.lab.sim.network import Conditions
-from raftkv.lab.sim.scenario import DiskSpeed
-from raftkv.lab.sim.scenario import Heal
-from raftkv.lab.sim.scenario import OFF
-from raftkv.lab.sim.scenario import Operation
-from raftkv.lab.sim.scenario import SAFETY_END
-from raftkv.lab.sim.scenario import Scenario
+from raftkv.lab.sim.scenario import OFF, SAFETY_END, DiskSpeed, Heal, Operation, Scenario
 from raftkv.lab.sim.search.event_patterns import EVENT_KINDS
-from raftkv.lab.sim.search.faults import DISK_KINDS
-from raftkv.lab.sim.search.faults import WARM_UP_SECONDS
-from raftkv.lab.sim.search.faults import generate_faults
+from raftkv.lab.sim.search.faults import DISK_KINDS, WARM_UP_SECONDS, generate_faults
 from raftkv.lab.sim.search.io_patterns import storage_limits
 from raftkv.lab.sim.search.long_faults import with_long_fault
 from raftkv.lab.sim.search.operator_faults import with_operator_requests
-from raftkv.lab.workloads import NAMES
-from raftkv.lab.workloads import make
-from raftkv.lab.workloads.kv import KvWorkload
-from raftkv.lab.workloads.kv import SIZES
-from raftkv.lab.workloads.kv import STYLES
-from raftkv.lab.workloads.kv import key_names
+from raftkv.lab.workloads import NAMES, make
+from raftkv.lab.workloads.kv import SIZES, STYLES, KvWorkload, key_names
 from raftkv.lab.workloads.lock import UNFENCED
 from raftkv.lab.workloads.mixed import MixedWorkload
-from random import Random
 
 OTHERS = (OFF, OFF, "cut", "deaf", "mute")
 """Weighted choices for the fate of members that are not healed."""
