@@ -84,6 +84,8 @@ class SimNetwork:
         """Called when an RPC or a chunk request is sent, with its kind."""
         self.on_attach: list[Callable[[int], None]] = []
         self.held = HeldMessages()
+        self.stalled_until = 0.0
+        """The time until which a call may be waiting for a held request or reply."""
         self._late_requests: list[asyncio.Task[None]] = []  # the loop keeps only weak references
         self._loop = loop
         self._random = random
@@ -293,6 +295,7 @@ class SimNetwork:
         self, link: Link, kind: str, deliver: Callable[[], None], reply: "asyncio.Future[T]"
     ) -> T:
         self.counts["held"] += 1
+        self.stalled_until = self._loop.now + STALL_SECONDS
         self.held.keep(link, kind, 0, deliver)
         try:
             async with asyncio.timeout(STALL_SECONDS):

@@ -5,6 +5,7 @@ from typing import get_args
 import pytest
 
 from raftkv.errors import PeerUnavailable
+from raftkv.lab.sim.coverage import MARKS
 from raftkv.lab.sim.held_messages import KEPT_AT_EACH_END, MESSAGE_KINDS
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import FORMAT, parse_scenario
@@ -150,3 +151,23 @@ def test_old_message_exposes_a_bug(monkeypatch, script, bug):
     bug(monkeypatch)
     assert not run(script).passed
     assert run("".join(line for line in script.splitlines(keepends=True) if "release" not in line)).passed
+
+
+def test_marks_show_how_old_the_released_messages_were():
+    script = """\
+option tail-entries 1
+at 2 transfer n1
+at 2.5 duplicate *>*
+at 2.6 c1 via n1 put k1 v1
+at 3 transfer n2
+at 3.5 restart n3 kill for 0.1
+at 4 transfer n1
+at 4.5 snapshot n3
+at 5 release n1>n3
+at 5.5 remove n2
+at 6 release *>n1
+heal at 7 with n1 n3
+"""
+    result = run_scenario(parse_scenario(f"{FORMAT}\n{script}"))
+    assert result.passed, result.detail
+    assert {mark for mark in MARKS if mark.startswith("old ")} <= result.coverage.keys()
