@@ -191,7 +191,7 @@ at 2 transfer n1
 at 2.5 hold n1>* append for 0.5
 at 2.9 restart n1 kill for 2
 at 2.9 when elected after 150ms snapshot it
-at 3 when installed isolate it both for 1
+at 3 when installed isolate it in for 1
 at 3 when installed after 900ms snapshot leader
 at 5.2 c10 via n2 put k2 v1
 at 5.3 c10 via n2 put k2 v2

@@ -188,7 +188,7 @@ def _repeated_leaders(random: Random, nodes: int) -> Iterator[Fault]:
             yield _when(at, "reelected", *_reaction(random, "reelected"), within=3.0, after=_soon(random))
 
 
-def _snapshot_installs(random: Random, _nodes: int) -> Iterator[Fault]:
+def _snapshot_installs(random: Random, nodes: int) -> Iterator[Fault]:
     """Compact the leader's log while a follower or the previous leader is away, and disturb the install."""
     for at in _episodes(random, 1.5, 2.0, 3.0):
         if (which := random.random()) < 0.35:  # the leader collects entries, so its log is longer
@@ -203,7 +203,13 @@ def _snapshot_installs(random: Random, _nodes: int) -> Iterator[Fault]:
             yield _when(at, "appending", "snapshot leader", within=1.0, after=away - 0.1)
         else:
             away = random.uniform(0.5, 1.2)
-            yield _fault(at, "isolate follower both", away)
+            lags, *others = random.sample(range(1, nodes + 1), nodes)
+            yield _fault(at, f"transfer n{others[0] if others else lags}")
+            yield _fault(at + 0.1, f"isolate n{lags} both", away - 0.1)
+            for turn, other in enumerate(
+                others[:2][::-1], 1
+            ):  # each leader appends, even if no client writes
+                yield _fault(at + 0.15 * turn, f"transfer n{other}")
             yield _fault(at + away - 0.1, "snapshot leader")
         yield from _disturbed_install(random, at + away - 0.1)
 
@@ -212,8 +218,9 @@ def _disturbed_install(random: Random, at: float) -> Iterator[Fault]:
     """Usually disturb the next installation of a snapshot."""
     again = random.uniform(0.4, 1.0)
     match random.randrange(5):
-        case 0 | 1:  # a second snapshot right after the first
-            yield _when(at, "installed", "isolate it both", again, within=2.0)
+        case 0 | 1:  # a second snapshot; the first must be acknowledged, or the leader retains its log
+            yield _when(at, "installed", "isolate it in", again, within=2.0)
+            yield _when(at, "installed", "transfer follower", within=2.0, after=again / 3)
             yield _when(at, "installed", "snapshot leader", within=2.0, after=again - 0.1)
         case 2:  # the snapshot is out of date, or from a former leader, before it has arrived
             meanwhile = random.choice(("snapshot peer", "transfer follower"))
