@@ -187,6 +187,7 @@ def test_triggers_reach_two_installs_in_a_row_onto_a_longer_log():
     writes = "".join(f"at 2.6 c{number} via n1 put k1 v{number}\n" for number in range(1, 9))
     story = """\
 option tail-entries 1
+option installing-tail-bytes 1
 at 2 transfer n1
 at 2.5 hold n1>* append for 0.5
 at 2.9 restart n1 kill for 2

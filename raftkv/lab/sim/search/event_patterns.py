@@ -44,6 +44,11 @@ _MISLEADING = (
 """Kinds of message, an event after which an old one could do harm, and the links on which to release it."""
 
 
+def short_retention(random: Random) -> dict[str, str]:
+    """Return the options for ``SNAPSHOT_INSTALLS``. Half of the time, an install retains no log either."""
+    return {"tail-entries": "1"} | ({"installing-tail-bytes": "1"} if random.random() < 0.5 else {})
+
+
 def _fault(at: float, line: str, seconds: float = 0.0) -> Fault:
     kind, *words = line.split()
     return Fault(round(at, 3), kind, tuple(words), round(seconds, 3))
@@ -218,7 +223,7 @@ def _disturbed_install(random: Random, at: float) -> Iterator[Fault]:
     """Usually disturb the next installation of a snapshot."""
     again = random.uniform(0.4, 1.0)
     match random.randrange(5):
-        case 0 | 1:  # a second snapshot; the first must be acknowledged, or the leader retains its log
+        case 0 | 1:  # a second snapshot right after the first, which is still acknowledged
             yield _when(at, "installed", "isolate it in", again, within=2.0)
             yield _when(at, "installed", "transfer follower", within=2.0, after=again / 3)
             yield _when(at, "installed", "snapshot leader", within=2.0, after=again - 0.1)

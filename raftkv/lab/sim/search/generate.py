@@ -20,7 +20,7 @@ from raftkv.lab.sim.api.generate import API_WORKLOADS, generate_operations
 from raftkv.lab.sim.limits import draw_limits
 from raftkv.lab.sim.network import Conditions
 from raftkv.lab.sim.scenario import OFF, SAFETY_END, DiskSpeed, Heal, Operation, Scenario
-from raftkv.lab.sim.search.event_patterns import EVENT_KINDS, SNAPSHOT_INSTALLS
+from raftkv.lab.sim.search.event_patterns import EVENT_KINDS, SNAPSHOT_INSTALLS, short_retention
 from raftkv.lab.sim.search.faults import DISK_KINDS, WARM_UP_SECONDS, generate_faults
 from raftkv.lab.sim.search.io_patterns import storage_limits
 from raftkv.lab.sim.search.long_faults import with_long_fault
@@ -152,7 +152,7 @@ def generate_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:
         "election-timeout": str(timeout),
     }
     if SNAPSHOT_INSTALLS in kinds:
-        options["tail-entries"] = "1"
+        options |= short_retention(Random(f"{seed}:retention"))
     sizes = Random(f"{seed}:sizes")
     drawn = {name: sizes.choice(choices) for name, choices in profile.sizes.items()}
     options |= {name: value for name, value in drawn.items() if value}
