@@ -187,14 +187,13 @@ def test_triggers_reach_two_installs_in_a_row_onto_a_longer_log():
     writes = "".join(f"at 2.6 c{number} via n1 put k1 v{number}\n" for number in range(1, 9))
     story = """\
 option tail-entries 1
-option installing-tail-bytes 1
 at 2 transfer n1
 at 2.5 hold n1>* append for 0.5
 at 2.9 restart n1 kill for 2
 at 2.9 when elected after 150ms snapshot it
 at 3 when installed isolate it in for 1
 at 3 when installed after 900ms snapshot leader
-at 5.2 c10 via n2 put k2 v1
+at 5.2 transfer n3
 at 5.3 c10 via n2 put k2 v2
 heal at 9 with n1 n2 n3
 """

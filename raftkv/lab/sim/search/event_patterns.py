@@ -45,7 +45,7 @@ _MISLEADING = (
 
 
 def short_retention(random: Random) -> dict[str, str]:
-    """Return the options for ``SNAPSHOT_INSTALLS``. Half of the time, an install retains no log either."""
+    """Return the options for ``SNAPSHOT_INSTALLS``. Half of the time, less is retained for an install too."""
     return {"tail-entries": "1"} | ({"installing-tail-bytes": "1"} if random.random() < 0.5 else {})
 
 
@@ -82,7 +82,7 @@ def _new_election(random: Random, at: float) -> Fault:
     """Return a fault that causes an election without the wait for a timeout."""
     if random.random() < 0.5:
         return _fault(at, "transfer follower")
-    return _fault(at, f"restart leader {random.choice(_CRASHES)}", random.uniform(0.05, 0.4))
+    return _fault(at, f"restart leader {random.choice(_CRASHES)}", random.uniform(0.01, 0.15))
 
 
 def _reaction(random: Random, event: str) -> tuple[str, float]:
@@ -169,21 +169,21 @@ def _late_replies(random: Random, nodes: int) -> Iterator[Fault]:
 
 def _divergent_logs(random: Random, _nodes: int) -> Iterator[Fault]:
     """Let leaders append entries that reach few or no followers, and replace those leaders quickly."""
-    for at in _episodes(random, 1.0, 1.5, 3.0):
-        times, lasts = random.choice((1, 1, 2, 3)), random.uniform(0.03, 0.25)
+    for at in _episodes(random, 1.0, 1.5, 2.0):
+        times, lasts = random.choice((1, 1, 1, 2, 3)), random.uniform(0.05, 0.25)
         yield _new_election(random, at)
         if random.random() < 0.2:
             yield _when(at, "elected", "isolate it both", random.uniform(1, 2), within=2.0, times=times)
             continue
         # The followers still get heartbeats, so they notice the crash of their leader immediately.
-        hold = random.choice(("it>* append", "it>* append", "it>follower append", "*>it append-reply"))
+        hold = random.choices(("it>* append", "it>follower append", "*>it append-reply"), (6, 1, 1))[0]
         yield _when(at, "campaigning", f"hold {hold}", lasts + 0.1, within=2.0, times=times)
-        crash, down = f"restart it {random.choice(('all', 'kill', 'prefix'))}", random.uniform(0.1, 0.6)
+        crash, down = f"restart it {random.choice(('all', 'kill', 'prefix'))}", random.uniform(0.3, 0.7)
         yield _when(at, "elected", crash, down, within=2.0, times=times, after=lasts)
 
 
 def _repeated_leaders(random: Random, nodes: int) -> Iterator[Fault]:
-    """Pass the leadership back and forth, so that members lead again with state left from the last time."""
+    """Pass the leadership back and forth, so that members lead again with state left from an earlier term."""
     for at in _episodes(random, 3.0, 6.0):
         pair = random.sample(range(1, nodes + 1), min(2, nodes))
         gap = random.choice((0.03, 0.1, 0.3))
@@ -280,9 +280,9 @@ EVENT_KINDS = {
     "interrupted steps": 0.3,
     "old messages": 0.5,
     "late replies": 0.2,
-    "divergent logs": 0.35,
+    "divergent logs": 0.45,
     "repeated leaders": 0.25,
-    SNAPSHOT_INSTALLS: 0.4,
-    "interrupted changes": 0.25,
+    SNAPSHOT_INSTALLS: 0.5,
+    "interrupted changes": 0.3,
 }
 """The probability that a seed of the default profile uses each pattern."""

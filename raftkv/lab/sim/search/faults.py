@@ -24,10 +24,10 @@ BLACKOUT_SECONDS = 0.3
 DISK_KINDS = {"wipe": 0.15, "rollback": 0.3, "hung disk": 0.25}
 """Faults that happen at most a few times per run, and so are generated separately."""
 
-FOCUS_WEIGHTS = (15, 35, 50)
-"""Percent of seeds: without event patterns, with them and only ``FOCUSED_KINDS`` other kinds, with all."""
+FOCUS_WEIGHTS = (15, 20, 30, 35)
+"""Percent of seeds without event patterns, with only those, with a few other kinds too, and with all."""
 
-FOCUSED_KINDS = 2
+FEW_KINDS = 3
 
 Pattern = Callable[[Random, int], Iterable[Fault]]
 """Generates all faults of one kind for a run, given its own random stream and the number of members."""
@@ -65,8 +65,8 @@ def _focused(random: Random, kinds: list[str]) -> list[str]:
     others = [kind for kind in kinds if kind not in EVENT_PATTERNS]
     if not aimed or not others:
         return kinds
-    few = random.sample(others, min(len(others), FOCUSED_KINDS))
-    return random.choices((others, aimed + few, kinds), FOCUS_WEIGHTS)[0]
+    few = random.sample(others, min(len(others), FEW_KINDS))
+    return random.choices((others, aimed, aimed + few, kinds), FOCUS_WEIGHTS)[0]
 
 
 def _generate_disk_faults(random: Random, odds: Mapping[str, float], nodes: int) -> Iterator[Fault]:
