@@ -80,6 +80,7 @@ class Health:
         world, now = self._world, self._world.loop.now
         before, self._ongoing = self._ongoing, set()
         network = world.network
+        self._network = max(self._network, network.stalled_until)
         if network.conditions.longest > MAX_DELAY_TIMEOUTS * self.timeout:
             self._ongoing.add(network)
             self._network = max(self._network, now + network.conditions.longest)

@@ -25,7 +25,7 @@ DISK_KINDS = {"wipe": 0.15, "rollback": 0.3, "hung disk": 0.25}
 """Faults that happen at most a few times per run, and so are generated separately."""
 
 FOCUS_WEIGHTS = (15, 20, 30, 35)
-"""Percent of seeds without event patterns, with only those, with a few other kinds too, and with all."""
+"""Percent of seeds that drop the event patterns, the timed kinds, all but a few timed kinds, or nothing."""
 
 FEW_KINDS = 3
 
@@ -62,11 +62,13 @@ def generate_faults(
 def _focused(random: Random, kinds: list[str]) -> list[str]:
     """Thin out the kinds in some seeds: an episode reaches its state more often if little else goes wrong."""
     aimed = [kind for kind in kinds if kind in EVENT_PATTERNS]
-    others = [kind for kind in kinds if kind not in EVENT_PATTERNS]
-    if not aimed or not others:
+    timed = [kind for kind in kinds if kind not in PATTERNS]
+    if not aimed or not timed:
         return kinds
-    few = random.sample(others, min(len(others), FEW_KINDS))
-    return random.choices((others, aimed, aimed + few, kinds), FOCUS_WEIGHTS)[0]
+    dropped = random.choices((aimed, timed, random.sample(timed, len(timed))[FEW_KINDS:], []), FOCUS_WEIGHTS)[
+        0
+    ]
+    return [kind for kind in kinds if kind not in dropped]
 
 
 def _generate_disk_faults(random: Random, odds: Mapping[str, float], nodes: int) -> Iterator[Fault]:
