@@ -346,25 +346,36 @@ def _wrong_answer(trace: FailureTrace, result: Result) -> Cause:
     if (stale := _stale_read(trace.calls)) is not None:
         return stale
     lines, members = [], _members_in(result.detail)
-    for operation in trace.operations:
-        if result.failed_at in (operation.ended, operation.begun if operation.outcome != "ok" else None):
-            words = " ".join(operation.words)[:MAX_VALUE_CHARS]
-            lines.append(f"{operation.client} ran '{words}' at {operation.via} from {operation.begun:.3f} s")
-            calls = [
-                one
-                for one in trace.calls
-                if one.member == operation.via
-                and one.ended is not None
-                and operation.begun < one.begun <= one.ended < (operation.ended or 0)
-            ]
-            lines += _describe_call(max(calls, key=lambda one: (one.ended, -one.begun))) if calls else []
-            members.insert(0, operation.via)
-            break
+    named = set(re.findall(r"[\w.]*\w", re.sub(r"process (\d+)", r"c\1", result.detail)))
+    candidates = [one for one in trace.operations if result.failed_at in (one.ended, one.begun)]
+    if candidates:  # clients often act at the same instant
+        operation = max(
+            candidates, key=lambda one: (len(named & {one.client, *one.words}), one.ended == result.failed_at)
+        )
+        words = " ".join(operation.words)[:MAX_VALUE_CHARS]
+        lines.append(f"{operation.client} ran '{words}' at {operation.via} from {operation.begun:.3f} s")
+        calls = [
+            one
+            for one in trace.calls
+            if one.member == operation.via
+            and one.ended is not None
+            and operation.begun < one.begun <= one.ended < (operation.ended or 0)
+        ]
+        if calls:
+            call = max(calls, key=lambda one: (one.ended, _words_in(one, operation.words), -one.begun))
+            lines += _describe_call(call)
+        members.insert(0, operation.via)
     lines.append(
         "every sampled state of every member equals a replay of the log, so replication and recovery worked: "
         "look at the code that executes, answers or stores this"
     )
     return Cause(result.failed_at, lines, members)
+
+
+def _words_in(call: Call, words: Sequence[str]) -> int:
+    """Return how many of an operation's keys and values occur in a request."""
+    text = plain(call.message)
+    return sum(word.partition("*")[0] in text for word in words[1:])
 
 
 def _revision_of(call: Call) -> int:
