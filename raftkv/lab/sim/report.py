@@ -49,6 +49,7 @@ NOTES_PER_TOPIC = {"election": 2, "configuration": 2, "heal": 1}
 _MEMBER = re.compile(r"\bn[1-9][0-9]*\b")
 _NUMBERED_MEMBER = re.compile(r"\b[Mm]ember ([1-9][0-9]*)\b")
 _INDEX = re.compile(r"\b(?:entry|(?<!applied )index) ([1-9][0-9]*)\b")
+_REVISION = re.compile(r"\brevision ([1-9][0-9]*)\b")
 _PACKAGE = Path(raftkv.__file__).parent
 
 
@@ -365,6 +366,10 @@ def _wrong_answer(trace: FailureTrace, result: Result) -> Cause:
             call = max(calls, key=lambda one: (one.ended, _words_in(one, operation.words), -one.begun))
             lines += _describe_call(call)
         members.insert(0, operation.via)
+    if revision := _REVISION.search(result.detail):
+        with limits.applied(trace.world.scenario.options):
+            made = list(_effective_entries(trace))[max(int(revision[1]) - 2, 0) : int(revision[1]) - 1]
+        lines += [f"revision {revision[1]} was made by {_describe_entry(entry)}" for entry in made]
     lines.append(
         "every sampled state of every member equals a replay of the log, so replication and recovery worked: "
         "look at the code that executes, answers or stores this"

@@ -110,6 +110,8 @@ DEFAULT_KINDS = {
     "snapshot": 0.4,
     "lag": 0.3,
     **EVENT_KINDS,
+    "long fault": 0.15,
+    "operator": 0.25,
     **DISK_KINDS,
 }
 
@@ -175,9 +177,11 @@ def generate_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:
         beyond_repair=bool(profile.damage),
         partitions=partitions,
     )
-    if not profile.kinds or profile.damage:
-        return scenario
-    return with_operator_requests(with_long_fault(scenario))
+    if "long fault" in kinds and not profile.damage:
+        scenario = with_long_fault(scenario)
+    if "operator" in kinds and not profile.damage:
+        scenario = with_operator_requests(scenario)
+    return scenario
 
 
 def _generate_network(random: Random) -> Conditions:

@@ -11,19 +11,16 @@ from random import Random
 from raftkv.lab.sim.leader_churn import links_between
 from raftkv.lab.sim.scenario import DEFAULT_WORKLOAD, SAFETY_END, Fault, Operation, Scenario
 
-SHARE = 0.15
-"""The fraction of seeds whose faults are replaced with one long fault."""
-
 NO_WRITES_SHARE = 0.35
-"""The fraction of those seeds in which no client writes from just before the fault on."""
+"""The fraction of these scenarios in which no client writes from just before the fault on."""
 
 DIRECTIONS = ("both", "both", "in", "out")
 
 
 def with_long_fault(scenario: Scenario) -> Scenario:
-    """Return the scenario unchanged or, for some seeds, with one long fault and no message loss."""
+    """Replace the faults with one long fault, and end message loss. A minority needs three members."""
     random = Random(f"{scenario.seed}:long fault")
-    if random.random() >= SHARE or scenario.nodes < 3:
+    if scenario.nodes < 3:
         return scenario
     end = scenario.heal.at if scenario.heal is not None else SAFETY_END
     at = round(random.uniform(0.1, 0.2) * end, 3)

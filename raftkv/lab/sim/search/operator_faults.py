@@ -6,9 +6,6 @@ from random import Random
 
 from raftkv.lab.sim.scenario import SAFETY_END, Fault, Scenario
 
-SHARE = 0.25
-"""The fraction of seeds that have operator requests."""
-
 FIRST_SECONDS = 5.5
 """The earliest time of most requests. Until five seconds have passed, no peer counts as active."""
 
@@ -19,10 +16,10 @@ Words = tuple[str, ...]
 
 
 def with_operator_requests(scenario: Scenario) -> Scenario:
-    """Return the scenario unchanged or, for some seeds, with operator requests added."""
+    """Add operator requests to a scenario, unless it is too short."""
     random = Random(f"{scenario.seed}:operator")
     last = (scenario.heal.at if scenario.heal is not None else SAFETY_END) - LAST_SECONDS
-    if random.random() >= SHARE or last <= FIRST_SECONDS:
+    if last <= FIRST_SECONDS:
         return scenario
     during = [fault.at for fault in scenario.faults if FIRST_SECONDS <= fault.at < last - 1]
     faults = list(scenario.faults)
