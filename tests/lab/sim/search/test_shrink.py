@@ -82,7 +82,8 @@ def test_requests_share_one_key_and_get_short_values() -> None:
 
 
 def test_a_time_keeps_the_digits_it_needs() -> None:
-    shrunk = shrink(large(), failing(lambda one: any(7.1 < fault.at < 7.2 for fault in one.faults)))
+    scenario = Scenario(faults=(NEEDED_FAULT,))
+    shrunk = shrink(scenario, failing(lambda one: any(7.1 < fault.at < 7.2 for fault in one.faults)))
     [at] = times_of(shrunk.scenario)
     assert 7.1 < at < 7.2 and round(at, 2) == at
 
