@@ -1,8 +1,8 @@
 """HPACK decoding of request headers (RFC 7541), with caches for repeated headers.
 
-A client without deadlines repeats its header blocks byte for byte. With a deadline, each call has another
-``grpc-timeout``, which grpc-go also adds to the dynamic table. Such a block must be decoded, but its other
-fields still lead to the same call.
+A client without deadlines repeats its header blocks byte for byte. With a deadline, ``grpc-timeout`` varies,
+and grpc-go adds each new value to the dynamic table. Such a block must be decoded, but its other fields still
+lead to the same call.
 """
 
 import re
