@@ -9,7 +9,8 @@ choices that the contract leaves open, so they are not applied to a class that o
 # ruff: noqa: SLF001
 
 from collections.abc import Callable, Iterable
-from typing import Any, NamedTuple
+from dataclasses import dataclass
+from typing import Any
 
 from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.invariants.rules import Rule, RuleViolated, Violation
@@ -86,12 +87,13 @@ def audit(core: Consensus, clock: Clock | None = None) -> None:
     if not isinstance(core, Raft):
         return
     classes = type(core).__mro__
-    added = {name for one in classes[: classes.index(Raft)] for name in vars(one)}
+    added = [name for one in classes[: classes.index(Raft)] for name in vars(one)]
     if not any(name == "__init__" or (hasattr(Raft, name) and not name.startswith("__")) for name in added):
         CoreAudit(core, clock)
 
 
-class _Before(NamedTuple):
+@dataclass(slots=True)
+class _Before:
     """The part of a core's state that is compared after every step."""
 
     term: int
