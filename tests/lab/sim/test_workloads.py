@@ -122,6 +122,8 @@ def test_lost_watch_event_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
         return changes.revision % 5 == 0 or take(self, watch, changes)
 
     monkeypatch.setattr(WatchStream, "take", forgetful)
+    assert is_caught("watch", "watch events", "watch progress")
+    monkeypatch.setattr("raftkv.lab.sim.run.StepChecks", lambda world: None)
     assert is_caught("watch", "reliable", "resumable", "converged", "bookmarkable")
     assert is_caught("mixed")
 
