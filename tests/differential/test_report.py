@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.differential import normalise
+from tests.differential import normalise, reference
 from tests.differential.report import differences
 from tests.differential.steps import Call, case
 from tests.differential.systems import Seen
@@ -51,7 +51,8 @@ def test_saved_id_is_replaced_only_as_a_whole_token() -> None:
     )
 
 
-def test_framing_headers_are_compared_only_for_short_bodies() -> None:
+def test_framing_headers_are_compared_only_for_short_bodies(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(reference, "ignored_headers", tuple)  # as with the packaged etcd
     assert normalise.headers([("Content-Length", "3"), ("Date", "x"), ("B", "1")], 3) == (
         "B: 1",
         "Content-Length: of the body",
