@@ -110,11 +110,13 @@ def accept_old(kind):
     return install
 
 
-def reuse_read_contexts(monkeypatch):
-    honest = ReadBarrier.__init__
-    monkeypatch.setattr(
-        ReadBarrier, "__init__", lambda self, loop, boot, *rest, started: honest(self, loop, 0, *rest)
-    )
+def ignore_read_contexts(monkeypatch):
+    honest = ReadBarrier.set_read_index
+
+    def set_read_index(self, state, applied_index):
+        honest(self, state._replace(context=self._context), applied_index)
+
+    monkeypatch.setattr(ReadBarrier, "set_read_index", set_read_index)
 
 
 OLD_VOTE = """\
@@ -140,7 +142,7 @@ at 3.5 c3 via n2 get k1
 
 @pytest.mark.parametrize(
     ("script", "bug"),
-    [(OLD_VOTE, accept_old(RequestVoteReply)), (OLD_READ_INDEX, reuse_read_contexts)],
+    [(OLD_VOTE, accept_old(RequestVoteReply)), (OLD_READ_INDEX, ignore_read_contexts)],
     ids=["vote of an earlier term", "read index from before a restart"],
 )
 def test_old_message_exposes_a_bug(monkeypatch, script, bug):

@@ -195,19 +195,19 @@ def _repeated_leaders(random: Random, nodes: int) -> Iterator[Fault]:
 
 def _snapshot_installs(random: Random, nodes: int) -> Iterator[Fault]:
     """Compact the leader's log while a follower or the previous leader is away, and disturb the install."""
-    for at in _episodes(random, 1.5, 2.0, 3.0):
-        if (which := random.random()) < 0.35:  # the leader collects entries, so its log is longer
+    for at in _episodes(random, 1.0, 1.3, 2.0):
+        if (which := random.random()) < 0.25:  # the leader collects entries, so its log is longer
             away = random.uniform(0.5, 1.2)
             yield _fault(at, "hold leader>* append", away + 0.1)
             yield _fault(at + away, f"restart leader {random.choice(('all', 'kill'))}", 0.8)
             yield _when(at + away, "campaigning", "hold *>it proposal", 0.3, within=1.0)
             yield _when(at + away, "elected", "snapshot it", within=1.0, after=0.15)
-        elif which < 0.55:  # the isolated leader keeps appending, so its log conflicts
+        elif which < 0.35:  # the isolated leader keeps appending, so its log conflicts
             away = random.uniform(1.5, 3.0)
             yield _when(at, "appending", "isolate it both", away, within=1.0)
             yield _when(at, "appending", "snapshot leader", within=1.0, after=away - 0.1)
         else:
-            away = random.uniform(0.5, 1.2)
+            away = random.uniform(0.5, 0.8)
             lags, *others = random.sample(range(1, nodes + 1), nodes)
             yield _fault(at, f"transfer n{others[0] if others else lags}")
             yield _fault(at + 0.1, f"isolate n{lags} both", away - 0.1)
