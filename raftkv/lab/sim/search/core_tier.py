@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from functools import partial
+from itertools import groupby
 from random import Random
 
 from raftkv.lab.ddmin import ddmin
@@ -135,6 +136,15 @@ def shrink_schedule(
                 (best.commands[0].replace(feature, ""), *best.commands[1:])
             ):
                 ddmin(best.commands, attempt, keep=1)
+        attempt(_with_merged_passes(best.commands))
         best.complete = True
     best.seconds = time.perf_counter() - begun
     return best
+
+
+def _with_merged_passes(commands: Sequence[str]) -> tuple[str, ...]:
+    """Replace each run of ``pass`` commands with a single one."""
+    merged: list[str] = []
+    for is_pass, run in groupby(commands, lambda command: command.startswith("pass ")):
+        merged += [f"pass {sum(int(command.split()[1]) for command in run)}"] if is_pass else run
+    return tuple(merged)
