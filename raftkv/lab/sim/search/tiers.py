@@ -36,11 +36,14 @@ CYCLE = (_L, _C, _L, _L, _C, _L, _H, _L, _C, _L, _L, _C)
 DEFAULT_SEED_COUNT = 8 * len(CYCLE)
 """The number of seeds in the default campaign, which take about 60 CPU seconds."""
 
-ROTATION = (KvWorkload.name, "lease-reads", *OTHER_WORKLOADS)
-"""The profiles that the light and the heavy tier each run in turn: every workload, and lease reads."""
+ROTATION = (KvWorkload.name, "lease-reads", *OTHER_WORKLOADS, "beyond")
+"""The profiles that the light and the heavy tier each run in turn: every workload, lease reads, corruption."""
 
-SIZES = {Tier.LIGHT: (3, 5, 3), Tier.HEAVY: (3, 3, 5)}
+SIZES = {Tier.LIGHT: (3, 5, 3, 1, 3, 5, 3, 2, 3, 5, 4), Tier.HEAVY: (3, 3, 5)}
 """The cluster sizes with which each profile runs in turn."""
+
+LINK_FAULTS = ("partition", "leader cut", "coups", "lag", "weather")
+"""The fault kinds that a single member is spared, because it has no links."""
 
 USUAL_SIZE = 3
 """The cluster size of a campaign with a single profile."""
@@ -79,8 +82,12 @@ def plan_of(seed: int, campaign: str = DEFAULT, nodes: int = 0) -> Plan:
     tier, turn = _tier_and_turn(seed) if campaign == DEFAULT else (Tier(campaign), seed)
     lap, position = divmod(turn, len(ROTATION))
     profile, sizes = PROFILES[ROTATION[position]], SIZES.get(tier, (USUAL_SIZE,))
-    size = sizes[(lap + position) % len(sizes)]
-    return Plan(tier, profile if tier is Tier.HEAVY else lightened(profile), nodes or size)
+    size = nodes or sizes[(lap + position) % len(sizes)]
+    if size == 1:
+        profile = replace(
+            profile, kinds={kind: odds for kind, odds in profile.kinds.items() if kind not in LINK_FAULTS}
+        )
+    return Plan(tier, profile if tier is Tier.HEAVY else lightened(profile), size)
 
 
 def _tier_and_turn(seed: int) -> tuple[Tier, int]:

@@ -17,7 +17,7 @@ def test_default_campaign_has_every_tier_and_runs_every_workload_several_times()
     plans = [plan_of(seed) for seed in range(DEFAULT_SEED_COUNT)]
     assert {plan.tier for plan in plans} == set(Tier)
     light = Counter(plan.profile.name for plan in plans if plan.tier is Tier.LIGHT)
-    assert light.keys() == {*NAMES, "lease-reads"} - {UNFENCED}
+    assert light.keys() == {*NAMES, "lease-reads", "beyond"} - {UNFENCED}
     assert min(light.values()) >= 3 and max(light.values()) - min(light.values()) <= 1
     assert all({3, 5} <= {plan.nodes for plan in plans if plan.tier is tier} for tier in WHOLE_NODE)
 
@@ -31,7 +31,14 @@ def test_every_workload_meets_every_size(tier):
 
 def test_nodes_fixes_the_size_and_nothing_else():
     for seed in range(2 * len(CYCLE)):
-        assert plan_of(seed, nodes=5) == plan_of(seed)._replace(nodes=5)
+        fixed, free = plan_of(seed, nodes=5), plan_of(seed)
+        assert (fixed.tier, fixed.profile.name, fixed.nodes) == (free.tier, free.profile.name, 5)
+
+
+@pytest.mark.parametrize("nodes", [1, 2, 4])
+def test_scenarios_can_be_generated_for_the_unusual_sizes(nodes, long):
+    for seed in range(1000 if long else 40):
+        assert Job("light", nodes).scenario(seed).nodes == nodes
 
 
 @pytest.mark.parametrize("tier", Tier)
