@@ -30,10 +30,10 @@ CAMPAIGNS = (DEFAULT, *(tier.value for tier in Tier))
 """The values of ``--profile`` for which the seed selects the workload and the cluster size."""
 
 _C, _L, _H = Tier
-CYCLE = (_L, _C, _L, _L, _C, _L, _H, _L, _C, _L, _L, _C)
-"""The tiers of consecutive seeds. Light runs get about half of the CPU time, the others a quarter each."""
+CYCLE = (_L, _C, _L, _L, _C, _H, _L, _C, _L, _L, _C, _H)
+"""The tiers of consecutive seeds. Core, light and heavy get about 20, 50 and 30 % of the CPU time."""
 
-DEFAULT_SEED_COUNT = 8 * len(CYCLE)
+DEFAULT_SEED_COUNT = 6 * len(CYCLE)
 """The number of seeds in the default campaign, which take about 60 CPU seconds."""
 
 ROTATION = (KvWorkload.name, "lease-reads", *OTHER_WORKLOADS, "beyond")

@@ -104,7 +104,7 @@ def test_commands_that_would_break_a_lease_are_skipped():
 def test_printed_commands_replay_draw_and_shrink_a_failure(capsys, tmp_path, monkeypatch):
     assert main(["sim", "run", "--profile", "core", "--seeds", "0..9", "--core", BROKEN]) == 1
     output = capsys.readouterr().out
-    failure = re.match(r"seed (\d) failed: (.*), at step \d+ of a core-only schedule\n", output)
+    failure = re.match(r"seed (\d) failed: .*\n  check: (.*), at step \d+ of a core-only schedule\n", output)
     assert failure and re.search(r"^tiers       core \d seeds in \d", output, re.M)
     replay, shrink = map(shlex.split, re.findall(r"^  \w+ it: raftkv (.*)$", output, re.M))
     monkeypatch.chdir(tmp_path)
