@@ -8,7 +8,7 @@ Most come from the catalogue against which raftkv's simulator is measured (``raf
 from collections.abc import Callable
 
 from raftkv.lab.mutants import elections, holdout, reads, replication
-from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
+from raftkv.lab.mutants.mutant import Mutant, Patch
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import AppendEntries, HeartbeatReply
 from raftkv.raft.types import NO_NODE
@@ -137,7 +137,7 @@ def _known(*names: str) -> tuple[Mutant, ...]:
 
 
 def _bug(name: str, text: str, apply: Callable[[Patch], None]) -> Mutant:
-    return Mutant(name, text, apply, Difficulty.EASY)
+    return Mutant(name, text, apply)
 
 
 BUGS: dict[str, tuple[Mutant, ...]] = {

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from raftkv.classroom.exercises.ex13_tester.scenarios import ScenarioStage
 from raftkv.lab.mutants import holdout
-from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
+from raftkv.lab.mutants.mutant import Mutant, Patch
 from raftkv.raft import core
 from raftkv.raft.core import Raft
 from raftkv.raft.figure2 import Figure2
@@ -118,7 +118,7 @@ def term_not_read(patch: Patch) -> None:
 
 
 def _bug(name: str, text: str, apply: Callable[[Patch], None]) -> Mutant:
-    return Mutant(name, text, apply, Difficulty.EASY)
+    return Mutant(name, text, apply)
 
 
 BUGS = (

@@ -146,5 +146,6 @@ def _with_merged_passes(commands: Sequence[str]) -> tuple[str, ...]:
     """Replace each run of ``pass`` commands with a single one."""
     merged: list[str] = []
     for is_pass, run in groupby(commands, lambda command: command.startswith("pass ")):
-        merged += [f"pass {sum(int(command.split()[1]) for command in run)}"] if is_pass else run
+        lines = list(run)
+        merged += [f"pass {sum(int(line.split()[1]) for line in lines)}"] if is_pass else lines
     return tuple(merged)

@@ -37,7 +37,7 @@ DEFAULT_SEED_COUNT = 6 * len(CYCLE)
 """The number of seeds in the default campaign, which take about 60 CPU seconds."""
 
 ROTATION = (KvWorkload.name, "lease-reads", *OTHER_WORKLOADS, "beyond")
-"""The profiles that the light and the heavy tier each run in turn: every workload, lease reads, corruption."""
+"""The profiles that the light and the heavy tier each run in turn: all workloads, lease reads, corruption."""
 
 SIZES = {Tier.LIGHT: (3, 5, 3, 1, 3, 5, 3, 2, 3, 5, 4), Tier.HEAVY: (3, 3, 5)}
 """The cluster sizes with which each profile runs in turn."""
