@@ -240,9 +240,12 @@ class Availability:
             # A leader that only a part of the quorum can reach may stay, so all of its members must be stuck.
             for group in self._health.quorums(start):
                 if stuck.issuperset(group):
+                    roles = (
+                        f"n{one} is {states[one].role.value} in term {states[one].term}" for one in group
+                    )
                     self._world.fail(
                         "liveness of elections",
-                        f"{_names(group)} are a healthy quorum, but have had no leader for {now - start:g} s",
+                        f"a healthy quorum has had no leader for {now - start:g} s: {'; '.join(roles)}",
                     )
                     return
 

@@ -232,11 +232,12 @@ def test_failed_final_check_is_a_step_without_a_member() -> None:
     result, document = record_timeline(
         parse_scenario("# raftkv scenario 1\nseed 2\nheal at 3 with n1 n2 n3"), ForgetsToApply
     )
-    assert result.check == "liveness of requests"
+    assert result.check == "liveness of replication"
     step = document["steps"][document["failure"]["step"]]
     assert document["failure"] == {
         "step": len(document["steps"]) - 1,
-        "check": "liveness of requests",
+        "check": "liveness of replication",
+        "headline": "A healthy member stopped catching up with its leader's log.",
         "rule": "",
         "source": "",
         "detail": result.detail,
