@@ -60,7 +60,10 @@ class RenewalBatcher:
 
     def stop(self) -> None:
         """Fail all renewals with NodeStopped, and abandon their RPCs."""
-        self._flush()
+        unsent, self._open = self._open, None
+        if unsent is not None:
+            unsent.timer.cancel()
+            unsent.fail(NodeStopped("the member is stopping"))
         for task, batch in self._in_flight.items():
             batch.fail(NodeStopped("the member is stopping"))
             task.cancel()
