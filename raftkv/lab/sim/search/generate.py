@@ -160,6 +160,9 @@ def generate_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:
     options |= {name: value for name, value in drawn.items() if value}
     if "small limits" in kinds:
         options |= draw_limits(Random(f"{seed}:limits"), options)
+        if not profile.light:
+            # Under full load, leases would become due faster than a small rate allows them to be revoked.
+            options.pop("revokes-per-check", None)
     if "io error" in kinds or "crash point" in kinds:
         options = storage_limits(Random(f"{seed}:storage limits")) | options
     faults, partitions = generate_faults(seed, nodes, kinds, profile.kinds, profile.damage)
