@@ -169,7 +169,7 @@ async def test_watch_stream_survives_changes_to_other_users_only(port: int, node
     create = json.dumps({"create_request": {"key": "YQ=="}}).encode()
     for change, refusal in (
         (AuthUserAddRequest("new", hashedPassword="x"), None),
-        (AuthUserChangePasswordRequest("root", "", "x"), DENIED),
+        (AuthUserChangePasswordRequest("root", "", "x"), "invalid auth token"),
     ):
         await node.propose(change, MEMBER)
         socket.send(create)
