@@ -113,6 +113,7 @@ class Wal:
         self._base_index = replay.base_index
         self._reserve = _reserve_bytes(segment_bytes)
         self._supply = SegmentSupply(disk, directory, segment_bytes, RETRY_SECONDS)
+        self._inherited = log.current if replay.boot else None  # the segment that earlier runs wrote to
         self._failure: str | None = None
         self._saving = False
 
@@ -399,6 +400,8 @@ class Wal:
         syncs = segment.file.syncs
         try:
             self._check_open()  # the WAL may have been closed while we waited for a new segment
+            if segment is not self._segment and self._segment is self._inherited:
+                await self._erase_tail()
             await segment.file.write(segment.offset, data, sync=True)
         except BaseException as error:
             self._failure = self._failure or str(error) or "a save was interrupted"
@@ -411,6 +414,15 @@ class Wal:
         self.counters.fsyncs += segment.file.syncs - syncs
         self.counters.batches += 1
         self.counters.bytes += len(data)
+
+    async def _erase_tail(self) -> None:
+        """Durably zero the rest of the current segment, before the next one is used.
+
+        An earlier run may have erased a torn tail here with an fsync that failed. The bytes then read as
+        zeros until a power loss brings them back, and before a later segment they would look like corruption.
+        """
+        segment = self._segment
+        await segment.file.write(segment.offset, bytes(segment.size - segment.offset), sync=True)
 
 
 def _reserve_bytes(segment_bytes: int) -> int:

@@ -52,3 +52,39 @@ async def test_error_while_a_torn_tail_is_erased_leaves_the_log_intact(place: st
         assert (await reopen(disk.power_loss(Outcome.NOTHING))).entries == recovered.entries
         await wal.close()
     assert step > 15
+
+
+@pytest.mark.parametrize("restarts", [0, 1])
+@pytest.mark.parametrize("kept", [10, 300], ids=["torn header", "torn first batch"])
+async def test_torn_tail_whose_erasure_failed_does_not_outlive_its_segment(kept: int, restarts: int) -> None:
+    """Invalid bytes before a later non-empty segment would look like corruption."""
+    disk = await torn(SAVES["within a segment"])
+    (path,) = [path for path in disk.names if path.endswith("1.wal")]
+
+    def fail_erasure(call: str, at: str) -> Failure | None:
+        is_erasure = call == "sync" and any(not any(data) for _, data in disk.names[path].pending)
+        return Failure(StorageError("input/output error"), Effect.NONE) if is_erasure else None
+
+    disk.intercept = fail_erasure
+    with pytest.raises(StorageError, match="input/output error"):
+        await reopen(disk)
+    disk = disk.kill()
+    for _ in range(restarts):
+        await reopen(disk)
+    wal, recovered = await Wal.open(disk, DIRECTORY, segment_bytes=SEGMENT)
+    assert recovered.torn is None and disk.names[path].live != disk.names[path].durable
+
+    def crash_in_next_segment(call: str, at: str) -> None:
+        if call == "sync" and at != path:
+            disk.crash()
+
+    disk.on_call = crash_in_next_segment
+    with pytest.raises(StorageError):
+        await wal.save([append(3, size=1500)])
+    await abandon(wal)
+    (inode,) = [inode for inode in disk.names.values() if inode.pending]
+    ((offset, data),) = inode.pending
+    inode.pending = [(offset, data[:kept])]
+    disk = disk.power_loss(Outcome.ALL)
+    assert (await reopen(disk)).entries == recovered.entries
+    assert (await reopen(disk)).torn is None
