@@ -167,3 +167,14 @@ async def test_stop_fails_sent_and_unsent_renewals():
     assert [type(task.exception()) for task in tasks] == [NodeStopped] * 3
     assert follower.sent == [(2, KeepAlive(6))]
     assert follower.responses[0].cancelled()
+
+
+@on_virtual_time
+async def test_stop_starts_no_task():
+    """The simulator stops a crashed member after its loop has ended, where a new task could never run."""
+    follower = Follower()
+    tasks = await follower.renew(6, 7)
+    before = asyncio.all_tasks()
+    follower.rpc.stop()
+    assert asyncio.all_tasks() == before
+    await asyncio.gather(*tasks, return_exceptions=True)
