@@ -28,6 +28,9 @@ MAX_CACHED_BLOCK_BYTES: Final = 1024
 MAX_CACHED_CALLS: Final = 16
 """Calls with a deadline that are cached per connection; beyond this all are forgotten."""
 
+MAX_CACHED_FIELDS: Final = 32
+"""Fields of a cached call with a deadline. An empty field takes one byte to send, but 64 to keep."""
+
 HEADER_BYTES_PER_CALL: Final = 1024
 """A call costs one more unit of stream quota for this many header bytes, since it keeps, say, its token."""
 
@@ -74,7 +77,7 @@ class TrackedTable(HeaderTable):
     def add(self, name: bytes, value: bytes) -> None:
         """Add an entry to the table."""
         self.has_changed = True
-        super().add(name, value)
+        super().add(bytes(name), bytes(value))  # hpack before 4.2 passes memoryviews
 
 
 class HeaderDecoder:
@@ -135,7 +138,12 @@ class HeaderDecoder:
             with suppress(InvalidRequest):  # ``calls`` makes the error response
                 return PreparedCall(known.start, known.options._replace(seconds=seconds_of(_text(timeout))))
         begin = self._calls(Headers((_text(name), _text(value)) for name, value in fields))
-        if timeout and isinstance(begin, PreparedCall) and self.cost == 1:
+        if (
+            timeout
+            and isinstance(begin, PreparedCall)
+            and self.cost == 1
+            and len(others) <= MAX_CACHED_FIELDS
+        ):
             if len(self._timed_calls) >= MAX_CACHED_CALLS:
                 self._timed_calls.clear()
             self._timed_calls[others] = begin

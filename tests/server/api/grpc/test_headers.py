@@ -45,6 +45,20 @@ def test_cached_call_lends_neither_its_token_nor_its_timeout():
     assert len(decoder._timed_calls) <= MAX_CACHED_CALLS
 
 
+def test_call_with_very_many_fields_is_not_cached():
+    decoder = HeaderDecoder(Calls(), DEFAULT)
+    block = hpack.Encoder().encode([*FIELDS, ("grpc-timeout", "5S"), *[("", "")] * 2000])
+    assert decoder.read(block)(None)[0] == 5
+    assert not decoder._timed_calls
+
+
+def test_table_entry_that_the_library_added_as_a_memoryview_is_decoded():
+    """Versions 4.0 and 4.1 do that for a field without Huffman coding."""
+    decoder = HeaderDecoder(lambda headers: headers.fields, DEFAULT)
+    decoder._table.add(memoryview(b"token"), memoryview(b"alice"))
+    assert decoder.read(b"\xbe") == [("token", "alice")]
+
+
 PIECES = st.sampled_from(
     [
         b"\x82",
