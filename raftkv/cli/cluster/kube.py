@@ -23,7 +23,8 @@ def up(arguments: argparse.Namespace) -> int:
     if port is not None and not 0 < port < 65536:
         raise WrongArguments(f"--secure-port {port}: expected a number from 1 to 65535")
     for flag in arguments.flags:
-        if flag.partition("=")[0] in ("--secure-port", "--bind-address"):
+        name = flag.partition("=")[0].replace("_", "-")  # Kubernetes accepts both spellings
+        if name in ("--secure-port", "--bind-address"):
             raise WrongArguments(
                 f"{flag}: the API server listens only on 127.0.0.1; to choose its port, "
                 "give --secure-port before --"

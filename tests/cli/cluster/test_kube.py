@@ -122,7 +122,14 @@ def test_busy_port_is_reported_before_anything_is_created(command):
 
 
 @pytest.mark.parametrize(
-    "words", [("--secure-port", "0"), ("--secure-port", "65536"), ("--", "--bind-address=127.0.0.2")]
+    "words",
+    [
+        ("--secure-port", "0"),
+        ("--secure-port", "65536"),
+        ("--", "--bind-address=127.0.0.2"),
+        ("--", "--bind_address", "127.0.0.2"),
+        ("--", "--secure_port=1"),
+    ],
 )
 def test_bad_arguments_create_nothing(command, words):
     assert command(*command.up, *words).returncode == Exit.USAGE
