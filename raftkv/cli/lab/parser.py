@@ -38,7 +38,7 @@ _PROFILE = parent(
     "--profile",
     default="default",
     metavar="NAME",
-    help="a tier (core, light, heavy), or a mix of workloads and faults (default: default, all tiers)",
+    help="a tier (core, state, light, heavy), or a mix of workloads and faults (default: default, all tiers)",
 )
 _JOBS = parent(
     "--jobs",

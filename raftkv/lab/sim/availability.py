@@ -14,6 +14,7 @@ from math import inf
 from typing import Any, NamedTuple
 
 from raftkv.errors import NodeStopped, NoLeader, NoSpace, NotLeader, TooManyRequests
+from raftkv.lab.sim.calls import Call
 from raftkv.lab.sim.health import Health
 from raftkv.lab.sim.members import NOT_HEALED, Member
 from raftkv.lab.sim.scenario import Fault, member_name
@@ -148,6 +149,7 @@ class Availability:
     # ---------------------------------------------------------------- observing
 
     def _on_request(self, member: Member, message: Any, task: "asyncio.Task[Any]") -> None:
+        message = message.request if isinstance(message, Call) else message
         if type(message) in WAITS and (node := member.node) is not None:
             alone = not node.waiting and member.running is not None and len(member.running.requests) == 1
             alone = alone and node.status().log.last_index == node.applied_index
@@ -379,7 +381,8 @@ class Availability:
             if has_deadline and (leader := self._serving_leader(member, start)):
                 cause = f"although it has been part of the healthy quorum of {leader} for {bound:g} s"
                 self._world.fail("liveness of requests", f"{what}, {cause}")
-            limit = WAITS[kind] * node.config.request_timeout * 1.2 + SLACK_SECONDS
+            waits = WAITS[kind] + node.machine.auth.enabled  # a denial is confirmed by a read barrier
+            limit = waits * node.config.request_timeout * 1.2 + SLACK_SECONDS
             if now - max(begun, self._health.member_since(member.number)) > limit:
                 self._world.fail("liveness of requests", f"{what}, not even with a timeout")
         self._check_leaks()

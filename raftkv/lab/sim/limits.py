@@ -104,7 +104,7 @@ LIMITS = {
     "free-keys": Limit((1, 2), "state.mvcc.version_table:_FREE_SLICE_KEYS"),
     "free-blocks": Limit((1, 2), "state.mvcc.staging:_FREED_BLOCKS"),
     "free-leases": Limit((1, 2), "state.mvcc.staging:_FREED_LEASES"),
-    "repack-blocks": Limit((1, 2), "service.maintenance:REPACK_BLOCKS"),
+    "repack-blocks": Limit((2, 3), "service.maintenance:REPACK_BLOCKS", minimum=2),
     "compaction-revisions": Limit((2, 5, 20), "node.tasks.compactor:SLICE_REVISIONS"),
     "compaction-versions": Limit((2, 3, 10), "state.mvcc.compaction:_MAX_DROPPED_VERSIONS"),
     "compaction-cached-keys": Limit((1, 2), "state.mvcc.compaction:_MAX_CACHED_KEYS"),

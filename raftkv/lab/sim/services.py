@@ -21,7 +21,15 @@ from raftkv.schema.lease import (
     LeaseTimeToLiveRequest,
 )
 from raftkv.schema.lock import LockRequest, UnlockRequest
-from raftkv.schema.maintenance import AlarmRequest
+from raftkv.schema.maintenance import (
+    AlarmRequest,
+    DefragmentRequest,
+    HashKVRequest,
+    HashRequest,
+    SnapshotRequest,
+    SnapshotResponse,
+    StatusRequest,
+)
 from raftkv.schema.watch import WatchCreateRequest, WatchRequest, WatchResponse
 from raftkv.server.auth.principal import acting_as
 from raftkv.server.node.node import Node
@@ -90,6 +98,7 @@ class Services:
         locks, elections = LockService(kv, leases, events), ElectionService(kv, leases, events)
         self._leases, self._elections = leases, elections
         self._watch = WatchService(node)
+        maintenance = self._maintenance = MaintenanceService(node)
         self._methods: dict[type, Callable[[Any], Awaitable[Any]]] = {
             RangeRequest: kv.range,
             PutRequest: kv.put,
@@ -107,7 +116,12 @@ class Services:
             ProclaimRequest: elections.proclaim,
             LeaderRequest: elections.leader,
             ResignRequest: elections.resign,
-            AlarmRequest: MaintenanceService(node).alarm,
+            AlarmRequest: maintenance.alarm,
+            StatusRequest: maintenance.status,
+            HashRequest: maintenance.hash,
+            HashKVRequest: maintenance.hash_kv,
+            DefragmentRequest: maintenance.defragment,
+            SnapshotRequest: self._backup,
             **_auth_methods(_AuthService(node)),
         }
 
@@ -141,6 +155,11 @@ class Services:
     async def _keep_alive(self, request: LeaseKeepAliveRequest) -> Any:
         async with aclosing(self._leases.keep_alive(_only(request))) as answers:
             return await anext(answers)
+
+    async def _backup(self, request: SnapshotRequest) -> SnapshotResponse:
+        """Return a whole backup stream as one response."""
+        async with aclosing(self._maintenance.snapshot(request)) as chunks:
+            return SnapshotResponse(blob=b"".join([chunk.blob async for chunk in chunks]))
 
     async def feed(self, request: Streamed, send: Callable[[Any], Awaitable[None]]) -> None:
         """Handle a streaming request, passing each response to ``send`` until the stream ends."""

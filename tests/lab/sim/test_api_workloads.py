@@ -15,21 +15,24 @@ from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import format_scenario, parse_scenario
 from raftkv.lab.sim.search import shrink
 from raftkv.lab.sim.search.generate import generate_scenario, profile_named
+from raftkv.lab.sim.search.state_tier import generate_state_scenario
 from raftkv.lab.sim.search.tiers import lightened
 from raftkv.lab.sim.world import World
 from raftkv.schema import auth, kv, lease, watch
 from raftkv.schema.base import Kind, fields_of
 from raftkv.server.node.tasks.lessor import Lessor
-from raftkv.server.service import ElectionService, KvService, LeaseService
+from raftkv.server.service import ElectionService, KvService, LeaseService, MaintenanceService
 from raftkv.server.service.concurrency import WaitQueue
 from raftkv.server.service.watch import WatchStream
 from raftkv.server.state.alarms import Alarms
 from raftkv.server.state.auth.store import AuthStore
 from raftkv.server.state.dedup import Sessions
 from raftkv.server.state.leases import Leases
+from raftkv.server.state.mvcc.compaction import Compactor
+from raftkv.server.state.mvcc.hashing import RevisionHash
 from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.mvcc.txn import TxnPlan
-from raftkv.server.state.mvcc.version_table import Attachments
+from raftkv.server.state.mvcc.version_table import Attachments, VersionTable
 from raftkv.server.state.watch.watchers import Watcher, Watches
 
 # ---------------------------------------------------------------- generation
@@ -63,7 +66,7 @@ def test_every_request_field_and_enum_value_of_the_schema_is_drawn():
     for cls in REQUESTS.values():
         declared(cls, expected)
     for seed in range(30):
-        for operation in generate_scenario(seed, lightened(profile_named("api"))).operations:
+        for operation in generate_state_scenario(seed, 1).operations:
             if operation.words[0] in REQUESTS:
                 request = parse_request(tuple(word for word in operation.words if word[:3] != "as="), 50)
                 classes.add(type(request))
@@ -130,11 +133,12 @@ def test_simpler_requests_are_shorter_and_well_formed():
 # ---------------------------------------------------------------- bugs
 
 
-def script(lines, heal=4, nodes=1):
+def script(lines, heal=4, nodes=1, options=()):
     """Build a scenario. A line without a time is a request of c2 to n1, sent after the previous one."""
     events = [line if line.startswith("at ") else f"at 1 c2 via n1 {line}" for line in lines.split("; ")]
     members = " ".join(f"n{number}" for number in range(1, nodes + 1))
     head = ["# raftkv scenario 1", f"nodes {nodes}", "workload api", "option election-timeout 500"]
+    head += [f"option {option}" for option in options]
     return parse_scenario("\n".join([*head, *events, f"heal at {heal} with {members}"]))
 
 
@@ -154,8 +158,53 @@ USERS = (
 )
 RESTART = "at 2 snapshot n1; at 2.5 kill n1; at 2.6 start n1"
 LAGGING = "at 2 cut n1>n3 n2>n3 for 2; at 3.2 c2 via n1 put key=a value=1"
+TEN_KEYS = "txn " + " ".join(f"success{{ request_put{{ key={key} }} }}" for key in "abcdefghij")
 
 BUGS = {
+    "long read does not pin its revision": (
+        (Store.open_range_as_of, "self._compactor.pin(revision)", "lambda: None"),
+        script(
+            f"slow 2; {TEN_KEYS}; at 2 c5 via n1 range key=a range_end=z; at 2 c2 via n1 put key=j; "
+            "at 2 c2 via n1 compact revision=@",
+            options=["range-slice-keys 1"],
+        ),
+        "model response",
+    ),
+    "pin is never released": (
+        (RevisionHash.close, "self._dump.close()", "pass"),
+        script("put key=a; hashkv"),
+        "bounds",
+    ),
+    "compaction never finishes": (
+        (Compactor.step, "self.done = target", "pass"),
+        script("put key=a; put key=a; compact revision=@"),
+        "bounds",
+    ),
+    "compaction leaves versions behind": (
+        (Compactor._prune, "if key in pruned", "if True"),
+        script("put key=a; put key=a; compact revision=@"),
+        "model content",
+    ),
+    "freed bytes still count": (
+        (VersionTable.prune, "self._forget(versions[:count])", "pass"),
+        script("put key=a; put key=a; compact revision=@"),
+        "model content",
+    ),
+    "hash ignores its revision": (
+        (Store.open_hash, "revision or self.revision", "self.revision"),
+        script("put key=a; put key=b; hashkv revision=@-1"),
+        "model response",
+    ),
+    "backup has a wrong checksum": (
+        (MaintenanceService._stream_backup, "hashed.update(piece)", "pass"),
+        script("put key=a; backup"),
+        "model response",
+    ),
+    "checkpoint is not recorded": (
+        (Leases.checkpoint, "self._remaining[lease] = seconds", "pass"),
+        script("grant ID=1 TTL=60", options=["checkpoint-seconds 1"]),
+        "model content",
+    ),
     "txn fails half way": (
         (Store.open_txn_in_slices, "plan.check(self.table, self._leases, self._check_revision)", "pass"),
         script("txn success{ request_put{ key=a } } success{ request_range{ key=a revision=9 } }"),
@@ -306,6 +355,15 @@ def test_shrinking_removes_irrelevant_fields(monkeypatch):
     scenario = script("put key=b; txn success{ request_put{ key=a prev_kv } } success{ request_txn{ } }")
     shrunk = shrink.shrink(scenario)
     assert [" ".join(one.words) for one in shrunk.scenario.operations] == ["txn success{ request_txn{ } }"]
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_state_tier_passes_and_round_trips_through_its_script(nodes, long):
+    for seed in range(10 if long else 1):
+        scenario = generate_state_scenario(seed, nodes)
+        assert parse_scenario(format_scenario(scenario)) == scenario
+        result = run_scenario(scenario)
+        assert result.passed, result.detail
 
 
 @pytest.mark.long

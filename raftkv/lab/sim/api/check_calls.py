@@ -11,6 +11,7 @@ from typing import Any
 
 from raftkv import errors
 from raftkv.lab.sim.api.auth_model import MEMBER
+from raftkv.lab.sim.api.check_maintenance import MAINTENANCE, problem_with
 from raftkv.lab.sim.api.model import READ, WRITE, History, State, Write, adds_data, outcome, validate
 from raftkv.lab.sim.api.record import Mismatch
 from raftkv.lab.sim.api.sessions import CONTENDER
@@ -25,7 +26,14 @@ from raftkv.schema.lease import (
     LeaseLeasesRequest,
     LeaseTimeToLiveRequest,
 )
-from raftkv.schema.maintenance import AlarmAction, AlarmRequest
+from raftkv.schema.maintenance import (
+    AlarmAction,
+    AlarmRequest,
+    DefragmentRequest,
+    SnapshotRequest,
+    SnapshotResponse,
+    StatusRequest,
+)
 from raftkv.schema.size import encoded_size
 from raftkv.server.config import Config
 from raftkv.text.values import plain
@@ -57,6 +65,8 @@ def mismatch(call: Call, expected: str, check: str = RESPONSE) -> Mismatch:
 
 
 def _text(result: Any) -> str:
+    if isinstance(result, SnapshotResponse):
+        return f"a backup of {len(result.blob)} bytes"
     return f"the error {result.__name__}" if isinstance(result, type) else plain(result)
 
 
@@ -85,7 +95,11 @@ def _is_serializable(request: Any) -> bool:
 def _check_on_arrival(state: State, call: Call, config: Config) -> None:
     """Raise the error with which a member rejects a request immediately, in its own state."""
     request = call.request
-    if isinstance(request, CompactionRequest) or (isinstance(request, AlarmRequest) and request.action):
+    if isinstance(request, StatusRequest):
+        state.auth.check_user(call.user)
+    elif isinstance(request, (CompactionRequest, *MAINTENANCE)) or (
+        isinstance(request, AlarmRequest) and request.action
+    ):
         state.auth.check_root(call.user)
     elif isinstance(request, (LeaseGrantRequest, AlarmRequest, *LEASE_QUERIES)):
         state.auth.check_user(call.user)
@@ -163,7 +177,9 @@ class CallCheck:
 
     def _check(self, call: Call, config: Config) -> None:
         observed = _observed(call)
-        if not isinstance(observed, type):
+        if not isinstance(observed, type) and not isinstance(
+            call.request, DefragmentRequest | SnapshotRequest
+        ):
             header = call.result.header
             if header is None or (header.cluster_id, header.member_id) != (CLUSTER_ID, call.member):
                 raise mismatch(call, "its header does not name this cluster and member")
@@ -173,6 +189,9 @@ class CallCheck:
         if rejected is not None:
             if observed is not rejected and not _exceeds_a_limit(call, config):
                 raise mismatch(call, f"the model rejects it with {_text(rejected)}")
+        elif isinstance(call.request, MAINTENANCE):
+            if problem := problem_with(call, observed, self._history):
+                raise mismatch(call, problem)
         elif isinstance(call.request, LEASE_QUERIES):
             self._check_lease_query(call, observed, config)
         elif _is_read(call.request):

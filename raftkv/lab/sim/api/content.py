@@ -7,7 +7,8 @@ from typing import Any
 from raftkv.lab.sim.api.model import History
 from raftkv.schema.kv import KeyValue, RangeRequest
 from raftkv.server.state.machine import Machine
-from raftkv.server.state.mvcc.versions import MOD, Version
+from raftkv.server.state.mvcc.version_table import VERSION_OVERHEAD_BYTES
+from raftkv.server.state.mvcc.versions import KEY, MOD, VALUE, Version
 from raftkv.text.values import plain
 
 
@@ -26,6 +27,9 @@ def content_of(member: str, machine: Machine, at: float) -> Content:
     store, auth = machine.store, machine.auth
     oldest = max(1, store.compact_revision)
     _, *versions = store.content()
+    entries = [one if isinstance(one, list) else [one] for one in store.table.walk(b"", None)]
+    held = [one for entry in entries for one in entry if one[MOD] <= store.revision]
+    size = sum(len(one[KEY]) + len(one[VALUE]) + VERSION_OVERHEAD_BYTES for one in held)
     parts = {
         "revision and compact revision": (store.revision, store.compact_revision),
         "keys": store.range(RangeRequest(b"\0", b"\0")).kvs,
@@ -33,9 +37,13 @@ def content_of(member: str, machine: Machine, at: float) -> Content:
         "keys at the compact revision": store.range(RangeRequest(b"\0", b"\0", revision=oldest)).kvs,
         "change log": [_pair(one) for one in store.table.changes.read((oldest, 0), store.revision, 1 << 30)],
         "key history": [_pair(one) for one in versions if oldest < one[MOD] <= store.revision],
+        "miscounted bytes": store.size_in_use_bytes - size,
+        "versions left by compaction": [
+            _pair(one) for one in sorted(set(held) - set(versions)) if not store.has_garbage
+        ],
         "leases": [
-            (lease, ttl, index, store.table.attachments.keys_of(lease))
-            for lease, ttl, _, index in machine.leases.content()
+            (lease, ttl, remaining, index, store.table.attachments.keys_of(lease))
+            for lease, ttl, remaining, index in machine.leases.content()
         ],
         "alarms": [(one.alarm, one.memberID) for one in machine.alarms.raised()],
         "auth status": (auth.enabled, auth.revision),
@@ -68,8 +76,11 @@ def _expected(history: History, index: int) -> dict[str, Any]:
         "keys at the compact revision": [kv for _, kv in sorted(store.states[oldest].items())],
         "change log": changes,
         "key history": sorted((kv for kv in changes if kv.mod_revision > oldest), key=lambda kv: kv.key),
+        "miscounted bytes": 0,
+        "versions left by compaction": [],
         "leases": [
-            (lease, one.ttl, one.index, state.keys_of(lease)) for lease, one in sorted(state.leases.items())
+            (lease, one.ttl, one.remaining, one.index, state.keys_of(lease))
+            for lease, one in sorted(state.leases.items())
         ],
         "alarms": sorted(state.alarms),
         "auth status": (auth.enabled, auth.revision),

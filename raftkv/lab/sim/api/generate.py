@@ -6,7 +6,7 @@ and fields (swarm testing). The number of sessions does not depend on the reques
 """
 
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import accumulate
 from random import Random
 from typing import Any
@@ -36,6 +36,17 @@ WEIGHTS = {
 AUTH_WEIGHTS = {verb: 0.8 for verb in REQUESTS if verb.startswith(("auth-", "user-", "role-"))} | {
     "auth-enable": 2, "user-add": 2, "user-grant": 3, "role-add": 2, "role-grant": 5, "role-revoke": 2,
 }  # fmt: skip
+
+DENSE_WEIGHTS = {
+    "compact": 5, "revoke": 3, "fill": 3, "scan": 8,
+    "hashkv": 2, "hash": 0.3, "status": 1, "defragment": 0.3, "backup": 0.4,
+}  # fmt: skip
+"""The frequencies that differ in a dense run. ``fill`` is a txn of many puts, and ``scan`` a wide range."""
+
+DENSE_REQUESTS, DENSE_CLIENTS, DENSE_BEAT_SECONDS = 600, 6, 0.2
+"""The clients of a dense run all send a burst at every beat, so that their requests overlap."""
+
+ROOT_VERBS = ("alarm", "compact", "hash", "hashkv", "defragment", "backup", *AUTH_WEIGHTS)
 
 AUTH_SHARE, ALARM_SHARE = 0.4, 0.3
 """The fractions of ``api`` seeds with users and with alarms."""
@@ -71,11 +82,14 @@ COMPARED = dict(
 
 SETUP_CLIENT, FIRST_SESSION_CLIENT = "c200", 201
 
+Steps = Iterator[tuple[float, Words]]
+Session = Callable[[Random, "RequestGenerator", float], Steps]
+
 
 class RequestGenerator:
     """Draws the requests of one seed."""
 
-    def __init__(self, random: Random, *, auth: bool, alarms: bool) -> None:
+    def __init__(self, random: Random, *, auth: bool, alarms: bool, dense: bool = False) -> None:
         self._random = random
         self.auth = auth
         self._keys = KEYS[: random.choice((2, 4, 6, 12))]
@@ -83,12 +97,22 @@ class RequestGenerator:
         self._values = 0
         self._presence: dict[str, float] = {}
         weights = WEIGHTS | (AUTH_WEIGHTS if auth else {}) | ({"alarm": 4} if alarms else {})
+        weights |= DENSE_WEIGHTS if dense else {}
         self._verbs = list(weights)
         self._cumulative = list(accumulate(one * random.choice((0.2, 1, 1, 2)) for one in weights.values()))
 
     def request(self, verb: str = "") -> Words:
         """Draw a unary request, or one with the given verb."""
         verb = verb or self._random.choices(self._verbs, cum_weights=self._cumulative)[0]
+        if verb == "fill":
+            return self._fill()
+        if verb == "scan":
+            return (
+                "range",
+                "key=a",
+                "range_end=z",
+                *self._fields(REQUESTS["range"], 0, ["key", "range_end"]),
+            )
         if verb == "compact":
             return (verb, f"revision={self._revision()}", *self._fields(REQUESTS[verb], 0, ["revision"]))
         if verb == "alarm" and self._random.random() < 0.7:  # so that alarms do not block most of the run
@@ -99,6 +123,13 @@ class RequestGenerator:
             if verb != "txn" or self._random.random() < INVALID_TXN_SHARE or _is_valid(words):
                 return words
 
+    def _fill(self) -> Words:
+        random = self._random
+        lease = random.choice((0, 1, 2, 3))
+        numbers = random.sample(range(12), random.randint(3, 8))
+        puts = (f"success{{ request_put{{ key=b{one} value=f{one} lease={lease} }} }}" for one in numbers)
+        return ("txn", *" ".join(puts).split())
+
     def wide_watch(self) -> Words:
         """Draw a watch of most keys."""
         keys = self._random.choice((("key=a", "range_end=z"), ("key=a", "range_end=%00"), ("range_end=%00",)))
@@ -108,8 +139,7 @@ class RequestGenerator:
         """Draw the word that names a request's user; none for an anonymous request."""
         if not self.auth or self._is_odd():
             return ()
-        is_admin = verb in AUTH_WEIGHTS or verb in ("alarm", "compact")
-        is_root = self._random.random() < (0.8 if is_admin else 0.2)
+        is_root = self._random.random() < (0.8 if verb in ROOT_VERBS else 0.2)
         return (f"as={'root' if is_root else self._random.choice(USERS)}",)
 
     def _is_odd(self) -> bool:
@@ -216,11 +246,34 @@ def generate_operations(
     kinds = [_watch_session] * random.randint(2, 4)
     if name == SESSIONS:
         kinds += [_watch_session, _crowded_stream, _observer, *[_lease_holder, _contender, _contender] * 3]
+    found += _sessions(random, requests, kinds, end, nodes)
+    return tuple(sorted(found, key=lambda operation: operation.at))
+
+
+def generate_dense_operations(random: Random, end: float, nodes: int) -> tuple[Operation, ...]:
+    """Generate the operations of a short ``api`` run with overlapping requests, which ends at ``end``."""
+    requests = RequestGenerator(random, auth=random.random() < 0.5, alarms=random.random() < 0.5, dense=True)
+    found = [Operation(0.5, SETUP_CLIENT, "n1", words) for words in _setup(requests)]
+    if random.random() < 0.8:
+        found.append(Operation(0.5, SETUP_CLIENT, "n1", ("slow", f"{end - 2:g}")))
+    for _ in range(DENSE_REQUESTS):
+        at = 1 + DENSE_BEAT_SECONDS * random.randrange(int((end - 1) / DENSE_BEAT_SECONDS))
+        number = random.randint(1, DENSE_CLIENTS)
+        client, via = f"c{number}", f"n{number % nodes + 1}"  # so that one slow member blocks few clients
+        words = requests.request()
+        found.append(Operation(round(at, 3), client, via, (*words, *requests.user(words[0]))))
+    kinds = [_watch_session, _busy_stream, random.choice((_busy_stream, _watch_session))]
+    found += _sessions(random, requests, kinds, end - 1, nodes)
+    return tuple(sorted(found, key=lambda operation: operation.at))
+
+
+def _sessions(
+    random: Random, requests: RequestGenerator, kinds: Sequence[Session], end: float, nodes: int
+) -> Iterator[Operation]:
     for number, kind in enumerate(kinds, FIRST_SESSION_CLIENT):
         via = f"n{random.randint(1, nodes)}"
         for at, words in sorted(kind(random, requests, end), key=lambda step: step[0]):
-            found.append(Operation(round(at, 3), f"c{number}", via, words))
-    return tuple(sorted(found, key=lambda operation: operation.at))
+            yield Operation(round(at, 3), f"c{number}", via, words)
 
 
 def _setup(requests: RequestGenerator) -> Iterator[Words]:
@@ -234,9 +287,6 @@ def _setup(requests: RequestGenerator) -> Iterator[Words]:
         lines += ["role-grant name=r2 perm{ permType=readwrite key=b range_end=%00 }"]
         lines += [*(" ".join(requests.request("role-grant")) for _ in range(3)), "auth-enable"]
     return (tuple(line.split()) for line in lines)
-
-
-Steps = Iterator[tuple[float, Words]]
 
 
 def _seconds(random: Random, end: float) -> str:
@@ -255,6 +305,16 @@ def _watch_session(random: Random, requests: RequestGenerator, end: float) -> St
         yield at, random.choice((("progress",), ("progress",), requests.request("cancel"), stall))
     if random.random() < 0.2:
         yield random.uniform(1, end), ("close",)
+
+
+def _busy_stream(random: Random, requests: RequestGenerator, end: float) -> Steps:
+    """Watches that come and go in the middle of the bursts of a dense run."""
+    user = requests.user()
+    for _ in range(20):
+        beat = DENSE_BEAT_SECONDS * random.randrange(int(end / DENSE_BEAT_SECONDS))
+        verb = random.choice(("watch", "watch", "watch", "cancel", "cancel", "progress", "stall"))
+        words = ("stall", "0.3") if verb == "stall" else (*requests.request(verb), *user)
+        yield 1 + beat + random.uniform(0, 0.02), words
 
 
 def _crowded_stream(random: Random, requests: RequestGenerator, end: float) -> Steps:

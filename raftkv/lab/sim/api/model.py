@@ -7,7 +7,7 @@ bugs.
 
 from collections.abc import Callable, Iterable, Iterator
 from copy import copy, deepcopy
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from raftkv import errors
@@ -34,7 +34,7 @@ from raftkv.schema.lease import LeaseGrantRequest, LeaseGrantResponse, LeaseRevo
 from raftkv.schema.maintenance import AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType
 from raftkv.schema.watch import Event, EventType
 from raftkv.server.state import dedup
-from raftkv.server.state.commands import Command, ExpireLease, RequestId, decode_command
+from raftkv.server.state.commands import CheckpointLeases, Command, ExpireLease, RequestId, decode_command
 
 MAX_LEASE_TTL = 9_000_000_000
 """etcd's limit on a TTL, in seconds."""
@@ -135,10 +135,11 @@ def _written(branch: list[RequestOp]) -> tuple[list[bytes], list[DeleteRangeRequ
 
 @dataclass(frozen=True)
 class Lease:
-    """A lease's TTL in seconds, and the log index of its grant."""
+    """A lease's TTL in seconds, the log index of its grant, and its checkpointed seconds or 0."""
 
     ttl: int
     index: int
+    remaining: int = 0
 
 
 class State:
@@ -325,6 +326,8 @@ class History:
             return before
         if isinstance(request, ExpireLease):
             return self._expire(request, entry)
+        if isinstance(request, CheckpointLeases) and request.term == entry.term:
+            return self._checkpoint(request)
         if type(request).__module__ == ExpireLease.__module__:  # other internal commands
             return before
         after = before.successor()
@@ -343,6 +346,15 @@ class History:
         after = before.successor()
         after.revoke(request.id)
         self.expiries.append(Expiry(entry.index, request.id, lease))
+        return after
+
+    def _checkpoint(self, request: CheckpointLeases) -> State:
+        """Record the remaining seconds of the grants that the leader saw."""
+        after = self.states[-1].successor()
+        for one in request.checkpoints:
+            if (lease := after.leases.get(one.ID)) is not None and lease.index <= request.seen:
+                remaining = one.remaining_TTL if 0 < one.remaining_TTL < lease.ttl else 0
+                after.leases[one.ID] = replace(lease, remaining=remaining)
         return after
 
     def _is_first(self, request_id: RequestId) -> bool:

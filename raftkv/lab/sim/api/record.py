@@ -1,13 +1,17 @@
 """The record of a run for the checks: calls, streams, commit times and samples of the members' state."""
 
+import asyncio
 from bisect import bisect_left
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from raftkv.errors import RaftKvError
+from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.sim.api.content import Content, content_of
+from raftkv.lab.sim.api.leaks import SLOW_COMPACTION_LIMITS, leak_of
 from raftkv.lab.sim.calls import Call, Duplex
-from raftkv.lab.sim.members import Member
+from raftkv.lab.sim.members import Member, Startup
 from raftkv.lab.sim.scenario import SAFETY_END
 from raftkv.lab.sim.world import World
 from raftkv.lab.workloads.outcomes import is_definite
@@ -18,6 +22,9 @@ SAMPLE_SECONDS = 0.25
 
 SETTLE_SECONDS = 3.0
 """Seconds that a healthy member gets to send to its streams what it has applied."""
+
+SLOW_SLICE_SECONDS = 0.004
+"""Duration of a slow slice: enough for a write or a compaction to be applied in the middle of a read."""
 
 FIRST_PROBE = 901
 """Clients from this number on probe the healed members at the end of a run."""
@@ -58,7 +65,7 @@ class Record:
     """Sends the clients' requests and records them.
 
     ``revision`` is the highest one in any response. ``healthy_since`` is the time since which, after healing,
-    one leader has kept up with its log.
+    one leader has kept up with its log. Until ``slow_until``, the slices of long reads take time.
     """
 
     def __init__(self, world: World) -> None:
@@ -72,6 +79,18 @@ class Record:
         self._commits: list[tuple[int, float]] = []
         self._stores: dict[int, object] = {}
         self._leader = (0, 0, 0)
+        self._leaks: dict[int, tuple[str, float]] = {}
+        self.slow_until = 0.0
+        world.on_start.append(self._on_start)
+
+    def _on_start(self, member: Member, _: Startup) -> None:
+        if member.node is not None:
+            intercept(member.node.scheduler, "next", self._next_slice)
+
+    async def _next_slice(self, wait: Callable[[], Awaitable[None]]) -> None:
+        if self.now < self.slow_until:
+            await asyncio.sleep(SLOW_SLICE_SECONDS)
+        await wait()
 
     @property
     def now(self) -> float:
@@ -118,7 +137,24 @@ class Record:
         heal = self.world.scenario.heal
         if self.now <= (heal.at if heal else SAFETY_END) or not self._leader_keeps_up():
             self.healthy_since = self.now
+        else:
+            self._sample_leaks()
         self.world.loop.call_later(SAMPLE_SECONDS, self.sample)
+
+    def _sample_leaks(self) -> None:
+        frees_quickly = not any(name in self.world.scenario.options for name in SLOW_COMPACTION_LIMITS)
+        for number in self.world.voters():
+            member = self.world.members[number]
+            leak = "" if member.gone else leak_of(member, frees_quickly=frees_quickly)
+            if self._leaks.get(number, ("", 0.0))[0] != leak:
+                self._leaks[number] = leak, self.now
+
+    def check_leaks(self) -> None:
+        """Raise Mismatch if a healed voter has held something without need for ``SETTLE_SECONDS``."""
+        for number, (leak, since) in self._leaks.items():
+            seconds = self.now - max(since, self.healthy_since, self.slow_until)
+            if leak and seconds >= SETTLE_SECONDS and number in self.world.voters():
+                raise Mismatch("bounds", f"for {seconds:.1f} s, n{number} {leak}")
 
     def _leader_keeps_up(self) -> bool:
         """Return whether the last sample's leader still leads, and has applied the log that it had then."""

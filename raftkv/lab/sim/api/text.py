@@ -14,9 +14,8 @@ from urllib.parse import unquote_to_bytes
 
 from raftkv.errors import ConfigError
 from raftkv.lab.workloads.port import Words
-from raftkv.schema import auth, kv, lease, watch
+from raftkv.schema import auth, kv, lease, maintenance, watch
 from raftkv.schema.base import FieldSpec, Kind, fields_of
-from raftkv.schema.maintenance import AlarmRequest
 
 REQUESTS: dict[str, type] = {
     "range": kv.RangeRequest,
@@ -29,7 +28,12 @@ REQUESTS: dict[str, type] = {
     "keepalive": lease.LeaseKeepAliveRequest,
     "ttl": lease.LeaseTimeToLiveRequest,
     "leases": lease.LeaseLeasesRequest,
-    "alarm": AlarmRequest,
+    "alarm": maintenance.AlarmRequest,
+    "status": maintenance.StatusRequest,
+    "hash": maintenance.HashRequest,
+    "hashkv": maintenance.HashKVRequest,
+    "defragment": maintenance.DefragmentRequest,
+    "backup": maintenance.SnapshotRequest,
     "auth-enable": auth.AuthEnableRequest,
     "auth-disable": auth.AuthDisableRequest,
     "auth-status": auth.AuthStatusRequest,

@@ -6,6 +6,7 @@
 ``progress``                     and which moves to the next member when it breaks
 ``stall SECONDS``                stop reading that stream for some time
 ``close``                        close it
+``slow SECONDS``                 for some time, make each slice of a long read take time on every member
 ``hold TTL SECONDS``             keep a lease with a key alive for some time, then let it expire
 ``lock TTL SECONDS END``         wait for the lock and hold it; END is ``release`` or ``abandon``
 ``campaign TTL SECONDS END``     the same for the leadership of an election
@@ -82,6 +83,8 @@ class ApiClient:
                     stream.stalled_until = max(
                         stream.stalled_until, self._record.now + parse_seconds(seconds)
                     )
+            case ("slow", seconds):
+                self._record.slow_until = self._record.now + parse_seconds(seconds)
             case ("close",):
                 sessions.close(member)
             case ("observe",):
@@ -93,9 +96,9 @@ class ApiClient:
                 sessions.start(
                     sessions.contend(member, verb, int(ttl), parse_seconds(seconds), releases=releases)
                 )
-            case ("stall" | "close" | "observe" | "hold" | "lock" | "campaign", *_):
+            case ("stall" | "slow" | "close" | "observe" | "hold" | "lock" | "campaign", *_):
                 raise ConfigError(
-                    "use stall SECONDS, close, observe, hold TTL SECONDS, "
+                    "use stall|slow SECONDS, close, observe, hold TTL SECONDS, "
                     "or lock|campaign TTL SECONDS release|abandon"
                 )
             case _:
@@ -159,8 +162,9 @@ class ApiWorkload:
             if (text := difference(content, history)) is not None:
                 raise Mismatch("model content", text, content.at)
         for stream in record.watch_streams:
-            busy_until = max(stream.stalled_until, stream.sent[-1].begun)
+            busy_until = max(stream.stalled_until, stream.sent[-1].begun, record.slow_until)
             WatchCheck(history, stream).run(record.settled_index(stream.member, busy_until))
+        record.check_leaks()
         check_sessions.check_early_expiry(history, record, slack)
         check_sessions.check_late_expiry(history, record)
         check_sessions.check_contenders(history, record)

@@ -23,6 +23,7 @@ from raftkv.lab.sim.scenario import OFF, Scenario
 from raftkv.lab.sim.search.core_tier import run_batch
 from raftkv.lab.sim.search.generate import generate_scenario
 from raftkv.lab.sim.search.partitions import PARTITIONS
+from raftkv.lab.sim.search.state_tier import generate_state_scenario
 from raftkv.lab.sim.search.tiers import DEFAULT, Plan, Tier, plan_of
 from raftkv.lab.sim.triggers import effect_of
 from raftkv.lab.sim.world import describe_error
@@ -127,7 +128,10 @@ class Job(NamedTuple):
         A campaign does not run this scenario if the seed belongs to the core tier. Raises ConfigError.
         """
         plan = self.plan(seed)
-        scenario = generate_scenario(seed, plan.profile, plan.nodes)
+        if plan.tier is Tier.STATE:
+            scenario = generate_state_scenario(seed, plan.nodes)
+        else:
+            scenario = generate_scenario(seed, plan.profile, plan.nodes)
         parts = getattr(core_named(self.core), "parts", frozenset(Part))
         return scenario if parts >= OPTIONAL_PARTS else _without(scenario, OPTIONAL_PARTS - parts)
 

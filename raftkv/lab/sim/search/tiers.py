@@ -1,6 +1,7 @@
 """The tiers of the default campaign, and the mapping from a seed to its tier, workload and cluster size.
 
 - ``core``: a batch of random schedules on bare cores. They are cheap and reach deep Raft states.
+- ``state``: a short run with dense API requests and few faults, for the state machine and the services.
 - ``light``: whole nodes with about a tenth of the client load, but as many faults and leader changes.
 - ``heavy``: whole nodes under full load, for bugs that need concurrent requests or long logs.
 
@@ -12,6 +13,7 @@ from enum import Enum
 from typing import NamedTuple
 
 from raftkv.errors import ConfigError
+from raftkv.lab.sim.api.generate import API
 from raftkv.lab.sim.search.generate import OTHER_WORKLOADS, PROFILES, Profile
 from raftkv.lab.workloads.kv import KvWorkload
 
@@ -20,6 +22,7 @@ class Tier(Enum):
     """The kind of run that a seed stands for."""
 
     CORE = "core"
+    STATE = "state"
     LIGHT = "light"
     HEAVY = "heavy"
 
@@ -29,17 +32,17 @@ DEFAULT = "default"
 CAMPAIGNS = (DEFAULT, *(tier.value for tier in Tier))
 """The values of ``--profile`` for which the seed selects the workload and the cluster size."""
 
-_C, _L, _H = Tier
-CYCLE = (_L, _C, _L, _L, _C, _H, _L, _C, _L, _L, _C, _H)
-"""The tiers of consecutive seeds. Core, light and heavy get about 20, 50 and 30 % of the CPU time."""
+_C, _S, _L, _H = Tier
+CYCLE = (_L, _C, _S, _L, _L, _C, _S, _H, _L, _C, _S, _L, _L, _C, _H)
+"""The tiers of consecutive seeds. Core, state, light and heavy get about 15, 25, 35 and 25 % of CPU time."""
 
-DEFAULT_SEED_COUNT = 6 * len(CYCLE)
+DEFAULT_SEED_COUNT = 5 * len(CYCLE)
 """The number of seeds in the default campaign, which take about 60 CPU seconds."""
 
 ROTATION = (KvWorkload.name, "lease-reads", *OTHER_WORKLOADS, "beyond")
 """The profiles that the light and the heavy tier each run in turn: all workloads, lease reads, corruption."""
 
-SIZES = {Tier.LIGHT: (3, 5, 3, 1, 3, 5, 3, 2, 3, 5, 4), Tier.HEAVY: (3, 3, 5)}
+SIZES = {Tier.STATE: (1, 3, 1), Tier.LIGHT: (3, 5, 3, 1, 3, 5, 3, 2, 3, 5, 4), Tier.HEAVY: (3, 3, 5)}
 """The cluster sizes with which each profile runs in turn."""
 
 LINK_FAULTS = ("partition", "leader cut", "coups", "lag", "weather")
@@ -72,7 +75,7 @@ def plan_of(seed: int, campaign: str = DEFAULT, nodes: int = 0) -> Plan:
     """Return the plan of a seed. ``campaign`` is the value of ``--profile``. Raises ConfigError.
 
     ``nodes``, unless 0, overrides the cluster size. A seed of the core tier gets the profile of a light run,
-    which the campaign does not use.
+    which the campaign does not use. Nor does it use the profile of the state tier, which only names it.
     """
     if campaign not in CAMPAIGNS:
         if campaign not in PROFILES:
@@ -80,6 +83,8 @@ def plan_of(seed: int, campaign: str = DEFAULT, nodes: int = 0) -> Plan:
             raise ConfigError(f"unknown profile {campaign!r}; use one of {names}")
         return Plan(Tier.HEAVY, PROFILES[campaign], nodes or USUAL_SIZE)
     tier, turn = _tier_and_turn(seed) if campaign == DEFAULT else (Tier(campaign), seed)
+    if tier is Tier.STATE:
+        return Plan(tier, PROFILES[API], nodes or SIZES[tier][turn % len(SIZES[tier])])
     lap, position = divmod(turn, len(ROTATION))
     profile, sizes = PROFILES[ROTATION[position]], SIZES.get(tier, (USUAL_SIZE,))
     size = nodes or sizes[(lap + position) % len(sizes)]

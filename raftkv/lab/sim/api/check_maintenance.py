@@ -1,0 +1,99 @@
+"""Checks of the Maintenance service against the reference model: hashes, status and backups."""
+
+from hashlib import sha256
+from itertools import groupby
+from typing import Any
+from zlib import crc32
+
+import msgpack
+
+from raftkv import errors
+from raftkv.lab.sim.api.content import content_of, difference
+from raftkv.lab.sim.api.model import History, State
+from raftkv.lab.sim.calls import Call
+from raftkv.schema.kv import KeyValue
+from raftkv.schema.maintenance import (
+    DefragmentRequest,
+    HashKVRequest,
+    HashRequest,
+    SnapshotRequest,
+    StatusRequest,
+)
+from raftkv.server.service.maintenance import SECTOR_BYTES
+from raftkv.server.state.machine import Machine
+from raftkv.server.state.snapshot import SnapshotLoader
+from raftkv.server.storage.snapshot_format import SnapshotDecoder
+from raftkv.text.values import plain
+
+MAINTENANCE = (StatusRequest, HashRequest, HashKVRequest, DefragmentRequest, SnapshotRequest)
+
+
+def problem_with(call: Call, observed: Any, history: History) -> str | None:
+    """Describe what is wrong with a response or error class, or return None.
+
+    These requests are served from the member's state on arrival.
+    """
+    state = history.states[call.before]
+    if isinstance(call.request, HashKVRequest):
+        expected = _hash_kv(state, call.request.revision)
+        found = observed
+        if not isinstance(observed, type):
+            found = observed.header.revision, observed.compact_revision, observed.hash
+        return None if found == expected else f"the model has {plain(expected)}"
+    if isinstance(observed, type):
+        return "the model allows it"
+    if isinstance(call.request, SnapshotRequest):
+        return _problem_with_backup(call, observed.blob, history)
+    if observed.header is not None and observed.header.revision != state.store.revision:
+        return f"the member was at revision {state.store.revision}"
+    if isinstance(call.request, StatusRequest):
+        if sum("alarm:" in error for error in observed.errors) != len(state.alarms):
+            return f"the model has the alarms {plain(sorted(state.alarms))}"
+        if observed.dbSizeInUse > observed.dbSize or observed.raftAppliedIndex > observed.raftIndex:
+            return "that status contradicts itself"
+    return None
+
+
+def _hash_kv(state: State, revision: int) -> Any:
+    """Return the revision, the compact revision and the checksum, or the class of the error."""
+    store = state.store
+    if revision > store.revision:
+        return errors.FutureRevision
+    if 0 < revision < store.compact_revision:
+        return errors.Compacted
+    by_key: dict[bytes, list[tuple[Any, ...]]] = {}
+    for changed, changes in groupby(store.changes, key=lambda change: change.revision):
+        if changed > (revision or store.revision):
+            break
+        for sub, change in enumerate(changes):
+            kv, versions = change.kv or KeyValue(), by_key.setdefault(change.key, [])
+            if changed <= store.compact_revision:
+                versions.clear()
+            if changed > store.compact_revision or not change.deleted:
+                versions.append(
+                    (changed, sub, kv.create_revision, kv.version, kv.lease, change.key, kv.value)
+                )
+    packed = [msgpack.packb(version) for key in sorted(by_key) for version in by_key[key]]
+    return store.revision, store.compact_revision, crc32(b"".join([b"raftkv", *packed]))
+
+
+def _problem_with_backup(call: Call, stream: bytes, history: History) -> str | None:
+    size = len(stream) - sha256().digest_size
+    if size % SECTOR_BYTES or sha256(stream[:size]).digest() != stream[size:]:
+        return "the backup does not end with the checksum of its sectors"
+    if not call.before:
+        return None  # a state without any entry cannot be restored
+    decoder, loader, machine = SnapshotDecoder("backup", SECTOR_BYTES - 1), SnapshotLoader(), Machine()
+    try:
+        for block in decoder.feed(stream[:size]):
+            loader.add(*block)
+        decoder.finish()
+        while loader.finish_step():
+            pass
+    except errors.RaftKvError as error:
+        return f"the backup cannot be restored: {error}"
+    machine.restore(loader)
+    content = content_of("the backup", machine, call.begun)
+    if history.states[min(content.index, call.after)] not in history.between(call.before, call.after):
+        return f"the backup is of index {content.index}, which the member had passed"
+    return difference(content, history)
