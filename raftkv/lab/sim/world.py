@@ -82,6 +82,7 @@ _ARRIVAL = Struct("<QQd")
 OPTIONS = {
     "lease-reads": bool,
     **dict.fromkeys(("snapshot-count", "heartbeat-interval", "election-timeout", "max-learners"), int),
+    "max-txn-ops": int,
 }
 """The server flags that a scenario may set, with their types."""
 

@@ -7,7 +7,7 @@ and fields (swarm testing). The number of sessions does not depend on the reques
 
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from itertools import accumulate
+from itertools import accumulate, product
 from random import Random
 from typing import Any
 
@@ -38,7 +38,7 @@ AUTH_WEIGHTS = {verb: 0.8 for verb in REQUESTS if verb.startswith(("auth-", "use
 }  # fmt: skip
 
 DENSE_WEIGHTS = {
-    "compact": 5, "revoke": 3, "fill": 3, "scan": 8,
+    "compact": 5, "revoke": 2, "keepalive": 4, "fill": 5, "scan": 8,
     "hashkv": 2, "hash": 0.3, "status": 1, "defragment": 0.3, "backup": 0.4,
 }  # fmt: skip
 """The frequencies that differ in a dense run. ``fill`` is a txn of many puts, and ``scan`` a wide range."""
@@ -67,6 +67,9 @@ DEFAULT_PRESENCE = 0.3
 ODD_SHARE = 0.02
 """The probability of an invalid or extreme choice, such as an unknown enum value."""
 
+EARLY_REVISION_SHARE = 0.06
+"""The probability of one of the first revisions, which border on 0, meaning "now"."""
+
 INVALID_TXN_SHARE = 0.15
 """The probability that an invalid txn is kept. Most random ones write a key twice."""
 
@@ -94,6 +97,7 @@ class RequestGenerator:
         self.auth = auth
         self._keys = KEYS[: random.choice((2, 4, 6, 12))]
         self._padding = random.choice(("", "", "*60", "*400"))
+        self._odd_share = ODD_SHARE * (random.choice((1, 1, 3)) if dense else 1)
         self._values = 0
         self._presence: dict[str, float] = {}
         weights = WEIGHTS | (AUTH_WEIGHTS if auth else {}) | ({"alarm": 4} if alarms else {})
@@ -124,11 +128,18 @@ class RequestGenerator:
                 return words
 
     def _fill(self) -> Words:
+        """Draw a txn of many puts, some with reads and deletions between them."""
         random = self._random
-        lease = random.choice((0, 1, 2, 3))
-        numbers = random.sample(range(12), random.randint(3, 8))
-        puts = (f"success{{ request_put{{ key=b{one} value=f{one} lease={lease} }} }}" for one in numbers)
-        return ("txn", *" ".join(puts).split())
+        lease, share = random.choice((0, 1, 2, 3)), random.choice((0, 0.4))
+        operations = []
+        for one in random.sample(range(12), random.randint(3, 8)):
+            prefix = "b" if one > 1 else "a"  # not every user may write these
+            operations.append(f"request_put{{ key={prefix}{one} value=f{one} lease={lease} }}")
+            if random.random() < share:
+                operations.append(f"request_range{{ {' '.join(self.request('scan')[1:])} }}")
+            if random.random() < share / 2:  # only an unbounded deletion may overlap a put
+                operations.append(f"request_delete_range{{ key=b{random.randrange(12)} range_end=%00 }}")
+        return ("txn", *" ".join(f"success{{ {one} }}" for one in operations).split())
 
     def wide_watch(self) -> Words:
         """Draw a watch of most keys."""
@@ -143,7 +154,7 @@ class RequestGenerator:
         return (f"as={'root' if is_root else self._random.choice(USERS)}",)
 
     def _is_odd(self) -> bool:
-        return self._random.random() < ODD_SHARE
+        return self._random.random() < self._odd_share
 
     def _is_set(self, name: str) -> bool:
         if name not in self._presence:
@@ -222,6 +233,8 @@ class RequestGenerator:
     def _revision(self) -> str:
         if self._is_odd():
             return self._random.choice(("-1", "-2", "0", "1", "@+1000"))
+        if self._random.random() < EARLY_REVISION_SHARE:
+            return self._random.choice(("1", "1", "2", "3"))
         return self._random.choice(
             ("@", "@", "@-1", "@-1", "@-2", "@-3", "@-5", "@-10", "@-40", "@+1", "@+2")
         )
@@ -252,17 +265,29 @@ def generate_operations(
 
 def generate_dense_operations(random: Random, end: float, nodes: int) -> tuple[Operation, ...]:
     """Generate the operations of a short ``api`` run with overlapping requests, which ends at ``end``."""
-    requests = RequestGenerator(random, auth=random.random() < 0.5, alarms=random.random() < 0.5, dense=True)
+    auth, alarms = random.random() < 0.5, random.random() < 0.5
+    requests = RequestGenerator(random, auth=auth, alarms=alarms, dense=True)
     found = [Operation(0.5, SETUP_CLIENT, "n1", words) for words in _setup(requests)]
     if random.random() < 0.8:
         found.append(Operation(0.5, SETUP_CLIENT, "n1", ("slow", f"{end - 2:g}")))
+    for at in (end / 2, end * 3 / 4):  # random requests soon delete the leases, users and roles
+        found += [Operation(at, SETUP_CLIENT, "n1", (*words, "as=root")) for words in _setup(requests)]
+    for second, kind in product(range(2, int(end)) if alarms else (), ("nospace", "corrupt")):
+        for member in (0, 1):  # so that an alarm blocks at most a second of the run
+            line = f"alarm action=deactivate alarm={kind} memberID={member} as=root"
+            found.append(Operation(second - 0.05, SETUP_CLIENT, "n1", tuple(line.split())))
+    first_compaction = random.choice((0, 0, 0.3, 0.7)) * end
     for _ in range(DENSE_REQUESTS):
-        at = 1 + DENSE_BEAT_SECONDS * random.randrange(int((end - 1) / DENSE_BEAT_SECONDS))
+        at = round(1 + DENSE_BEAT_SECONDS * random.randrange(int((end - 1) / DENSE_BEAT_SECONDS)), 3)
         number = random.randint(1, DENSE_CLIENTS)
         client, via = f"c{number}", f"n{number % nodes + 1}"  # so that one slow member blocks few clients
         words = requests.request()
-        found.append(Operation(round(at, 3), client, via, (*words, *requests.user(words[0]))))
+        if words[0] != "compact" or at >= first_compaction:
+            found.append(Operation(at, client, via, (*words, *requests.user(words[0]))))
     kinds = [_watch_session, _busy_stream, random.choice((_busy_stream, _watch_session))]
+    for number in range(1, nodes + 1):  # whichever member installs a snapshot, it has a synced watcher
+        words = ("watch", "key=a", "range_end=z", *(("as=root",) if requests.auth else ()))
+        found.append(Operation(1.0, SETUP_CLIENT, f"n{number}", words))
     found += _sessions(random, requests, kinds, end - 1, nodes)
     return tuple(sorted(found, key=lambda operation: operation.at))
 
@@ -280,7 +305,7 @@ def _setup(requests: RequestGenerator) -> Iterator[Words]:
     """Yield the requests that give even a run with few requests some leases, users and permissions."""
     lines = ["grant ID=1 TTL=600", "grant ID=2 TTL=600"]
     if requests.auth:
-        lines += [f"user-add name={user} password=p1" for user in USERS]
+        lines += ["auth-enable", *(f"user-add name={user} password=p1" for user in USERS), "auth-enable"]
         lines += ["role-add name=r1", "role-add name=r2", "user-grant user=root role=root"]
         lines += ["user-grant user=ann role=r1", "user-grant user=ann role=r2", "user-grant user=bob role=r2"]
         lines += ["role-grant name=r1 perm{ permType=readwrite key=a range_end=c }"]

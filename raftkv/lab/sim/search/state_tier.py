@@ -8,10 +8,9 @@ from collections.abc import Iterator
 from random import Random
 
 from raftkv.lab.sim.api.generate import API, generate_dense_operations
-from raftkv.lab.sim.leader_churn import links_between
 from raftkv.lab.sim.limits import LIMITS, draw_limits
 from raftkv.lab.sim.network import Conditions
-from raftkv.lab.sim.scenario import DiskSpeed, Fault, Heal, Scenario
+from raftkv.lab.sim.scenario import DiskSpeed, Fault, Heal, Operation, Scenario
 from raftkv.lab.sim.search.event_patterns import short_retention
 
 SECONDS = 7.0
@@ -31,6 +30,12 @@ STATE_LIMITS = (
 SHARES = (0.4, 0.6, 0.8)
 """Choices for the fraction of ``STATE_LIMITS`` that are small in one seed."""
 
+LEASE_RACE_SHARE = 0.35
+"""The fraction of seeds in which leases are revoked and granted again while the disks hang."""
+
+HUNG_SECONDS = 1.1
+"""Duration of that hang: long enough for the leader to check its leases twice."""
+
 ADMISSION_LIMITS = ("pending-writes", "pending-bytes", "streams", "uncommitted-bytes", "unwritten-bytes")
 """Limits that stay large, because they would reject most of a burst before it reaches the state machine."""
 
@@ -38,15 +43,22 @@ ADMISSION_LIMITS = ("pending-writes", "pending-bytes", "streams", "uncommitted-b
 def generate_state_scenario(seed: int, nodes: int) -> Scenario:
     """Generate the scenario of a seed."""
     random = Random(f"{seed}:state")
+    faults = list(_faults(Random(f"{seed}:faults"), nodes))
+    operations = list(generate_dense_operations(Random(f"{seed}:words"), SECONDS, nodes))
+    if random.random() < LEASE_RACE_SHARE:
+        at = round(random.uniform(3, SECONDS - 2), 3)
+        faults = [one for one in faults if not at - 2 < one.at < at + HUNG_SECONDS]
+        faults += [Fault(at, "hung-disk", (f"n{one}",), HUNG_SECONDS) for one in range(1, nodes + 1)]
+        operations += _lease_race(random, at)
     return Scenario(
         nodes=nodes,
         seed=seed,
         options=_options(Random(f"{seed}:limits")),
-        network=Conditions(0.0002, 0.002, 0.0, random.choice((0.0, 0.05))),
+        network=Conditions(0.0002, 0.002, 0.0, random.choice((0.0, 0.05)), random.random() < 0.5),
         disk=DiskSpeed(0.001, random.choice((0.001, 0.004))),
-        faults=tuple(sorted(_faults(Random(f"{seed}:faults"), nodes), key=lambda fault: fault.at)),
+        faults=tuple(sorted(faults, key=lambda fault: fault.at)),
         workload=API,
-        operations=generate_dense_operations(Random(f"{seed}:words"), SECONDS, nodes),
+        operations=tuple(sorted(operations, key=lambda operation: operation.at)),
         heal=Heal(SECONDS, tuple(f"n{number}" for number in range(1, nodes + 1))),
     )
 
@@ -60,6 +72,10 @@ def _options(random: Random) -> dict[str, str]:
     }
     if random.random() < share:
         options["tiny-slices"] = "true"
+    if random.random() < 0.2:
+        options["max-txn-ops"] = str(random.choice((4, 8)))
+    if random.random() < 0.3:
+        options["dedup-window"] = str(random.choice((7, 16)))
     if random.random() < 0.3:
         options |= {
             name: one for name, one in draw_limits(random, options).items() if name not in ADMISSION_LIMITS
@@ -67,16 +83,27 @@ def _options(random: Random) -> dict[str, str]:
     return options
 
 
+def _lease_race(random: Random, at: float) -> Iterator[Operation]:
+    """Replace some leases at ``at``, so that expiries and checkpoints of the old grants follow in the log."""
+    for lease, ttl in enumerate((1, 2, 600, 600), 11):
+        steps = [
+            (at - random.uniform(0.6, 1.8), f"c{100 + lease}", f"grant ID={lease} TTL={ttl}"),
+            (at + 0.001, f"c{100 + lease}", f"revoke ID={lease}"),
+            (at + 0.002, f"c{110 + lease}", f"grant ID={lease} TTL=600"),
+        ]
+        for when, client, line in steps[: random.choice((2, 3, 3))]:
+            yield Operation(round(when, 3), client, "n1", (*line.split(), "as=root"))
+
+
 def _faults(random: Random, nodes: int) -> Iterator[Fault]:
     """Yield episodes that each end with one member loading a snapshot, its own or the leader's."""
     at, numbers = random.uniform(1.5, 2.5), range(1, nodes + 1)
     while at < SECONDS - 1:
         number = random.choice(numbers)
-        if nodes > 2 and random.random() < 0.6:
-            seconds = round(random.uniform(0.3, 0.5), 3)  # usually too short for an election
-            links = links_between([number], [one for one in numbers if one != number], "both")
-            yield Fault(round(at, 3), "cut", tuple(f"n{one}>n{other}" for one, other in links), seconds)
-            for share in (0.3, 0.6, 0.9):
+        if nodes > 2 and random.random() < 0.7:
+            seconds = round(random.uniform(0.5, 1.0), 3)
+            yield Fault(round(at, 3), "isolate", ("follower", "both"), seconds)
+            for share in (0.3, 0.6, 0.8):
                 yield Fault(round(at + share * seconds, 3), "snapshot", ("leader",))
         else:
             yield Fault(round(at, 3), "snapshot", (f"n{number}",))
