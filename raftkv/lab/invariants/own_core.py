@@ -82,14 +82,16 @@ Clock = Callable[[], float]
 """The host's clock, in heartbeat intervals."""
 
 
-def audit(core: Consensus, clock: Clock | None = None) -> None:
-    """Check every later step of ``core``, unless it is another implementation or overrides part of Raft."""
+def audit(core: Consensus, clock: Clock | None = None) -> bool:
+    """Check every later step of ``core``; return False if it is another implementation or overrides Raft."""
     if not isinstance(core, Raft):
-        return
+        return False
     classes = type(core).__mro__
     added = [name for one in classes[: classes.index(Raft)] for name in vars(one)]
-    if not any(name == "__init__" or (hasattr(Raft, name) and not name.startswith("__")) for name in added):
-        CoreAudit(core, clock)
+    if any(name == "__init__" or (hasattr(Raft, name) and not name.startswith("__")) for name in added):
+        return False
+    CoreAudit(core, clock)
+    return True
 
 
 @dataclass(slots=True)
@@ -295,7 +297,10 @@ class CoreAudit:
         else:
             proven = commit = message.snapshot.index
             keeps_log = proven <= before.commit or log.term(proven) == message.snapshot.term
+        is_compacted = isinstance(message, AppendEntries) and message.prev_index < log.first_index - 1
         step(message)
+        if isinstance(message, AppendEntries) and not is_compacted:
+            self._check_appended(message, matches=matches)
         self._ticks_without_leader = 0
         if core._election_elapsed or core.role is not _FOLLOWER or core.leader != message.source:
             self._fail(
@@ -319,6 +324,19 @@ class CoreAudit:
                 type(reply) is HeartbeatReply and type(message) is Heartbeat and reply.round != message.round
             ):
                 self._fail("read_is_confirmed", f"answered heartbeat {message.round} as {reply.round}")
+
+    def _check_appended(self, message: AppendEntries, *, matches: bool) -> None:
+        """Check that a follower takes all that a matching AppendEntries offers, and rejects any other."""
+        core, last = self._core, message.prev_index + len(message.entries)
+        answers = [reply.success for reply in self._sent if type(reply) is AppendEntriesReply]
+        if answers != [matches] and (answers or message.entries or not matches):
+            verb = "accept" if matches else "reject"
+            self._fail("follower_obeys_leader", f"did not {verb} {_named(message)}")
+        elif matches and any(core.log.term(entry.index) != entry.term for entry in message.entries):
+            self._fail("follower_obeys_leader", f"did not append all entries of {_named(message)}")
+        elif matches and core.commit_index < min(message.commit, last):
+            detail = f"committed only {core.commit_index}, although {_named(message)} proves more"
+            self._fail("follower_obeys_leader", detail)
 
     def _step_reply(
         self, step: Callable[[Message], None], message: AppendEntriesReply | HeartbeatReply, before: _Before
@@ -428,6 +446,8 @@ class CoreAudit:
         core, term = self._core, self._core.current_term
         if core.role is _FOLLOWER:
             return
+        if core.role is Role.CANDIDATE and core.leader != NO_NODE:
+            self._fail("campaign_has_cause", f"campaigns in term {term} with leader {core.leader}")
         if core.role is Role.PRE_CANDIDATE:
             if message is not None and not isinstance(message, RequestPreVote):
                 self._fail("campaign_has_cause", f"started a pre-vote at {_named(message)}")

@@ -56,7 +56,7 @@ def rot(disk: SimDisk, where: str, random: Random) -> str:
 def damage(disk: SimDisk, where: str, kind: str, random: Random, only: str = "") -> str:
     """Corrupt a WAL segment or a snapshot. Return a description, or "" if there is no suitable file.
 
-    ``only`` restricts the choice to one snapshot file. Raises ConfigError for an unknown kind of corruption.
+    ``only`` restricts the choice to one file. Raises ConfigError for an unknown kind of corruption.
     """
     if kind not in DAMAGE_KINDS:
         raise ConfigError(f"unknown kind of damage {kind!r}; use one of {', '.join(DAMAGE_KINDS)}")
@@ -64,7 +64,8 @@ def damage(disk: SimDisk, where: str, kind: str, random: Random, only: str = "")
     if where == "wal":
         ends = _ends_of_log(disk, names, kind)
     else:
-        ends = {name: len(disk.content(name)) for name in names if only in ("", name)}
+        ends = {name: len(disk.content(name)) for name in names}
+    ends = {name: end for name, end in ends.items() if only in ("", name)}
     hit = [name for name, end in ends.items() if end >= (SECTOR_BYTES if kind == "zero" else 1)]
     if not hit:
         return ""

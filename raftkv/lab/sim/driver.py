@@ -107,6 +107,7 @@ class Driver:
             "kill": self._kill,
             "start": self._start,
             "restart": self._restart,
+            "shutdown": lambda fault: world.shut_down(self.member_of(fault)),
             "isolate": self._isolate,
             "leader-crash": partial(self._at_leader, self._restart),
             "leader-cut": partial(self._at_leader, self._isolate),

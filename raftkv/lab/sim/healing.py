@@ -113,8 +113,8 @@ def describe_gone(world: World) -> str:
 def _repair(world: World, member: Member) -> None:
     """End a member's disk faults, and resume or restart it."""
     member.slowness = 1.0
-    if member.disk.has_failed:
-        world.crash(member, "")  # it would stop at its next WAL write, possibly much later
+    if member.disk.has_failed or (member.running is not None and member.running.is_stopping):
+        world.crash(member, "")  # it would stop anyway, possibly much later
     member.disk.heal()
     member.io_faults.clear()
     if member.running is not None and member.running.incarnation.paused:

@@ -18,7 +18,7 @@ from raftkv.server.config import Config
 VISIBLE_FAULTS = frozenset(
     {
         *("crash", "kill", "start", "leader-crash", "pause", "leader-freeze"),
-        *("when", "restart", "isolate", "duplicate", "io-error", "crash-at"),
+        *("when", "restart", "shutdown", "isolate", "duplicate", "io-error", "crash-at"),
         *("cut", "leader-cut", "coups", "weather"),
         *("slow-disk", "full-disk", "hung-disk", "disk-error", "rot", "damage"),
         *("wipe", "copy-disk", "rollback", "drift", "jump"),
@@ -123,6 +123,8 @@ class Health:
         if hung > 0 or fsync > MAX_DELAY_TIMEOUTS * self.timeout:
             return max(hung, 0.0) + fsync
         if member.running is None or member.node is None or member.running.incarnation.paused:
+            return 0.0
+        if member.running.is_stopping:
             return 0.0
         if member.wiped or member.corrupted or member.disk.is_faulty or abs(member.drift - 1) > MAX_DRIFT:
             return 0.0

@@ -77,6 +77,7 @@ LIMITS = {
     "kept-snapshots": Limit((1, 2), "node.snapshots.store:KEPT_SNAPSHOTS"),
     "serve-bytes-per-second": Limit((1 << 20,), "node.snapshots.store:SERVE_BYTES_PER_SECOND"),
     "served-seconds": Limit((1, 3), "node.snapshots.store:SERVED_SECONDS"),
+    "snapshot-retry-seconds": Limit((1, 3), "node.snapshots.snapshotter:RETRY_SECONDS"),
     "snapshot-log-bytes": Limit((8192, 32768), "node.snapshots.retention:MIN_SNAPSHOT_BYTES"),
     "snapshot-count-factor": Limit((1, 2), "node.snapshots.retention:MAX_LIMIT_FACTOR"),
     "small-store-keys": Limit((1, 3), "node.snapshots.snapshotter:SMALL_STORE_KEYS"),

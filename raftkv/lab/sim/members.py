@@ -110,7 +110,9 @@ class Process:
     restored: Snapshot | None = None
     started: int = 0  # see ``Identity``
     requests: dict[Any, None] = field(default_factory=dict)
-    is_supervised: bool = False  # an ``io-error`` struck, so the member is restarted if it stops
+    is_supervised: bool = False  # after an ``io-error`` or a ``shutdown``: it is restarted if it stops
+    is_stopping: bool = False  # a ``shutdown`` has begun
+    task: "asyncio.Task[None] | None" = None
 
 
 @dataclass(slots=True)

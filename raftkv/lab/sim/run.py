@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.checkers.verdict import Validity
-from raftkv.lab.sim import checks, healing, limits
+from raftkv.lab.sim import checks, damaged_copies, healing, limits
 from raftkv.lab.sim.availability import Availability
 from raftkv.lab.sim.clients import lease_slack_seconds
 from raftkv.lab.sim.coverage import Coverage
@@ -27,6 +27,7 @@ from raftkv.lab.sim.loop import OWNER, Deadlock, Incarnation, Livelock, SimLoop,
 from raftkv.lab.sim.members import CoreFactory, Member
 from raftkv.lab.sim.scenario import OFF, SAFETY_END, Operation, Scenario, member_name, member_number
 from raftkv.lab.sim.steps import StepChecks
+from raftkv.lab.sim.steps.duties import check_records
 from raftkv.lab.sim.tracer import NO_TRACER, Tracer
 from raftkv.lab.sim.world import CheckFailed, EventListener, World, describe_error
 from raftkv.lab.workloads.port import Finding, Truth
@@ -199,6 +200,7 @@ class _Run:
     async def _later_phases(self) -> None:
         if await self._heal():
             await self._liveness_phase()
+            check_records(self.world, self.healed_voters)
         else:
             await self._minority_phase()
         self._raise_if_failed()
@@ -440,6 +442,8 @@ class _Run:
             known = self._replay_to(node.applied_index) if self.result.note else replay
             self._run_check("equal content", partial(checks.equal_content, {name: node}, known))
             self._run_check("bounds", partial(checks.bounded, node, count))
+        copies = partial(damaged_copies.check_damaged_copies, self._checked_members(), self.scenario.seed)
+        self._run_check(damaged_copies.CHECK, copies)
 
     def _replay_all(self) -> checks.Replay:
         ledger = self.world.observer.ledger

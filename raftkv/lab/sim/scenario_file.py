@@ -65,6 +65,7 @@ _ARGUMENTS: dict[str, Sequence[Argument]] = {
     **dict.fromkeys(("slow-disk", "drift"), (MEMBER, ("FACTOR", _factor))),
     "crash": (MEMBER, one_of(OUTCOMES)),
     "leader-crash": (one_of(OUTCOMES),),
+    "shutdown": (MEMBER,),
     "restart": (MEMBER, one_of([*OUTCOMES, KILL])),
     "isolate": (MEMBER, _DIRECTION),
     "leader-cut": (_DIRECTION,),

@@ -73,13 +73,23 @@ WRITE_LATENCY_RATIO = 0.1
 PROGRESS_NOTIFY_INTERVAL = "700ms"
 """The interval between watch progress notifications; short, so that a run has several."""
 
+TRANSFER_SECONDS = 0.5
+"""Seconds that a leader waits for its successor before it shuts down, as in ``raftkv.server.main``."""
+
 CLIENT_LATENCY_SECONDS = 0.0005
 """One-way latency between a client and a member, in seconds."""
 
 _ARRIVAL = Struct("<QQd")
 """A frame's source, target and arrival time, as hashed into the digest."""
 
+DURATIONS = {
+    "corruption-check-seconds": "experimental_corrupt_check_time",
+    "auto-compaction-seconds": "auto_compaction_retention",
+}
+"""The options that turn on a periodic task, with the field of ``Config`` that each sets."""
+
 OPTIONS = {
+    **dict.fromkeys(DURATIONS, int),
     "lease-reads": bool,
     **dict.fromkeys(("snapshot-count", "heartbeat-interval", "election-timeout", "max-learners"), int),
     "max-txn-ops": int,
@@ -182,7 +192,7 @@ class World:
             self._on_event(member, event)
 
         run_member = self._factory.run_member(member, running, transport, seed, emit)
-        task = self.loop.spawn(incarnation, run_member, "life")
+        task = running.task = self.loop.spawn(incarnation, run_member, "life")
         task.add_done_callback(lambda task: self._ended(member, running, task), context=self.loop.world)
 
     def crash(self, member: Member, outcome: str) -> None:
@@ -203,6 +213,20 @@ class World:
         else:
             member.disk = disk.kill()
         self._set_disk(member)
+
+    def shut_down(self, member: Member) -> None:
+        """Stop a member in an orderly way, as the server does on SIGTERM, and then start it again."""
+        running, node = member.running, member.node
+        if running is None or node is None or running.is_stopping or member.corrupted:
+            return
+        running.is_stopping = running.is_supervised = True
+
+        async def stop() -> None:
+            await node.transfer_before_stop(TRANSFER_SECONDS)
+            assert running.task is not None, f"{member.name} has started"
+            running.task.cancel()
+
+        self.run_in(member, stop, "shutdown")
 
     def replace_disk(self, member: Member, disk: SimDisk | None = None) -> None:
         """Replace a stopped member's disk, by default with an empty one."""
@@ -316,6 +340,9 @@ class World:
         settings: dict[str, Any] = {"max_learners": MAX_LEARNERS, **flags_of(self.scenario.options)}
         for option, value in self.scenario.options.items():
             if option in LIMITS or option in SWITCHES:
+                continue
+            if option in DURATIONS:
+                settings[DURATIONS[option]] = f"{value}s"
                 continue
             field = option.replace("-", "_")
             settings[field] = value == "true" if OPTIONS[option] is bool else int(value)

@@ -43,6 +43,7 @@ FAULTS = (
     "crash",
     "leader-crash",
     "restart",
+    "shutdown",
     "isolate",
     "when",
     "kill",

@@ -32,10 +32,18 @@ FEW_KINDS = 3
 Pattern = Callable[[Random, int], Iterable[Fault]]
 """Generates all faults of one kind for a run, given its own random stream and the number of members."""
 
+
+def _shutdowns(random: Random, _nodes: int) -> Iterator[Fault]:
+    for _ in range(random.randint(2, 6)):
+        at = _round(random.uniform(WARM_UP_SECONDS, SAFETY_END - 1))
+        yield Fault(at, "shutdown", (random.choice(("leader", "follower")),))
+
+
 PATTERNS: dict[str, Pattern] = {
     **EVENT_PATTERNS,
     "io error": io_errors,
     "crash point": crash_points,
+    "shutdown": _shutdowns,
 }
 """The kinds that other modules generate, by their name in a profile."""
 

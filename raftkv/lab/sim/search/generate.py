@@ -112,6 +112,9 @@ DEFAULT_KINDS = {
     **EVENT_KINDS,
     "long fault": 0.15,
     "operator": 0.25,
+    "shutdown": 0.3,
+    "corruption check": 0.3,
+    "automatic compaction": 0.4,
     **DISK_KINDS,
 }
 
@@ -165,8 +168,14 @@ def generate_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:
             options.pop("revokes-per-check", None)
     if "io error" in kinds or "crash point" in kinds:
         options = storage_limits(Random(f"{seed}:storage limits")) | options
+    if kinds:  # after a full disk, the default retry would come later than the liveness phase allows
+        options.setdefault("snapshot-retry-seconds", "3")
     faults, partitions = generate_faults(seed, nodes, kinds, profile.kinds, profile.damage)
     workload = Random(f"{seed}:workload").choice(profile.workloads)
+    if "corruption check" in kinds:
+        options["corruption-check-seconds"] = "3"
+    if "automatic compaction" in kinds and workload == KvWorkload.name:  # others may need their history
+        options["auto-compaction-seconds"] = "2"
     scenario = Scenario(
         nodes=nodes,
         seed=seed,

@@ -8,11 +8,15 @@ nothing and draw no random numbers, and therefore do not change a run.
 from raftkv.lab.invariants.own_core import audit
 from raftkv.lab.sim.members import Member, Startup
 from raftkv.lab.sim.steps.apply import ApplyCheck, ApplyHistory
+from raftkv.lab.sim.steps.duties import BadDiskCheck, RefusalCheck, WakeUpCheck
+from raftkv.lab.sim.steps.housekeeping import HousekeepingCheck
 from raftkv.lab.sim.steps.leases import LeaseCheck
+from raftkv.lab.sim.steps.periodic import AutoCompactionCheck, CorruptionAlarmCheck
 from raftkv.lab.sim.steps.probe import Probe
 from raftkv.lab.sim.steps.reads import ReadCheck
 from raftkv.lab.sim.steps.recovery import RecoveryCheck
 from raftkv.lab.sim.steps.reference import Reference
+from raftkv.lab.sim.steps.storms import StormCheck
 from raftkv.lab.sim.steps.watch import WatchCheck
 from raftkv.lab.sim.world import World
 
@@ -29,13 +33,22 @@ class StepChecks:
         world.on_start.append(self._attach)
 
     def _attach(self, member: Member, startup: Startup) -> None:
-        if member.wiped:
-            return  # it is not part of the cluster's history; ``LostData`` checks that it stays out
         probe = Probe(self._world, member)
+        if member.wiped:
+            RefusalCheck(probe)
+            return  # it is not part of the cluster's history; ``LostData`` checks that it stays out
         interval = probe.node.config.heartbeat_interval / 1000
-        audit(startup.core, lambda: probe.local_time() / interval)
+        is_own = audit(startup.core, lambda: probe.local_time() / interval)
         self._recovery.attach(probe, startup)
         ApplyCheck(probe, self._history, self._reference)
         reads = ReadCheck(probe, self._history, self._read_contexts.setdefault(member.number, set()))
         LeaseCheck(probe, reads)
         WatchCheck(probe, self._reference)
+        HousekeepingCheck(probe, own_core=is_own)
+        WakeUpCheck(probe, startup.core if is_own else None)
+        BadDiskCheck(probe)
+        CorruptionAlarmCheck(probe)
+        if retention := int(self._world.scenario.options.get("auto-compaction-seconds", 0)):
+            AutoCompactionCheck(probe, retention)
+        if is_own:
+            StormCheck(probe)

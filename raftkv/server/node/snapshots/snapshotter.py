@@ -330,6 +330,7 @@ class Snapshotter:
         for step in later:
             await asyncio.sleep(COMPACT_PAUSE_SECONDS)
             self._core.compacted(snapshot, step)  # ignored if the leader's snapshot was installed meanwhile
+            self._wake()
 
     async def _clean_up(self) -> None:
         """Delete unregistered snapshot files, and WAL segments before the oldest registered snapshot."""
