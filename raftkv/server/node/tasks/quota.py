@@ -29,7 +29,8 @@ class Quota:
         self._member_id = member_id
         self._machine = machine
         self._propose = propose
-        self._raising = asyncio.Lock()
+        self._idle = asyncio.Event()  # cleared while the alarm is being proposed
+        self._idle.set()
 
     def admits(self, request: Any) -> bool:
         """Return whether a request fits into the quota. One that cannot add data always does."""
@@ -56,17 +57,19 @@ class Quota:
             seen = store.writes
 
     async def _raise_alarm(self) -> None:
-        """Raise the alarm once, even for concurrent callers.
+        """Raise the alarm. Without a leader this fails, but so do writes.
 
-        Without a leader this fails, but so do writes.
+        Concurrent callers share one attempt, so that none of them waits longer than one request timeout.
         """
-        async with self._raising:
-            if self._machine.alarms.is_raised(AlarmType.NOSPACE, self._member_id):
-                return
-            request = AlarmRequest(AlarmAction.ACTIVATE, self._member_id, AlarmType.NOSPACE)
+        if not self._idle.is_set():
+            await self._idle.wait()
+        elif not self._machine.alarms.is_raised(AlarmType.NOSPACE, self._member_id):
+            self._idle.clear()
             try:
-                await self._propose(request)
+                await self._propose(AlarmRequest(AlarmAction.ACTIVATE, self._member_id, AlarmType.NOSPACE))
             except NodeStopped:
                 raise
             except RaftKvError:
                 return
+            finally:
+                self._idle.set()

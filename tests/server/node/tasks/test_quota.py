@@ -5,11 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from raftkv.errors import QuotaExceeded
+from raftkv.errors import QuotaExceeded, RequestTimedOut
 from raftkv.schema.kv import DeleteRangeRequest, PutRequest
 from raftkv.schema.maintenance import AlarmAction, AlarmMember, AlarmRequest, AlarmType
 from raftkv.server import compaction_policy
 from raftkv.server.node.node import Node
+from raftkv.server.node.tasks.quota import Quota
+from raftkv.server.state.machine import Machine
 from tests.server.node.loopback import LoopbackCluster
 
 
@@ -58,3 +60,19 @@ async def test_the_leader_compacts_automatically(tmp_path: Path, monkeypatch: py
         async with asyncio.timeout(10):
             while {r.node.machine.store.compact_revision for r in cluster.running.values()} != {3}:
                 await asyncio.sleep(0.01)
+
+
+async def test_refused_writes_share_one_attempt_to_raise_the_alarm():
+    """Without a leader each attempt takes a request timeout, and the writes must not queue for one each."""
+    attempts = []
+
+    async def time_out(request):
+        attempts.append(request)
+        await asyncio.sleep(0)
+        raise RequestTimedOut("no leader")
+
+    quota = Quota(1, 1, Machine(), time_out)
+    for expected in (1, 2):
+        errors = await asyncio.gather(*(quota.refuse() for _ in range(5)), return_exceptions=True)
+        assert [type(error) for error in errors] == [QuotaExceeded] * 5
+        assert len(attempts) == expected
