@@ -50,7 +50,7 @@ def test_a_campaign_that_passes_prints_a_summary(capsys: pytest.CaptureFixture[s
     for part in ("seeds/s", "x real time", "operations  ", "faults      none", "messages    ", "rules "):
         assert part in output
     assert re.search(r"^never hit   .*torn tail cut", output, re.M)
-    assert errors == "", "no progress bar without a terminal"
+    assert re.fullmatch(r"(\d+ seeds so far, .*\n)*", errors), "plain lines, not a bar, without a terminal"
 
 
 def test_failing_seed_ends_the_campaign_and_suggested_commands_work(

@@ -88,8 +88,10 @@ def test_without_kinds_there_are_no_faults() -> None:
 
 
 def test_disabling_fault_kinds_changes_only_the_faults() -> None:
-    """Each aspect has its own random stream."""
-    calm, faulty = (generate_scenario(5, profile_named(name)) for name in ("calm", "default"))
+    """Each aspect has its own random stream. Only a long fault also changes the operations, on purpose."""
+    default = profile_named("default")
+    faulty = generate_scenario(5, replace(default, kinds={**default.kinds, "long fault": 0.0}))
+    calm = generate_scenario(5, profile_named("calm"))
     assert (calm.operations, calm.network, calm.disk, calm.heal) == (
         faulty.operations,
         faulty.network,
