@@ -9,6 +9,7 @@ from random import Random
 
 from raftkv.errors import ChangeRefused, ConfigError, LeaderMoving, NotLeader, RaftKvError, StorageError
 from raftkv.lab.checkers.history import Outcome
+from raftkv.lab.sim.backups import BACKUP_FAULTS
 from raftkv.lab.sim.clients import SimPort, probes_of, workload_in
 from raftkv.lab.sim.damage import damage, rot
 from raftkv.lab.sim.fault_kinds import FaultKind
@@ -68,6 +69,7 @@ KILL = "kill"
 EXTENSIONS: dict[str, FaultKind] = {
     **MESSAGE_FAULTS,
     **OPERATOR_FAULTS,
+    **BACKUP_FAULTS,
 }
 """The faults that other modules implement, by their name in scenarios."""
 

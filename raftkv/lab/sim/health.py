@@ -18,7 +18,7 @@ from raftkv.server.config import Config
 VISIBLE_FAULTS = frozenset(
     {
         *("crash", "kill", "start", "leader-crash", "pause", "leader-freeze"),
-        *("when", "restart", "shutdown", "isolate", "duplicate", "io-error", "crash-at"),
+        *("when", "restart", "shutdown", "backup", "isolate", "duplicate", "io-error", "crash-at"),
         *("cut", "leader-cut", "coups", "weather"),
         *("slow-disk", "full-disk", "hung-disk", "disk-error", "rot", "damage"),
         *("wipe", "copy-disk", "rollback", "drift", "jump"),

@@ -19,6 +19,7 @@ from raftkv.server.node.tasks.cluster_version import ClusterVersionMonitor
 from raftkv.server.node.tasks.compactor import PhysicalCompactor
 from raftkv.server.node.transfer import LeadershipTransfer
 from raftkv.server.storage import recovery
+from raftkv.server.storage.snapshots import SnapshotDirectory, SnapshotDraft
 from tests.lab.mutation import mutate
 from tests.lab.sim.test_steps import SEGMENTS, puts, script
 
@@ -34,7 +35,12 @@ SHUTDOWN = script("at 2 isolate n2 both for 1", "at 2.1 c1 via n2 put k1 v", "at
 WIPE = script(*puts(1), "at 3 kill n3", "at 3 wipe n3", "at 3.1 start n3", end=5)
 WIPE = WIPE.replace("with n1 n2 n3", "with n1 n2")
 
+BACKUP = script(*puts(3), "at 2 backup n1 raftkv", "at 2 backup n2 etcd")
+LEASE_READS = script("option lease-reads true", *STEADY, "at 2.52 jump leader 0.35", end=4)
+
 BUGS = [
+    ("snapshot content", BACKUP, SnapshotDraft, "finish", "self._encoder.end()", "bytes(8)"),
+    ("read round", LEASE_READS, ReadyLoop, "_next_ready", "self._tick()", "pass"),
     ("missed wake-up", WRITES, Proposals, "submit", "self._wake()", "pass"),
     ("missed wake-up", WRITES, ReadBarrier, "wait", "self._wake()", "pass"),
     ("missed wake-up", WRITES, ReadyLoop, "receive", "self._wake.set()", "pass"),
@@ -54,6 +60,7 @@ BUGS = [
         "not are_ahead and",
     ),
     ("leader with a bad disk", FULL, LeadershipTransfer, "tick", "_full_since = now", "_full_since = None"),
+    ("needed file", SNAPSHOTS, SnapshotDirectory, "_create", "not self._made", "self._made"),
     ("member records", WRITES, ClusterVersionMonitor, "advance", "self._record_storage_ids(status)", "pass"),
     ("member records", WRITES, ClusterVersionMonitor, "_level_of_all", "min(levels)", "0"),
     ("wiped member accepted", WIPE, PeerGate, "tick", "self._check_refusals()", "pass"),

@@ -44,6 +44,7 @@ FAULTS = (
     "leader-crash",
     "restart",
     "shutdown",
+    "backup",
     "isolate",
     "when",
     "kill",

@@ -5,6 +5,7 @@ throughout the run. The lines are independent faults, so shrinking can drop any 
 """
 
 from collections.abc import Callable, Iterator
+from functools import partial
 from random import Random
 
 from raftkv.lab.sim.held_messages import KINDS
@@ -17,6 +18,12 @@ FIRST_SECONDS = 1.5
 
 SNAPSHOT_INSTALLS = "snapshot installs"
 """The kind whose seeds retain almost no log after a snapshot, so that a short lag requires an install."""
+
+INSTALL_RACES = "install races"
+"""Another kind with that short retention, whose installs coincide with other work on snapshots."""
+
+EXHAUSTED_WAL = "exhausted wal"
+"""The kind whose seeds have the smallest segments, so that a full disk soon has no reserved space left."""
 
 _CRASHES = ("nothing", "nothing", "all", "prefix", "torn", "sectors", "kill")
 
@@ -208,15 +215,67 @@ def _snapshot_installs(random: Random, nodes: int) -> Iterator[Fault]:
             yield _when(at, "appending", "snapshot leader", within=1.0, after=away - 0.1)
         else:
             away = random.uniform(0.5, 0.8)
-            lags, *others = random.sample(range(1, nodes + 1), nodes)
-            yield _fault(at, f"transfer n{others[0] if others else lags}")
-            yield _fault(at + 0.1, f"isolate n{lags} both", away - 0.1)
-            for turn, other in enumerate(
-                others[:2][::-1], 1
-            ):  # each leader appends, even if no client writes
-                yield _fault(at + 0.15 * turn, f"transfer n{other}")
-            yield _fault(at + away - 0.1, "snapshot leader")
+            yield from _left_behind(random, at, away, nodes)
         yield from _disturbed_install(random, at + away - 0.1)
+
+
+def _left_behind(random: Random, at: float, away: float, nodes: int) -> Iterator[Fault]:
+    """Isolate a follower for ``away`` seconds, after which it needs a snapshot."""
+    lags, *others = random.sample(range(1, nodes + 1), nodes)
+    yield _fault(at, f"transfer n{others[0] if others else lags}")
+    yield _fault(at + 0.1, f"isolate n{lags} both", away - 0.1)
+    for turn, other in enumerate(others[:2][::-1], 1):  # each leader appends, even if no client writes
+        yield _fault(at + 0.15 * turn, f"transfer n{other}")
+    yield _fault(at + away - 0.1, "snapshot leader")
+
+
+def _install_races(random: Random, nodes: int) -> Iterator[Fault]:
+    """Let an install meet the member's own snapshot, the end of the term, or a bad file at the sender."""
+    for at in _episodes(random, 1.3, 1.6):
+        yield from _left_behind(random, at, 0.6, nodes)
+        offered = partial(_when, at + 0.5, "offered", within=1.0)
+        match random.randrange(8):
+            case 0 | 1 | 2 | 3:
+                yield offered(f"when snapshotting on it within 1 skip {random.randrange(5)} snapshot it")
+                if random.random() < 0.4:
+                    crash = f"when writing on it within 1 skip {random.randrange(8)} restart it nothing"
+                    yield _when(at + 0.5, "installed", crash, 0.05, within=1.0)
+            case 4 | 5:
+                yield offered(f"when syncing on it within 1 skip {random.randrange(2)} hung-disk it", 0.4)
+                yield offered("transfer follower", after=0.15)
+            case 6:
+                yield offered(f"damage peer snapshot {random.choice(('flip', 'cut', 'gone'))}")
+            case _:
+                yield offered("io-error peer read snapshot 0 eio")
+
+
+def _exhausted_wal(random: Random, nodes: int) -> Iterator[Fault]:
+    """Keep a disk full until entries wait for space, and meanwhile hold elections and take snapshots."""
+    for later in _episodes(random, 7.0):
+        at, member, length = (
+            max(FIRST_SECONDS, later - 3),
+            f"n{random.randint(1, nodes)}",
+            random.uniform(4, 6),
+        )
+        if random.random() < 0.4:
+            yield _fault(at, f"transfer {member}")
+        yield _fault(at, f"full-disk {member}", length)
+        for _ in range(random.randint(4, 10)):
+            other = f"n{random.randint(1, nodes)}"
+            line = random.choice((*[f"transfer {other}"] * 4, f"snapshot {member}"))
+            yield _fault(at + random.uniform(1.5, length), line)
+        if random.random() < 0.6:
+            crash = f"restart it {random.choice(_CRASHES)}"
+            yield _when(at + length - 1, "vote-sent", crash, 0.05, on=member, within=1.0)
+    for at in _episodes(random, 2.0):  # with small segments, a torn write is often a segment's first
+        yield _when(at, "syncing", f"restart it {random.choice(('torn', 'sectors'))}", 0.05, within=1.0)
+
+
+def _stalled_leaders(random: Random, _nodes: int) -> Iterator[Fault]:
+    """Stall the disk of a new leader, whose followers have been prompt throughout its term."""
+    for at in _episodes(random, 5.0, 8.0):
+        yield _fault(at, "transfer follower")
+        yield _fault(at + 0.3, "hung-disk leader", random.uniform(2, 3.5))
 
 
 def _disturbed_install(random: Random, at: float) -> Iterator[Fault]:
@@ -272,6 +331,9 @@ EVENT_PATTERNS: dict[str, Callable[[Random, int], Iterator[Fault]]] = {
     "repeated leaders": _repeated_leaders,
     SNAPSHOT_INSTALLS: _snapshot_installs,
     "interrupted changes": _interrupted_changes,
+    INSTALL_RACES: _install_races,
+    EXHAUSTED_WAL: _exhausted_wal,
+    "stalled leaders": _stalled_leaders,
 }
 """The patterns by their name in a profile."""
 
@@ -284,5 +346,8 @@ EVENT_KINDS = {
     "repeated leaders": 0.25,
     SNAPSHOT_INSTALLS: 0.5,
     "interrupted changes": 0.3,
+    INSTALL_RACES: 0.3,
+    EXHAUSTED_WAL: 0.25,
+    "stalled leaders": 0.15,
 }
 """The probability that a seed of the default profile uses each pattern."""

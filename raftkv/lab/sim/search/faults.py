@@ -7,6 +7,7 @@ To generate a new kind of fault, add a function to ``PATTERNS`` and its probabil
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from random import Random
 
+from raftkv.lab.sim.backups import FORMATS
 from raftkv.lab.sim.damage import DAMAGE_KINDS
 from raftkv.lab.sim.scenario import SAFETY_END, Fault
 from raftkv.lab.sim.search.event_patterns import EVENT_PATTERNS
@@ -24,10 +25,12 @@ BLACKOUT_SECONDS = 0.3
 DISK_KINDS = {"wipe": 0.15, "rollback": 0.3, "hung disk": 0.25}
 """Faults that happen at most a few times per run, and so are generated separately."""
 
-FOCUS_WEIGHTS = (15, 20, 30, 35)
-"""Percent of seeds that drop the event patterns, the timed kinds, all but a few timed kinds, or nothing."""
+FOCUS_WEIGHTS = (15, 15, 25, 25, 20)
+"""Percent of seeds that drop the event patterns, the timed kinds, all but a few timed kinds, nothing, or
+everything but a few event patterns."""
 
 FEW_KINDS = 3
+FEW_PATTERNS = 2
 
 Pattern = Callable[[Random, int], Iterable[Fault]]
 """Generates all faults of one kind for a run, given its own random stream and the number of members."""
@@ -39,11 +42,18 @@ def _shutdowns(random: Random, _nodes: int) -> Iterator[Fault]:
         yield Fault(at, "shutdown", (random.choice(("leader", "follower")),))
 
 
+def _backups(random: Random, nodes: int) -> Iterator[Fault]:
+    for kind in FORMATS:
+        at = _round(random.uniform(WARM_UP_SECONDS, SAFETY_END - 1))
+        yield Fault(at, "backup", (f"n{random.randint(1, nodes)}", kind))
+
+
 PATTERNS: dict[str, Pattern] = {
     **EVENT_PATTERNS,
     "io error": io_errors,
     "crash point": crash_points,
     "shutdown": _shutdowns,
+    "backup": _backups,
 }
 """The kinds that other modules generate, by their name in a profile."""
 
@@ -73,9 +83,10 @@ def _focused(random: Random, kinds: list[str]) -> list[str]:
     timed = [kind for kind in kinds if kind not in PATTERNS]
     if not aimed or not timed:
         return kinds
-    dropped = random.choices((aimed, timed, random.sample(timed, len(timed))[FEW_KINDS:], []), FOCUS_WEIGHTS)[
-        0
-    ]
+    most_timed = random.sample(timed, len(timed))[FEW_KINDS:]
+    kept = random.sample(aimed, min(FEW_PATTERNS, len(aimed)))
+    choices = aimed, timed, most_timed, [], [kind for kind in kinds if kind not in kept]
+    dropped = random.choices(choices, FOCUS_WEIGHTS)[0]
     return [kind for kind in kinds if kind not in dropped]
 
 
@@ -93,7 +104,11 @@ def _generate_disk_faults(random: Random, odds: Mapping[str, float], nodes: int)
                 yield Fault(at, "hung-disk", (victim,), _round(random.uniform(0.5, 6)))
                 continue
             if kind == "rollback":
-                yield Fault(_round(at - random.uniform(0.05, 1.5)), "copy-disk", (member,))
+                copied = _round(at - random.uniform(0.05, 1.5))
+                yield Fault(copied, "copy-disk", (member,))
+                if at - copied > 0.7:  # the rolled-back member is then behind in its boot number
+                    for delay in (0.01, 0.15):
+                        yield Fault(_round(copied + delay), "restart", (member, "kill"), 0.01)
             yield Fault(at, "kill", (member,))
             at = _round(at + random.uniform(0.05, 1.5))
             yield Fault(at, kind, (member,))

@@ -20,7 +20,13 @@ from raftkv.lab.sim.api.generate import API_WORKLOADS, generate_operations
 from raftkv.lab.sim.limits import draw_limits
 from raftkv.lab.sim.network import Conditions
 from raftkv.lab.sim.scenario import OFF, SAFETY_END, DiskSpeed, Heal, Operation, Scenario
-from raftkv.lab.sim.search.event_patterns import EVENT_KINDS, SNAPSHOT_INSTALLS, short_retention
+from raftkv.lab.sim.search.event_patterns import (
+    EVENT_KINDS,
+    EXHAUSTED_WAL,
+    INSTALL_RACES,
+    SNAPSHOT_INSTALLS,
+    short_retention,
+)
 from raftkv.lab.sim.search.faults import DISK_KINDS, WARM_UP_SECONDS, generate_faults
 from raftkv.lab.sim.search.io_patterns import storage_limits
 from raftkv.lab.sim.search.long_faults import with_long_fault
@@ -41,6 +47,9 @@ READ_ONLY_SHARE = 0.25
 
 MAX_READ_ONLY_SECONDS = 10.0
 """The maximum length of a read-only period, in seconds."""
+
+LEASE_READ_WORKLOADS = ("register", "append", "set", "counter", "bank")
+"""The workloads that sometimes run with lease reads too. ``kv`` has a profile for that."""
 
 READS = ("get", "past", "scan", "list")
 
@@ -113,8 +122,7 @@ DEFAULT_KINDS = {
     "long fault": 0.15,
     "operator": 0.25,
     "shutdown": 0.3,
-    "corruption check": 0.3,
-    "automatic compaction": 0.4,
+    "backup": 0.3,
     **DISK_KINDS,
 }
 
@@ -156,7 +164,9 @@ def generate_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:
         "snapshot-count": str(mix.choice(profile.snapshot_count)),
         "election-timeout": str(timeout),
     }
-    if SNAPSHOT_INSTALLS in kinds:
+    if EXHAUSTED_WAL in kinds:
+        options["segment-bytes"] = "1024"
+    if SNAPSHOT_INSTALLS in kinds or INSTALL_RACES in kinds:
         options |= short_retention(Random(f"{seed}:retention"))
     sizes = Random(f"{seed}:sizes")
     drawn = {name: sizes.choice(choices) for name, choices in profile.sizes.items()}
@@ -168,14 +178,10 @@ def generate_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:
             options.pop("revokes-per-check", None)
     if "io error" in kinds or "crash point" in kinds:
         options = storage_limits(Random(f"{seed}:storage limits")) | options
-    if kinds:  # after a full disk, the default retry would come later than the liveness phase allows
-        options.setdefault("snapshot-retry-seconds", "3")
     faults, partitions = generate_faults(seed, nodes, kinds, profile.kinds, profile.damage)
     workload = Random(f"{seed}:workload").choice(profile.workloads)
-    if "corruption check" in kinds:
-        options["corruption-check-seconds"] = "3"
-    if "automatic compaction" in kinds and workload == KvWorkload.name:  # others may need their history
-        options["auto-compaction-seconds"] = "2"
+    if kinds:
+        options = _task_options(Random(f"{seed}:tasks"), workload) | options
     scenario = Scenario(
         nodes=nodes,
         seed=seed,
@@ -194,6 +200,18 @@ def generate_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:
     if "operator" in kinds and not profile.damage:
         scenario = with_operator_requests(scenario)
     return scenario
+
+
+def _task_options(random: Random, workload: str) -> dict[str, str]:
+    """Return the options for a member's background tasks, and sometimes for lease reads."""
+    options = {"snapshot-retry-seconds": "3"}  # the default is longer than the liveness phase
+    if random.random() < 0.3:
+        options["corruption-check-seconds"] = "3"
+    if random.random() < 0.4 and workload == KvWorkload.name:  # others may need their history
+        options["auto-compaction-seconds"] = "2"
+    if random.random() < 0.4 and workload in LEASE_READ_WORKLOADS:
+        options["lease-reads"] = "true"
+    return options
 
 
 def _generate_network(random: Random) -> Conditions:

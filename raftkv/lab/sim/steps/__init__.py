@@ -8,7 +8,7 @@ nothing and draw no random numbers, and therefore do not change a run.
 from raftkv.lab.invariants.own_core import audit
 from raftkv.lab.sim.members import Member, Startup
 from raftkv.lab.sim.steps.apply import ApplyCheck, ApplyHistory
-from raftkv.lab.sim.steps.duties import BadDiskCheck, RefusalCheck, WakeUpCheck
+from raftkv.lab.sim.steps.duties import BadDiskCheck, LeaseClockCheck, RefusalCheck, WakeUpCheck
 from raftkv.lab.sim.steps.housekeeping import HousekeepingCheck
 from raftkv.lab.sim.steps.leases import LeaseCheck
 from raftkv.lab.sim.steps.periodic import AutoCompactionCheck, CorruptionAlarmCheck
@@ -50,5 +50,7 @@ class StepChecks:
         CorruptionAlarmCheck(probe)
         if retention := int(self._world.scenario.options.get("auto-compaction-seconds", 0)):
             AutoCompactionCheck(probe, retention)
+        if probe.node.config.lease_reads:
+            LeaseClockCheck(probe)
         if is_own:
             StormCheck(probe)

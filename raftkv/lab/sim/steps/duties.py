@@ -15,6 +15,7 @@ from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.sim.lost_data import CHECK as WIPED
 from raftkv.lab.sim.members import Member
 from raftkv.lab.sim.steps.probe import Probe
+from raftkv.lab.sim.steps.reads import ROUND
 from raftkv.lab.sim.world import World
 from raftkv.raft import Consensus, Role, Status
 from raftkv.raft.quorum import acknowledged_by_majority, is_majority
@@ -25,6 +26,8 @@ from raftkv.server.state.cluster_version import SUPPORTED_LEVEL, WITH_STORAGE_ID
 WAKE_UP = "missed wake-up"
 BAD_DISK = "leader with a bad disk"
 RECORDS = "member records"
+
+ROUNDING_SECONDS = 0.001
 
 PROMPT_TICKS = 2
 """Followers are *prompt* if they acknowledge an entry within this many ticks."""
@@ -92,6 +95,27 @@ class WakeUpCheck:
         stop()
         if not all(future.done() for future in waits):
             self._probe.fail(WAKE_UP, "stopped without failing the requests that were waiting")
+
+
+class LeaseClockCheck:
+    """With lease reads, checks that a leader's core knows the time before it releases reads."""
+
+    def __init__(self, probe: Probe) -> None:
+        self._probe = probe
+        self._interval = probe.node.config.heartbeat_interval / 1000
+        self._reported = probe.local_time()
+        intercept(probe.node._core, "tick", self._tick)
+        intercept(probe.node._core, "ready", self._ready)
+
+    def _tick(self, tick: Callable[[int], None], intervals: int = 1) -> None:
+        self._reported += intervals * self._interval
+        tick(intervals)
+
+    def _ready(self, ready: Callable[[], Any]) -> Any:
+        behind = self._probe.local_time() - self._reported
+        if behind > self._interval + ROUNDING_SECONDS and self._probe.node.is_leader():
+            self._probe.fail(ROUND, f"relies on its leader lease by a clock that is {behind:.3f} s behind")
+        return ready()
 
 
 class BadDiskCheck:

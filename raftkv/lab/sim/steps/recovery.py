@@ -39,7 +39,16 @@ class RecoveryCheck:
 
     def __init__(self, world: World) -> None:
         self._stored: dict[int, _Stored] = {}
+        self._world = world
+        self._directories: set[tuple[int, str]] = set()  # by member; a simulated disk needs none
         intercept(world, "replace_disk", self._replace_disk)
+        world.on_disk_call.append(self._on_disk_call)
+
+    def _on_disk_call(self, member: Member, action: str, path: str) -> None:
+        if action == "make folder":
+            self._directories.add((member.number, path))
+        elif action == "create" and (member.number, path.rpartition("/")[0]) not in self._directories:
+            self._world.fail(FILES, f"{member.name} creates {path} in a directory that it has not made")
 
     def _replace_disk(self, replace: Callable[..., None], member: Member, *disk: Any) -> None:
         self._stored.pop(member.number, None)
