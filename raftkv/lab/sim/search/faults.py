@@ -85,7 +85,7 @@ def _focused(random: Random, kinds: list[str]) -> list[str]:
         return kinds
     most_timed = random.sample(timed, len(timed))[FEW_KINDS:]
     kept = random.sample(aimed, min(FEW_PATTERNS, len(aimed)))
-    choices = aimed, timed, most_timed, [], [kind for kind in kinds if kind not in kept]
+    choices = [aimed, timed, most_timed, [], [kind for kind in kinds if kind not in kept]]
     dropped = random.choices(choices, FOCUS_WEIGHTS)[0]
     return [kind for kind in kinds if kind not in dropped]
 
