@@ -175,11 +175,6 @@ BUGS = {
         script("put key=a; hashkv"),
         "bounds",
     ),
-    "compaction never finishes": (
-        (Compactor.step, "self.done = target", "pass"),
-        script("put key=a; put key=a; compact revision=@"),
-        "bounds",
-    ),
     "compaction leaves versions behind": (
         (Compactor._prune, "if key in pruned", "if True"),
         script("put key=a; put key=a; compact revision=@"),

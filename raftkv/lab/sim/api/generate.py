@@ -43,8 +43,11 @@ DENSE_WEIGHTS = {
 }  # fmt: skip
 """The frequencies that differ in a dense run. ``fill`` is a txn of many puts, and ``scan`` a wide range."""
 
-DENSE_REQUESTS, DENSE_CLIENTS, DENSE_BEAT_SECONDS = 600, 6, 0.2
+DENSE_REQUESTS, DENSE_CLIENTS, DENSE_BEAT_SECONDS = 500, 6, 0.2
 """The clients of a dense run all send a burst at every beat, so that their requests overlap."""
+
+COMPACTION_RACES = 8
+"""The number of times that a dense run compacts the revisions which long reads are using."""
 
 ROOT_VERBS = ("alarm", "compact", "hash", "hashkv", "defragment", "backup", *AUTH_WEIGHTS)
 
@@ -84,6 +87,7 @@ COMPARED = dict(
 )
 
 SETUP_CLIENT, FIRST_SESSION_CLIENT = "c200", 201
+FIRST_RACE_CLIENT = 150
 
 Steps = Iterator[tuple[float, Words]]
 Session = Callable[[Random, "RequestGenerator", float], Steps]
@@ -276,7 +280,12 @@ def generate_dense_operations(random: Random, end: float, nodes: int) -> tuple[O
         for member in (0, 1):  # so that an alarm blocks at most a second of the run
             line = f"alarm action=deactivate alarm={kind} memberID={member} as=root"
             found.append(Operation(second - 0.05, SETUP_CLIENT, "n1", tuple(line.split())))
+    if random.random() < 0.5:  # no later entry wakes a compaction that has stalled
+        found.append(Operation(end - 0.01, SETUP_CLIENT, "n1", ("compact", "revision=@-1", "as=root")))
     first_compaction = random.choice((0, 0, 0.3, 0.7)) * end
+    for _ in range(COMPACTION_RACES):
+        at = random.uniform(max(1, first_compaction), end - 1)
+        found += _compaction_race(random, requests, at, f"n{random.randint(1, nodes)}")
     for _ in range(DENSE_REQUESTS):
         at = round(1 + DENSE_BEAT_SECONDS * random.randrange(int((end - 1) / DENSE_BEAT_SECONDS)), 3)
         number = random.randint(1, DENSE_CLIENTS)
@@ -290,6 +299,31 @@ def generate_dense_operations(random: Random, end: float, nodes: int) -> tuple[O
         found.append(Operation(1.0, SETUP_CLIENT, f"n{number}", words))
     found += _sessions(random, requests, kinds, end - 1, nodes)
     return tuple(sorted(found, key=lambda operation: operation.at))
+
+
+def _compaction_race(random: Random, requests: RequestGenerator, at: float, via: str) -> Iterator[Operation]:
+    """Start a long read, overwrite and compact what it reads, and watch from the compact revision."""
+
+    def scan() -> str:
+        return f"key=a range_end=z revision={random.choice(('0', '@-1'))}"
+
+    def write() -> str:
+        return random.choice((" ".join(requests.request("fill")), "delete key=b range_end=c"))
+
+    reads = [
+        f"range {scan()}",
+        f"txn success{{ request_put{{ key=c }} }} success{{ request_range{{ {scan()} }} }}",
+        "txn compare{ key=a range_end=z target=mod result=less mod_revision=@+1 } "
+        f"success{{ request_range{{ {scan()} }} }}",
+        "backup",
+    ]
+    watches = [f"watch key=b{one} start_revision=@" for one in random.sample(range(2, 12), 2)]
+    steps = [(at - 0.05, 0, " ".join(requests.request("fill"))) for _ in range(2)]
+    steps.append((at, 1, random.choice(reads)))  # only one, since each read's pin protects the others
+    steps += [(at + 0.001, 0, line) for line in (write(), "compact revision=@", *watches)]
+    for when, number, line in steps:
+        words = (*line.split(), *(("as=root",) if requests.auth else ()))
+        yield Operation(round(when, 3), f"c{FIRST_RACE_CLIENT + number}", via, words)
 
 
 def _sessions(

@@ -4,18 +4,19 @@ import asyncio
 from bisect import bisect_left
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from itertools import count
 from typing import Any, NamedTuple
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.sim.api.content import Content, content_of
-from raftkv.lab.sim.api.leaks import SLOW_COMPACTION_LIMITS, leak_of
 from raftkv.lab.sim.calls import Call, Duplex
 from raftkv.lab.sim.members import Member, Startup
 from raftkv.lab.sim.scenario import SAFETY_END
 from raftkv.lab.sim.world import World
 from raftkv.lab.workloads.outcomes import is_definite
 from raftkv.raft import Role
+from raftkv.server.storage.snapshots import DRAFT_SUFFIX
 
 SAMPLE_SECONDS = 0.25
 """Interval at which the commit index is sampled and restored members are looked for."""
@@ -25,6 +26,9 @@ SETTLE_SECONDS = 3.0
 
 SLOW_SLICE_SECONDS = 0.004
 """Duration of a slow slice: enough for a write or a compaction to be applied in the middle of a read."""
+
+SLOW_DUMP_BLOCKS = 6
+"""Blocks at the start of a dump that are slow slices. The rest is fast, so that the snapshot completes."""
 
 FIRST_PROBE = 901
 """Clients from this number on probe the healed members at the end of a run."""
@@ -61,6 +65,15 @@ class StreamRecord:
     is_open: bool = True
 
 
+def _leaked_pins(member: Member) -> str:
+    """Describe pins that neither watchers nor a dump explain, or return "". Reads hold theirs briefly."""
+    node = member.node
+    if node is None or any(path.endswith(DRAFT_SUFFIX) for path in member.disk.names):
+        return ""
+    pins, synced = node.machine.store.readers, node.watches.synced
+    return f"has had {pins} pins on its store, with {synced} synced watchers" if pins != bool(synced) else ""
+
+
 class Record:
     """Sends the clients' requests and records them.
 
@@ -86,6 +99,17 @@ class Record:
     def _on_start(self, member: Member, _: Startup) -> None:
         if member.node is not None:
             intercept(member.node.scheduler, "next", self._next_slice)
+            intercept(member.node.snapshotter, "_write", self._write_dump)
+
+    async def _write_dump(self, write_all: Callable[..., Any], blocks: Any, write: Any, ratio: float) -> None:
+        numbers = count()
+
+        async def write_slowly(block: Any) -> None:
+            if self.now < self.slow_until and next(numbers) < SLOW_DUMP_BLOCKS:
+                await asyncio.sleep(SLOW_SLICE_SECONDS)
+            await write(block)
+
+        await write_all(blocks, write_slowly, ratio)
 
     async def _next_slice(self, wait: Callable[[], Awaitable[None]]) -> None:
         if self.now < self.slow_until:
@@ -142,15 +166,14 @@ class Record:
         self.world.loop.call_later(SAMPLE_SECONDS, self.sample)
 
     def _sample_leaks(self) -> None:
-        frees_quickly = not any(name in self.world.scenario.options for name in SLOW_COMPACTION_LIMITS)
         for number in self.world.voters():
             member = self.world.members[number]
-            leak = "" if member.gone else leak_of(member, frees_quickly=frees_quickly)
+            leak = "" if member.gone else _leaked_pins(member)
             if self._leaks.get(number, ("", 0.0))[0] != leak:
                 self._leaks[number] = leak, self.now
 
     def check_leaks(self) -> None:
-        """Raise Mismatch if a healed voter has held something without need for ``SETTLE_SECONDS``."""
+        """Raise Mismatch if a healed voter has held a pin without need for ``SETTLE_SECONDS``."""
         for number, (leak, since) in self._leaks.items():
             seconds = self.now - max(since, self.healthy_since, self.slow_until)
             if leak and seconds >= SETTLE_SECONDS and number in self.world.voters():

@@ -70,6 +70,8 @@ def _options(random: Random) -> dict[str, str]:
     options |= {
         name: str(random.choice(LIMITS[name].values)) for name in STATE_LIMITS if random.random() < share
     }
+    if random.random() < share:  # without it, no range is long enough to be sliced
+        options["range-slice-keys"] = "1"
     if random.random() < share:
         options["tiny-slices"] = "true"
     if random.random() < 0.2:
