@@ -7,8 +7,7 @@ from typing import Any
 from raftkv.lab.sim.api.model import History
 from raftkv.schema.kv import KeyValue, RangeRequest
 from raftkv.server.state.machine import Machine
-from raftkv.server.state.mvcc.version_table import VERSION_OVERHEAD_BYTES
-from raftkv.server.state.mvcc.versions import KEY, MOD, VALUE, Version
+from raftkv.server.state.mvcc.versions import KEY, MOD, VALUE, VERSION_OVERHEAD_BYTES, Version
 from raftkv.text.values import plain
 
 

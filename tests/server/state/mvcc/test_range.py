@@ -213,3 +213,11 @@ def test_an_unknown_order_sorts_nothing_whatever_the_target(four: Store, order: 
 def test_an_unknown_sort_target_is_refused(options: dict[str, int]) -> None:
     with pytest.raises(errors.InvalidSortOption):
         Store().range(RangeRequest(b"a", **options))
+
+
+def test_scan_as_of_a_revision_treats_later_ones_as_future() -> None:
+    store = Store()
+    for value in (b"1", b"2"):
+        store.put(PutRequest(b"a", value))
+    with pytest.raises(errors.FutureRevision):
+        store.open_range_as_of(RangeRequest(b"a", b"z", revision=3), 2)
