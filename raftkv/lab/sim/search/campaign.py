@@ -98,7 +98,7 @@ REQUIRED_PART = {
 PARTIAL_LINKS = frozenset({Part.PRE_VOTE, Part.CHECK_QUORUM})
 """The parts that keep a member which can only send, or only receive, from disrupting the others."""
 
-OPTIONAL_PARTS = frozenset(REQUIRED_PART.values()) | PARTIAL_LINKS
+OPTIONAL_PARTS = frozenset(REQUIRED_PART.values()) | PARTIAL_LINKS | {Part.LEASE_READS}
 
 DASK_CONNECT_SECONDS = 10
 """Timeout for connecting to a Dask scheduler."""
@@ -153,7 +153,10 @@ def _without(scenario: Scenario, missing: frozenset[Part]) -> Scenario:
     )
     never = {"snapshot-count": NEVER} if Part.SNAPSHOTS in missing else {}
     heal = scenario.heal._replace(others=OFF) if scenario.heal and missing & PARTIAL_LINKS else scenario.heal
-    return replace(scenario, faults=faults, heal=heal, options={**scenario.options, **never})
+    options = {**scenario.options, **never}
+    if Part.LEASE_READS in missing:
+        options.pop("lease-reads", None)  # a member refuses to start with it
+    return replace(scenario, faults=faults, heal=heal, options=options)
 
 
 def run_seed(job: Job, seed: int) -> Result:
