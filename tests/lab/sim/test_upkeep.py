@@ -17,6 +17,7 @@ from raftkv.server.node.snapshots.snapshotter import Snapshotter
 from raftkv.server.node.tasks import corruption
 from raftkv.server.node.tasks.cluster_version import ClusterVersionMonitor
 from raftkv.server.node.tasks.compactor import PhysicalCompactor
+from raftkv.server.node.tasks.lessor import Lessor
 from raftkv.server.node.transfer import LeadershipTransfer
 from raftkv.server.storage import recovery
 from raftkv.server.storage.snapshots import SnapshotDirectory, SnapshotDraft
@@ -37,8 +38,15 @@ WIPE = WIPE.replace("with n1 n2 n3", "with n1 n2")
 
 BACKUP = script(*puts(3), "at 2 backup n1 raftkv", "at 2 backup n2 etcd")
 LEASE_READS = script("option lease-reads true", *STEADY, "at 2.52 jump leader 0.35", end=4)
+ALARM = script(
+    "workload api",
+    "at 1 c1 via n1 grant ID=7 TTL=2",
+    "at 1 c1 via n1 alarm action=activate alarm=corrupt",
+    end=6,
+)
 
 BUGS = [
+    ("lease expiry", ALARM, Lessor, "_expire_due", "self._machine.alarms.check", "str"),
     ("snapshot content", BACKUP, SnapshotDraft, "finish", "self._encoder.end()", "bytes(8)"),
     ("read round", LEASE_READS, ReadyLoop, "_next_ready", "self._tick()", "pass"),
     ("missed wake-up", WRITES, Proposals, "submit", "self._wake()", "pass"),

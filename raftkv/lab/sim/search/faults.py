@@ -25,7 +25,7 @@ BLACKOUT_SECONDS = 0.3
 DISK_KINDS = {"wipe": 0.15, "rollback": 0.3, "hung disk": 0.25}
 """Faults that happen at most a few times per run, and so are generated separately."""
 
-FOCUS_WEIGHTS = (15, 15, 25, 25, 20)
+FOCUS_WEIGHTS = (20, 5, 25, 30, 20)
 """Percent of seeds that drop the event patterns, the timed kinds, all but a few timed kinds, nothing, or
 everything but a few event patterns."""
 

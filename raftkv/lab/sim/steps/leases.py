@@ -11,6 +11,7 @@ from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.sim.steps.probe import Probe
 from raftkv.lab.sim.steps.reads import Arrival, ReadCheck
 from raftkv.raft import Entry, Role
+from raftkv.schema.maintenance import AlarmType
 from raftkv.server.state.commands import ExpireLease, decode_command
 
 EXPIRY = "lease expiry"
@@ -58,6 +59,8 @@ class LeaseCheck:
         intercept(probe.node.lessor, "keep_alive_batch", self._keep_alive_batch)
         intercept(probe.node.lessor, "time_to_live", self._time_to_live)
         intercept(probe.node.lessor, "_propose", self._propose)
+        intercept(probe.node.lessor, "_take_over", self._take_over)
+        self._is_suspended = False  # by the CORRUPT alarm, when the lessor last began to expire leases
 
     def _leading_term(self) -> int:
         status = self._node.status()
@@ -95,10 +98,16 @@ class LeaseCheck:
                 EXPIRY, f"applied the expiry of an earlier lease with id {request.id} to a new one"
             )
 
+    async def _take_over(self, take_over: Callable[[int], Awaitable[None]], term: int) -> None:
+        await take_over(term)
+        self._is_suspended = bool(self._machine.alarms.raised(AlarmType.CORRUPT))
+
     def _propose(self, propose: Callable[[Any], None], command: Any) -> None:
         if not isinstance(command, ExpireLease):
             propose(command)
             return
+        if self._is_suspended:
+            self._probe.fail(EXPIRY, f"tried to expire lease {command.id}, which the CORRUPT alarm forbids")
         for other in self._timers.values():
             other.healthy_ticks = 0  # the lessor is at work, and limits its rate
         timer = self._timers.get(command.id)
