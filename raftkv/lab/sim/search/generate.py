@@ -108,7 +108,7 @@ DEFAULT_KINDS = {
     "weather": 0.5,
     "slow disk": 0.3,
     "full disk": 0.15,
-    "disk error": 0.15,
+    "disk error": 0.25,
     "io error": 0.35,
     "crash point": 0.35,
     "small limits": 0.8,
