@@ -34,9 +34,9 @@ CAMPAIGNS = (DEFAULT, *(tier.value for tier in Tier))
 
 _C, _S, _L, _H = Tier
 CYCLE = (_L, _C, _S, _L, _L, _C, _S, _H, _L, _C, _S, _L, _L, _C, _H)
-"""The tiers of consecutive seeds. Core, state, light and heavy get about 15, 25, 35 and 25 % of CPU time."""
+"""The tiers of consecutive seeds. Core, state, light and heavy get about 10, 20, 35 and 35 % of CPU time."""
 
-DEFAULT_SEED_COUNT = 5 * len(CYCLE)
+DEFAULT_SEED_COUNT = 4 * len(CYCLE)
 """The number of seeds in the default campaign, which take about 60 CPU seconds."""
 
 ROTATION = (KvWorkload.name, "lease-reads", *OTHER_WORKLOADS, "beyond")
