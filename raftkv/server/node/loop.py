@@ -298,6 +298,7 @@ class ReadyLoop:
         self._peers.addresses.learn(self._machine.membership.members())
         self._peers.connect()
         self._set_applied(write.snapshot)
+        self._wake.set()  # releasing reads may have started the next ReadIndex round
         self._proposals.resubmit_all()  # those that the snapshot includes are recognized as duplicates
         self._emit(installed)
         self._stop_if_removed()
