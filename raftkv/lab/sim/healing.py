@@ -72,7 +72,9 @@ def has_majority(world: World, scenario: Scenario, chosen: list[Member]) -> bool
     """
     if scenario.beyond_repair and not _is_quorum(world, chosen):
         refused = [member for member in world.members.values() if member.corrupted and member.gone]
-        if _is_quorum(world, chosen + refused):
+        # A refusing member's log may hold a configuration that needs others than the chosen ones.
+        usable = [member for member in world.members.values() if not (member.gone or member.wiped)]
+        if refused and _is_quorum(world, usable + refused):
             return False
     voters = world.voters()
     if not is_majority(voters, [one.number for one in chosen]):

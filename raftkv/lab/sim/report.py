@@ -169,7 +169,9 @@ def _failed_step(trace: FailureTrace, result: Result) -> Cause:
     """Describe the last step of the member that failed, and where its exception came from."""
     members, index = _members_in(result.detail), _INDEX.search(result.detail)
     errors = [
-        error for error in trace.errors if check_of(error) == result.check or str(error) in result.detail
+        error
+        for error in trace.errors
+        if check_of(error) == result.check or (str(error) and str(error) in result.detail)
     ]
     steps = [one for one in trace.history.steps if not members or member_name(one.step.node_id) == members[0]]
     if result.check == "disruption":

@@ -367,10 +367,11 @@ class _Run:
         """Write and then read all keys at each healed member, so that lost writes show in the history.
 
         Requests are retried: an outcome may still be unknown, for example when a snapshot replaces the entry.
+        A member whose removal commits meanwhile is skipped.
         """
         for number, member in enumerate(self.healed_voters):
             for client, words in self._last_requests(number):
-                while not await self._request(client, member, words):
+                while member in self.healed_voters and not await self._request(client, member, words):
                     self._raise_if_failed()
                     await asyncio.sleep(POLL_SECONDS)
 

@@ -4,7 +4,8 @@ import pytest
 
 from raftkv.errors import StorageError
 from raftkv.lab.sim.healing import choose_healed, heal
-from raftkv.lab.sim.scenario import Heal, Scenario
+from raftkv.lab.sim.run import run_scenario
+from raftkv.lab.sim.scenario import Heal, Scenario, parse_scenario
 from tests.lab.sim.cluster import SimCluster
 
 
@@ -78,3 +79,20 @@ def test_unhealed_running_member_is_isolated_permanently(
 def test_unhealed_member_is_stopped_by_default(cluster: SimCluster) -> None:
     heal(cluster.world, [cluster.member(1), cluster.member(2)])
     assert cluster.member(3).running is None and not cluster.world.network.is_cut((1, 3))
+
+
+def test_corrupted_only_voter_with_an_uncommitted_promotion_is_beyond_repair():
+    """Its log needs the learner for a quorum, and the learner is not among the members to heal."""
+    script = """# raftkv scenario 1
+        nodes 1
+        beyond repair
+        at 2 add n2
+        at 4 when change-appended isolate it both
+        at 4 promote n2
+        at 6 crash n1 all
+        at 6 damage n1 wal gone
+        heal at 8 with n1
+    """
+    result = run_scenario(parse_scenario(script))
+    assert result.passed, result.detail
+    assert "too few disks" in result.note

@@ -182,7 +182,8 @@ def test_every_message_is_listed_once_as_arrived_or_lost() -> None:
     result, document = record_timeline(generate_scenario(3, profile_named("default")))
     messages = document["messages"]
     assert sum("arrived" in one for one in messages) == result.messages["arrived"]
-    assert sum("lost" in one for one in messages) == result.messages["lost"] + result.messages["cut off"]
+    lost = [one for one in messages if "lost" in one and one["why"] not in ("held", "handshake failed")]
+    assert len(lost) == result.messages["lost"] + result.messages["cut off"]
     assert all(one.get("arrived", one.get("lost", one["sent"])) >= one["sent"] for one in messages)
     assert [one["sent"] for one in messages] == sorted(one["sent"] for one in messages)
 
