@@ -33,13 +33,12 @@ def page(directory):
 
 
 def _score(half, results, labels):
-    times = [result["seconds"] for result in results if result["check"]]
+    found = [result for result in results if result["check"]]
     harmful = sum(not result["check"] and result["id"] in labels["harmful"] for result in results)
-    harmless = len(results) - len(times) - harmful
-    budget, score = max(result["budget"] for result in results), len(times) / (len(times) + harmful)
-    return _row(
-        half, budget, len(results), len(times), f"{median(times):.1f}", harmless, harmful, _percent(score)
-    )
+    crashes = sum("Error in " in result["check"] for result in found)
+    seconds = f"{median(result['seconds'] for result in found):.1f}"
+    counts = (len(results), len(found), crashes, seconds, len(results) - len(found) - harmful, harmful)
+    return _row(half, *counts, _percent(len(found) / (len(found) + harmful)))
 
 
 def _survivors(half, results, labels):
@@ -50,6 +49,7 @@ def _survivors(half, results, labels):
         _row(
             f"`{_short(result['path'])}`, `{result['function']}`",
             f"`{result['change']}`",
+            result["budget"],
             "yes" if result["id"] in labels["harmful"] else "no",
             reasons[result["id"]],
         )
@@ -58,8 +58,8 @@ def _survivors(half, results, labels):
     head = [
         f"### Survivors of the {half} half",
         "",
-        "| place | change | harmful | reason |",
-        "|---|---|---|---|",
+        "| place | change | searched, s | harmful | reason |",
+        "|---|---|---:|---|---|",
     ]
     return "\n".join(head + rows)
 

@@ -54,6 +54,6 @@ def test_score_counts_only_harmful_survivors(tmp_path, monkeypatch):
 
     page.LABELS.write_text('[harmful]\nb = "Loses data."\n[harmless]\nc = "A metric."\n[guards]\n')
     text = page.page(tmp_path)
-    assert "| held-out | 60 | 3 | 1 | 2.0 | 1 | 1 | 50 % |" in text
-    assert "| `raft/quorum.py`, `f` | `a \\| b -> a` | yes | Loses data. |" in text
+    assert "| held-out | 3 | 1 | 0 | 2.0 | 1 | 1 | 50 % |" in text
+    assert "| `raft/quorum.py`, `f` | `a \\| b -> a` | 60 | yes | Loses data. |" in text
     assert "| `node` | 90 % | 25 % |" in text
