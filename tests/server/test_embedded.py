@@ -79,6 +79,7 @@ def test_plain_with_gives_a_blocking_client_and_separate_stores():
 
 
 def test_restart_from_a_snapshot_keeps_data_and_changes_nothing_global(tmp_path, caplog, capfd):
+    gc.unfreeze()  # objects that earlier tests froze could be freed meanwhile, which would change the count
     before = process_state()
     member = EmbeddedMember(tmp_path / "data", snapshot_count=5)
     with member, member.client() as client:

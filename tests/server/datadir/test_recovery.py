@@ -95,7 +95,8 @@ async def test_a_forced_cluster_keeps_every_entry_and_refuses_its_former_members
         await until(lambda: "belongs to cluster" in survivor.log.getvalue())
         await survivor.put(b"z")
         assert survivor.peer_urls() == [cluster[0]["listen_peer_urls"]]
-        assert keys_of(former.node.machine) == [b"k"]
+        # The commit index is stored only with a later write, so the former member may not have applied "k".
+        assert keys_of(former.node.machine) in ([], [b"k"])
 
 
 async def test_the_previous_files_are_kept_and_each_force_makes_another_cluster(cluster, tmp_path):
