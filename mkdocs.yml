@@ -83,6 +83,8 @@ nav:
       - monitoring/index.md
   - Test lab:
       - lab/simulator.md
+      - lab/simulator-checks.md
+      - lab/simulator-scripts.md
       - lab/chaos.md
       - lab/maelstrom.md
       - lab/own-system.md

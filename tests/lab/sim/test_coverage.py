@@ -37,7 +37,7 @@ from raftkv.trace import (
     VoteCast,
 )
 
-PAGE = Path(__file__).parents[3] / "docs" / "lab" / "simulator.md"
+DOCS = Path(__file__).parents[3] / "docs" / "lab"
 SNAPSHOT = Snapshot(5, 1, Configuration((1, 2, 3)))
 
 
@@ -280,17 +280,21 @@ def test_every_mark_has_a_description() -> None:
     assert all(text and text[0].islower() and not text.endswith(".") for text in MARKS.values())
 
 
-def rows(heading: str) -> dict[str, str]:
-    """Return the first and last cell of each row of the table under ``heading`` in docs/lab/simulator.md."""
-    table = PAGE.read_text(encoding="utf-8").partition(heading)[2].partition("\n\n")[0]
+def rows(page: str, heading: str) -> dict[str, str]:
+    """Return the first and last cell of each row of the table under ``heading`` on a page of docs/lab."""
+    table = (DOCS / page).read_text(encoding="utf-8").partition(heading)[2].partition("\n\n")[0]
     cells = [line.strip("| ").split(" | ") for line in table.strip().splitlines()[1:]]
     return {row[0]: row[-1] for row in cells}
 
 
 def test_the_page_lists_every_mark_and_every_fault(scene: Scene) -> None:
-    assert rows("| mark | hit when |") == {f"`{name}`": text for name, text in MARKS.items()}
+    assert rows("simulator-checks.md", "| mark | hit when |") == {
+        f"`{name}`": text for name, text in MARKS.items()
+    }
     named = {
-        name.strip("`") for cell in rows("| fault | arguments and effect |") for name in cell.split(", ")
+        name.strip("`")
+        for cell in rows("simulator-scripts.md", "| fault | arguments and effect |")
+        for name in cell.split(", ")
     }
     driver = Driver(scene.world)
     for name in named:

@@ -14,7 +14,7 @@ from raftkv.lab.sim.trigger_events import EVENTS
 from raftkv.raft.membership import ConfigurationHistory
 from tests.lab.sim.cluster import SimCluster
 
-PAGE = Path(__file__).parents[3] / "docs" / "lab" / "simulator.md"
+PAGE = Path(__file__).parents[3] / "docs" / "lab" / "simulator-scripts.md"
 
 
 def scenario_of(text):
