@@ -36,6 +36,24 @@ SHUTDOWN = script("at 2 isolate n2 both for 1", "at 2.1 c1 via n2 put k1 v", "at
 WIPE = script(*puts(1), "at 3 kill n3", "at 3 wipe n3", "at 3.1 start n3", end=5)
 WIPE = WIPE.replace("with n1 n2 n3", "with n1 n2")
 
+# An install releases one read while another is queued, and neither an fsync nor a heartbeat wakes the loop.
+READS_DURING_INSTALL = script(
+    "option snapshot-count 5",
+    "disk 5ms..5ms",
+    "at 0.9 kill n3",
+    *puts(30),
+    "at 1.8 snapshot n1",
+    "at 1.8 snapshot n2",
+    "at 2 start n3",
+    "at 2 hold *>n3 chunk-reply for 0.5",
+    "at 2.3 c2 via n3 get k1",
+    "at 2.4 c3 via n3 get k1",
+    "at 2.45 slow-disk n3 30 for 1",
+    "at 2.55 release *>n3 chunk-reply",
+    "at 2.6 hold *>n3 heartbeat for 0.7",
+    end=4,
+)
+
 BACKUP = script(*puts(3), "at 2 backup n1 raftkv", "at 2 backup n2 etcd")
 LEASE_READS = script("option lease-reads true", *STEADY, "at 2.52 jump leader 0.35", end=4)
 ALARM = script(
@@ -52,6 +70,7 @@ BUGS = [
     ("missed wake-up", WRITES, Proposals, "submit", "self._wake()", "pass"),
     ("missed wake-up", WRITES, ReadBarrier, "wait", "self._wake()", "pass"),
     ("missed wake-up", WRITES, ReadyLoop, "receive", "self._wake.set()", "pass"),
+    ("missed wake-up", READS_DURING_INSTALL, ReadyLoop, "_install_snapshot", "self._wake.set()", "pass"),
     ("missed wake-up", ALONE, Node, "_on_persisted", "self._wake.set()", "pass"),
     ("missed wake-up", SHUTDOWN, Node, "stop", "self._waiters.stop()", "pass"),
     ("housekeeping", SNAPSHOTS, Snapshotter, "applied", "self._due.set()", "pass"),
