@@ -96,3 +96,14 @@ def test_corrupted_only_voter_with_an_uncommitted_promotion_is_beyond_repair():
     result = run_scenario(parse_scenario(script))
     assert result.passed, result.detail
     assert "too few disks" in result.note
+
+
+def test_member_whose_removal_commits_after_healing_need_not_answer():
+    script = """# raftkv scenario 1
+        nodes 3
+        network 20ms..20ms
+        at 2.99 remove n3
+        heal at 3 with n1 n2 n3
+    """
+    result = run_scenario(parse_scenario(script))
+    assert result.passed, result.detail
