@@ -53,9 +53,15 @@ class LostData:
         return False
 
     def _check_shut_out(self, message: Message) -> None:
-        """Fail the run if a member that existed at the wipe accepts a message from the wiped one."""
+        """Fail the run if a member that existed at the wipe accepts a message from the wiped one.
+
+        Once its removal is applied, the wiped member is in no quorum, and may connect to learn of that.
+        """
         wiped = self._wiped
         if wiped is None or message.source != wiped.number:
+            return
+        receiver = self._world.members[message.target].node
+        if receiver is not None and wiped.number in receiver.ready_loop.applied.configuration.removed:
             return
         if self._is_of_this_start(wiped, message) and message.target in self._with_record:
             self._world.fail(

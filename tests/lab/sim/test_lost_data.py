@@ -111,6 +111,16 @@ def test_the_simulator_notices_a_wiped_member_that_is_accepted(cluster, monkeypa
     assert cluster.world.failures[0].check == CHECK
 
 
+def test_a_wiped_member_may_connect_after_its_removal(cluster):
+    number = cluster.followers[0]
+    cluster.play(f"kill n{number}", f"wipe n{number}", f"remove n{number}")
+    cluster.run(1)
+    cluster.play(f"start n{number}")
+    cluster.run(3)
+    assert cluster.member(number).wiped and cluster.member(number).gone
+    assert cluster.world.failures == []
+
+
 def test_a_wiped_member_is_recognized_from_a_snapshot_alone(cluster):
     for number in cluster.world.members:
         cluster.call(number, lambda node: node.snapshot_now())
