@@ -1,5 +1,6 @@
 """Settings for the whole run: test levels, scheduling on workers, and the accounting of skipped tests."""
 
+import gc
 import os
 import signal
 import sys
@@ -153,6 +154,15 @@ def recorded_sum(reporter, name):
     """Return the sum of the values that tests recorded as the property ``name``."""
     reports = (report for outcome in ("passed", "failed") for report in reporter.stats.get(outcome, ()))
     return sum(value for report in reports for key, value in report.user_properties if key == name)
+
+
+@pytest.fixture(autouse=True)
+def _garbage_collector():
+    """Restore the collector's settings, which commands change for the rest of their process."""
+    thresholds = gc.get_threshold()
+    yield
+    gc.set_threshold(*thresholds)
+    gc.enable()
 
 
 @pytest.fixture(autouse=True)

@@ -40,10 +40,13 @@ class Scenario:
         self.told: list[Exchange] = []
 
     def learn_ids(self) -> dict[str, str]:
-        """Return the id of each named member, and from now on record names in place of ids."""
-        first = next(iter(self._members.values()))
-        listed = json.loads(first.ask(LIST)[2])["members"]
-        ids = {member["name"]: member["ID"] for member in listed if "name" in member}
+        """Wait until all members have published their names, and return their ids.
+
+        From now on, names are recorded in place of these ids.
+        """
+        first = next(iter(self._members))
+        self.until(first, LIST, lambda found: all("name" in member for member in found["members"]))
+        ids = {member["name"]: member["ID"] for member in self.peek(first, LIST)["members"]}
         self._names |= {number: f"<{name}>" for name, number in ids.items()}
         return ids
 

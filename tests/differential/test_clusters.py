@@ -27,7 +27,6 @@ def transfer_and_removal(program: Sequence[str], directory: Path) -> list[Exchan
         wait_healthy(*places)
         scenario = Scenario(places)
         stack.callback(scenario.close)
-        scenario.until("n1", LIST, lambda found: all("name" in member for member in found["members"]))
         ids = scenario.learn_ids()
         names = {number: name for name, number in ids.items()}
         listed = [int(member["ID"]) for member in scenario.peek("n1", LIST)["members"]]
@@ -63,7 +62,6 @@ def lease_scenario(program: Sequence[str], directory: Path) -> list[Exchange]:
         wait_healthy(*places)
         scenario = Scenario(places)
         stack.callback(scenario.close)
-        scenario.until("n1", LIST, lambda found: all("name" in member for member in found["members"]))
         ids = scenario.learn_ids()
         names = {number: name for name, number in ids.items()}
         before = names[scenario.peek("n1", STATUS)["leader"]]

@@ -35,7 +35,6 @@ def learner_scenario(program: Sequence[str], directory: Path) -> list[Exchange]:
         scenario.ask("n1", add(second.peer_url, isLearner=True))
         assert joins_with(program, second, [second]) != 0
         stack.enter_context(running(program, second, places, initial_cluster_state="existing"))
-        scenario.until("n1", LIST, lambda found: all("name" in member for member in found["members"]))
         ids = scenario.learn_ids()
         learner = range_("a", serializable=True)
         assert wait_until(lambda: b'"kvs"' in answer(scenario, learner), SECONDS)

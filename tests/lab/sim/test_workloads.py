@@ -75,9 +75,17 @@ def test_workload_round_trips_through_the_scenario_text(name: str) -> None:
     assert workload_of(scenario).name == name
 
 
-def test_lock_without_fencing_fails_its_check() -> None:
-    found = [run(seed, "unfenced") for seed in range(4)]
-    assert any(one.check in ("overlap", "lost-update") for one in found), [one.detail for one in found]
+@pytest.mark.parametrize(("workload", "check"), [("unfenced", "overlap"), ("lock", "")])
+def test_holder_that_outlives_its_lease_fails_the_check_only_without_fencing(workload, check) -> None:
+    script = f"""# raftkv scenario 1
+        nodes 1
+        seed 4
+        workload {workload}
+        at 0 c1 via n1 acquire 2
+        at 1 c2 via n1 acquire 1
+        heal at 1.1 with n1
+    """
+    assert run_scenario(parse_scenario(script)).check == check
 
 
 def test_run_finishes_when_the_workload_cannot_be_prepared() -> None:
