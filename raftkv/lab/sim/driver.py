@@ -435,7 +435,7 @@ class Driver:
         member = self.member_of(fault)
         member.drift = float(fault.words[1])
         if member.running is not None:
-            member.running.incarnation.set_drift(member.drift, self._world.loop.now)
+            self._world.loop.set_drift(member.running.incarnation, member.drift)
 
     def _jump(self, fault: Fault) -> None:
         """Move a member's clock forward, as after a suspension."""

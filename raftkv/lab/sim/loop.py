@@ -215,6 +215,16 @@ class SimLoop(asyncio.BaseEventLoop):
         self._ready.extend(owner.parked)
         owner.parked.clear()
 
+    def set_drift(self, owner: Incarnation, drift: float) -> None:
+        """Change the rate of a clock. Its pending timers stay set for the same readings of that clock."""
+        before = Incarnation(owner.name, drift=owner.drift, offset=owner.offset)
+        owner.set_drift(drift, self.now)
+        for position, (when, order, handle) in enumerate(self._timers):
+            if handle.context.get(OWNER) is owner and when > self.now:
+                handle.due_at = max(self.now, owner.to_loop_time(before.to_local_time(when)))
+                self._timers[position] = handle.due_at, order, handle
+        heapq.heapify(self._timers)
+
     def _run_once(self) -> None:
         ready = self._ready
         if not ready:

@@ -102,6 +102,18 @@ def test_a_member_has_a_clock_that_drifts_and_an_offset(loop: SimLoop) -> None:
     assert seen == [("fast", 104.0), ("world", 3.0), ("fast", 108.0), ("world", 5.0)]
 
 
+@pytest.mark.parametrize("drift", [0.5, 2.0])
+def test_a_pending_timer_follows_a_change_of_drift(loop: SimLoop, drift: float) -> None:
+    async def sleep() -> float:
+        await asyncio.sleep(2)
+        return loop.time()
+
+    one = Incarnation("one")
+    loop.call_world_at(1.0, loop.set_drift, one, drift)
+    assert loop.run_until_complete(loop.spawn(one, sleep(), "sleep")) == pytest.approx(2.0)
+    assert loop.now == pytest.approx(1 + 1 / drift)
+
+
 def test_changing_drift_does_not_make_the_clock_jump(loop: SimLoop) -> None:
     one = Incarnation("one", drift=1.1, offset=3.0)
     shown = one.to_local_time(10.0)
