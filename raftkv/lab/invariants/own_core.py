@@ -561,6 +561,13 @@ class CoreAudit:
     # ---------------------------------------------------------------- outgoing messages
 
     def _send(self, send: Callable[[Message], None], message: Message) -> None:
+        core = self._core
+        immediate, delayed = len(core._messages), len(core._after)
+        send(message)
+        for queued in core._messages[immediate:] + core._after[delayed:]:
+            self._check_sent(queued)
+
+    def _check_sent(self, message: Message) -> None:
         self._sent.append(message)
         core = self._core
         if type(message) is AppendEntries:
@@ -580,7 +587,6 @@ class CoreAudit:
             if message.target != core.transferee or match != core.log.last_index:
                 detail = f"sent TimeoutNow to member {message.target} at matchIndex {match}"
                 self._fail("transfer_is_orderly", detail)
-        send(message)
 
     def _check_flow_control(self, message: AppendEntries) -> None:
         core, count = self._core, len(message.entries)

@@ -21,6 +21,7 @@ from raftkv.server.node.tasks.lessor import Lessor
 from raftkv.server.node.transfer import LeadershipTransfer
 from raftkv.server.storage import recovery
 from raftkv.server.storage.snapshots import SnapshotDirectory, SnapshotDraft
+from raftkv.server.storage.wal import Wal
 from tests.lab.mutation import mutate
 from tests.lab.sim.test_steps import SEGMENTS, puts, script
 
@@ -32,6 +33,14 @@ SNAPSHOTS = script("option snapshot-count 3", *STEADY, end=6)
 PERIODIC = script("option corruption-check-seconds 1", "option auto-compaction-seconds 1", *STEADY, end=6)
 HUNG = script(*STEADY, "at 2.5 hung-disk leader for 3", end=6)
 FULL = script("at 2.5 full-disk leader for 4", *["at 3 c1 via n1 put k1 v*900" for _ in range(30)], end=7)
+VOTE_ON_A_FULL_DISK = script(
+    "option segment-bytes 2048",
+    "at 1.5 transfer n1",
+    "at 2 full-disk n3 for 3",
+    *["at 2 c1 via n1 put k1 v*900" for _ in range(9)],
+    "at 3 transfer n2",
+    end=6,
+)
 SHUTDOWN = script("at 2 isolate n2 both for 1", "at 2.1 c1 via n2 put k1 v", "at 2.5 shutdown n2", end=4)
 WIPE = script(*puts(1), "at 3 kill n3", "at 3 wipe n3", "at 3.1 start n3", end=5)
 WIPE = WIPE.replace("with n1 n2 n3", "with n1 n2")
@@ -94,6 +103,7 @@ BUGS = [
     ("corruption check", PERIODIC, corruption, "divergent_members", "len(values) < 2", "len(values) < 3"),
     ("corruption check", PERIODIC, corruption, "divergent_members", "other != value", "other == value"),
     ("automatic compaction", PERIODIC, Periodic, "due", "_revisions[0]", "_revisions[-1]"),
+    ("recovered log", VOTE_ON_A_FULL_DISK, Wal, "save_vote", "self.hard_state.commit", "self.last_index"),
     ("damaged copy", WRITES, recovery, "_proves_durable", "return True", "return False"),
     (
         "damaged copy",

@@ -6,15 +6,17 @@ checks here add the rest of the WAL's state. ``ApplyCheck`` compares the restore
 
 # ruff: noqa: SLF001
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
+from raftkv.errors import NoSpace
 from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.sim.members import SNAPSHOTS, Member, Startup
 from raftkv.lab.sim.steps.probe import Probe
 from raftkv.lab.sim.world import World
+from raftkv.raft import Write
 from raftkv.server.storage.delta import Delta, LogState
 from raftkv.server.storage.snapshots import DAMAGED_SUFFIX, snapshot_name
 
@@ -32,6 +34,7 @@ class _Stored:
     attempted: list[LogState] = field(default_factory=list)  # batches whose outcome is unknown
     segments: dict[int, str] = field(default_factory=dict)  # by index: the path that holds the entry
     committed: int = 0  # the highest index committed anywhere when the last batch was written
+    given: int = 0  # the highest commit index that the WAL recovered or saved with a Write
 
 
 class RecoveryCheck:
@@ -63,6 +66,9 @@ class RecoveryCheck:
             stored.segments = {} if earlier.attempted else earlier.segments
         self._stored[member.number] = stored
         _check_snapshot_files(probe, stored)
+        _check_tail_erased(probe)
+        stored.given = wal.hard_state.commit
+        intercept(wal, "save", partial(_save, stored))
         intercept(wal, "_append", partial(_append, probe, stored))
         intercept(member.disk, "remove", partial(_remove, probe, stored))
 
@@ -91,11 +97,32 @@ def _check_recovered(probe: Probe, stored: _Stored, startup: Startup) -> None:
         probe.fail(RECOVERED, f"did not restore its newest snapshot, at index {newest}, from an intact disk")
 
 
+def _check_tail_erased(probe: Probe) -> None:
+    """Check that only zeros follow the last batch. Leftovers could later pass for corruption or for data."""
+    segment = probe.node.wal._segment
+    if rest := probe.member.disk.names[segment.path].live[segment.offset :].rstrip(b"\0"):
+        probe.fail(
+            RECOVERED, f"left {len(rest)} bytes of a torn write after the last batch of {segment.path}"
+        )
+
+
 def _described(state: LogState) -> str:
     term, vote, commit = state.hard_state
     snapshots = [ref.snapshot.index for ref in state.snapshots]
     log = f"last index {state.last_index}, snapshots {snapshots}"
     return f"term {term}, vote {vote}, commit index {commit}, {log}"
+
+
+async def _save(
+    stored: _Stored, save: Callable[..., Awaitable[None]], writes: Sequence[Write], *refs: Any
+) -> None:
+    before = stored.given
+    stored.given = max([before, *(one.hard_state.commit for one in writes if one.hard_state)])
+    try:
+        await save(writes, *refs)
+    except NoSpace:
+        stored.given = before  # the commit index may refer to entries that were not written
+        raise
 
 
 async def _append(
@@ -104,6 +131,8 @@ async def _append(
     state = delta.state
     stored.attempted.append(state)
     stored.committed = probe.committed.end
+    if (commit := state.hard_state.commit) > stored.given:
+        probe.fail(RECOVERED, f"stores commit index {commit}, but its Writes justify only {stored.given}")
     await append(delta)
     before, stored.durable = stored.durable, state
     stored.attempted.clear()
