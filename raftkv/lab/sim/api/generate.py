@@ -263,6 +263,7 @@ def generate_operations(
     kinds = [_watch_session] * random.randint(2, 4)
     if name == SESSIONS:
         kinds += [_watch_session, _crowded_stream, _observer, *[_lease_holder, _contender, _contender] * 3]
+        kinds.append(_lapsing_waiter)
     found += _sessions(random, requests, kinds, end, nodes)
     return tuple(sorted(found, key=lambda operation: operation.at))
 
@@ -294,6 +295,7 @@ def generate_dense_operations(random: Random, end: float, nodes: int) -> tuple[O
         if words[0] != "compact" or at >= first_compaction:
             found.append(Operation(at, client, via, (*words, *requests.user(words[0]))))
     kinds = [_watch_session, _busy_stream, random.choice((_busy_stream, _watch_session))]
+    kinds += [] if auth else [_lapsing_waiter]
     for number in range(1, nodes + 1):  # whichever member installs a snapshot, it has a synced watcher
         words = ("watch", "key=a", "range_end=z", *(("as=root",) if requests.auth else ()))
         found.append(Operation(1.0, SETUP_CLIENT, f"n{number}", words))
@@ -393,6 +395,14 @@ def _observer(random: Random, requests: RequestGenerator, end: float) -> Steps:
 
 def _lease_holder(random: Random, requests: RequestGenerator, end: float) -> Steps:
     yield random.uniform(1, end / 2 + 1), ("hold", str(random.randint(1, 4)), _seconds(random, end))
+
+
+def _lapsing_waiter(random: Random, requests: RequestGenerator, end: float) -> Steps:
+    """Yield contenders whose leases expire while they wait behind another one."""
+    for verb in ("lock", "campaign"):
+        at = random.uniform(1, 2)
+        yield at, (verb, "4", "3.5", "release")
+        yield at + 0.1, (verb, "1", "1", "lapse")
 
 
 def _contender(random: Random, requests: RequestGenerator, end: float) -> Steps:

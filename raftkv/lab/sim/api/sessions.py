@@ -143,11 +143,13 @@ class Sessions:
             await asyncio.sleep(seconds)
             renewing.cancel()
 
-    async def contend(self, member: Member, verb: str, ttl: int, seconds: float, *, releases: bool) -> None:
-        """Wait for the lock or the leadership and keep it for some seconds, renewing its lease."""
+    async def contend(self, member: Member, verb: str, ttl: int, seconds: float, end: str) -> None:
+        """Wait for the lock or the leadership, and keep it for some seconds. ``end`` is as in a script."""
         if (granted := await self._call(member, LeaseGrantRequest(ttl))) is None:
             return
         renewing = self.start(self._keep_alive(member, granted.ID))
+        if end == "lapse":
+            renewing.cancel()
         value = b"c%d" % self._client
         request = (
             LockRequest(LOCK, granted.ID) if verb == "lock" else CampaignRequest(ELECTION, granted.ID, value)
@@ -157,7 +159,7 @@ class Sessions:
             if verb == "campaign":
                 await self._call(member, ProclaimRequest(won.leader, value + b".2"), CONTENDER)
             await asyncio.sleep(seconds / 2)
-            if releases:
+            if end == "release":
                 release = UnlockRequest(won.key) if verb == "lock" else ResignRequest(won.leader)
                 await self._call(member, release, CONTENDER)
         renewing.cancel()

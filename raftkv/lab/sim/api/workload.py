@@ -8,7 +8,8 @@
 ``close``                        close it
 ``slow SECONDS``                 for some time, make each slice of a long read take time on every member
 ``hold TTL SECONDS``             keep a lease with a key alive for some time, then let it expire
-``lock TTL SECONDS END``         wait for the lock and hold it; END is ``release`` or ``abandon``
+``lock TTL SECONDS END``         wait for the lock and hold it; END is ``release``, ``abandon`` (stop
+                                 renewing its lease) or ``lapse`` (never renew it, even while waiting)
 ``campaign TTL SECONDS END``     the same for the leadership of an election
 ``observe``                      follow the election's leaders
 ===============================  =========================================================================
@@ -91,15 +92,12 @@ class ApiClient:
                 sessions.start(sessions.observe(member))
             case ("hold", ttl, seconds):
                 sessions.start(sessions.hold(member, int(ttl), parse_seconds(seconds)))
-            case ("lock" | "campaign" as verb, ttl, seconds, "release" | "abandon" as end):
-                releases = end == "release"
-                sessions.start(
-                    sessions.contend(member, verb, int(ttl), parse_seconds(seconds), releases=releases)
-                )
+            case ("lock" | "campaign" as verb, ttl, seconds, "release" | "abandon" | "lapse" as end):
+                sessions.start(sessions.contend(member, verb, int(ttl), parse_seconds(seconds), end))
             case ("stall" | "slow" | "close" | "observe" | "hold" | "lock" | "campaign", *_):
                 raise ConfigError(
                     "use stall|slow SECONDS, close, observe, hold TTL SECONDS, "
-                    "or lock|campaign TTL SECONDS release|abandon"
+                    "or lock|campaign TTL SECONDS release|abandon|lapse"
                 )
             case _:
                 return False

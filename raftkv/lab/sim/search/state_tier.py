@@ -36,8 +36,13 @@ LEASE_RACE_SHARE = 0.35
 HUNG_SECONDS = 1.1
 """Duration of that hang: long enough for the leader to check its leases twice."""
 
+LOST_EXPIRY_SHARE = 0.6
+"""The fraction of the other seeds in which a leader is deposed before it has replicated an expiry."""
+
 ADMISSION_LIMITS = ("pending-writes", "pending-bytes", "streams", "uncommitted-bytes", "unwritten-bytes")
 """Limits that stay large, because they would reject most of a burst before it reaches the state machine."""
+
+_CRASHES = ("kill", "nothing", "torn", "sectors")
 
 
 def generate_state_scenario(seed: int, nodes: int) -> Scenario:
@@ -50,6 +55,14 @@ def generate_state_scenario(seed: int, nodes: int) -> Scenario:
         faults = [one for one in faults if not at - 2 < one.at < at + HUNG_SECONDS]
         faults += [Fault(at, "hung-disk", (f"n{one}",), HUNG_SECONDS) for one in range(1, nodes + 1)]
         operations += _lease_race(random, at)
+    elif nodes > 2 and random.random() < LOST_EXPIRY_SHARE:
+        at = round(random.uniform(3, SECONDS - 3), 3)
+        faults = [one for one in faults if not at - 2 < one.at < at + 2]
+        faults += [
+            Fault(at, "hold", ("*>*", "append"), 0.9),
+            Fault(at + 0.8, "isolate", ("leader", "both"), 1.0),
+        ]
+        operations.append(Operation(round(at - 0.8, 3), "c111", "n1", ("grant", "ID=11", "TTL=1", "as=root")))
     return Scenario(
         nodes=nodes,
         seed=seed,
@@ -109,6 +122,10 @@ def _faults(random: Random, nodes: int) -> Iterator[Fault]:
                 yield Fault(round(at + share * seconds, 3), "snapshot", ("leader",))
         else:
             yield Fault(round(at, 3), "snapshot", (f"n{number}",))
-            words = (f"n{number}", random.choice(("kill", "nothing")))
-            yield Fault(round(at + random.uniform(0.05, 0.4), 3), "restart", words, 0.02)
+            later, kept = round(at + random.uniform(0.05, 0.4), 3), random.choice(_CRASHES)
+            if kept in ("kill", "nothing"):
+                yield Fault(later, "restart", (f"n{number}", kept), 0.02)
+            else:  # the bursts make long batches, and so long torn tails
+                line = f"syncing on n{number} within 0.5 skip {random.randrange(3)} restart it {kept}"
+                yield Fault(later, "when", tuple(line.split()), 0.02)
         at += random.uniform(0.7, 2.0)
