@@ -20,6 +20,7 @@ ELECTION_SAFETY = _rules(
     "vote_is_decided",
     "votes_are_counted",
     "pre_vote_is_passive",
+    "foreign_message_ignored",
     "higher_term_adopted",
     "stale_message_ignored",
 )
@@ -100,8 +101,11 @@ LOST_WRITE = (
     "apply ",
     "recovered log",
     "needed file",
+    "damaged copy",
+    "model ",
     *_rules("restart_recovers"),
 )
+WRONG_STATE = ("linearizability", "model ", "apply result", "restored state", "equal content")
 REFUSED_START = ("refused start", "liveness", "needed file")
 LIVENESS = (
     "liveness",
@@ -111,6 +115,7 @@ LIVENESS = (
         "timer_resets",
         "campaign_has_cause",
         "vote_is_decided",
+        "votes_are_counted",
         "live_leader_protected",
         "leader_checks_quorum",
         "leader_sends_heartbeats",

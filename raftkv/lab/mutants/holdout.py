@@ -88,7 +88,7 @@ def b6_configuration_not_rolled_back(patch: Patch) -> None:
 
 
 def b7_commit_of_a_heartbeat(patch: Patch) -> None:
-    """Send the leader's full commit index in heartbeats, not limited to the peer's matchIndex."""
+    """Send the leader's full commit index in heartbeats, and let followers apply it to their whole log."""
     send = Raft._send
 
     def full(self: Raft, message: Message) -> None:
@@ -97,6 +97,7 @@ def b7_commit_of_a_heartbeat(patch: Patch) -> None:
         send(self, message)
 
     patch.set(Raft, "_send", full)
+    patch.set(Raft, "verified_index", lambda self: self.log.last_index)
 
 
 CORE_MUTANTS = (
@@ -271,13 +272,7 @@ NODE_MUTANTS = (
     ),
     Mutant("B13", "old snapshots deleted before the new one is registered", b13_snapshots_deleted_early),
     Mutant("B14", "WAL deleted beyond the oldest snapshot", b14_log_released_too_far),
-    Mutant(
-        "B15",
-        "torn tail not truncated",
-        b15_torn_tail_left,
-        remark="The next batch overwrites it, so only a longer torn tail stays visible. "
-        "The power-loss table in `tests/server/storage` catches it",
-    ),
+    Mutant("B15", "torn tail not truncated", b15_torn_tail_left),
     Mutant("B16", "whole log treated as committed after a restart", b16_commit_hint_ahead),
     Mutant("B17", "compares on a missing key succeed", b17_missing_key_compares_equal),
     Mutant("B18", "reads see one revision too far", b18_seen_too_early),

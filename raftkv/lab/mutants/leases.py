@@ -96,6 +96,6 @@ MUTANTS = (
         "Z5",
         "lock granted after the waiter's lease expired",
         z5_lock_after_lease_expiry,
-        ("ghost", "exclusion", "fencing"),
+        ("ghost", "exclusion", "fencing", "model lock"),
     ),
 )

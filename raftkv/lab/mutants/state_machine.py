@@ -6,12 +6,12 @@ from typing import Any, cast
 
 from raftkv.errors import ProposalDropped
 from raftkv.lab.mutants.families import (
-    FRESH_READS,
     LOST_WRITE,
     REFUSED_START,
     SNAPSHOT,
     STATE_MACHINE_SAFETY,
     WATCH_ANOMALIES,
+    WRONG_STATE,
 )
 from raftkv.lab.mutants.mutant import Mutant, Patch
 from raftkv.raft.types import Entry, EntryKind, Role
@@ -242,13 +242,13 @@ MUTANTS = (
     ),
     Mutant("A6", "timeout reported as a failure", a6_timeout_is_a_failure, LOST_WRITE),
     Mutant("K1", "compare evaluated outside apply", k1_compare_outside_apply, LOST_WRITE),
-    Mutant("K3", "version continues after a delete", k3_version_after_delete, FRESH_READS),
-    Mutant("K3b", "delete of a missing key advances the revision", k3_delete_of_nothing, FRESH_READS),
+    Mutant("K3", "version continues after a delete", k3_version_after_delete, WRONG_STATE),
+    Mutant("K3b", "delete of a missing key advances the revision", k3_delete_of_nothing, WRONG_STATE),
     Mutant("K4", "range at a revision returns newer data", k4_newer_than_asked, ("past reads",)),
     Mutant(
         "K5",
         "compaction removes the live version",
         k5_compacts_live_version,
-        (*FRESH_READS, "past reads", "equal content"),
+        (*WRONG_STATE, "past reads"),
     ),
 )

@@ -148,14 +148,15 @@ def a1_index_before_state(patch: Patch) -> None:
     class Late:
         """A state machine whose view is taken when its blocks are written, not when it is requested."""
 
-        def __init__(self, machine: Any) -> None:
-            self._machine = machine
-            self._cut = machine.view()
+        def __init__(self, snapshotter: Snapshotter) -> None:
+            self._snapshotter, self._machine = snapshotter, snapshotter._machine
+            self._cut: Any = self._machine.view()
 
         def __getattr__(self, name: str) -> Any:
             return getattr(self._cut, name)
 
         def view(self) -> "Late":
+            self._snapshotter._machine = self._machine  # only this one call is redirected
             return self
 
         def blocks(self) -> Any:
@@ -167,11 +168,8 @@ def a1_index_before_state(patch: Patch) -> None:
             self._cut.close()
 
     async def late(self: Snapshotter) -> Any:
-        machine, self._machine = self._machine, Late(self._machine)  # type: ignore[assignment]
-        try:
-            return await dump(self)
-        finally:
-            self._machine = machine
+        self._machine = Late(self)  # type: ignore[assignment]
+        return await dump(self)
 
     patch.set(Snapshotter, "_dump", late)
 

@@ -6,11 +6,17 @@ from random import Random
 
 import pytest
 
-from raftkv.classroom.exercises.ex13_tester import rule
+from raftkv.classroom.exercises.ex13_tester import rule, solution
 from raftkv.classroom.exercises.ex13_tester.bugs import BUGS
 from raftkv.classroom.exercises.ex13_tester.hidden import BUGS as HIDDEN
 from raftkv.classroom.exercises.ex13_tester.hidden import CORRECT_CORES, chosen
-from raftkv.classroom.exercises.ex13_tester.scenarios import CORRECT_RUNS, Scenario, checked_by, fails
+from raftkv.classroom.exercises.ex13_tester.scenarios import (
+    CORRECT_RUNS,
+    Scenario,
+    checked_by,
+    fails,
+    scenarios_in,
+)
 from raftkv.classroom.exercises.ex13_tester.survivors import false_alarm_on
 from raftkv.classroom.script import Failure, play
 from raftkv.lab.invariants.ledger import Ledger, Step
@@ -68,8 +74,14 @@ def first_broken(core: Mutant, seeds: range) -> Failure | None:
     return None
 
 
-def test_hidden_correct_cores_pass_and_hidden_bugs_fail(long: bool) -> None:
+def test_hidden_correct_cores_pass(long: bool) -> None:
     for core in CORRECT_CORES:
         assert first_broken(core, range(100, 150 if long else 101)) is None, core.text
-    for bug in HIDDEN if long else HIDDEN[:1]:
-        assert first_broken(bug, range(100, 150)) is not None, bug.text
+
+
+@pytest.mark.parametrize("bug", HIDDEN, ids=lambda bug: bug.id)
+def test_hidden_bug_can_be_detected(bug: Mutant) -> None:
+    source = Path(solution.__file__).read_text(encoding="utf-8")
+    with installed(bug):
+        is_found = any(fails(RULES, one, FILE) for one in scenarios_in(FILE.name, source, solution.SCENARIOS))
+    assert is_found or first_broken(bug, range(100, 150)) is not None

@@ -22,7 +22,7 @@ PAGE = Path(__file__).parents[3] / "docs" / "reports" / "mutants.md"
 MAX_SEEDS = 60
 """The bound of every search here. The mutants show within a few seeds, whichever those are."""
 
-QUICK = {"K1": "kv", "T7": "watch", "Z4": "lease", "Z5": "lock"}
+QUICK = {"K1": "kv", "T7": "watch", "Z4": "lease", "Z2": "state", "Z5": "state", "B15": "state"}
 """Mutants above the core, each with a profile that catches it within seconds."""
 
 
