@@ -7,7 +7,6 @@ reaches. So the checks require that a background task has no work left when it g
 # ruff: noqa: SLF001
 
 from collections.abc import Awaitable, Callable, Iterator
-from math import inf
 from typing import Any
 
 from raftkv.lab.invariants.hooks import intercept
@@ -32,7 +31,7 @@ class HousekeepingCheck:
         self._ticks = 0
         self._neglected: set[str] = set()
         self._is_idle = False
-        self._retry_at = -inf
+        self._retry_tick = 0.0  # in ticks, because a jump of the clock does not advance timers
         self._shared: set[int] = set()  # the snapshots that were offered or served to followers
         self._has_garbage = False
         self._slices = 0
@@ -54,7 +53,8 @@ class HousekeepingCheck:
 
     def _emit(self, emit: Callable[[Event], None], event: Event) -> None:
         if isinstance(event, SnapshotFailed):
-            self._retry_at = self._probe.local_time() + snapshotter.RETRY_SECONDS
+            interval = self._node.config.heartbeat_interval / 1000
+            self._retry_tick = self._ticks + snapshotter.RETRY_SECONDS / interval
         emit(event)
 
     def _offered(self, offered: Callable[[], list[int]]) -> list[int]:
@@ -100,7 +100,7 @@ class HousekeepingCheck:
         index, limit = newest.snapshot.index if newest else 0, self._node.config.snapshot_count
         if "snapshot-log-bytes" in self._probe.world.scenario.options:  # a large snapshot stretches the limit
             limit *= 2 * retention.MAX_LIMIT_FACTOR
-        if self._probe.applied - index > limit and self._probe.local_time() > self._retry_at:
+        if self._probe.applied - index > limit and self._ticks > self._retry_tick:
             yield f"takes no snapshot, although it has applied more than {limit} entries after index {index}"
 
     def _unneeded_data(self) -> Iterator[str]:

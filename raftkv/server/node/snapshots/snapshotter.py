@@ -120,7 +120,7 @@ class Snapshotter:
         self._due = asyncio.Event()
         self._requests: list[asyncio.Future[None]] = []
         self._finished_backups: list[UnpublishedSnapshot] = []
-        self._not_before = 0.0
+        self._retry: asyncio.TimerHandle | None = None
         self._disk_was_full = False
         self._needs_replacement = False
         self._cooldown: _Cooldown | None = None
@@ -213,9 +213,8 @@ class Snapshotter:
             if self._suspicious:
                 self._suspicious = False
                 await self._verify_suspect()
-            may_try = asyncio.get_running_loop().time() >= self._not_before
             is_wanted = self._needs_replacement or self._is_due() or (is_idle and self._is_worthwhile())
-            if self._requests or (is_wanted and may_try):
+            if self._requests or (is_wanted and self._retry is None):
                 await self._try_snapshot()
 
     async def _wait(self) -> bool:
@@ -271,14 +270,18 @@ class Snapshotter:
             await self._take_snapshot()
         except NoSpace as error:
             self._emit(SnapshotFailed(index, str(error)))
-            loop = asyncio.get_running_loop()
-            self._not_before = loop.time() + RETRY_SECONDS
-            loop.call_later(RETRY_SECONDS, self._due.set)
+            if self._retry is not None:
+                self._retry.cancel()
+            self._retry = asyncio.get_running_loop().call_later(RETRY_SECONDS, self._allow_retry)
             self._disk_was_full = True
             self._resolve_requests(requested, error)
         else:
             self._disk_was_full = self._needs_replacement = False
             self._resolve_requests(requested, None)
+
+    def _allow_retry(self) -> None:
+        self._retry = None
+        self._due.set()
 
     def _resolve_requests(self, count: int, error: RaftKvError | None) -> None:
         resolved, self._requests = self._requests[:count], self._requests[count:]

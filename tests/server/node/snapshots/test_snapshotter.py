@@ -164,6 +164,26 @@ async def test_corrupt_snapshot_is_replaced_once_there_is_disk_space() -> None:
 
 
 @on_virtual_time
+async def test_snapshot_is_retried_even_if_the_timer_fires_early(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Event loops round their timers, so the clock may still be short of the deadline."""
+    loop = asyncio.get_running_loop()
+    call_later = loop.call_later
+    monkeypatch.setattr(
+        loop, "call_later", lambda delay, *rest, **more: call_later(delay * 0.999, *rest, **more)
+    )
+    async with SimulatedCluster(size=1, snapshot_count=20) as cluster:
+        node, disk = cluster.node(1), cluster.disks[1]
+        await put_many(node, 1)
+        disk.capacity = cluster.used(1)
+        await put_many(node, 20)
+        await asyncio.sleep(snapshotter.RETRY_SECONDS / 2)
+        assert isinstance(cluster.running[1].events[-1], SnapshotFailed)
+        disk.capacity = None
+        await asyncio.sleep(snapshotter.RETRY_SECONDS)
+        assert node.snapshots()
+
+
+@on_virtual_time
 async def test_long_log_is_compacted_in_slices(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(snapshotter, "COMPACT_STEP_ENTRIES", 30)
     monkeypatch.setattr(retention, "TAIL_ENTRIES", 0)
