@@ -258,9 +258,12 @@ class WatchStream:
         while watches.delivered < revision:
             watches.step()
             await asyncio.sleep(0)
-        active = [watch for watch in self._watches.values() if not watch.is_compacted]
-        if active and all(map(self._is_up_to_date, active)):
+        if self._are_all_up_to_date():
             self._respond(watches.delivered, WatchResponse(watch_id=NO_WATCH))
+
+    def _are_all_up_to_date(self) -> bool:
+        active = [watch for watch in self._watches.values() if not watch.is_compacted]
+        return bool(active) and all(map(self._is_up_to_date, active))
 
     def _is_up_to_date(self, watch: Watch) -> bool:
         return watch.synced and watch.start_revision <= self._node.watches.delivered + 1
@@ -270,7 +273,9 @@ class WatchStream:
         notified = [watch for watch in self._watches.values() if watch.notified]
         self._ticking = self._loop.call_later(self._interval, self._tick) if notified else None
         for watch in notified:
-            if watch.quiet and self._is_up_to_date(watch) and len(self._queue) < MAX_QUEUED_REPLIES:
+            # A client may choose the id NO_WATCH, but a notification with it covers the whole stream.
+            is_due = self._is_up_to_date(watch) and (watch.id != NO_WATCH or self._are_all_up_to_date())
+            if watch.quiet and is_due and len(self._queue) < MAX_QUEUED_REPLIES:
                 self._respond(self._node.watches.delivered, WatchResponse(watch_id=watch.id))
                 # Move it to the back, so that the others go first next time if the queue fills up.
                 self._watches[watch.id] = self._watches.pop(watch.id)

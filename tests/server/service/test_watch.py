@@ -350,6 +350,20 @@ async def test_a_quiet_watch_gets_periodic_progress_notifications() -> None:
     await client.close()
 
 
+async def test_watch_with_the_streams_id_is_notified_only_when_all_are_up_to_date(
+    client: Client, node: FakeNode
+) -> None:
+    client.send(create(progress_notify=True, watch_id=-1), create(start=5, watch_id=7))
+    await client.replies(2)
+    (stream,) = node.metrics.watch_streams
+    stream._tick()
+    assert await client.is_silent(), "the notification would also cover watch 7"
+    client.send(cancel(7))
+    await client.reply()
+    stream._tick()
+    assert await client.reply() == WatchResponse(header(1), -1)
+
+
 async def test_progress_notifications_rotate_when_the_queue_is_too_small() -> None:
     node = FakeNode()
     client = Client(node)
