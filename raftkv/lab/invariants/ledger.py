@@ -296,7 +296,7 @@ class MemberRecord:
         if prefix.start == len(prefix):
             self.log.begin_after(prefix.start, prefix.start_term)
             return prefix.start
-        while same > prefix.start and self.log[same - 1] != prefix[same - 1]:
+        while prefix.start < same <= len(prefix) and self.log[same - 1] != prefix[same - 1]:
             same -= 1
         return same
 

@@ -593,6 +593,10 @@ def snapshot_is_committed_prefix(step: Step, ledger: Ledger) -> str | None:
             return f"it has {plain(snapshot)}, but {_committed_at(ledger, snapshot.index)}"
         if snapshot.configuration != ledger.configuration_at(snapshot.index):
             return f"it has {plain(snapshot)}; expected {plain(ledger.configuration_at(snapshot.index))}"
+    base = step.after.log.first_index - 1
+    for entry in ledger.committed[base - 1 : base] if base else ():
+        if (term := step.after.log.term(base)) not in (None, entry.term):
+            return f"its log begins after entry {base} of term {term}, but {_committed_at(ledger, base)}"
     return None
 
 

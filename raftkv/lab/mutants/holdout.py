@@ -23,7 +23,7 @@ from raftkv.server.node.read_index import ReadBarrier
 from raftkv.server.node.snapshots.snapshotter import Snapshotter
 from raftkv.server.node.snapshots.store import SnapshotStore
 from raftkv.server.node.writer import Writer
-from raftkv.server.state.dedup import WINDOW, _Boot
+from raftkv.server.state.dedup import _Boot
 from raftkv.server.state.mvcc import range as scan
 from raftkv.server.state.mvcc import txn
 from raftkv.server.state.mvcc.range import RangeScan
@@ -104,7 +104,7 @@ CORE_MUTANTS = (
     Mutant("B1", "no no-op entry at the start of a term", b1_no_empty_entry),
     Mutant("B2", "leader without a quorum does not step down", b2_no_check_quorum),
     Mutant("B3", "lost snapshot is never resent", b3_snapshot_never_resent),
-    Mutant("B4", "wrong term before the first entry after compaction", b4_base_term_of_the_next),
+    Mutant("B4", "wrong term before the first entry after compaction", b4_base_term_of_the_next, SNAPSHOT),
     Mutant("B5", "in-flight writes count for truncated entries", b5_truncated_stays_durable),
     Mutant("B6", "configuration not rolled back", b6_configuration_not_rolled_back),
     Mutant("B7", "heartbeat commits entries that the peer may lack", b7_commit_of_a_heartbeat),
@@ -237,7 +237,7 @@ def b19_skipped_numbers_applied(patch: Patch) -> None:
     """Treat skipped request sequence numbers as already applied."""
 
     def skip(self: _Boot, first: int, end: int) -> None:
-        for number in range(first, end if first <= end else WINDOW):
+        for number in range(first, end if first <= end else len(self.ring)):
             self.ring[number] = 1
 
     patch.set(_Boot, "_clear", skip)
@@ -276,13 +276,7 @@ NODE_MUTANTS = (
     Mutant("B16", "whole log treated as committed after a restart", b16_commit_hint_ahead),
     Mutant("B17", "compares on a missing key succeed", b17_missing_key_compares_equal),
     Mutant("B18", "reads see one revision too far", b18_seen_too_early),
-    Mutant(
-        "B19",
-        "skipped request numbers treated as applied",
-        b19_skipped_numbers_applied,
-        remark="Safe: a late request has no effect and its client gets an unknown outcome. "
-        "`tests/server/state` catches it",
-    ),
+    Mutant("B19", "skipped request numbers treated as applied", b19_skipped_numbers_applied),
     Mutant("B20", "put after a delete does not advance the revision", b20_put_after_delete_uncounted),
 )
 
@@ -334,10 +328,10 @@ def v4_sync_before_the_write(patch: Patch) -> None:
 
     async def early(self: Wal, segment: Segment, data: bytes) -> None:
         syncs = segment.file.syncs
-        under_way = asyncio.ensure_future(segment.file.sync())
+        syncing = asyncio.ensure_future(segment.file.sync())
         await asyncio.sleep(0)
         await segment.file.write(segment.offset, data, sync=False)
-        await under_way
+        await syncing
         segment.offset += len(data)
         self.counters.fsyncs += segment.file.syncs - syncs
         self.counters.batches += 1

@@ -51,7 +51,7 @@ def first_failure(name: str, profile: str) -> Result:
     return last
 
 
-@pytest.mark.parametrize("name", ["E2", "E11", "L9", "L10", "L11"])
+@pytest.mark.parametrize("name", ["E2", "E11", "L9", "L10", "L11", "B4"])
 def test_default_campaign_catches_an_easy_mutant_with_an_expected_check(name: str) -> None:
     found = search(Search(name, max_seeds=MAX_SEEDS))
     assert found.check, f"{name} was not found in {found.seeds} seeds"
