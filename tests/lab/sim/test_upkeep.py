@@ -9,6 +9,7 @@ from raftkv.lab.sim.steps import storms
 from raftkv.raft.core import Raft
 from raftkv.server.compaction_policy import Periodic
 from raftkv.server.node.loop import ReadyLoop
+from raftkv.server.node.membership import MembershipChanges
 from raftkv.server.node.node import Node
 from raftkv.server.node.peer_gate import PeerGate
 from raftkv.server.node.proposals import Proposals
@@ -41,6 +42,7 @@ VOTE_ON_A_FULL_DISK = script(
     "at 3 transfer n2",
     end=6,
 )
+REQUESTS = script("network 10ms..10ms", "at 2 snapshot n1", "at 2 add n4", end=4)
 SHUTDOWN = script("at 2 isolate n2 both for 1", "at 2.1 c1 via n2 put k1 v", "at 2.5 shutdown n2", end=4)
 WIPE = script(*puts(1), "at 3 kill n3", "at 3 wipe n3", "at 3.1 start n3", end=5)
 WIPE = WIPE.replace("with n1 n2 n3", "with n1 n2")
@@ -104,6 +106,8 @@ BUGS = [
     ("corruption check", PERIODIC, corruption, "divergent_members", "other != value", "other == value"),
     ("automatic compaction", PERIODIC, Periodic, "due", "_revisions[0]", "_revisions[-1]"),
     ("recovered log", VOTE_ON_A_FULL_DISK, Wal, "save_vote", "self.hard_state.commit", "self.last_index"),
+    ("housekeeping", REQUESTS, Snapshotter, "_resolve_requests", "future.set_result(None)", "pass"),
+    ("apply response", REQUESTS, MembershipChanges, "complete_second_voter", "if second and", "if"),
     ("damaged copy", WRITES, recovery, "_proves_durable", "return True", "return False"),
     (
         "damaged copy",

@@ -207,7 +207,7 @@ def _task_options(random: Random, workload: str) -> dict[str, str]:
     options = {"snapshot-retry-seconds": "3"}  # the default is longer than the liveness phase
     if random.random() < 0.3:
         options["corruption-check-seconds"] = "3"
-    if random.random() < 0.4 and workload == KvWorkload.name:  # others may need their history
+    if random.random() < 0.7 and workload == KvWorkload.name:  # others may need their history
         options["auto-compaction-seconds"] = "2"
     if random.random() < 0.4 and workload in LEASE_READ_WORKLOADS:
         options["lease-reads"] = "true"

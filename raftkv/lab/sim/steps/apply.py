@@ -56,6 +56,7 @@ class ApplyCheck:
         self._probe, self._history, self._reference = probe, history, reference
         self._loop, self._machine = probe.node.ready_loop, probe.node.machine
         self._result: Applied | None = None
+        self._is_applying = False
         self._awaited: dict[RequestId, tuple[Applied, Entry] | None] = {}
         intercept(self._loop, "_apply", self._apply)
         intercept(self._loop, "_install_snapshot", self._install)
@@ -70,8 +71,9 @@ class ApplyCheck:
             probe.fail(ORDER, f"applied entry {entry.index} directly after entry {probe.applied}")
         elif not probe.committed.holds(entry):
             probe.fail(ORDER, f"applied entry {entry.index} of term {entry.term}, which is not committed")
-        self._result = None
+        self._result, self._is_applying = None, True
         apply(entry)
+        self._is_applying = False
         if self._loop._applying is not None:
             if self._machine.store.revision != self._history.revision_at(probe.applied):
                 probe.fail(ORDER, f"exposed a new revision before entry {entry.index} was fully applied")
@@ -83,6 +85,9 @@ class ApplyCheck:
 
     def _resolve(self, resolve: Callable[[Applied], None], result: Applied) -> None:
         self._result = result
+        # The only request that is answered before it is applied adds a second voter.
+        if not self._is_applying and len(self._probe.node.status().configuration.voters) != 2:
+            self._probe.fail(RESPONSE, "answered a membership change before applying it")
         resolve(result)
 
     def _check_outcome(self, entry: Entry, result: Applied | None) -> None:

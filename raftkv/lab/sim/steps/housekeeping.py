@@ -35,9 +35,11 @@ class HousekeepingCheck:
         self._shared: set[int] = set()  # the snapshots that were offered or served to followers
         self._has_garbage = False
         self._slices = 0
+        self._requested = self._answered = 0  # snapshots that were asked for
         node = probe.node
         intercept(node, "on_tick", self._on_tick)
         intercept(node.snapshotter, "_wait", self._wait)
+        intercept(node.snapshotter, "snapshot_now", self._snapshot_now)
         intercept(node.snapshotter, "_emit", self._emit)
         intercept(node.snapshotter, "_offered", self._offered)
         intercept(node._store, "serve", self._serve)
@@ -50,6 +52,13 @@ class HousekeepingCheck:
             return await wait()
         finally:
             self._is_idle = False
+
+    async def _snapshot_now(self, snapshot_now: Callable[[], Awaitable[None]]) -> None:
+        self._requested += 1
+        try:
+            await snapshot_now()
+        finally:
+            self._answered += 1
 
     def _emit(self, emit: Callable[[Event], None], event: Event) -> None:
         if isinstance(event, SnapshotFailed):
@@ -91,6 +100,8 @@ class HousekeepingCheck:
             yield f"stopped freeing compacted or replaced state after {self._slices} slices"
         if not self._is_idle or Part.SNAPSHOTS not in node._core.parts:
             return
+        if self._answered < self._requested:
+            yield f"has answered only {self._answered} of {self._requested} requests for a snapshot"
         yield from self._overdue_snapshot()
         if node.snapshots() and not (node._writer._queue or node.installer.fetcher.is_fetching):
             yield from self._unneeded_data()
