@@ -91,7 +91,12 @@ MUTANTS = (
     Mutant("S6b", "snapshot without the leases", s6_leases_left_out, (*LEASES, *SNAPSHOT, "linearizability")),
     Mutant("Z1", "new leader expires leases too early", z1_not_reset, ("early", "lease expiry")),
     Mutant("Z2", "lease revoked by a deposed leader", z2_deposed_leader_revokes, ("early", "lease expiry")),
-    Mutant("Z4", "lease expires on one member only", z4_one_member_alone, (*SNAPSHOT, *LEASES)),
+    Mutant(
+        "Z4",
+        "lease expires on one member only",
+        z4_one_member_alone,
+        (*SNAPSHOT, *LEASES, "KeyError in Leases"),
+    ),
     Mutant(
         "Z5",
         "lock granted after the waiter's lease expired",
