@@ -9,7 +9,7 @@ the rolling upgrade.
 """
 
 import subprocess
-import tarfile
+import zipfile
 from io import BytesIO
 from pathlib import Path
 
@@ -22,7 +22,7 @@ ROOT = Path(__file__).parents[2]
 
 def check_out_release(directory: Path) -> None:
     """Extract the released package into a directory; CalledProcessError if git lacks the commit."""
-    command = ["git", "-C", str(ROOT), "archive", RELEASE, "raftkv"]
+    command = ["git", "-C", str(ROOT), "archive", "--format=zip", RELEASE, "raftkv"]
     archive = subprocess.run(command, capture_output=True, check=True).stdout
-    with tarfile.open(fileobj=BytesIO(archive)) as files:
-        files.extractall(directory, filter="data")
+    with zipfile.ZipFile(BytesIO(archive)) as files:
+        files.extractall(directory)
