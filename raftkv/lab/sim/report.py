@@ -332,7 +332,7 @@ def _applied_twice(trace: FailureTrace) -> Cause | None:
 
 
 def _failed_but_applied(trace: FailureTrace) -> Cause | None:
-    """Describe the first write that changed the store although its client was told that it had failed."""
+    """Describe the first write that returned a definite error but still changed the store."""
     failed = [one for one in trace.calls if isinstance(one.error, RaftKvError) and is_definite(one.error)]
     for entry in _effective_entries(trace) if failed else ():
         request = decode_command(entry.data).request

@@ -144,7 +144,10 @@ class Sessions:
             renewing.cancel()
 
     async def contend(self, member: Member, verb: str, ttl: int, seconds: float, end: str) -> None:
-        """Wait for the lock or the leadership, and keep it for some seconds. ``end`` is as in a script."""
+        """Wait for the lock or the leadership, and keep it for some seconds.
+
+        ``end`` is "release", "abandon" (stop renewing the lease afterwards) or "lapse" (never renew it).
+        """
         if (granted := await self._call(member, LeaseGrantRequest(ttl))) is None:
             return
         renewing = self.start(self._keep_alive(member, granted.ID))

@@ -85,7 +85,7 @@ class ApplyCheck:
 
     def _resolve(self, resolve: Callable[[Applied], None], result: Applied) -> None:
         self._result = result
-        # The only request that is answered before it is applied adds a second voter.
+        # Only the addition of a second voter may be answered before it is applied.
         if not self._is_applying and len(self._probe.node.status().configuration.voters) != 2:
             self._probe.fail(RESPONSE, "answered a membership change before applying it")
         resolve(result)

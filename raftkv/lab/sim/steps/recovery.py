@@ -132,7 +132,9 @@ async def _append(
     stored.attempted.append(state)
     stored.committed = probe.committed.end
     if (commit := state.hard_state.commit) > stored.given:
-        probe.fail(RECOVERED, f"stores commit index {commit}, but its Writes justify only {stored.given}")
+        probe.fail(
+            RECOVERED, f"stores commit index {commit}, but the highest in its Writes is {stored.given}"
+        )
     await append(delta)
     before, stored.durable = stored.durable, state
     stored.attempted.clear()
