@@ -17,7 +17,7 @@ from raftkv.server.backup import load_backup
 from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
 from tests.cli.command import SECONDS, environment
 from tests.e2e.members import RAFTKV, Place, get, post, put, revision_of, running, text, wait_healthy
-from tests.release import RELEASE, check_out_release
+from tests.release import RELEASES, check_out_release
 
 pytestmark = pytest.mark.e2e
 
@@ -42,9 +42,9 @@ RELEASED = (sys.executable, "-c", RELEASED_MAIN, "serve")
 def released_code(tmp_path_factory):
     directory = tmp_path_factory.mktemp("released")
     try:
-        check_out_release(directory)
+        check_out_release("0.1.0", directory)
     except subprocess.CalledProcessError as error:  # ALLOWED_SKIP in tests/conftest.py
-        pytest.skip(f"git does not have commit {RELEASE}: {error.stderr.decode().strip()}")
+        pytest.skip(f"git does not have commit {RELEASES['0.1.0']}: {error.stderr.decode().strip()}")
     return directory
 
 

@@ -3,9 +3,9 @@
 1. Programs written against it keep working: ``test_surface.py``.
 2. Files written by it open with their whole content: ``test_files.py``.
 
-Both compare the current code with ``fixtures/``, which the released code wrote (``record.py``). When one of
-these tests fails, fix the code: the fixtures of a release never change. ``tests/e2e/test_upgrade.py`` tests
-the rolling upgrade.
+Both compare the current code with ``fixtures/VERSION/``, which that release wrote (``record.py``). When one
+of these tests fails, fix the code: the fixtures of a release never change.
+``tests/e2e/test_upgrade.py`` tests the rolling upgrade.
 """
 
 import subprocess
@@ -13,16 +13,16 @@ import zipfile
 from io import BytesIO
 from pathlib import Path
 
-RELEASE = "45bb8c9"
-"""The released commit."""
+RELEASES = {"0.1.0": "45bb8c9", "0.2.0": "4b7b06b7"}
+"""The commit of each released version."""
 
 FIXTURES = Path(__file__).parent / "fixtures"
 ROOT = Path(__file__).parents[2]
 
 
-def check_out_release(directory: Path) -> None:
+def check_out_release(version: str, directory: Path) -> None:
     """Extract the released package into a directory; CalledProcessError if git lacks the commit."""
-    command = ["git", "-C", str(ROOT), "archive", "--format=zip", RELEASE, "raftkv"]
+    command = ["git", "-C", str(ROOT), "archive", "--format=zip", RELEASES[version], "raftkv"]
     archive = subprocess.run(command, capture_output=True, check=True).stdout
     with zipfile.ZipFile(BytesIO(archive)) as files:
         files.extractall(directory)

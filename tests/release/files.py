@@ -11,6 +11,7 @@ from contextlib import ExitStack, contextmanager
 from enum import Enum
 
 from raftkv.lab import checkers
+from raftkv.lab.rafttest.schedule_file import read_schedule
 from raftkv.lab.replay.file import read_records
 from raftkv.lab.replay.recorder import replay
 from raftkv.lab.sim.scenario import parse_scenario
@@ -163,6 +164,12 @@ def write_backup(directory):
     shutil.rmtree(directory / "data")
 
 
+def write_etcd_backup(directory):
+    with filled_member(directory) as api:
+        run(directory, "snapshot", "save", "backup.snap", "--format", "etcd", *as_root(api))
+    shutil.rmtree(directory / "data")
+
+
 def read_backup(directory):
     status = json.loads(run(directory, "snapshot", "status", "backup.snap", "--json"))
     run(directory, "snapshot", "restore", "backup.snap", *MEMBER)
@@ -175,6 +182,24 @@ def write_restored_directory(directory):
     write_backup(directory)
     run(directory, "snapshot", "restore", "backup.snap", *MEMBER)
     (directory / "backup.snap").unlink()
+
+
+def write_forced_directory(directory):
+    """The last member of a cluster of three, after ``--force-new-cluster``."""
+    others = dict(zip(("n2", "n3"), free_urls(2), strict=True))
+    initial = ",".join(f"{name}={url}" for name, url in {"n1": PEER_URL, **others}.items())
+    with reserved(9370), ExitStack() as stack:
+        for name, url in others.items():
+            flags = ("--name", name, "--initial-advertise-peer-urls", url, "--initial-cluster", initial)
+            stack.enter_context(serving(directory, *flags, peer_url=url, healthy=False))
+        flags = (*MEMBER, "--initial-cluster", initial, "--bcrypt-cost", 4)
+        with serving(directory, *flags, peer_url=PEER_URL) as api:
+            assert poll(lambda: api.get("/raftkv/v1/counters")["cluster_level"] > 3)
+            fill(api)
+    for name in others:
+        shutil.rmtree(directory / f"{name}.raftkv")
+    with serving(directory, *MEMBER, "--force-new-cluster"):
+        pass
 
 
 def read_restored_directory(directory):
@@ -312,6 +337,24 @@ def read_scenarios(directory):
     }
 
 
+def write_schedules(directory):
+    """Generated schedules of bare cores."""
+    from raftkv.lab.rafttest.schedule_file import format_schedule
+    from raftkv.lab.sim.search import core_tier
+
+    for seed in range(4):
+        _, commands = core_tier.run_batch(seed)
+        (directory / f"{seed}.txt").write_text(format_schedule(commands), encoding="utf-8")
+
+
+def read_schedules(directory):
+    paths = sorted(directory.glob("*.txt"))
+    content = {path.name: plain(read_schedule(path)) for path in paths}
+    return content | {
+        "verdict": json.loads(run(directory, "sim", "replay", paths[0].name, "--json"))["verdict"]
+    }
+
+
 @contextmanager
 def cluster(directory, flags_by_name):
     """Run a new cluster and yield an ``Api`` for each member."""
@@ -371,10 +414,13 @@ KINDS = {
     "data-directory": (write_data_directory, read_data_directory),
     "backup": (write_backup, read_backup),
     "restored-directory": (write_restored_directory, read_restored_directory),
+    "etcd-backup": (write_etcd_backup, read_backup),
+    "forced-directory": (write_forced_directory, read_restored_directory),
     "local-cluster": (write_local_cluster, read_local_cluster),
     "export": (write_export, read_export),
     "chaos-run": (write_chaos_run, read_chaos_run),
     "scenarios": (write_scenarios, read_scenarios),
+    "schedules": (write_schedules, read_schedules),
     "core-records": (write_core_records, read_core_records),
     "course": (write_course, read_course),
 }

@@ -1,10 +1,10 @@
-"""Writes ``fixtures/`` with the released code. Needs git, and GNU cp and tar.
+"""Writes ``fixtures/VERSION/`` with the code of that release. Needs git, and GNU cp and tar.
 
-    python -m tests.release.record [NAME ...]
+    python -m tests.release.record VERSION [NAME ...]
 
 NAME is ``surface`` or a key of ``files.KINDS``. Without any, it writes the fixtures that are missing.
-The ``surface`` recorder reads some private modules, so for release 0.1.0 run it from the commit that added
-the fixtures.
+The recorders read some private modules, so for an old release run this from the commit that added its
+fixtures.
 """
 
 import json
@@ -19,7 +19,7 @@ import raftkv
 from tests.release import FIXTURES, ROOT, check_out_release, files, surface
 
 
-def record_files(name, scratch):
+def record_files(name, scratch, fixtures):
     write, read = files.KINDS[name]
     written, copy, sparse = scratch / "written", scratch / "copy", scratch / "sparse"
     written.mkdir()
@@ -30,31 +30,33 @@ def record_files(name, scratch):
     # A log segment is 64 MiB, nearly all zeros: stored as holes, it takes no space or time to extract.
     subprocess.run(["cp", "--archive", "--sparse=always", written, sparse], check=True)
     options = ("--sparse", "--numeric-owner", "--sort=name", "--exclude=__pycache__")
-    subprocess.run(["tar", *options, "-cJf", FIXTURES / f"{name}.tar.xz", "-C", sparse, "."], check=True)
+    subprocess.run(["tar", *options, "-cJf", fixtures / f"{name}.tar.xz", "-C", sparse, "."], check=True)
 
 
-def record_surface(scratch):
+def record_surface(scratch, fixtures):
     for part, entries in surface.record(scratch).items():
         lines = ",\n".join(f"{json.dumps(key)}: {json.dumps(entries[key])}" for key in sorted(entries))
-        (FIXTURES / f"surface-{part}.json").write_text(f"{{\n{lines}\n}}\n", encoding="utf-8")
+        (fixtures / f"surface-{part}.json").write_text(f"{{\n{lines}\n}}\n", encoding="utf-8")
 
 
-def main(names):
+def main(version, *names):
     if Path(raftkv.__file__).is_relative_to(ROOT):  # start again, with the released package first on the path
         with TemporaryDirectory() as release:
-            check_out_release(Path(release))
-            command = [sys.executable, "-m", "tests.release.record", *names]
+            check_out_release(version, Path(release))
+            command = [sys.executable, "-m", "tests.release.record", version, *names]
             subprocess.run(command, cwd=release, env=os.environ | {"PYTHONPATH": str(ROOT)}, check=True)
         return
+    fixtures = FIXTURES / version
+    fixtures.mkdir(exist_ok=True)
     for name in names or [
-        name for name in (*files.KINDS, "surface") if not any(FIXTURES.glob(f"{name}[.-]*"))
+        name for name in (*files.KINDS, "surface") if not any(fixtures.glob(f"{name}[.-]*"))
     ]:
         with TemporaryDirectory() as scratch:
             if name == "surface":
-                record_surface(Path(scratch))
+                record_surface(Path(scratch), fixtures)
             else:
-                record_files(name, Path(scratch))
+                record_files(name, Path(scratch), fixtures)
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:])
+    main(*sys.argv[1:])

@@ -23,6 +23,7 @@ import grpc
 from prometheus_client.parser import text_string_to_metric_families
 
 import raftkv
+from tests.release import ROOT
 from tests.release.files import cluster
 from tests.release.harness import TIMEOUT_SECONDS, Api, b64, free_urls, key_paths, run
 
@@ -31,32 +32,21 @@ from tests.release.harness import TIMEOUT_SECONDS, Api, b64, free_urls, key_path
 EXERCISES = "raftkv.classroom.exercises"
 
 EXPORTING_MODULES = (
-    *("api", "checkers", "client", "local", "raft", "service", "testing", "viewer", "workloads.port"),
+    *("client", "lab.checkers", "raft", "testing"),
     *(f"classroom.exercises.{name}" for name in ("ex07_crash", "ex08_reads", "ex09_snapshot", "ex10_watch")),
     *(f"classroom.exercises.{name}" for name in ("ex13_tester", "ex14_cluster")),
 )
-"""Modules whose ``__all__`` is public."""
+"""Modules whose ``__all__`` is public. The names in docs/reference/python.md are recorded too."""
 
-WHOLE_MODULES = (
-    *("client.compare", "client.ops", "errors", "raft.invariants", "raft.messages", "raft.types", "trace"),
-    *(f"classroom.{name}" for name in ("answer", "core_rules", "exercise", "script_check")),
-    *("classroom.exercises.ex14_cluster.twists", "stories.schedules", "stories.story"),
-)
+WHOLE_MODULES = ("client.compare", "client.ops", "errors", "raft.messages", "raft.types", "trace")
 """Modules whose classes and functions are all public."""
 
 OTHER_NAMES = {
-    "raftkv": "__version__",
-    "raftkv.classroom.rehearse": "main",
-    "raftkv.faults.orders": "ClockFault DiskFault LinkFault Orders",
-    "raftkv.local.verbs": "FaultVerbs",
-    "raftkv.node.config": "Config",
-    "raftkv.raft.core": "Raft",
-    "raftkv.raft.invariants": "RULES",
-    "raftkv.raft.messages": "Message",
-    "raftkv.raft.record_file": "read_records",
-    "raftkv.raft.recorded": "replay",
-    "raftkv.server": "EventLog Server build run",
-    "raftkv.testing.plugin": "raftkv_cluster",
+    "raftkv.lab.chaos.custom": "Failed Node",
+    "raftkv.lab.checkers": "REFUSED UNKNOWN",
+    "raftkv.raft.figure2": "Figure2",
+    "raftkv.raft.log": "RaftLog",
+    "raftkv.testing.plugin": "raftkv_cluster raftkv_session_cluster raftkv_shared_cluster raftkv_url",
     f"{EXERCISES}.ex01_clocks": "RaftWithoutClock",
     f"{EXERCISES}.ex02_vote": "RaftWithoutVote",
     f"{EXERCISES}.ex03_win": "RaftWithoutCount",
@@ -202,7 +192,15 @@ def describe_object(path):
     return facts
 
 
+def documented_paths():
+    page = (ROOT / "docs" / "reference" / "python.md").read_text(encoding="utf-8")
+    for module, section in re.findall(r"^## `(\S+)`(.*?)(?=^## |\Z)", page, re.M | re.S):
+        for cell in re.findall(r"^\| (`.*?) \|", section, re.M):
+            yield from (f"{module}:{name}" for name in re.findall(r"`(\w+)`", cell))
+
+
 def public_paths():
+    yield from documented_paths()
     for module in EXPORTING_MODULES:
         yield from (f"raftkv.{module}:{name}" for name in import_module(f"raftkv.{module}").__all__)
     for module in WHOLE_MODULES:

@@ -6,10 +6,24 @@ from base64 import b64decode
 
 import pytest
 
-from tests.release import FIXTURES, files
+from tests.release import FIXTURES, RELEASES, files
 from tests.release.harness import b64, losses, serving
 
 pytestmark = pytest.mark.e2e
+
+
+UNCHANGED = {"0.2.0": ("backup", "chaos-run", "core-records", "course", "export")}
+"""Kinds of files that have the format of the release before. Only ``--long`` reads both."""
+
+
+def fixtures(*kinds):
+    """Return the fixtures of these kinds in all releases, as VERSION/KIND."""
+    return [
+        pytest.param(f"{version}/{kind}", marks=[pytest.mark.long] * (kind in UNCHANGED.get(version, ())))
+        for version in RELEASES
+        for kind in kinds
+        if (FIXTURES / version / f"{kind}.tar.xz").exists()
+    ]
 
 
 def extract(name, directory):
@@ -23,14 +37,14 @@ def extract(name, directory):
     return released
 
 
-@pytest.mark.parametrize("name", files.KINDS)
+@pytest.mark.parametrize("name", fixtures(*files.KINDS))
 def test_released_files_open_with_their_whole_content(name, tmp_path):
     released = extract(name, tmp_path)
-    _, read = files.KINDS[name]
+    _, read = files.KINDS[name.partition("/")[2]]
     assert list(losses(released, json.loads(json.dumps(read(tmp_path))))) == []
 
 
-@pytest.mark.parametrize("name", ["data-directory", "restored-directory"])
+@pytest.mark.parametrize("name", fixtures("data-directory", "restored-directory", "forced-directory"))
 def test_released_data_survives_writes_and_a_snapshot_of_this_version(name, tmp_path):
     released = extract(name, tmp_path)["store"]
     with serving(tmp_path, *files.MEMBER) as api:
@@ -47,7 +61,9 @@ def test_released_data_survives_writes_and_a_snapshot_of_this_version(name, tmp_
         assert list(losses(released[part], store[part], part)) == []
 
 
-@pytest.mark.parametrize("name", ["data-directory", "backup", "restored-directory"])
+@pytest.mark.parametrize(
+    "name", fixtures("data-directory", "backup", "restored-directory", "forced-directory")
+)
 def test_the_recorded_content_is_what_was_written(name, tmp_path):
     """Guards against a reader that returns too little, under both versions."""
     store = extract(name, tmp_path)["store"]

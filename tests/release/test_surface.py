@@ -7,32 +7,36 @@ import pytest
 
 import raftkv.client
 from raftkv.raft.core import Raft
-from tests.release import FIXTURES, surface
+from tests.release import FIXTURES, RELEASES, surface
 
 
-def released(part):
-    return json.loads((FIXTURES / f"surface-{part}.json").read_text(encoding="utf-8"))
+def released(part, version):
+    return json.loads((FIXTURES / version / f"surface-{part}.json").read_text(encoding="utf-8"))
 
 
-def test_python_names_parameters_and_overridable_methods():
-    assert list(surface.python_breaks(released("python"))) == []
+@pytest.mark.parametrize("version", RELEASES)
+def test_python_names_parameters_and_overridable_methods(version):
+    assert list(surface.python_breaks(released("python", version))) == []
 
 
-def test_subcommands_flags_defaults_and_typed_names():
-    assert list(surface.command_breaks(released("commands"), surface.describe_commands())) == []
+@pytest.mark.parametrize("version", RELEASES)
+def test_subcommands_flags_defaults_and_typed_names(version):
+    assert list(surface.command_breaks(released("commands", version), surface.describe_commands())) == []
 
 
 @pytest.mark.e2e
 def test_routes_metrics_and_json_keys(tmp_path):
     never_served = ["client POST /v3/kv/none", "peer GET /none", "grpc /etcdserverpb.KV/None"]
-    breaks = surface.network_breaks(released("network") | dict.fromkeys(never_served), tmp_path)
+    routes = {key: {} for version in RELEASES for key in released("network", version)}
+    breaks = surface.network_breaks(routes | dict.fromkeys(never_served), tmp_path)
     assert breaks == [f"{route}: is gone" for route in sorted(never_served)]
 
 
 def test_entry_points_and_extras():
     package = distribution("raftkv")
     entry_points = {(one.group, one.name) for one in package.entry_points}
-    assert entry_points >= {("console_scripts", "raftkv"), ("pytest11", "raftkv.testing.plugin")}
+    scripts = {("console_scripts", "raftkv"), ("console_scripts", "raftkv-etcd")}
+    assert entry_points >= {*scripts, ("pytest11", "raftkv.testing.plugin")}
     assert set(package.metadata.get_all("Provides-Extra")) >= {
         "certs",
         "dask",
@@ -73,7 +77,9 @@ def test_only_compatible_changes_of_parameters_pass(parameters, compatible):
 
 def test_a_removed_name_is_reported(monkeypatch):
     monkeypatch.delattr(type(raftkv.client.Client(["http://127.0.0.1:9370"]).txn()), "commit")
-    entries = {key: facts for key, facts in released("python").items() if key.startswith("raftkv.client:")}
+    entries = {
+        key: facts for key, facts in released("python", "0.1.0").items() if key.startswith("raftkv.client:")
+    }
     problems = [problem.partition(": is gone")[0] for problem in surface.python_breaks(entries)]
     assert "raftkv.client:Client.txn->0 commit" in problems
     assert all("commit" in problem for problem in problems)
@@ -118,3 +124,10 @@ def test_only_compatible_changes_of_arguments_pass(change, compatible):
         "get --order": {"default": "up", "choices": ["up", "down"]},
     }
     assert (not list(surface.command_breaks(before, before | change))) is compatible
+
+
+def test_a_fault_specification_is_encoded_under_the_parameter_name_of_either_release():
+    from raftkv.faults.orders import Orders, encode
+
+    heal = Orders(heal=True)
+    assert encode(heal) == encode(orders=heal) == encode(spec=heal) == b'{"heal": true}'

@@ -92,8 +92,11 @@ class FaultSpec(NamedTuple):
 # ---------------------------------------------------------------- to JSON
 
 
-def encode(spec: FaultSpec) -> bytes:
-    """Encode a specification as a request body."""
+def encode(orders: FaultSpec | None = None, *, spec: FaultSpec | None = None) -> bytes:
+    """Encode a specification as a request body. It may be passed as ``orders`` or as ``spec``."""
+    spec = orders if spec is None else spec
+    if spec is None:
+        raise TypeError("encode() needs a FaultSpec")
     document: dict[str, Any] = {"heal": True} if spec.heal else {}
     if spec.disks:
         document["disk"] = {name: _set_fields(fault) for name, fault in spec.disks.items()}
