@@ -182,3 +182,14 @@ def test_every_citation_of_the_thesis_names_a_section_that_exists() -> None:
                 wrong.append(f"{path.relative_to(ROOT)}: {found[0]!r}")
     assert wrong == []
     assert seen >= 10
+
+
+def test_a_group_with_a_possessive_quantifier_is_atomic() -> None:
+    """Before Python 3.11.5, ``(?:...)*+`` keeps what its last, failed repetition consumed."""
+    found = [
+        f"{path.relative_to(ROOT)}: {line.strip()}"
+        for path in SOURCES
+        for line in path.read_text(encoding="utf-8").splitlines()
+        if re.search(r"\(\?:.*[^\\]\)[*+?]\+", line)
+    ]
+    assert found == []

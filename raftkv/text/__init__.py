@@ -33,7 +33,7 @@ _BINARY = (
     (b"\x1f\x8b", "a gzip archive"),
     (b"{\\rtf", "a rich text document"),
 )
-_UNQUOTED_CR = rb'(?:[^"\r]++|"(?:[^"\\]++|\\.)*+")*+\r'
+_UNQUOTED_CR = rb'(?>[^"\r]++|"(?>[^"\\]++|\\.)*+")*+\r'
 _BOM = "\ufeff"
 
 

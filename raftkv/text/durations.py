@@ -17,7 +17,7 @@ _NANOSECONDS = {
     )
     for name in names.split()
 }
-_PART = r"((?:\d[\d_]*+\.?+\d*+|\.\d++)(?:e[+-]?\d++)?+)\s*+([^\W\d_]*+)[\s,]*+(?:and\s++)?+"
+_PART = r"((?>\d[\d_]*+\.?+\d*+|\.\d++)(?>e[+-]?\d++)?+)\s*+([^\W\d_]*+)[\s,]*+(?>and\s++)?+"
 
 
 def parse_duration(text: str, unit: str = "s", *, bare: str = "", signed: bool = False) -> float | None:
@@ -29,7 +29,7 @@ def parse_duration(text: str, unit: str = "s", *, bare: str = "", signed: bool =
     text = text.strip().lower()
     negative = text.startswith("-")
     body = text[1:] if text.startswith(("+", "-")) else text
-    if (negative and not signed) or not re.fullmatch(f"(?:{_PART})++", body):
+    if (negative and not signed) or not re.fullmatch(f"(?>{_PART})++", body):
         return None
     parts = [(number, _NANOSECONDS.get(name) if name else 0) for number, name in re.findall(_PART, body)]
     wanted = _NANOSECONDS[unit]

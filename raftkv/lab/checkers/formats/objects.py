@@ -11,7 +11,7 @@ from raftkv.lab.checkers.history import HistoryError
 
 _JSON = re.compile(r'\s*(?P<array>\[)?\s*\{\s*"')
 _BETWEEN = re.compile(r"[\s,]*")
-_FIRST_MAP = re.compile(r"(?:[\s,(\[]|;[^\n]*|\#[\w.:/-]+)*+\{")
+_FIRST_MAP = re.compile(r"(?>[\s,(\[]|;[^\n]*|\#[\w.:/-]+)*+\{")
 
 
 def has_objects(text: str) -> bool:
