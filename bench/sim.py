@@ -17,12 +17,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from raftkv.lab.sim.checks import TimedObserver
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import SAFETY_END, Scenario
 from raftkv.lab.sim.search.campaign import Job, run_seed
 from raftkv.lab.sim.search.tiers import Tier
-from raftkv.lab.sim.tracer import NO_TRACER, Tracer
+from raftkv.lab.sim.world.tracer import NO_TRACER, TimedObserver, Tracer
 
 
 class Measured(NamedTuple):

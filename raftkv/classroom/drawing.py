@@ -14,7 +14,7 @@ from raftkv.classroom.exercise import Lesson
 from raftkv.classroom.script import EXPECT
 from raftkv.classroom.script_check import checks_of
 from raftkv.lab.rafttest.cluster import Impossible
-from raftkv.lab.sim.script_timeline import ScriptTimeline
+from raftkv.lab.sim.report.script_timeline import ScriptTimeline
 from raftkv.viewer import Document
 from raftkv.viewer.text import failure_logs, states_after
 

@@ -6,7 +6,7 @@ Each step is a pair of commands (see ``raftkv.lab.rafttest.script``, separated b
 from typing import NamedTuple
 
 from raftkv.lab.rafttest.script import Story
-from raftkv.lab.sim.script_timeline import ScriptTimeline
+from raftkv.lab.sim.report.script_timeline import ScriptTimeline
 from raftkv.viewer import Document
 
 

@@ -8,8 +8,8 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 
 from raftkv.classroom.lecture import LECTURES, record_lecture
+from raftkv.lab.sim.report.timeline import record_timeline
 from raftkv.lab.sim.scenario_file import parse_scenario
-from raftkv.lab.sim.timeline import record_timeline
 from raftkv.viewer import render
 from tests.page.tab import assert_on_first_screen
 from tests.viewer.documents import evil, small

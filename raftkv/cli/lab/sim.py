@@ -22,8 +22,8 @@ from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.core_loader import core_named
 from raftkv.lab.rafttest.schedule_file import format_schedule, is_schedule_file, read_schedule
-from raftkv.lab.sim.coverage import MARKS
-from raftkv.lab.sim.headline import headline, one_line
+from raftkv.lab.sim.checks.coverage import MARKS
+from raftkv.lab.sim.report.headline import headline, one_line
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Scenario
 from raftkv.lab.sim.scenario_file import read_scenario
@@ -184,7 +184,7 @@ def _replay_schedule(arguments: argparse.Namespace, job: Job) -> int:
     result, commands = _run_schedule(arguments.target, job)
     logs: list[str] = []
     if arguments.html is not None or (result.check.startswith("rule ") and not arguments.json):
-        from raftkv.lab.sim.search.core_timeline import record_schedule
+        from raftkv.lab.sim.report.core_timeline import record_schedule
         from raftkv.viewer import render
         from raftkv.viewer.text import failure_logs
 
@@ -209,7 +209,7 @@ def _run_once(scenario: Scenario, job: Job, page: str | None) -> Result:
     """Run a scenario, and write its HTML timeline to ``page`` if that is given."""
     if page is None:
         return run_scenario(scenario, core_named(job.core))
-    from raftkv.lab.sim.timeline import write_page
+    from raftkv.lab.sim.report.timeline import write_page
 
     result = write_page(scenario, Path(page), core_named(job.core))
     print_stderr(f"wrote {page}")
@@ -218,7 +218,7 @@ def _run_once(scenario: Scenario, job: Job, page: str | None) -> Result:
 
 def _print_logs(scenario: Scenario, job: Job) -> None:
     """Run a failing scenario again with a timeline, and print the logs at its violation."""
-    from raftkv.lab.sim.timeline import record_timeline
+    from raftkv.lab.sim.report.timeline import record_timeline
     from raftkv.viewer.text import failure_logs
 
     _, document = record_timeline(scenario, core_named(job.core))
@@ -387,7 +387,7 @@ def print_failure(result: Result, target: str, job: Job) -> None:
 
 def _report(result: Result, failed: Scenario | Sequence[str] | None, job: Job) -> str:
     """Return the report on a failed scenario or schedule: a plain sentence, the check, and the cause."""
-    from raftkv.lab.sim.report import explain, explain_schedule
+    from raftkv.lab.sim.report.explain import explain, explain_schedule
 
     when = f"step {result.step} of a core-only schedule" if result.step else f"{result.failed_at:.3f} s"
     lines = [headline(result.check, result.detail), f"check: {result.check}, at {when}"]

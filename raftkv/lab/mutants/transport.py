@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from raftkv.lab.mutants.families import LIVENESS
 from raftkv.lab.mutants.mutant import Mutant, Patch
-from raftkv.lab.sim.network import SimTransport
+from raftkv.lab.sim.world.network import SimTransport
 from raftkv.raft.messages import Message
 
 

@@ -8,9 +8,9 @@ from typing import Any
 
 from raftkv.lab.sim.api.generate import API_WORKLOADS
 from raftkv.lab.sim.api.workload import ApiWorkload
-from raftkv.lab.sim.members import Member
 from raftkv.lab.sim.scenario import DEFAULT_WORKLOAD, Scenario
-from raftkv.lab.sim.world import World
+from raftkv.lab.sim.world.members import Member
+from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads import make
 from raftkv.lab.workloads.kv import KvWorkload
 from raftkv.lab.workloads.lease import MAX_TTL_SECONDS

@@ -15,21 +15,23 @@ from typing import Any, TypeVar
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.checkers.verdict import Validity
-from raftkv.lab.sim import checks, damaged_copies, healing, limits
-from raftkv.lab.sim.availability import Availability
+from raftkv.lab.sim.checks import damaged_copies, final
+from raftkv.lab.sim.checks.availability import Availability
+from raftkv.lab.sim.checks.coverage import Coverage
+from raftkv.lab.sim.checks.durability import DurabilityCheck
+from raftkv.lab.sim.checks.steps import StepChecks
+from raftkv.lab.sim.checks.steps.duties import check_records
 from raftkv.lab.sim.clients import lease_slack_seconds
-from raftkv.lab.sim.coverage import Coverage
-from raftkv.lab.sim.disk import SimDisk
-from raftkv.lab.sim.driver import PROBES, Driver
-from raftkv.lab.sim.durability import DurabilityCheck
-from raftkv.lab.sim.endless import interrupting_endless_loops
-from raftkv.lab.sim.loop import OWNER, Deadlock, Incarnation, Livelock, SimLoop, close_tasks
-from raftkv.lab.sim.members import CoreFactory, Member
+from raftkv.lab.sim.faults import healing
+from raftkv.lab.sim.faults.driver import PROBES, Driver
 from raftkv.lab.sim.scenario import OFF, SAFETY_END, Operation, Scenario, member_name, member_number
-from raftkv.lab.sim.steps import StepChecks
-from raftkv.lab.sim.steps.duties import check_records
-from raftkv.lab.sim.tracer import NO_TRACER, Tracer
-from raftkv.lab.sim.world import CheckFailed, EventListener, World, describe_error
+from raftkv.lab.sim.world import limits
+from raftkv.lab.sim.world.disk import SimDisk
+from raftkv.lab.sim.world.endless import interrupting_endless_loops
+from raftkv.lab.sim.world.loop import OWNER, Deadlock, Incarnation, Livelock, SimLoop, close_tasks
+from raftkv.lab.sim.world.members import CoreFactory, Member
+from raftkv.lab.sim.world.tracer import NO_TRACER, Tracer
+from raftkv.lab.sim.world.world import CheckFailed, EventListener, World, describe_error
 from raftkv.lab.workloads.port import Finding, Truth
 from raftkv.raft import Part, Role, make_core
 from raftkv.text.values import plain
@@ -171,7 +173,7 @@ class _Run:
         self.driver.operator.on_refusal = self.coverage.operator_refused
         self.durability = DurabilityCheck(self.world)
         self.steps = StepChecks(self.world)
-        self.snapshots = checks.SnapshotRecorder(self._disk_of)
+        self.snapshots = final.SnapshotRecorder(self._disk_of)
         self.world.listeners.append(self.snapshots.take)
         self.result = Result(scenario.seed)
         self._healed: list[Member] = []
@@ -441,21 +443,21 @@ class _Run:
         self._run_check("snapshot content", lambda: self.snapshots.compare(replay.snapshots))
         for name, node in nodes.items():
             known = self._replay_to(node.applied_index) if self.result.note else replay
-            self._run_check("equal content", partial(checks.equal_content, {name: node}, known))
-            self._run_check("bounds", partial(checks.bounded, node, count))
+            self._run_check("equal content", partial(final.equal_content, {name: node}, known))
+            self._run_check("bounds", partial(final.bounded, node, count))
         copies = partial(damaged_copies.check_damaged_copies, self._checked_members(), self.scenario.seed)
         self._run_check(damaged_copies.CHECK, copies)
 
-    def _replay_all(self) -> checks.Replay:
+    def _replay_all(self) -> final.Replay:
         ledger = self.world.observer.ledger
-        replay = checks.Replay(ledger.committed, ledger.configuration_at)
+        replay = final.Replay(ledger.committed, ledger.configuration_at)
         self._timed("replay", lambda: replay.run(self.snapshots.taken))
         return replay
 
-    def _first_anomaly(self, replay: checks.Replay) -> CheckFailed | None:
+    def _first_anomaly(self, replay: final.Replay) -> CheckFailed | None:
         """Return the first anomaly in the clients' histories, or None."""
         for finding in self._timed("answers", lambda: self._findings(replay.truth)):
-            if (found := checks.anomaly_of(finding)) is not None:
+            if (found := final.anomaly_of(finding)) is not None:
                 check, seen = found
                 return CheckFailed(check, *seen)
         return None
@@ -473,10 +475,10 @@ class _Run:
         """Return the members to check: the healed voters, or all healed members if they lack a majority."""
         return self._healed if self.result.note else self.healed_voters
 
-    def _replay_to(self, index: int) -> checks.Replay:
+    def _replay_to(self, index: int) -> final.Replay:
         """Replay the log up to ``index``. Without a leader, each member stays at its own applied index."""
         ledger = self.world.observer.ledger
-        replay = checks.Replay(ledger.committed[:index], ledger.configuration_at)
+        replay = final.Replay(ledger.committed[:index], ledger.configuration_at)
         self._timed("replay", replay.run)
         return replay
 
@@ -487,9 +489,9 @@ class _Run:
         spent[name] = spent.get(name, 0.0) + time.perf_counter() - begun
         return found
 
-    def _run_check(self, check: str, work: Callable[[], checks.Anomaly | str | None]) -> None:
+    def _run_check(self, check: str, work: Callable[[], final.Anomaly | str | None]) -> None:
         found = self._timed(check, work)
-        if isinstance(found, checks.Anomaly):
+        if isinstance(found, final.Anomaly):
             raise CheckFailed(check, *found)
         if found is not None:
             raise CheckFailed(check, found)

@@ -39,7 +39,6 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from raftkv.errors import ConfigError
-from raftkv.lab.sim.network import RELIABLE, Conditions
 from raftkv.text.durations import parse_duration
 
 FORMAT = "# raftkv scenario 1"
@@ -90,6 +89,24 @@ class Heal(NamedTuple):
     at: float
     core: tuple[str, ...]
     others: str = OFF
+
+
+@dataclass(frozen=True, slots=True)
+class Conditions:
+    """The network conditions on every link.
+
+    Delays are uniform between ``shortest`` and ``longest`` seconds. ``loss`` and ``duplication`` are
+    probabilities per message. With ``reordering``, a message may overtake another on the same link.
+    """
+
+    shortest: float = 0.001
+    longest: float = 0.001
+    loss: float = 0.0
+    duplication: float = 0.0
+    reordering: bool = False
+
+
+RELIABLE = Conditions()
 
 
 class DiskSpeed(NamedTuple):

@@ -8,12 +8,11 @@ from pathlib import Path
 from random import Random
 
 from raftkv.errors import ConfigError
-from raftkv.lab.sim import damage, io_faults
 from raftkv.lab.sim.api.generate import API_WORKLOADS
-from raftkv.lab.sim.driver import EXTENSIONS, KILL, ROLES
-from raftkv.lab.sim.fault_kinds import MEMBER, Argument, one_of
-from raftkv.lab.sim.limits import LIMITS
-from raftkv.lab.sim.members import SWITCHES
+from raftkv.lab.sim.faults import damage
+from raftkv.lab.sim.faults.driver import EXTENSIONS, KILL, ROLES
+from raftkv.lab.sim.faults.kinds import MEMBER, Argument, one_of
+from raftkv.lab.sim.faults.triggers import effect_of, with_members
 from raftkv.lab.sim.scenario import (
     Fault,
     Scenario,
@@ -24,8 +23,10 @@ from raftkv.lab.sim.scenario import (
     parse_scenario,
     parse_seconds,
 )
-from raftkv.lab.sim.triggers import effect_of, with_members
-from raftkv.lab.sim.world import OPTIONS, OUTCOMES
+from raftkv.lab.sim.world import io_faults
+from raftkv.lab.sim.world.limits import LIMITS
+from raftkv.lab.sim.world.members import SWITCHES
+from raftkv.lab.sim.world.world import OPTIONS, OUTCOMES
 from raftkv.lab.workloads import make
 from raftkv.text import TextError, decode
 from raftkv.text.durations import whole_duration

@@ -21,7 +21,7 @@ from raftkv.lab.chaos.nemesis.catalogue import (
 )
 from raftkv.lab.chaos.schedule import HEAL_SECONDS, MAX_OUTAGE_SECONDS, Schedule
 from raftkv.lab.chaos.system import Capability, Effect, FaultRecord
-from raftkv.lab.sim.loop import SimLoop
+from raftkv.lab.sim.world.loop import SimLoop
 from raftkv.server.config import Config
 
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from raftkv.lab.sim.loop import SimLoop
+from raftkv.lab.sim.world.loop import SimLoop
 
 Run = Callable[[Coroutine[Any, Any, Any]], Any]
 

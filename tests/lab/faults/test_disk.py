@@ -7,7 +7,7 @@ import pytest
 from raftkv.errors import NoSpace, StorageError
 from raftkv.lab.faults.disk import DiskEffects, FaultyDisk
 from raftkv.lab.faults.spec import DiskFault
-from raftkv.lab.sim.disk import Outcome, SimDisk
+from raftkv.lab.sim.world.disk import Outcome, SimDisk
 from tests.lab.faults.conftest import Run
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from raftkv.lab.mutants.report import HARNESS
-from raftkv.lab.sim.driver import Driver
+from raftkv.lab.sim.faults.driver import Driver
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import Fault
 from raftkv.lab.sim.search.faults import FaultGenerator

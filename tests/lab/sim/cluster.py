@@ -3,11 +3,11 @@
 import asyncio
 from collections.abc import Callable
 
-from raftkv.lab.sim.driver import Driver
-from raftkv.lab.sim.loop import SimLoop, close_tasks
-from raftkv.lab.sim.members import Member
+from raftkv.lab.sim.faults.driver import Driver
 from raftkv.lab.sim.scenario import Operation, Scenario, parse_scenario
-from raftkv.lab.sim.world import World
+from raftkv.lab.sim.world.loop import SimLoop, close_tasks
+from raftkv.lab.sim.world.members import Member
+from raftkv.lab.sim.world.world import World
 from raftkv.raft import Role
 
 

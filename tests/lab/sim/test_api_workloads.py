@@ -17,7 +17,7 @@ from raftkv.lab.sim.search import shrink
 from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 from raftkv.lab.sim.search.state_tier import generate_state_scenario
 from raftkv.lab.sim.search.tiers import lightened
-from raftkv.lab.sim.world import World
+from raftkv.lab.sim.world.world import World
 from raftkv.schema import auth, kv, lease, watch
 from raftkv.schema.base import Kind, fields_of
 from raftkv.server.node.tasks.lessor import Lessor

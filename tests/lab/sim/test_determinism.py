@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from raftkv.lab.sim.network import SimNetwork
+from raftkv.lab.sim.world.network import SimNetwork
 from tests.lab.sim.pythons import (
     BrokenPython,
     Python,

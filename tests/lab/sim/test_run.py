@@ -9,16 +9,16 @@ from typing import Any
 import pytest
 
 from raftkv.errors import ConfigError
-from raftkv.lab.sim import checks, run
-from raftkv.lab.sim.checks import TimedObserver
+from raftkv.lab.sim import run
+from raftkv.lab.sim.checks import final as checks
 from raftkv.lab.sim.clients import SimPort
-from raftkv.lab.sim.disk import SimFile
-from raftkv.lab.sim.driver import Driver
+from raftkv.lab.sim.faults.driver import Driver
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Fault, Heal, Operation, Scenario, parse_scenario
 from raftkv.lab.sim.search.generate import generate_scenario, profile_named
-from raftkv.lab.sim.tracer import Tracer
-from raftkv.lab.sim.world import World
+from raftkv.lab.sim.world.disk import SimFile
+from raftkv.lab.sim.world.tracer import TimedObserver, Tracer
+from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads.kv_messages import filled
 from raftkv.raft import ReadState, Snapshot
 from raftkv.raft.core import Raft
@@ -211,7 +211,7 @@ def test_an_error_in_a_callback_fails_the_run(monkeypatch: pytest.MonkeyPatch) -
 
 def test_livelock_fails_the_progress_check(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(run, "POLL_SECONDS", 0.0)
-    monkeypatch.setattr("raftkv.lab.sim.loop.MAX_ROUNDS_PER_INSTANT", 300)
+    monkeypatch.setattr("raftkv.lab.sim.world.loop.MAX_ROUNDS_PER_INSTANT", 300)
 
     async def forever(self: Any) -> None:
         while True:

@@ -5,10 +5,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftkv.errors import ConfigError
-from raftkv.lab.sim.network import Conditions
 from raftkv.lab.sim.scenario import (
     FORMAT,
     OTHERS,
+    Conditions,
     DiskSpeed,
     Fault,
     Heal,

@@ -7,7 +7,7 @@ from raftkv.cli.main import main
 from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
 from raftkv.lab.checkers.verdict import Validity, Verdict
-from raftkv.lab.sim.checks import anomaly_of
+from raftkv.lab.sim.checks.final import anomaly_of
 from raftkv.lab.sim.scenario import FORMAT, format_scenario, parse_scenario
 from raftkv.lab.sim.scenario_file import read_scenario
 from raftkv.lab.sim.search.campaign import Job

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from raftkv.lab.sim.checks import snapshot_digest
+from raftkv.lab.sim.checks.final import snapshot_digest
 from raftkv.lab.sim.clients import lease_slack_seconds, workload_of
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Fault, Heal, Operation, Scenario, format_scenario, parse_scenario

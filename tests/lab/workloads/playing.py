@@ -8,7 +8,7 @@ from typing import Any
 
 from raftkv.lab.checkers import Validity
 from raftkv.lab.checkers.history import Outcome
-from raftkv.lab.sim.checks import Replay
+from raftkv.lab.sim.checks.final import Replay
 from raftkv.lab.sim.clients import SimPort
 from raftkv.lab.sim.scenario import Scenario
 from raftkv.lab.workloads import make

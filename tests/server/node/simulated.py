@@ -7,8 +7,8 @@ from functools import wraps
 from pathlib import Path
 from typing import Any
 
-from raftkv.lab.sim.disk import DiskCrashed, SimDisk
-from raftkv.lab.sim.loop import SimLoop
+from raftkv.lab.sim.world.disk import DiskCrashed, SimDisk
+from raftkv.lab.sim.world.loop import SimLoop
 from raftkv.server.storage.disk import Disk
 from tests.server.node.loopback import LoopbackCluster
 

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftkv.lab.sim.loop import SimLoop
+from raftkv.lab.sim.world.loop import SimLoop
 from raftkv.raft import Entry, Message
 from raftkv.raft.messages import (
     AppendEntries,

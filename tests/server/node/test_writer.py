@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from raftkv.errors import StorageError
-from raftkv.lab.sim.disk import DiskCrashed, Outcome, SimDisk
+from raftkv.lab.sim.world.disk import DiskCrashed, Outcome, SimDisk
 from raftkv.raft import HardState, Message, Write
 from raftkv.raft.messages import (
     AppendEntries,

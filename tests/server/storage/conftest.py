@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from raftkv.lab.sim.disk import SimDisk
+from raftkv.lab.sim.world.disk import SimDisk
 from raftkv.server.storage.disk import Disk, FileDisk
 
 

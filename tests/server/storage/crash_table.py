@@ -14,7 +14,7 @@ import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator
 
-from raftkv.lab.sim.disk import READ_CALLS, WRITE_CALLS, Outcome
+from raftkv.lab.sim.world.disk import READ_CALLS, WRITE_CALLS, Outcome
 from tests.server.storage.crashes import Table, check_power_losses, crash_points
 from tests.server.storage.damage import RELEASED_STEPS, STEPS, check_everywhere, flip
 

@@ -6,7 +6,7 @@ from itertools import count
 from typing import NamedTuple
 
 from raftkv.errors import StorageError
-from raftkv.lab.sim.disk import DiskCrashed, Outcome, SimDisk
+from raftkv.lab.sim.world.disk import DiskCrashed, Outcome, SimDisk
 from raftkv.server.storage.wal import Recovered, Wal
 from tests.server.storage.logs import DIRECTORY, SEGMENT, Run, abandon, held
 

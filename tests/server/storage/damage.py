@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack
 from typing import NamedTuple
 
 from raftkv.errors import StorageCorrupt, StorageError
-from raftkv.lab.sim.disk import Outcome, SimDisk
+from raftkv.lab.sim.world.disk import Outcome, SimDisk
 from raftkv.server.storage.records import BATCH_HEADER_BYTES, Batch, RecordType
 from raftkv.server.storage.recovery import RecoveredLog, read_log
 from raftkv.server.storage.segments import Segment

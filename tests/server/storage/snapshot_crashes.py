@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from raftkv.errors import StorageError
-from raftkv.lab.sim.disk import DiskCrashed, SimDisk
+from raftkv.lab.sim.world.disk import DiskCrashed, SimDisk
 from raftkv.raft.types import Configuration, Snapshot
 from raftkv.server.storage import snapshots
 from raftkv.server.storage.snapshot_format import Block, SnapshotDecoder, SnapshotMeta, SnapshotRef

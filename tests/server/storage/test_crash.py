@@ -4,7 +4,7 @@ from itertools import cycle
 
 import pytest
 
-from raftkv.lab.sim.disk import READ_CALLS, WRITE_CALLS, DiskCrashed, Outcome, SimDisk
+from raftkv.lab.sim.world.disk import READ_CALLS, WRITE_CALLS, DiskCrashed, Outcome, SimDisk
 from raftkv.server.storage.wal import Wal
 from tests.server.storage.crashes import (
     OUTCOMES,

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from raftkv.errors import DataDirInUse, NoSpace, StorageError
-from raftkv.lab.sim.disk import Outcome, SimDisk
+from raftkv.lab.sim.world.disk import Outcome, SimDisk
 from raftkv.server.storage import disk as disk_module
 from raftkv.server.storage.disk import (
     FAST_SYNC_SECONDS,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftkv.lab.sim.disk import WRITE_CALLS, Outcome, SimDisk
+from raftkv.lab.sim.world.disk import WRITE_CALLS, Outcome, SimDisk
 from raftkv.server.storage.inspection import MAX_REREADS, Inspection, inspect
 from raftkv.server.storage.records import Snapshots
 from raftkv.server.storage.segments import segment_name

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from raftkv.errors import StorageError
-from raftkv.lab.sim.disk import Outcome, SimDisk
+from raftkv.lab.sim.world.disk import Outcome, SimDisk
 from raftkv.raft.ready import Write
 from raftkv.server.storage import recovery, segments, wal
 from raftkv.server.storage.delta import Delta

@@ -6,7 +6,7 @@ from itertools import count
 import pytest
 
 from raftkv.errors import StorageError
-from raftkv.lab.sim.disk import Effect, Failure, Outcome, SimDisk
+from raftkv.lab.sim.world.disk import Effect, Failure, Outcome, SimDisk
 from raftkv.server.storage.wal import Wal
 from tests.server.storage.logs import DIRECTORY, SEGMENT, abandon, append, create, reopen
 

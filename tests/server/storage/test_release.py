@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftkv.lab.sim.disk import Outcome, SimDisk
+from raftkv.lab.sim.world.disk import Outcome, SimDisk
 from raftkv.raft.types import HardState
 from raftkv.server.storage.disk import Disk
 from raftkv.server.storage.segments import parse_segment_name

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from raftkv.lab.sim.disk import SimDisk
+from raftkv.lab.sim.world.disk import SimDisk
 from raftkv.server.storage import snapshots
 from raftkv.server.storage.snapshot_format import SnapshotDecoder, SnapshotRef
 from raftkv.server.storage.snapshots import SnapshotDirectory, UnpublishedSnapshot, snapshot_name

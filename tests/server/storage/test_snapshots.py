@@ -5,7 +5,7 @@ from contextlib import aclosing
 import pytest
 
 from raftkv.errors import NoSpace, PeerProtocolError, SnapshotDamaged, StorageError
-from raftkv.lab.sim.disk import SimDisk
+from raftkv.lab.sim.world.disk import SimDisk
 from raftkv.raft.types import Configuration, Snapshot
 from raftkv.server.storage import snapshots
 from raftkv.server.storage.disk import Disk

@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 from raftkv.errors import NoSpace, StorageError
-from raftkv.lab.sim.disk import READ_CALLS, WRITE_CALLS, Outcome, SimDisk
+from raftkv.lab.sim.world.disk import READ_CALLS, WRITE_CALLS, Outcome, SimDisk
 from raftkv.server.storage import wal as wal_module
 from raftkv.server.storage.wal import Wal
 from tests.server.storage.crashes import recover

@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftkv.errors import DataDirInUse, StorageError
-from raftkv.lab.sim.disk import DiskCrashed, Outcome, SimDisk
+from raftkv.lab.sim.world.disk import DiskCrashed, Outcome, SimDisk
 from raftkv.raft.ready import Write
 from raftkv.raft.types import Entry, HardState
 from raftkv.server.storage.disk import Disk

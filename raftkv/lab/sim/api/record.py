@@ -10,10 +10,10 @@ from typing import Any, NamedTuple
 from raftkv.errors import RaftKvError
 from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.sim.api.content import Content, content_of
-from raftkv.lab.sim.calls import Call, Duplex
-from raftkv.lab.sim.members import Member, Startup
 from raftkv.lab.sim.scenario import SAFETY_END
-from raftkv.lab.sim.world import World
+from raftkv.lab.sim.world.calls import Call, Duplex
+from raftkv.lab.sim.world.members import Member, Startup
+from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads.outcomes import is_definite
 from raftkv.raft import Role
 from raftkv.server.storage.snapshots import DRAFT_SUFFIX

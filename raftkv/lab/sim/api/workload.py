@@ -35,9 +35,9 @@ from raftkv.lab.sim.api.model import History
 from raftkv.lab.sim.api.record import Mismatch, Record
 from raftkv.lab.sim.api.sessions import Sessions
 from raftkv.lab.sim.api.text import parse_request
-from raftkv.lab.sim.members import Member
 from raftkv.lab.sim.scenario import parse_seconds
-from raftkv.lab.sim.world import World
+from raftkv.lab.sim.world.members import Member
+from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads.port import Finding, Port, Truth, Words
 
 STREAM_VERBS = ("watch", "cancel", "progress")

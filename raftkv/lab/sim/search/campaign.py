@@ -16,8 +16,9 @@ from typing import Any, NamedTuple
 
 from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.core_loader import core_named
-from raftkv.lab.sim.coverage import MARKS
-from raftkv.lab.sim.driver import EXTENSIONS
+from raftkv.lab.sim.checks.coverage import MARKS
+from raftkv.lab.sim.faults.driver import EXTENSIONS
+from raftkv.lab.sim.faults.triggers import effect_of
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import OFF, Scenario
 from raftkv.lab.sim.search.core_tier import run_batch
@@ -25,8 +26,7 @@ from raftkv.lab.sim.search.generate import generate_scenario
 from raftkv.lab.sim.search.partitions import PARTITIONS
 from raftkv.lab.sim.search.state_tier import generate_state_scenario
 from raftkv.lab.sim.search.tiers import DEFAULT, Plan, Tier, plan_of
-from raftkv.lab.sim.triggers import effect_of
-from raftkv.lab.sim.world import describe_error
+from raftkv.lab.sim.world.world import describe_error
 from raftkv.raft import Part
 
 FAULT_PREFIX = "fault "

@@ -17,11 +17,11 @@ from raftkv.lab.ddmin import ddmin
 from raftkv.lab.rafttest.cluster import CoreMaker
 from raftkv.lab.rafttest.playback import NotLive, Playback
 from raftkv.lab.rafttest.swarm import first_command, play_random
-from raftkv.lab.sim.endless import interrupting_endless_loops
-from raftkv.lab.sim.limits import applied
 from raftkv.lab.sim.run import Result
 from raftkv.lab.sim.search.shrink import LimitReached, Limits
-from raftkv.lab.sim.world import check_of, describe_error
+from raftkv.lab.sim.world.endless import interrupting_endless_loops
+from raftkv.lab.sim.world.limits import applied
+from raftkv.lab.sim.world.world import check_of, describe_error
 from raftkv.raft import make_core
 
 BATCH = 10

@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from random import Random
 
-from raftkv.lab.sim.held_messages import KINDS
+from raftkv.lab.sim.faults.trigger_events import EVENTS
+from raftkv.lab.sim.faults.triggers import WHEN
 from raftkv.lab.sim.scenario import SAFETY_END, Fault
-from raftkv.lab.sim.trigger_events import EVENTS
-from raftkv.lab.sim.triggers import WHEN
+from raftkv.lab.sim.world.held_messages import KINDS
 
 FIRST_SECONDS = 1.5
 """The time of the earliest episode, by which a leader has usually been elected."""

@@ -17,9 +17,7 @@ from random import Random
 
 from raftkv.errors import ConfigError
 from raftkv.lab.sim.api.generate import API_WORKLOADS, generate_operations
-from raftkv.lab.sim.limits import draw_limits
-from raftkv.lab.sim.network import Conditions
-from raftkv.lab.sim.scenario import OFF, SAFETY_END, DiskSpeed, Heal, Operation, Scenario
+from raftkv.lab.sim.scenario import OFF, SAFETY_END, Conditions, DiskSpeed, Heal, Operation, Scenario
 from raftkv.lab.sim.search.event_patterns import (
     EVENT_KINDS,
     EXHAUSTED_WAL,
@@ -31,6 +29,7 @@ from raftkv.lab.sim.search.faults import DISK_KINDS, WARM_UP_SECONDS, generate_f
 from raftkv.lab.sim.search.io_patterns import storage_limits
 from raftkv.lab.sim.search.long_faults import with_long_fault
 from raftkv.lab.sim.search.operator_faults import with_operator_requests
+from raftkv.lab.sim.world.limits import draw_limits
 from raftkv.lab.workloads import NAMES, make
 from raftkv.lab.workloads.kv import SIZES, STYLES, KvWorkload, key_names
 from raftkv.lab.workloads.lock import UNFENCED

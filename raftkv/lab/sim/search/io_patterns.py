@@ -4,9 +4,9 @@ from collections.abc import Callable, Iterator
 from random import Random
 from typing import NamedTuple
 
-from raftkv.lab.sim.io_faults import ERRORS, KILL
-from raftkv.lab.sim.limits import LIMITS
 from raftkv.lab.sim.scenario import SAFETY_END, Fault
+from raftkv.lab.sim.world.io_faults import ERRORS, KILL
+from raftkv.lab.sim.world.limits import LIMITS
 
 FIRST_SECONDS = 2.0
 """Seconds before the first fault, except for those that strike a member's first start."""

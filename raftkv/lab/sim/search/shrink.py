@@ -18,11 +18,11 @@ from raftkv.errors import ConfigError
 from raftkv.lab.ddmin import ddmin
 from raftkv.lab.sim.api.generate import API_WORKLOADS
 from raftkv.lab.sim.api.text import simpler_requests
-from raftkv.lab.sim.network import RELIABLE
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import (
     DEFAULT_DISK_SPEED,
     OFF,
+    RELIABLE,
     SAFETY_END,
     Fault,
     Heal,

@@ -8,10 +8,9 @@ from collections.abc import Iterator
 from random import Random
 
 from raftkv.lab.sim.api.generate import API, generate_dense_operations
-from raftkv.lab.sim.limits import LIMITS, draw_limits
-from raftkv.lab.sim.network import Conditions
-from raftkv.lab.sim.scenario import DiskSpeed, Fault, Heal, Operation, Scenario
+from raftkv.lab.sim.scenario import Conditions, DiskSpeed, Fault, Heal, Operation, Scenario
 from raftkv.lab.sim.search.event_patterns import short_retention
+from raftkv.lab.sim.world.limits import LIMITS, draw_limits
 
 SECONDS = 7.0
 """Length of the safety phase."""

@@ -11,9 +11,8 @@ from distributed import LocalCluster
 
 from raftkv.errors import ConfigError
 from raftkv.lab.core_loader import core_named, in_words
-from raftkv.lab.sim.coverage import MARKS
-from raftkv.lab.sim.driver import Driver
-from raftkv.lab.sim.loop import SimLoop
+from raftkv.lab.sim.checks.coverage import MARKS
+from raftkv.lab.sim.faults.driver import Driver
 from raftkv.lab.sim.run import Result
 from raftkv.lab.sim.scenario import Scenario
 from raftkv.lab.sim.search import campaign
@@ -29,7 +28,8 @@ from raftkv.lab.sim.search.campaign import (
     run_seeds,
 )
 from raftkv.lab.sim.search.partitions import PARTITIONS
-from raftkv.lab.sim.world import World
+from raftkv.lab.sim.world.loop import SimLoop
+from raftkv.lab.sim.world.world import World
 
 BROKEN = "tests.raft.overrides:AnswersAtOnce"
 FAST = Job("calm", core=BROKEN)

@@ -9,13 +9,13 @@ from statistics import mean
 import pytest
 
 from raftkv.errors import ConfigError
-from raftkv.lab.sim.damage import DAMAGE_KINDS
-from raftkv.lab.sim.driver import Driver
-from raftkv.lab.sim.loop import SimLoop
+from raftkv.lab.sim.faults.damage import DAMAGE_KINDS
+from raftkv.lab.sim.faults.driver import Driver
 from raftkv.lab.sim.scenario import OFF, OTHERS, SAFETY_END, Scenario, format_scenario, parse_scenario
 from raftkv.lab.sim.search.generate import DEFAULT_KINDS, READS, generate_scenario, profile_named
 from raftkv.lab.sim.search.partitions import PARTITIONS
-from raftkv.lab.sim.world import World
+from raftkv.lab.sim.world.loop import SimLoop
+from raftkv.lab.sim.world.world import World
 
 DEFAULT = profile_named("default")
 BEYOND = profile_named("beyond")

@@ -6,9 +6,17 @@ from functools import partial
 import pytest
 
 from raftkv.errors import ConfigError
-from raftkv.lab.sim.network import RELIABLE, Conditions
 from raftkv.lab.sim.run import Result, run_scenario
-from raftkv.lab.sim.scenario import Fault, Heal, Operation, Scenario, format_scenario, parse_scenario
+from raftkv.lab.sim.scenario import (
+    RELIABLE,
+    Conditions,
+    Fault,
+    Heal,
+    Operation,
+    Scenario,
+    format_scenario,
+    parse_scenario,
+)
 from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 from raftkv.lab.sim.search.shrink import (
     Limits,

@@ -10,7 +10,7 @@ from collections import Counter
 from typing import NamedTuple
 
 from raftkv.errors import StorageError
-from raftkv.lab.sim.disk import Outcome, SimDisk
+from raftkv.lab.sim.world.disk import Outcome, SimDisk
 from raftkv.schema.kv import CompactionRequest
 from raftkv.trace import SnapshotInstalled
 from tests.server.node.simulated import SimulatedCluster

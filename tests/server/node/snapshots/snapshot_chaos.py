@@ -9,7 +9,7 @@ from collections import Counter
 from random import Random
 
 from raftkv.errors import PeerUnavailable, RaftKvError
-from raftkv.lab.sim.disk import Outcome
+from raftkv.lab.sim.world.disk import Outcome
 from raftkv.schema.kv import CompactionRequest, PutRequest
 from raftkv.server.node.transport import SnapshotChunk
 from raftkv.trace import SnapshotInstalled, SnapshotTaken

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Iterator
 
 from raftkv.errors import NodeStopped, RaftKvError, StorageError
-from raftkv.lab.sim.disk import Outcome, SimDisk
+from raftkv.lab.sim.world.disk import Outcome, SimDisk
 from raftkv.raft.messages import TimeoutNow
 from raftkv.schema.kv import PutRequest
 from raftkv.server.node.node import Node

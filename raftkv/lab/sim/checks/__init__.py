@@ -1,0 +1,1 @@
+"""Checks of a run: at each step, of availability, and at the end. Also the coverage marks."""

@@ -1,0 +1,434 @@
+"""Checks that a healthy quorum is available, at any time of a run and whatever happens to the other members.
+
+The checks sample the members a few times per simulated second. Each demands something only after the members
+and links that it concerns have been healthy (see ``health``) for longer than any retry of a correct member
+takes. A cluster that is merely slow, because its limits are small, passes: replication must advance, and only
+requests to a member that keeps up have a deadline.
+"""
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from math import inf
+from typing import Any, NamedTuple
+
+from raftkv.errors import NodeStopped, NoLeader, NoSpace, NotLeader, TooManyRequests
+from raftkv.lab.sim.checks.health import Health
+from raftkv.lab.sim.scenario import Fault, member_name
+from raftkv.lab.sim.world.calls import Call
+from raftkv.lab.sim.world.members import NOT_HEALED, Member
+from raftkv.lab.sim.world.world import World
+from raftkv.raft import NO_NODE, Message, Part, Role, Status
+from raftkv.raft.messages import PreVoteReply, TimeoutNow
+from raftkv.raft.quorum import is_majority
+from raftkv.schema.kv import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
+from raftkv.schema.lease import (
+    LeaseGrantRequest,
+    LeaseKeepAliveRequest,
+    LeaseRevokeRequest,
+    LeaseTimeToLiveRequest,
+)
+from raftkv.server.node.node import Node
+
+SAMPLE_SECONDS = 0.25
+
+REQUIRED_PARTS = frozenset({Part.PRE_VOTE, Part.CHECK_QUORUM, Part.FORWARDING, Part.READ_INDEX})
+"""A core without these parts may be disrupted by a minority or reject requests, so nothing is checked."""
+
+# The following bounds are in election timeouts. Beyond each, the run fails.
+
+ELECTION_TIMEOUTS = 10
+"""For a healthy quorum to find a leader or at least to enter a new term, since a vote may be split."""
+
+SPLIT_VOTE_TIMEOUTS = 30
+"""For a healthy quorum to find a leader, however many terms that takes."""
+
+SETTLE_TIMEOUTS = 3
+"""After this long with a healthy quorum of followers, a leader is *established* and must stay."""
+
+STEP_DOWN_TIMEOUTS = 4
+"""For a leader that hears from no majority to step down. CheckQuorum takes up to two."""
+
+TRANSFER_TIMEOUTS = 3
+"""For a leadership transfer to complete or be aborted, which takes one."""
+
+STALL_TIMEOUTS = 5
+"""For a commit index or a follower that is behind to advance."""
+
+SNAPSHOT_TIMEOUTS = 13
+"""The same for a follower that needs a snapshot. A lost offer is repeated after ten."""
+
+REQUEST_TIMEOUTS = 4
+"""For a request to a member of an established leader. A lost proposal is resubmitted after two."""
+
+FETCH_BACKOFF_SECONDS = 11.0
+"""Seconds added while a follower is fetching a snapshot: it backs off for ten after a full disk."""
+
+SLACK_SECONDS = 1.0
+"""Seconds added to the bounds on requests, for sampling, clock drift and the disks."""
+
+MAX_LAG_SAMPLES = 3
+"""A member *keeps up* if it has applied all entries that the leader had this many samples ago."""
+
+MAX_IDLE_REJECTIONS = 2
+"""Requests per run that an idle member may reject as too many: a peer's proposal can arrive in between."""
+
+DROPPING_LIMITS = ("uncommitted-bytes", "unwritten-bytes", "in-flight-txn-cost", "revokes-per-check")
+"""Scenario options with which a healthy leader may drop or delay a write repeatedly."""
+
+RESUBMITTED = (
+    PutRequest,
+    DeleteRangeRequest,
+    RangeRequest,
+    TxnRequest,
+    LeaseGrantRequest,
+    LeaseRevokeRequest,
+)
+"""Requests that must complete under a new leader, even if they were sent before it was elected."""
+
+WAITS: dict[type, int] = {
+    **dict.fromkeys(RESUBMITTED, 2),
+    **dict.fromkeys((PutRequest, LeaseGrantRequest, LeaseRevokeRequest), 1),
+    **dict.fromkeys((LeaseKeepAliveRequest, LeaseTimeToLiveRequest), 3),
+}
+"""The requests that are checked, and how many request timeouts each may take even without a quorum."""
+
+
+class _Request(NamedTuple):
+    """A request in flight. ``alone`` means that its member had no other proposal or unapplied entry."""
+
+    member: Member
+    node: Node
+    kind: type
+    begun: float
+    alone: bool
+
+
+@dataclass(slots=True)
+class _Leadership:
+    """The leader of one term, and since when each member has followed it and has kept up with it."""
+
+    number: int
+    term: int
+    node: Node
+    follows_since: dict[int, float]
+    keeps_up_since: dict[int, float]
+    last_indexes: deque[int]
+    counted: bool = False
+
+
+class Availability:
+    """The availability checks of one run.
+
+    ``on_window`` is called once for each leader that is established while one of its members is faulty.
+    """
+
+    def __init__(self, world: World, parts: Collection[Part], on_window: Callable[[], None]) -> None:
+        self._world = world
+        self._on_window = on_window
+        self._health = Health(world)
+        self._timeout = self._health.timeout
+        self._leadership: _Leadership | None = None
+        self._unchanged: dict[object, tuple[object, float]] = {}
+        self._stall_bounds: dict[int, float] = {}
+        self._requests: dict[asyncio.Task[Any], _Request] = {}
+        self._heard: dict[tuple[int, int], float] = {}
+        self._pre_voted: dict[int, float] = {}  # by term: when the first pre-vote for it was granted
+        self._timeout_now: dict[int, float] = {}  # by term: when the first TimeoutNow was sent
+        self._transfer_requested = -inf
+        self._idle_rejections = 0
+        self._may_drop_writes = any(name in world.scenario.options for name in DROPPING_LIMITS)
+        if all(part in parts for part in REQUIRED_PARTS):
+            world.on_request.append(self._on_request)
+            world.on_fault.append(self._on_fault)
+            world.network.on_send.append(self._on_send)
+            world.network.on_arrival.append(self._on_arrival)
+            world.loop.call_world_at(SAMPLE_SECONDS, self._sample)
+
+    # ---------------------------------------------------------------- observing
+
+    def _on_request(self, member: Member, message: Any, task: "asyncio.Task[Any]") -> None:
+        message = message.request if isinstance(message, Call) else message
+        if type(message) in WAITS and (node := member.node) is not None:
+            alone = not node.waiting and member.running is not None and len(member.running.requests) == 1
+            alone = alone and node.status().log.last_index == node.applied_index
+            self._requests[task] = _Request(member, node, type(message), self._world.loop.now, alone)
+
+    def _on_fault(self, fault: Fault) -> None:
+        if fault.kind in ("transfer", "move-leader"):
+            self._transfer_requested = self._world.loop.now
+
+    def _on_send(self, message: Message) -> None:
+        if type(message) is PreVoteReply and message.granted:
+            self._pre_voted.setdefault(message.term, self._world.loop.now)
+        elif type(message) is TimeoutNow:
+            self._timeout_now.setdefault(message.term, self._world.loop.now)
+
+    def _on_arrival(self, message: Message) -> None:
+        self._heard[message.source, message.target] = self._world.loop.now
+
+    def _sample(self) -> None:
+        world = self._world
+        self._health.update()
+        states = {number: one.node.status() for number, one in world.members.items() if one.node is not None}
+        self._check_not_deposed(states)
+        self._follow_leader(states)
+        self._check_election(states)
+        for state in states.values():
+            self._check_leader(state)
+        self._check_replication(states)
+        self._check_requests()
+        if not world.failures:
+            world.loop.call_world_at(world.loop.now + SAMPLE_SECONDS, self._sample)
+
+    def _since(self, subject: object, value: object) -> float:
+        """Return the time since which every sample has had this value for ``subject``."""
+        known = self._unchanged.get(subject)
+        if known is None or known[0] != value:
+            known = self._unchanged[subject] = value, self._world.loop.now
+        return known[1]
+
+    def _follow_leader(self, states: dict[int, Status]) -> None:
+        """Update the record of the leader with the highest term."""
+        now = self._world.loop.now
+        terms = [(state.term, number) for number, state in states.items() if state.role is Role.LEADER]
+        term, number = max(terms, default=(0, NO_NODE))
+        if number == NO_NODE or (node := self._world.members[number].node) is None:
+            self._leadership = None
+            return
+        leadership = self._leadership
+        if leadership is None or (leadership.node, leadership.term) != (node, term):
+            leadership = self._leadership = _Leadership(
+                number, term, node, {}, {}, deque(maxlen=MAX_LAG_SAMPLES + 1)
+            )
+        leadership.last_indexes.append(states[number].log.last_index)
+        members = states[number].configuration.members
+        following = [one for one in members if one in states and _follows(states[one], leadership)]
+        keeping_up = [one for one in following if states[one].applied_index >= leadership.last_indexes[0]]
+        leadership.follows_since = {one: leadership.follows_since.get(one, now) for one in following}
+        leadership.keeps_up_since = {one: leadership.keeps_up_since.get(one, now) for one in keeping_up}
+        if not leadership.counted and not any(one.gone == NOT_HEALED for one in self._world.members.values()):
+            followers = self._followers(leadership, now - SETTLE_TIMEOUTS * self._timeout)
+            if followers and any(self._health.pair_since(number, one) >= now for one in members):
+                leadership.counted = True
+                self._on_window()
+
+    def _followers(self, leadership: _Leadership, since: float) -> list[int]:
+        """Return the leader and its healthy followers, if they have been a quorum since ``since``."""
+        health = self._health
+        found = [
+            number
+            for number, begun in leadership.follows_since.items()
+            if max(begun, health.pair_since(leadership.number, number)) <= since
+        ]
+        is_stable = leadership.number in found and health.reconfigured_at <= since
+        return found if is_stable and health.is_quorum(found) else []
+
+    # ---------------------------------------------------------------- leaders
+
+    def _check_election(self, states: dict[int, Status]) -> None:
+        """Check that a healthy quorum has a leader."""
+        now, leaderless = self._world.loop.now, {}
+        for number, state in states.items():
+            is_led = state.leader in states and states[state.leader].role is Role.LEADER
+            since = self._since(("leaderless", number), is_led and now)
+            leaderless[number] = since, self._since(("term", number), state.term)
+        for timeouts, same_term in ((ELECTION_TIMEOUTS, True), (SPLIT_VOTE_TIMEOUTS, False)):
+            start = now - timeouts * self._timeout
+            stuck = {one for one, times in leaderless.items() if max(times[: 1 + same_term]) <= start}
+            if not stuck:
+                return
+            # A leader that only a part of the quorum can reach may stay, so all of its members must be stuck.
+            for group in self._health.quorums(start):
+                if stuck.issuperset(group):
+                    roles = (
+                        f"n{one} is {states[one].role.value} in term {states[one].term}" for one in group
+                    )
+                    self._world.fail(
+                        "liveness of elections",
+                        f"a healthy quorum has had no leader for {now - start:g} s: {'; '.join(roles)}",
+                    )
+                    return
+
+    def _check_not_deposed(self, states: dict[int, Status]) -> None:
+        """Check that an established leader stays, unless an election was prepared before or requested."""
+        leadership = self._leadership
+        if leadership is None or (state := states.get(leadership.number)) is None:
+            return
+        if state.role is Role.LEADER and state.term == leadership.term:
+            return
+        start = self._world.loop.now - SETTLE_TIMEOUTS * self._timeout - SAMPLE_SECONDS
+        followers = self._followers(leadership, start)
+        is_prepared = any(at <= start and term > leadership.term for term, at in self._pre_voted.items())
+        is_prepared |= any(at <= start and term >= leadership.term for term, at in self._timeout_now.items())
+        is_requested = self._transfer_requested >= start - TRANSFER_TIMEOUTS * self._timeout
+        is_voter = leadership.number in state.configuration.voters
+        if followers and is_voter and not (is_prepared or is_requested):
+            self._world.fail(
+                "disruption",
+                f"n{leadership.number} lost its leadership of term {leadership.term}, although "
+                f"{_names(followers)} were a healthy quorum and no transfer was requested",
+            )
+
+    def _check_leader(self, state: Status) -> None:
+        """Check that a leader without a quorum steps down, and that a stuck transfer is aborted."""
+        now, number = self._world.loop.now, state.node_id
+        leads_since = self._since(("leads", number), (state.role, state.term, state.configuration))
+        moving_since = self._since(("transfer", number), (state.term, state.transferee))
+        if state.role is not Role.LEADER:
+            return
+        healthy_since = self._health.member_since(number)
+        start = now - STEP_DOWN_TIMEOUTS * self._timeout
+        if max(leads_since, healthy_since) <= start:
+            voters = state.configuration.voters
+            heard = [one for one in voters if one == number or self._heard.get((one, number), 0.0) > start]
+            if not is_majority(voters, heard):
+                self._world.fail(
+                    "liveness of step-down",
+                    f"n{number} is still the leader of term {state.term}, although it has received nothing "
+                    f"from {_names([one for one in voters if one not in heard])} for {now - start:g} s",
+                )
+        start = now - TRANSFER_TIMEOUTS * self._timeout
+        if (
+            state.transferee != NO_NODE
+            and max(moving_since, healthy_since, self._transfer_requested) <= start
+        ):
+            self._world.fail(
+                "liveness of transfers",
+                f"n{number} has been transferring its leadership of term {state.term} to "
+                f"n{state.transferee} for {now - start:g} s, and accepts no writes meanwhile",
+            )
+
+    # ---------------------------------------------------------------- replication
+
+    def _check_replication(self, states: dict[int, Status]) -> None:
+        """Check that each healthy member that the leader reaches advances, and the commit index too."""
+        if (leadership := self._leadership) is None:
+            return
+        now, leader = self._world.loop.now, states[leadership.number]
+        behind = []
+        for number in leader.configuration.members:
+            if (state := states.get(number)) is None:
+                continue
+            if state.durable_index < leader.log.last_index or state.applied_index < leader.commit_index:
+                behind.append(number)
+            if (seconds := self._stalled_for(leader, state, is_behind=number in behind)) is not None:
+                self._world.fail(
+                    "liveness of replication",
+                    f"n{number} is healthy and connected to the leader n{leader.node_id} of term "
+                    f"{leader.term}, but has been stuck at applied index {state.applied_index} for "
+                    f"{seconds:g} s; the leader's commit index is {leader.commit_index}",
+                )
+        waits = leader.commit_index < leader.log.last_index
+        start = now - STALL_TIMEOUTS * self._timeout
+        since = self._since("commit", (leader.term, leader.commit_index, waits))
+        if waits and since <= start:
+            holders = [
+                number
+                for number in self._followers(leadership, start)
+                if states[number].log.term(leader.commit_index + 1) == leader.term or number not in behind
+            ]
+            held_since = self._since("holders", (since, holders))
+            if self._health.is_quorum(holders) and held_since <= now - SLACK_SECONDS - self._timeout:
+                self._world.fail(
+                    "liveness of replication",
+                    f"n{leader.node_id} leads the healthy quorum {_names(holders)} in term {leader.term}, "
+                    f"but has not committed entry {leader.commit_index + 1} for {now - since:g} s",
+                )
+
+    def _stalled_for(self, leader: Status, state: Status, *, is_behind: bool) -> float | None:
+        """Return the seconds for which a member has made no progress, if that is too long."""
+        now, number = self._world.loop.now, state.node_id
+        node, peer = self._world.members[number].node, leader.peers.get(number)
+        assert node is not None, f"n{number} has a status"
+        is_fetching = node.installer.fetcher.is_fetching
+        position = (
+            (leader.term, state.applied_index, state.durable_index, is_behind),
+            self._world.network.counts["chunks"] if is_fetching else 0,
+            peer.next_index if peer is not None and peer.state == "probe" else 0,
+        )
+        since = self._since(("position", number), position)
+        needs_snapshot = is_fetching or (peer is not None and peer.next_index < leader.log.first_index)
+        needs_snapshot |= peer is not None and peer.state == "snapshot"
+        bound = (SNAPSHOT_TIMEOUTS if needs_snapshot else STALL_TIMEOUTS) * self._timeout + SLACK_SECONDS
+        bound += FETCH_BACKOFF_SECONDS if is_fetching else 0.0
+        bound = self._stall_bounds[number] = max(bound, self._stall_bounds[number] if since < now else 0.0)
+        since = max(since, self._health.pair_since(leader.node_id, number), self._health.reconfigured_at)
+        return round(now - since, 1) if is_behind and now - since > bound else None
+
+    # ---------------------------------------------------------------- requests
+
+    def _check_requests(self) -> None:
+        """Check that an established leader's members answer in time, and that no request hangs anywhere."""
+        now = self._world.loop.now
+        bound = REQUEST_TIMEOUTS * self._timeout + SLACK_SECONDS
+        requests, self._requests = self._requests, {}
+        for task, request in requests.items():
+            member, node, kind, begun, _ = request
+            if member.node is not node:
+                continue
+            if task.done():
+                if not task.cancelled() and (error := task.exception()) is not None:
+                    self._check_error(request, error)
+                continue
+            self._requests[task] = request
+            if now - begun <= bound:
+                continue
+            what = f"{member.name} has not answered a {kind.__name__} from {begun:.3f} s"
+            start = now - bound if kind in RESUBMITTED else begun - SETTLE_TIMEOUTS * self._timeout
+            has_deadline = kind is RangeRequest or not self._may_drop_writes
+            if has_deadline and (leader := self._serving_leader(member, start)):
+                cause = f"although it has been part of the healthy quorum of {leader} for {bound:g} s"
+                self._world.fail("liveness of requests", f"{what}, {cause}")
+            waits = WAITS[kind] + node.machine.auth.enabled  # a denial is confirmed by a read barrier
+            limit = waits * node.config.request_timeout * 1.2 + SLACK_SECONDS
+            if now - max(begun, self._health.member_since(member.number)) > limit:
+                self._world.fail("liveness of requests", f"{what}, not even with a timeout")
+        self._check_leaks()
+
+    def _check_error(self, request: _Request, error: BaseException) -> None:
+        """Check that a member of an established leader has not rejected a request as unavailable."""
+        is_busy = isinstance(error, TooManyRequests) and request.alone
+        self._idle_rejections += is_busy
+        is_busy = is_busy and self._idle_rejections > MAX_IDLE_REJECTIONS
+        if is_busy or isinstance(error, NoLeader | NotLeader | NodeStopped | NoSpace):
+            start = request.begun - SETTLE_TIMEOUTS * self._timeout - SLACK_SECONDS
+            if leader := self._serving_leader(request.member, start):
+                self._world.fail(
+                    "liveness of requests",
+                    f"{request.member.name} rejected a {request.kind.__name__} from {request.begun:.3f} s "
+                    f"({error}), although it was part of the healthy quorum of {leader}",
+                )
+
+    def _serving_leader(self, member: Member, since: float) -> str:
+        """Name the leader under which a member has been able to serve since ``since``, or return ""."""
+        leadership = self._leadership
+        if leadership is None or member.number not in self._followers(leadership, since):
+            return ""
+        if self._transfer_requested + TRANSFER_TIMEOUTS * self._timeout > since:
+            return ""
+        if max(leadership.keeps_up_since.get(one, inf) for one in (member.number, leadership.number)) > since:
+            return ""
+        return f"n{leadership.number} in term {leadership.term}"
+
+    def _check_leaks(self) -> None:
+        """Check that no member keeps more waiters than it has requests for longer than they take."""
+        now = self._world.loop.now
+        for number, member in self._world.members.items():
+            if member.running is None or (node := member.node) is None:
+                continue
+            is_leaking = node.waiting > len(member.running.requests)
+            start = now - node.config.request_timeout - SLACK_SECONDS
+            since = self._since(("waiters", number), is_leaking or now)
+            if since <= start and self._serving_leader(member, start):
+                detail = f"{member.name} has had more waiters than requests for {now - start:g} s"
+                self._world.fail("bounds", f"{detail}, now {node.waiting}")
+
+
+def _follows(state: Status, leadership: _Leadership) -> bool:
+    return (state.leader, state.term) == (leadership.number, leadership.term)
+
+
+def _names(numbers: Collection[int]) -> str:
+    return ", ".join(map(member_name, sorted(numbers)))

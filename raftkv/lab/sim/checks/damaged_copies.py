@@ -1,0 +1,115 @@
+"""Final check that recovery detects corruption, on many damaged copies of one member's disk.
+
+A corrupted member costs a scenario one of the few that it may lose, and reaches one guard of recovery.
+Reading a copy takes about a millisecond and affects nothing else.
+"""
+
+from collections.abc import Coroutine, Sequence
+from contextlib import AsyncExitStack
+from random import Random
+from typing import Any, TypeVar
+
+from raftkv.errors import FormatTooNew, SnapshotDamaged, StorageCorrupt
+from raftkv.lab.sim.faults.damage import DAMAGE_KINDS, damage
+from raftkv.lab.sim.world.disk import Outcome, SimDisk
+from raftkv.lab.sim.world.limits import default_sizes
+from raftkv.lab.sim.world.members import LOG, SNAPSHOTS, Member
+from raftkv.lab.sim.world.world import describe_error
+from raftkv.server.node.snapshots.restore import load_newest
+from raftkv.server.storage.recovery import read_log
+from raftkv.server.storage.replay import Replay
+from raftkv.server.storage.snapshots import SnapshotDirectory, snapshot_name
+
+T = TypeVar("T")
+
+CHECK = "damaged copy"
+
+MAX_COPIES = 16
+MAX_READ_BYTES = 600 << 10
+"""The number of copies is reduced so that their WALs have about this many bytes together."""
+
+
+def check_damaged_copies(members: Sequence[Member], seed: int) -> str | None:
+    """Describe a corruption that one member's recovery would mishandle, or return None."""
+    random = Random(f"{seed}:damaged copies")
+    intact = [member for member in members if not (member.corrupted or member.disk.failed_calls)]
+    if not intact:
+        return None
+    member = random.choice(intact)
+    disk = member.disk.power_loss(Outcome.ALL)
+    try:
+        with default_sizes():
+            replay = _complete(_replay(disk))
+            problem = _damage_snapshots(disk, replay, random) or _damage_wal(disk, replay, random)
+    except Exception as error:  # noqa: BLE001 - any other error of recovery is a bug in the store
+        problem = f"fails with {describe_error(error)}"
+    return problem and f"the recovery of a copy of the disk of {member.name} {problem}"
+
+
+def _damage_wal(disk: SimDisk, intact: Replay, random: Random) -> str | None:
+    """Check that recovery either refuses a damaged WAL or returns everything that it held."""
+    for path in [path for path in disk.names if not path.startswith(LOG)]:
+        disk.lose(path)  # to make the copies cheaper
+    size = sum(len(inode.live) for inode in disk.names.values())
+    newest = sorted(path for path in disk.names if path.endswith(".wal"))[-2:]
+    for _ in range(max(1, min(MAX_COPIES, MAX_READ_BYTES // size))):
+        copy = disk.kill()
+        # Near the end of the log, corruption is hardest to distinguish from a torn write.
+        hit = damage(
+            copy, "wal", random.choice(DAMAGE_KINDS), random, random.choice(("", newest[0], *newest, ""))
+        )
+        try:
+            found = _complete(_replay(copy))
+        except (StorageCorrupt, FormatTooNew):
+            continue
+        if _content(found) != _content(intact):
+            ends = f"its log ends at index {found.last_index}, the intact one at {intact.last_index}"
+            return f"returns other data after the corruption '{hit}': {ends}"
+    return None
+
+
+def _damage_snapshots(disk: SimDisk, replay: Replay, random: Random) -> str | None:
+    """Damage the newest snapshots. Recovery must use the next older one, or the whole log, or refuse."""
+    paths = [f"{SNAPSHOTS}/{snapshot_name(ref.snapshot)}" for ref in replay.snapshots]
+    if not paths or not all(path in disk.names for path in paths):
+        return None
+    count = random.randrange(len(paths))  # of those that stay intact
+    hits = [
+        damage(disk, "snapshot", random.choice(("flip", "cut", "gone")), random, one) for one in paths[count:]
+    ]
+    after = f"after the corruption '{'; '.join(hits)}'"
+    is_lost = count == 0 and replay.base_index > 0
+    try:
+        _, kept, _ = _complete(
+            load_newest(SnapshotDirectory(disk, SNAPSHOTS), replay.snapshots, replay.base_index)
+        )
+    except FormatTooNew:
+        return None
+    except SnapshotDamaged:
+        return None if is_lost else f"refuses to fall back {after}"
+    if is_lost or kept != list(replay.snapshots[:count]):
+        return f"starts from the snapshots {[ref.snapshot.index for ref in kept]} {after}"
+    return None
+
+
+def _content(replay: Replay) -> tuple[object, ...]:
+    """Return what recovery must preserve. Entries before the oldest snapshot are not needed."""
+    oldest = replay.snapshots[0].snapshot.index if replay.snapshots else 0
+    entries = [entry for entry in replay.entries if entry.index > oldest]
+    return replay.boot, replay.hard_state, replay.snapshots, replay.last_index, entries
+
+
+async def _replay(disk: SimDisk) -> Replay:
+    async with AsyncExitStack() as files:
+        return (await read_log(disk, LOG, files, sync=False)).replay
+
+
+def _complete(work: Coroutine[Any, Any, T]) -> T:
+    """Run a coroutine outside the event loop. It may only yield, as the calls of a copied disk do."""
+    try:
+        while True:
+            awaited = work.send(None)
+            assert awaited is None, "a copied disk has no latency"
+    except StopIteration as end:
+        result: T = end.value
+        return result

@@ -1,0 +1,129 @@
+"""Step checks of the read path above the core: the read barrier, and the requests that must pass it."""
+
+# ruff: noqa: SLF001
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, NamedTuple
+
+from raftkv.lab.invariants.hooks import intercept
+from raftkv.lab.sim.checks.steps.apply import ApplyHistory
+from raftkv.lab.sim.checks.steps.probe import Probe
+from raftkv.raft import ReadState
+from raftkv.schema import auth
+from raftkv.schema.cluster import MemberListRequest
+from raftkv.schema.kv import RangeRequest, TxnRequest
+from raftkv.schema.lease import LeaseTimeToLiveRequest
+
+STALE = "read state"
+ROUND = "read round"
+
+_AUTH_READS = (
+    auth.AuthStatusRequest,
+    auth.AuthUserGetRequest,
+    auth.AuthUserListRequest,
+    auth.AuthRoleGetRequest,
+    auth.AuthRoleListRequest,
+)
+
+
+class Arrival(NamedTuple):
+    """The moment a read arrived: the highest index committed anywhere, and the rounds started until then."""
+
+    committed: int
+    rounds: int
+
+
+class ReadCheck:
+    """Checks that each linearizable read of one incarnation is confirmed after it arrived.
+
+    ``contexts`` holds the ReadIndex contexts that the member has used, across all its incarnations.
+    ``waiting`` has the member's clock at the start of each barrier that has not been passed yet.
+    """
+
+    def __init__(self, probe: Probe, history: ApplyHistory, contexts: set[int]) -> None:
+        self._probe, self._history, self._contexts = probe, history, contexts
+        self._rounds: dict[int, int] = {}  # by context: the round's number, from 0
+        self._indexes: dict[int, int] = {}  # by round: its read index
+        self.waiting: list[float] = []
+        barrier = probe.node._barrier
+        intercept(barrier, "_request_index", self._request_index)
+        intercept(barrier, "set_read_index", self._set_read_index)
+        intercept(barrier, "wait", self._wait)
+        intercept(probe.services, "serve", self._serve)
+
+    def arrival(self) -> Arrival:
+        """Return the record of a read that arrives now."""
+        return Arrival(self._probe.committed.end, len(self._rounds))
+
+    def check(self, arrival: Arrival, what: str) -> None:
+        """Fail the run unless a read that came at ``arrival`` may be served now."""
+        probe = self._probe
+        if probe.applied < arrival.committed:
+            probe.fail(
+                STALE, f"served {what} although index {arrival.committed} was committed before it arrived"
+            )
+            return
+        for number in range(arrival.rounds, len(self._rounds)):
+            if number in self._indexes and self._indexes[number] <= probe.applied:
+                return
+        probe.fail(
+            ROUND, f"served {what} without applying the index of a ReadIndex round that began after it"
+        )
+
+    def _request_index(self, request_index: Callable[[int], None], context: int) -> None:
+        if context in self._contexts:
+            self._probe.fail(ROUND, f"used ReadIndex context {context} again, so an old reply would match it")
+        self._contexts.add(context)
+        self._rounds.setdefault(context, len(self._rounds))
+        request_index(context)
+
+    def _set_read_index(
+        self, set_index: Callable[[ReadState, int], None], state: ReadState, applied: int
+    ) -> None:
+        if (number := self._rounds.get(state.context)) is not None:
+            self._indexes[number] = min(state.index, self._indexes.get(number, state.index))
+        set_index(state, applied)
+
+    async def _wait(self, wait: Callable[[], Awaitable[None]]) -> None:
+        arrival, since = self.arrival(), self._probe.local_time()
+        self.waiting.append(since)
+        try:
+            await wait()
+        finally:
+            self.waiting.remove(since)
+        self.check(arrival, "a linearizable read")
+
+    def _serve(self, serve: Callable[..., Awaitable[Any]], request: Any, *args: Any, **kwargs: Any) -> Any:
+        work = partial(serve, request, *args, **kwargs)
+        return self._serve_read(work, request) if _is_linearizable_read(request) else work()
+
+    async def _serve_read(self, serve: Callable[[], Awaitable[Any]], request: Any) -> Any:
+        arrival, name = self.arrival(), type(request).__name__
+        response = await serve()
+        if isinstance(request, LeaseTimeToLiveRequest) and not response.grantedTTL:
+            return response  # no keys were read here; ``LeaseCheck`` checks the leader's part
+        self.check(arrival, f"a {name}")
+        if isinstance(request, RangeRequest | TxnRequest):
+            revision, least = response.header.revision, self._history.revision_at(arrival.committed)
+            if revision < least:
+                problem = (
+                    f"served a {name} at revision {revision}, but {least} was committed before it arrived"
+                )
+                self._probe.fail(STALE, problem)
+        return response
+
+
+def _is_linearizable_read(request: Any) -> bool:
+    """Return whether a request reads the local state, without a log entry, and must not be stale."""
+    match request:
+        case RangeRequest():
+            return not request.serializable
+        case TxnRequest():
+            ranges = [operation.request_range for operation in (*request.success, *request.failure)]
+            return None not in ranges and not all(one.serializable for one in ranges if one is not None)
+        case MemberListRequest():
+            return request.linearizable
+        case LeaseTimeToLiveRequest():
+            return request.keys
+    return isinstance(request, _AUTH_READS)

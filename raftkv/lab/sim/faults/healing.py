@@ -1,0 +1,137 @@
+"""Healing: at the end of the safety phase, repair a majority and abandon the other members.
+
+In a ``beyond repair`` scenario, only a restart shows whether a member's disk is usable, so all members are
+started before the majority is chosen.
+"""
+
+import asyncio
+from collections.abc import Sequence
+
+from raftkv.lab.sim.faults.leader_churn import links_between
+from raftkv.lab.sim.scenario import OFF, RELIABLE, Scenario
+from raftkv.lab.sim.world.members import NOT_HEALED, Member
+from raftkv.lab.sim.world.tracer import Link
+from raftkv.lab.sim.world.world import CheckFailed, World
+from raftkv.raft.quorum import is_majority
+from raftkv.text.values import plain
+
+START_SECONDS = 20.0
+"""Seconds that a member may take to start or to reject its disk. After that the run fails."""
+
+POLL_SECONDS = 0.05
+
+
+async def start_all(world: World) -> None:
+    """Start all members and wait until each is up or has stopped. Raises CheckFailed on a timeout."""
+    deadline = world.loop.now + START_SECONDS
+    for member in world.members.values():
+        _repair(world, member)
+    while late := [one.name for one in world.members.values() if one.running and not one.node]:
+        if world.loop.now > deadline:
+            raise CheckFailed(
+                "liveness of members", f"{', '.join(late)} neither started nor reported an error"
+            )
+        await asyncio.sleep(POLL_SECONDS)
+
+
+def choose_healed(world: World, scenario: Scenario, further: Sequence[tuple[int, ...]]) -> list[Member]:
+    """Return the members to heal: those that the scenario names, plus enough voters for a majority.
+
+    ``further`` lists the voter sets that in-flight changes would produce. The result is a majority of these
+    too, where possible. It is impossible for an empty set: an operator may request the removal of the last
+    voter, which is refused.
+    """
+    voters = world.voters()
+    wanted = scenario.heal.core if scenario.heal is not None else scenario.members
+    members = world.members.values()
+    # A member that is still reading a corrupted disk may yet reject it.
+    alive = [
+        member
+        for member in members
+        if not (member.gone or member.wiped or (member.corrupted and not member.node))
+    ]
+    chosen = [member for member in alive if member.name in wanted and member.number in voters]
+    further = [one for one in further if is_majority(one, [member.number for member in alive])]
+    for member in alive:
+        if (short := _lacks_majority(world, chosen, further)) is None:
+            break
+        if member.number in short and member not in chosen:
+            chosen.append(member)
+    for member in alive:  # the added members' logs may hold further uncommitted changes
+        short = _lacks_majority(world, chosen, further)
+        if short is not None and member.number in short and member not in chosen:
+            chosen.append(member)
+    return chosen
+
+
+def has_majority(world: World, scenario: Scenario, chosen: list[Member]) -> bool:
+    """Return whether the chosen members are a majority.
+
+    Raises CheckFailed if they are not, unless corrupted disks in a ``beyond repair`` scenario explain it.
+    """
+    if scenario.beyond_repair and not _is_quorum(world, chosen):
+        refused = [member for member in world.members.values() if member.corrupted and member.gone]
+        # A refusing member's log may hold a configuration that needs others than the chosen ones.
+        usable = [member for member in world.members.values() if not (member.gone or member.wiped)]
+        if refused and _is_quorum(world, usable + refused):
+            return False
+    voters = world.voters()
+    if not is_majority(voters, [one.number for one in chosen]):
+        raise CheckFailed(
+            "liveness of members", f"no majority of {plain(voters)} can be started: {describe_gone(world)}"
+        )
+    return True
+
+
+def heal(world: World, chosen: list[Member], others: str = OFF) -> None:
+    """Repair the network and the chosen members. Stop or isolate the rest permanently, as ``others`` says."""
+    world.network.restore_all()
+    world.network.conditions = RELIABLE
+    for member in world.members.values():
+        if member in chosen:
+            _repair(world, member)
+        elif member.running is None or member.number not in world.removed():
+            # A removed member that is still running is left alone: it must not disrupt the cluster.
+            if others == OFF:
+                world.crash(member, "all")
+            else:
+                world.network.cut_permanently(_links_of(world, member, others))
+            member.gone = member.gone or NOT_HEALED
+
+
+def _links_of(world: World, member: Member, others: str) -> list[Link]:
+    """Return the links to cut: incoming for ``deaf``, outgoing for ``mute``, both for ``cut``."""
+    rest = [other for other in world.members if other != member.number]
+    ways = {"deaf": "in", "mute": "out", "cut": "both"}
+    return links_between([member.number], rest, ways[others])
+
+
+def describe_gone(world: World) -> str:
+    """List the members that cannot be restarted, with the reasons."""
+    return ", ".join(f"{m.name}: {m.gone}" for m in world.members.values() if m.gone)
+
+
+def _repair(world: World, member: Member) -> None:
+    """End a member's disk faults, and resume or restart it."""
+    member.slowness = 1.0
+    if member.disk.has_failed or (member.running is not None and member.running.is_stopping):
+        world.crash(member, "")  # it would stop anyway, possibly much later
+    member.disk.heal()
+    member.io_faults.clear()
+    if member.running is not None and member.running.incarnation.paused:
+        world.loop.resume(member.running.incarnation)
+        world.tracer.resumed(world.loop.now, member.name)
+    world.start(member)
+
+
+def _is_quorum(world: World, chosen: list[Member]) -> bool:
+    return _lacks_majority(world, chosen) is None
+
+
+def _lacks_majority(
+    world: World, chosen: list[Member], further: Sequence[tuple[int, ...]] = ()
+) -> tuple[int, ...] | None:
+    """Return a voter set, committed or in a chosen member's log, in which the chosen lack a majority."""
+    numbers = [member.number for member in chosen]
+    voter_sets = [*world.voter_sets(numbers), *further]
+    return next((voters for voters in voter_sets if not is_majority(voters, numbers)), None)

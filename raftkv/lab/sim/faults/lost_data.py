@@ -1,0 +1,115 @@
+"""Operator mistakes that take acknowledged data from a member: a wiped disk, and a rolled-back one.
+
+Each happens only where a correct cluster must survive it, and does nothing otherwise:
+
+- A disk is wiped only when every member has the record of its storage id on disk, and at most one in a run.
+  None is wiped in a cluster that began with one member: that member would elect itself before it is stopped.
+- A follower is rolled back only when its term and vote are unchanged since the copy, and a majority without
+  it holds the entries that it loses.
+"""
+
+from collections.abc import Iterable
+from functools import partial
+
+from raftkv.lab.invariants.ledger import DiskState
+from raftkv.lab.sim.world.disk import Outcome, SimDisk
+from raftkv.lab.sim.world.members import Member
+from raftkv.lab.sim.world.world import World
+from raftkv.raft import EntryKind, Message
+from raftkv.raft.quorum import is_majority
+from raftkv.server.state.commands import storage_record_in
+
+CHECK = "wiped member accepted"
+
+
+class LostData:
+    """Wipes and rolls back the disks of one run, and checks that a wiped member stays shut out."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._ledger = world.observer.ledger
+        self._copies: dict[int, tuple[SimDisk, DiskState]] = {}
+        self._wiped: Member | None = None
+        self._with_record: list[int] = []  # the members at the time of the wipe
+
+    def wipe(self, member: Member) -> None:
+        """Replace the disk of a member that is down by an empty one."""
+        if member.running is not None or self._wiped is not None:
+            return
+        if self._world.scenario.nodes == 1 or not self._is_recorded(member):
+            return
+        self._world.replace_disk(member)
+        member.wiped, self._wiped = True, member
+        self._with_record = list(self._world.members)
+        self._world.network.on_arrival.append(self._check_shut_out)
+
+    def _is_recorded(self, member: Member) -> bool:
+        """Whether every member has the committed record of this member's storage id on its disk."""
+        for entry in self._ledger.committed[:]:
+            record = storage_record_in(entry.data) if entry.kind == EntryKind.COMMAND else None
+            if record is not None and record.member == member.number:
+                records = [self._ledger.members.get(number) for number in self._world.members]
+                return all(one is not None and one.holds(entry) for one in records)
+        return False
+
+    def _check_shut_out(self, message: Message) -> None:
+        """Fail the run if a member that existed at the wipe accepts a message from the wiped one.
+
+        Once its removal is applied, the wiped member is in no quorum, and may connect to learn of that.
+        """
+        wiped = self._wiped
+        if wiped is None or message.source != wiped.number:
+            return
+        receiver = self._world.members[message.target].node
+        if receiver is not None and wiped.number in receiver.ready_loop.applied.configuration.removed:
+            return
+        if self._is_of_this_start(wiped, message) and message.target in self._with_record:
+            self._world.fail(
+                CHECK, f"n{message.target} accepted {message} from {wiped.name}, whose disk was wiped"
+            )
+
+    def copy(self, member: Member) -> None:
+        """Keep a copy of a member's disk, as a snapshot of its volume would."""
+        record = self._ledger.members.get(member.number)
+        if record is not None and not (member.corrupted or member.wiped):
+            self._copies[member.number] = member.disk.power_loss(Outcome.ALL), record.disk_state()
+
+    def roll_back(self, member: Member, further: Iterable[tuple[int, ...]]) -> None:
+        """Restore a stopped follower's disk from its last copy. ``further`` lists in-flight voter sets."""
+        if member.running is not None or member.corrupted or self._wiped or member.number not in self._copies:
+            return
+        disk, earlier = self._copies.pop(member.number)
+        now = self._ledger.members[member.number].disk_state()
+        ballots = _ballots(earlier) | _ballots(now)
+        last = now.entries[-1:]
+        holders = [
+            number
+            for number, record in self._ledger.members.items()
+            if number != member.number and all(map(record.holds, last))
+        ]
+        voter_sets = [*self._world.voter_sets(self._world.members), *further]
+        is_follower = len(ballots) == 1 and now.hard_state.vote != member.number
+        if is_follower and all(is_majority(voters, holders) for voters in voter_sets):
+            disk.capacity = None
+            self._world.replace_disk(member, disk)
+            self._ledger.rolled_back(member.number, earlier)
+            self._world.network.on_arrival.append(partial(self._note_restart, member, member.starts))
+
+    def _note_restart(self, member: Member, starts: int, message: Message) -> None:
+        """Inform the invariant observer when a message sent after the rollback arrives."""
+        if (
+            message.source == member.number
+            and member.starts > starts
+            and self._is_of_this_start(member, message)
+        ):
+            self._ledger.members[message.target].restarts_delivered.add(member.number)
+
+    def _is_of_this_start(self, member: Member, message: Message) -> bool:
+        sender = self._world.network.sender_on((message.source, message.target))
+        return member.node is not None and sender == member.node.handshake.introduction
+
+
+def _ballots(disk: DiskState) -> set[tuple[int, int]]:
+    """Return each (term, vote) that may be on a disk."""
+    states = [disk.hard_state, *(write.hard_state for write in disk.pending if write.hard_state is not None)]
+    return {(state.term, state.vote) for state in states}

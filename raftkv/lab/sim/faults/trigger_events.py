@@ -1,0 +1,177 @@
+"""The events that can trigger a fault, derived from members' events, messages and disk calls.
+
+Detecting an event uses no randomness and changes nothing in the members.
+"""
+
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple
+
+from raftkv import trace
+from raftkv.lab.sim.scenario import member_number
+from raftkv.lab.sim.world.disk import WRITE_CALLS
+from raftkv.lab.sim.world.held_messages import CHUNK
+from raftkv.lab.sim.world.members import SNAPSHOTS, Member
+from raftkv.lab.sim.world.tracer import Link
+from raftkv.lab.sim.world.world import World
+from raftkv.raft import NO_NODE, Entry, EntryKind, Message, messages
+from raftkv.server.node.node import Node
+
+
+class EventKind(NamedTuple):
+    """The descriptions of an event and of its ``peer``; "" if it has none."""
+
+    text: str
+    peer: str = ""
+
+
+EVENTS = {
+    "campaigning": EventKind("it became a candidate"),
+    "voted": EventKind("it granted a vote, which is not on disk yet", "the candidate"),
+    "vote-sent": EventKind("it sent a granted vote", "the candidate"),
+    "elected": EventKind("it became leader"),
+    "reelected": EventKind("it became leader, and has led before"),
+    "deposed": EventKind("it stopped leading"),
+    "following": EventKind("it learned of a new leader", "the leader"),
+    "appending": EventKind("it sent entries", "the follower"),
+    "acknowledged": EventKind("it accepted an AppendEntries or a snapshot", "the leader"),
+    "rejected": EventKind("it rejected an AppendEntries", "the leader"),
+    "truncated": EventKind("it truncated its log, though not yet on disk"),
+    "change-appended": EventKind("it first sent an uncommitted membership change", "the follower"),
+    "change-committed": EventKind("it first sent a message after a membership change was committed"),
+    "transferring": EventKind("it sent TimeoutNow", "the successor"),
+    "forwarding": EventKind("it forwarded proposals", "the leader"),
+    "reading": EventKind("it sent a ReadIndex request", "the leader"),
+    "read-confirmed": EventKind("it replied to a ReadIndex request", "the follower"),
+    "calling": EventKind("it sent an RPC, such as a lease renewal", "the receiver"),
+    "lease-expiring": EventKind("it leads, and a lease has at most 0.1 s left"),
+    "writing": EventKind("it began a disk call that changes or syncs a file or directory"),
+    "syncing": EventKind("it began an fsync, so it has unsynced data"),
+    "snapshotting": EventKind("it began such a disk call for a snapshot, its own or a fetched one"),
+    "compacted": EventKind("it finished a snapshot and compacted its log"),
+    "offered": EventKind("it was offered a snapshot that it needs", "the leader"),
+    "fetching": EventKind("it requested a snapshot chunk", "the sender"),
+    "installed": EventKind("it installed a snapshot, which its WAL does not record yet", "the sender"),
+    "stopped": EventKind("it crashed or exited"),
+    "started": EventKind("it finished recovery and joined the network"),
+}
+"""The events by their name in scenarios. "It" is the member at which the event happens."""
+
+LEASE_POLL_SECONDS = 0.1
+"""Seconds between two looks at the leases, and thus the most that an expiring lease has left."""
+
+_SENT = {
+    messages.TimeoutNow: "transferring",
+    messages.ForwardProposals: "forwarding",
+    messages.ReadIndex: "reading",
+    messages.ReadIndexReply: "read-confirmed",
+}
+
+Publish = Callable[[str, int, int], None]
+"""Receives an event's name, its member and its peer (or NO_NODE). May be called inside a member's step."""
+
+
+class EventDetector:
+    """Observes one world and publishes its events."""
+
+    def __init__(self, world: World, publish: Publish) -> None:
+        self._world = world
+        self._publish = publish
+        self._leading: dict[int, bool] = {}  # of each member that has ever led
+        self._last_change = (1, 1)  # term and index of the newest membership change that was sent
+        self._uncommitted: Entry | None = None  # that change, until it is committed
+        world.listeners.append(self._on_event)
+        world.on_down.append(self._on_down)
+        world.on_disk_call.append(self._on_disk_call)
+        world.network.on_send.append(self._on_send)
+        world.network.on_request.append(self._on_request)
+        world.network.on_attach.append(lambda member: publish("started", member, NO_NODE))
+
+    def poll_leases(self, is_wanted: Callable[[], bool]) -> None:
+        """Publish ``lease-expiring`` for as long as ``is_wanted()``."""
+        if not is_wanted():
+            return
+        for number, is_leading in self._leading.items():
+            member = self._world.members[number]
+            if is_leading and member.node is not None and member.node.machine.leases:
+                # Deadlines are on the member's own clock.
+                self._world.run_in(member, partial(self._look_at_leases, member.node), "leases")
+        self._world.loop.call_world_at(self._world.loop.now + LEASE_POLL_SECONDS, self.poll_leases, is_wanted)
+
+    async def _look_at_leases(self, node: Node) -> None:
+        if any(0 < node.lessor.seconds_left(one) <= LEASE_POLL_SECONDS for one in node.machine.leases.ids()):
+            self._publish("lease-expiring", node.member_id, NO_NODE)
+
+    def _on_event(self, _now: float, name: str, event: trace.Event) -> None:
+        member = member_number(name)
+        match event:
+            case trace.RoleChanged():
+                self._on_role(member, event.role)
+            case trace.LeaderChanged() if event.leader not in (NO_NODE, member):
+                self._publish("following", member, event.leader)
+            case trace.VoteCast(granted=True, pre_vote=False):
+                self._publish("voted", member, event.candidate)
+            case trace.LogTruncated():
+                self._publish("truncated", member, NO_NODE)
+            case trace.SnapshotTaken():
+                self._publish("compacted", member, NO_NODE)
+            case trace.SnapshotOffered():
+                self._publish("offered", member, event.source)
+            case trace.SnapshotInstalled():
+                self._publish("installed", member, event.source)
+            case _:
+                pass
+
+    def _on_role(self, member: int, role: str) -> None:
+        if role == "leader":
+            self._publish("elected", member, NO_NODE)
+            if member in self._leading:
+                self._publish("reelected", member, NO_NODE)
+            self._leading[member] = True
+        elif self._leading.get(member):
+            self._leading[member] = False
+            self._publish("deposed", member, NO_NODE)
+        if role == "candidate":
+            self._publish("campaigning", member, NO_NODE)
+
+    def _on_down(self, member: Member) -> None:
+        if member.number in self._leading:
+            self._leading[member.number] = False
+        self._publish("stopped", member.number, NO_NODE)
+
+    def _on_disk_call(self, member: Member, action: str, path: str) -> None:
+        if action in WRITE_CALLS:
+            self._publish("writing", member.number, NO_NODE)
+            if action.startswith("sync"):
+                self._publish("syncing", member.number, NO_NODE)
+            if path.startswith(SNAPSHOTS):
+                self._publish("snapshotting", member.number, NO_NODE)
+
+    def _on_request(self, link: Link, kind: str) -> None:
+        self._publish("fetching" if kind == CHUNK else "calling", *link)
+
+    def _on_send(self, message: Message) -> None:
+        event = _SENT.get(type(message))
+        if type(message) is messages.AppendEntriesReply:
+            event = "acknowledged" if message.success else "rejected"
+        elif type(message) is messages.AppendEntries and message.entries:
+            event = "appending"
+            self._find_changes(message)
+        elif type(message) is messages.RequestVoteReply and message.granted:
+            event = "vote-sent"
+        if event is not None:
+            self._publish(event, message.source, message.target)
+        if self._uncommitted is not None and self._is_committed(self._uncommitted):
+            self._uncommitted = None
+            self._publish("change-committed", message.source, NO_NODE)
+
+    def _find_changes(self, message: messages.AppendEntries) -> None:
+        for entry in message.entries:
+            is_open = entry.kind == EntryKind.CONFIGURATION and entry.index > message.commit
+            if is_open and (entry.term, entry.index) > self._last_change:
+                self._last_change, self._uncommitted = (entry.term, entry.index), entry
+                self._publish("change-appended", message.source, message.target)
+
+    def _is_committed(self, entry: Entry) -> bool:
+        committed = self._world.observer.ledger.committed
+        return len(committed) >= entry.index and committed[entry.index - 1] == entry

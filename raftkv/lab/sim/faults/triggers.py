@@ -1,0 +1,184 @@
+"""Triggers: faults that wait for an event instead of a time.
+
+::
+
+    at 3 when elected times 4 after 2ms isolate it both for 1.5
+    at 3 when installed when writing on it skip 2 restart it torn for 0.2
+
+From its time on, a trigger injects its fault at each event, up to ``times`` times. The fault can name the
+event's member as ``it``, and the other party as ``peer``. It is injected at the instant of the event, once
+the member waits for something: its messages are then in flight, and its disk calls have not returned. If the
+fault is another trigger, ``it`` and ``peer`` in that trigger's ``on`` refer to the first event.
+
+A trigger is an ordinary ``Fault`` of kind ``when``, whose duration is that of the fault it injects.
+"""
+
+import math
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from raftkv.errors import ConfigError
+from raftkv.lab.sim.faults.kinds import Injector
+from raftkv.lab.sim.faults.trigger_events import EVENTS, EventDetector
+from raftkv.lab.sim.scenario import Fault, member_name, member_number, parse_seconds
+
+WHEN = "when"
+
+USAGE = "at TIME when EVENT [on MEMBER] [within DURATION] [skip N] [times N] [after DURATION] FAULT ..."
+
+MAX_DEPTH = 8
+"""Triggers that one line may nest. A line with more is rejected."""
+
+CLOCK_FAULTS = ("drift", "jump")
+"""Faults that cannot be triggered: the lease check derives its tolerance from them before the run."""
+
+
+class Trigger(NamedTuple):
+    """A parsed trigger.
+
+    It ignores events at members other than ``on``, if that is set, and the first ``skip`` events. It expires
+    after ``within`` seconds, and injects its fault ``after`` seconds after the event.
+    """
+
+    event: str
+    fault: Fault
+    on: str = ""
+    within: float = math.inf
+    skip: int = 0
+    times: int = 1
+    after: float = 0.0
+
+
+def _count(least: int, word: str) -> int:
+    if not (word.isascii() and word.isdigit() and len(word) < 10 and int(word) >= least):
+        raise ConfigError(f"{word!r} is not a whole number of at least {least}")
+    return int(word)
+
+
+def _duration(word: str) -> float:
+    if not 0 <= (seconds := parse_seconds(word)) < math.inf:
+        raise ConfigError(f"{word!r} is not a duration such as 2.5 or 500ms")
+    return seconds
+
+
+def parse_trigger(fault: Fault) -> Trigger:
+    """Parse a fault of kind ``when``, but not the arguments of the fault in it. Raises ConfigError."""
+    event, *words = fault.words or ("",)
+    if event not in EVENTS:
+        raise ConfigError(f"unknown event {event!r}; use one of {', '.join(EVENTS)}")
+    if words.count(WHEN) >= MAX_DEPTH:
+        raise ConfigError(f"more than {MAX_DEPTH} nested triggers")
+    options: dict[str, str] = {}
+    while len(words) > 1 and words[0] in Trigger._fields[2:] and words[0] not in options:
+        options[words[0]], words = words[1], words[2:]
+    if not words or words[0] in Trigger._fields[2:]:
+        raise ConfigError(f"a trigger needs a fault, and each option at most once; use '{USAGE}'")
+    if words[0] in CLOCK_FAULTS:
+        raise ConfigError(f"{words[0]} cannot be triggered; give it a time of its own")
+    return Trigger(
+        event,
+        fault._replace(kind=words[0], words=tuple(words[1:])),
+        on=options.get("on", ""),
+        within=_duration(options["within"]) if "within" in options else math.inf,
+        skip=_count(0, options.get("skip", "0")),
+        times=_count(1, options.get("times", "1")),
+        after=_duration(options.get("after", "0")),
+    )
+
+
+def effect_of(fault: Fault) -> Fault:
+    """Return the fault that a trigger finally injects; any other fault is returned as it is.
+
+    ``it`` and ``peer`` are replaced by ``n1``, so that the result can be validated. Raises ConfigError.
+    """
+    names: dict[str, str] = {}
+    while fault.kind == WHEN:
+        trigger = parse_trigger(fault)
+        if trigger.on:
+            member_number(names.get(trigger.on, trigger.on))
+        fault, names = (
+            trigger.fault,
+            {"it": "n1", "peer": "n1"} if EVENTS[trigger.event].peer else {"it": "n1"},
+        )
+    return with_members(fault, names)
+
+
+def members_in(fault: Fault) -> list[str]:
+    """Return the words of a fault that may name members: its arguments, with links split into their ends."""
+    return [name for word in fault.words for name in word.split(">")]
+
+
+def with_members(fault: Fault, names: Mapping[str, str]) -> Fault:
+    """Replace placeholders for members in a fault's arguments, including those in links."""
+    words = (">".join(names.get(name, name) for name in word.split(">")) for word in fault.words)
+    return fault._replace(words=tuple(words))
+
+
+@dataclass(slots=True)
+class _Armed:
+    trigger: Trigger
+    until: float
+    seen: int = 0
+
+
+class Triggers:
+    """The armed triggers of one run. None fires after healing."""
+
+    def __init__(self, driver: Injector, inject: Callable[[Fault], None]) -> None:
+        self._driver = driver
+        self._world = driver.world
+        self._inject = inject
+        self._armed: dict[str, list[_Armed]] = {}
+        self._is_polling = False
+        self._detector = EventDetector(self._world, self._on_event)
+
+    def arm(self, fault: Fault) -> None:
+        """Start waiting for the event of a ``when`` fault."""
+        self._arm(parse_trigger(fault))
+
+    def _arm(self, trigger: Trigger) -> None:
+        armed = _Armed(trigger, self._world.loop.now + trigger.within)
+        self._armed.setdefault(trigger.event, []).append(armed)
+        if trigger.event == "lease-expiring" and not self._is_polling:
+            self._detector.poll_leases(self._keep_polling)
+
+    def _keep_polling(self) -> bool:
+        self._is_polling = bool(self._waiting_for("lease-expiring"))
+        return self._is_polling
+
+    def _waiting_for(self, event: str) -> list[_Armed]:
+        """Drop the triggers of an event that have expired or are used up, and return the others."""
+        now = self._world.loop.now if self._driver.healed_at is None else math.inf
+        self._armed[event] = waiting = [
+            one
+            for one in self._armed[event]
+            if now < one.until and one.seen < one.trigger.skip + one.trigger.times
+        ]
+        return waiting
+
+    def _on_event(self, event: str, member: int, peer: int) -> None:
+        if not self._armed.get(event):
+            return
+        names, loop = {"it": member_name(member), "peer": member_name(peer)}, self._world.loop
+        for armed in tuple(self._waiting_for(event)):
+            trigger = armed.trigger
+            if trigger.on not in ("", names["it"]):
+                continue
+            armed.seen += 1
+            if armed.seen <= trigger.skip:
+                continue
+            if trigger.fault.kind == WHEN and not trigger.after:
+                self._fire(trigger, names)  # the next event may happen in this same step
+            else:
+                loop.call_world_at(loop.now + trigger.after, self._fire, trigger, names)
+
+    def _fire(self, trigger: Trigger, names: Mapping[str, str]) -> None:
+        if self._driver.healed_at is not None:
+            return
+        self._world.marks[f"trigger {trigger.event}"] += 1
+        if trigger.fault.kind == WHEN:
+            inner = parse_trigger(trigger.fault)
+            self._arm(inner._replace(on=names.get(inner.on, inner.on)))
+        else:
+            self._inject(with_members(trigger.fault, names)._replace(at=self._world.loop.now))

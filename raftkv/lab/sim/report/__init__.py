@@ -1,0 +1,1 @@
+"""Failure reports and timelines. Both repeat a run and record what happens in it."""

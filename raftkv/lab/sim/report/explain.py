@@ -1,0 +1,465 @@
+"""Failure reports: one plain sentence, the first step that went wrong, and the events that bear on it."""
+
+import re
+import traceback
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import accumulate
+from operator import attrgetter
+from pathlib import Path
+from typing import NamedTuple
+
+import raftkv
+from raftkv.errors import RaftKvError
+from raftkv.lab.core_loader import LIBRARIES
+from raftkv.lab.invariants.ledger import Received, Started, Step
+from raftkv.lab.invariants.rules import RuleViolated
+from raftkv.lab.rafttest.cluster import Tracer as ScheduleTracer
+from raftkv.lab.rafttest.playback import Playback
+from raftkv.lab.sim.report.divergence import APPLIED, STARTED, StateProbe, replayed
+from raftkv.lab.sim.report.failure_trace import Call, FailureTrace
+from raftkv.lab.sim.report.headline import is_exception, one_line
+from raftkv.lab.sim.report.history import History, Note, TimedStep, describe_role
+from raftkv.lab.sim.report.timeline import event_text
+from raftkv.lab.sim.run import Result, run_scenario
+from raftkv.lab.sim.scenario import Scenario, member_name
+from raftkv.lab.sim.search.core_tier import run_schedule
+from raftkv.lab.sim.world import limits
+from raftkv.lab.sim.world.members import CoreFactory
+from raftkv.lab.sim.world.world import check_of
+from raftkv.lab.workloads.outcomes import is_definite
+from raftkv.raft import Entry, EntryKind, make_core
+from raftkv.schema.kv import RangeRequest
+from raftkv.server.state.commands import decode_command
+from raftkv.text.values import plain
+from raftkv.trace import Event
+
+MAX_VALUE_CHARS = 200
+"""A message, request or response is truncated to this many characters."""
+
+MAX_FRAMES = 4
+MAX_NOTES = 12
+
+RECENT_SECONDS = 3.0
+"""A fault is reported if it was active this recently."""
+
+NOTES_PER_TOPIC = {"election": 2, "configuration": 2, "heal": 1}
+"""How many of the latest notes are reported whichever member they concern. Otherwise: one per member."""
+
+_MEMBER = re.compile(r"\bn[1-9][0-9]*\b")
+_NUMBERED_MEMBER = re.compile(r"\b[Mm]ember ([1-9][0-9]*)\b")
+_INDEX = re.compile(r"\b(?:entry|(?<!applied )index) ([1-9][0-9]*)\b")
+_REVISION = re.compile(r"\brevision ([1-9][0-9]*)\b")
+_PACKAGE = Path(raftkv.__file__).parent
+
+
+class Cause(NamedTuple):
+    """The first step that went wrong: its time, its description, and the members and index involved."""
+
+    at: float
+    lines: list[str]
+    members: list[str]
+    entry: int = 0
+
+
+def explain(scenario: Scenario, result: Result, make: CoreFactory = make_core) -> list[str]:
+    """Repeat a failed run, and return the lines that lead from its failure to the cause.
+
+    They follow ``headline`` and the failure's detail. There are none if the run does not fail the same way
+    again, as with a core that is not deterministic.
+    """
+    trace = FailureTrace(StateProbe() if result.at_end else None)
+    if run_scenario(scenario, make, tracer=trace).check != result.check:
+        return []
+    if result.at_end:
+        with limits.applied(scenario.options):  # some limits are part of the state machine
+            causes = [_diverged(trace, scenario, make), _applied_twice(trace), _failed_but_applied(trace)]
+        earlier = [one for one in causes if one is not None and one.at <= result.failed_at]
+        cause = min(earlier, key=attrgetter("at")) if earlier else _wrong_answer(trace, result)
+    elif result.check.startswith("liveness") or result.check == "progress":
+        cause = _stuck(trace, result)
+    else:
+        cause = _failed_step(trace, result)
+    return _lines(cause, trace.history, "{:.3f} s")
+
+
+def explain_schedule(commands: Sequence[str], result: Result, make: CoreFactory = make_core) -> list[str]:
+    """Like ``explain``, for the commands of a failed core-only schedule. Times are command numbers."""
+    tracer, errors = _ScheduleTracer(), []
+
+    def play(playback: Playback) -> None:
+        playback.group.tracer = tracer
+        for number, member in playback.group.members.items():
+            tracer.stepped(Step(number, None, Started(member.disk.hard_state, ()), member.status, (), ()))
+        for tracer.now, command in enumerate(commands[1:], start=2):
+            try:
+                playback.do(command)
+            except Exception as error:
+                errors.append(error)
+                raise
+
+    if run_schedule(commands[0], play, make)[0].check != result.check or not errors:
+        return []
+    steps, members, index = tracer.history.steps, _members_in(result.detail), _INDEX.search(result.detail)
+    if isinstance(errors[0], RuleViolated):
+        lines = _describe_step(_last_call(steps))
+        members += _senders(steps[-1])
+    else:
+        latest = {one.step.node_id: one for one in steps}
+        lines = _frames(errors[0]) if is_exception(result.check) else []
+        lines += [
+            f"n{number} is {describe_role(step.after)}, with last index {last}"
+            for number, (_, step, _, last) in latest.items()
+        ]
+    cause = Cause(
+        tracer.now, [f"the command: {commands[-1]}", *lines], members, int(index[1]) if index else 0
+    )
+    return _lines(cause, tracer.history, "step {:g}")
+
+
+class _ScheduleTracer(ScheduleTracer):
+    def __init__(self) -> None:
+        self.history = History()
+        self.now = 1
+
+    def stepped(self, step: Step) -> None:
+        """See ``Tracer``."""
+        self.history.stepped(self.now, step)
+
+    def happened(self, node: int, event: Event) -> None:
+        """See ``Tracer``."""
+        self.history.happened(self.now, member_name(node), event)
+
+    def crashed(self, node: int) -> None:
+        """See ``Tracer``."""
+        self.history.note(self.now, "stop", member_name(node), "crashed")
+
+
+def _lines(cause: Cause, history: History, time_format: str) -> list[str]:
+    lines = [f"first wrong step, at {time_format.format(cause.at)}:", *(f"  {line}" for line in cause.lines)]
+    notes = sorted(
+        [*_related(history.notes, cause), *_history_of_entry(history, cause)], key=attrgetter("at")
+    )
+    if notes:
+        lines.append("what led to it:")
+    return lines + [
+        f"  {time_format.format(one.at):>9}  {f'{one.member} {one.text}'.strip()}" for one in notes
+    ]
+
+
+def _senders(timed: TimedStep) -> list[str]:
+    event = timed.step.event
+    return [member_name(event.message.source)] if isinstance(event, Received) else []
+
+
+def _members_in(text: str) -> list[str]:
+    numbered = [member_name(int(number)) for number in _NUMBERED_MEMBER.findall(text)]
+    return list(dict.fromkeys(_MEMBER.findall(text) + numbered))
+
+
+def _short(value: object) -> str:
+    text = one_line(plain(value))
+    return text if len(text) <= MAX_VALUE_CHARS else f"{text[:MAX_VALUE_CHARS]}..."
+
+
+# ---------------------------------------------------------------- failures during the run
+
+
+def _failed_step(trace: FailureTrace, result: Result) -> Cause:
+    """Describe the last step of the member that failed, and where its exception came from."""
+    members, index = _members_in(result.detail), _INDEX.search(result.detail)
+    errors = [
+        error
+        for error in trace.errors
+        if check_of(error) == result.check or (str(error) and str(error) in result.detail)
+    ]
+    steps = [one for one in trace.history.steps if not members or member_name(one.step.node_id) == members[0]]
+    if result.check == "disruption":
+        steps = [one for one in steps if one.step.before and one.step.before.leader != one.step.after.leader]
+    lines = []
+    if errors and not isinstance(errors[0], RuleViolated):
+        lines += _frames(errors[0])
+    if result.check == "wrong answer":
+        calls = [one for one in trace.calls if one.member in members and (one.ended or 0) <= result.failed_at]
+        lines += _describe_call(max(calls, key=lambda one: one.ended or 0)) if calls else []
+    is_step = result.check.startswith("rule ") or result.check in ("disruption", "sent before durable")
+    if steps and is_step:
+        lines += _describe_step(_last_call(steps))
+        members += _senders(steps[-1])
+    elif not is_exception(result.check) or not lines:
+        lines += [f"{name} {trace.states[name]}" for name in members if name in trace.states]
+        if index and index[0].startswith("entry"):
+            lines += map(
+                _describe_entry, trace.world.observer.ledger.committed[int(index[1]) - 1 : int(index[1])]
+            )
+    elif steps:
+        lines.append(f"{members[0] if members else 'the member'} was {describe_role(steps[-1].step.after)}")
+    at = steps[-1].at if steps and is_step else result.failed_at
+    return Cause(at, lines or [result.detail], members, int(index[1]) if index else 0)
+
+
+def _frames(error: BaseException) -> list[str]:
+    """Return the innermost frames of an exception that are in raftkv or in a custom core."""
+    lines = []
+    for frame in traceback.extract_tb(error.__traceback__):
+        path = Path(frame.filename)
+        if path.is_relative_to(_PACKAGE):
+            path = path.relative_to(_PACKAGE.parent)
+            if path.parts[1:3] in (("lab", "sim"), ("lab", "invariants"), ("lab", "rafttest")):
+                continue
+        elif frame.filename.startswith(LIBRARIES) or "site-packages" in path.parts:
+            continue
+        lines.append(f"  {path}:{frame.lineno} in {frame.name}: {frame.line}")
+    return [f"{type(error).__name__} was raised here, innermost call first:", *lines[::-1][:MAX_FRAMES]]
+
+
+def _last_call(steps: Sequence[TimedStep]) -> TimedStep:
+    """Return the last step, with the state from before its call: a call's Ready is a step of its own."""
+    last = first = steps[-1]
+    for one in reversed(steps):
+        if one.step.event is not last.step.event:
+            break
+        first = one
+    return last._replace(step=last.step._replace(before=first.step.before), last_before=first.last_before)
+
+
+def _describe_step(timed: TimedStep) -> list[str]:
+    """Describe a step of a core: its input, the changes of state, and the messages sent."""
+    step = timed.step
+    before, after = step.before or step.after, step.after
+    what = f"receives {_short(step.event.message)}" if isinstance(step.event, Received) else event_text(step)
+    lines = [f"{member_name(step.node_id)}, {describe_role(before)}: {what}"]
+    pairs = {
+        "role": (before.role.value, after.role.value),
+        "term": (before.term, after.term),
+        "vote": (member_name(before.vote) or "none", member_name(after.vote) or "none"),
+        "last index": (timed.last_before, timed.last_after),
+        "synced index": (before.durable_index, after.durable_index),
+        "commit index": (before.commit_index, after.commit_index),
+    }
+    state = [f"{name} {old}" + (f" -> {new}" if new != old else "") for name, (old, new) in pairs.items()]
+    lines.append(f"{', '.join(state)}; synced term {after.durable_term}")
+    if after.peers:
+        matches = ", ".join(f"n{number} {peer.match_index}" for number, peer in after.peers.items())
+        lines.append(f"matchIndex {matches}; voters {' '.join(map(member_name, after.configuration.voters))}")
+    tail = range(max(after.log.first_index - 1, after.log.last_index - 3, 1), after.log.last_index + 1)
+    if after.log.last_index == timed.last_after:  # the log is a live view
+        lines.append(f"its log ends with {', '.join(f'{one} (term {after.log.term(one)})' for one in tail)}")
+    if applied := [entry.index for ready in step.effects for entry in ready.committed]:
+        lines.append(f"passes on entries to be applied: {_short(applied)}")
+    reads = [read.index for ready in step.effects for read in ready.reads]
+    lines += [f"releases a read at index {index}" for index in reads[:1]]
+    return lines + [f"sends {_short(message)}" for message in step.sent[:2]]
+
+
+def _stuck(trace: FailureTrace, result: Result) -> Cause:
+    """Describe what each member is waiting for, and since when the first one named has not moved."""
+    members = _members_in(result.detail) or list(trace.states)
+    lines = [f"{name} {state}" for name, state in trace.states.items()]
+    moves = [
+        one
+        for one in trace.history.steps
+        if member_name(one.step.node_id) == members[0]
+        and (before := one.step.before) is not None
+        and (before.role, before.term, before.commit_index)
+        != (one.step.after.role, one.step.after.term, one.step.after.commit_index)
+    ]
+    if moves:
+        lines.append(f"the role, term and commit index of {members[0]} last changed at {moves[-1].at:.3f} s")
+    return Cause(result.failed_at, lines, members)
+
+
+# ---------------------------------------------------------------- failures of the final checks
+
+
+def _diverged(trace: FailureTrace, scenario: Scenario, make: CoreFactory) -> Cause | None:
+    """Describe the first state of a member that the committed log does not explain."""
+    ledger = trace.world.observer.ledger
+    if trace.probe is None or (found := trace.probe.first_wrong(ledger)) is None:
+        return None
+    if found[0].how == APPLIED:
+        probe = StateProbe(range(found[0].previous, found[0].applied + 1))
+        run_scenario(scenario, make, tracer=FailureTrace(probe))
+        found = probe.first_wrong(ledger) or found
+    sample, sections = found
+    lines = [
+        f"the state of {sample.member} first differs from a replay of the log at index {sample.applied}, in "
+        f"term {sample.term}; the sections that differ: {', '.join(sections)}"
+    ]
+    members = [sample.member]
+    if sample.how == APPLIED:
+        lines.append(f"it was right at index {sample.previous}, and then applied:")
+        lines += [
+            f"  {_describe_entry(one)}" for one in ledger.committed[sample.previous : sample.applied][:3]
+        ]
+    else:
+        source = "its own snapshot at a restart" if sample.how == STARTED else "a snapshot from the leader"
+        lines.append(f"it had just loaded {source}, so the snapshot was written or loaded wrongly")
+        taken = f"took a snapshot at {sample.applied} "
+        members += [
+            one.member for one in trace.history.notes if one.text.startswith(taken) and sample.how != STARTED
+        ]
+    return Cause(sample.at, lines, members)
+
+
+def _describe_entry(entry: Entry) -> str:
+    what = _short(decode_command(entry.data).request) if entry.kind == EntryKind.COMMAND else "no command"
+    return f"entry {entry.index} of term {entry.term}: {what}"
+
+
+def _effective_entries(trace: FailureTrace) -> Iterator[Entry]:
+    """Yield the committed commands that made a new revision."""
+    revision = 1
+    for entry, machine in replayed(trace.world.observer.ledger):
+        changed, revision = machine.store.revision != revision, machine.store.revision
+        if changed and entry.kind == EntryKind.COMMAND:
+            yield entry
+
+
+def _applied_twice(trace: FailureTrace) -> Cause | None:
+    """Describe the first request id whose entries changed the store twice."""
+    first: dict[object, Entry] = {}
+    for entry in _effective_entries(trace):
+        request_id = decode_command(entry.data).request_id
+        if (earlier := first.setdefault(request_id, entry)) is not entry:
+            lines = [
+                f"a request that n{request_id.member} resubmitted was not deduplicated; it is in:",
+                *(f"  {_describe_entry(one)}" for one in (earlier, entry)),
+            ]
+            at = next(one.at for one in trace.history.steps if one.step.after.commit_index >= entry.index)
+            return Cause(at, lines, [member_name(request_id.member)], entry.index)
+    return None
+
+
+def _failed_but_applied(trace: FailureTrace) -> Cause | None:
+    """Describe the first write that returned a definite error but still changed the store."""
+    failed = [one for one in trace.calls if isinstance(one.error, RaftKvError) and is_definite(one.error)]
+    for entry in _effective_entries(trace) if failed else ():
+        request = decode_command(entry.data).request
+        for call in failed:
+            if call.message == request and sum(one.message == request for one in trace.calls) == 1:
+                lines = [f"{call.member} reported that a write had failed, but it took effect"]
+                lines += [*_describe_call(call), f"it is committed as {_describe_entry(entry)}"]
+                return Cause(call.ended or 0.0, lines, [call.member], entry.index)
+    return None
+
+
+def _wrong_answer(trace: FailureTrace, result: Result) -> Cause:
+    """Describe the first stale read, or else the request at which the checker found the anomaly."""
+    if (stale := _stale_read(trace.calls)) is not None:
+        return stale
+    lines, members = [], _members_in(result.detail)
+    named = set(re.findall(r"[\w.]*\w", re.sub(r"process (\d+)", r"c\1", result.detail)))
+    candidates = [one for one in trace.operations if result.failed_at in (one.ended, one.begun)]
+    if candidates:  # clients often act at the same instant
+        operation = max(
+            candidates, key=lambda one: (len(named & {one.client, *one.words}), one.ended == result.failed_at)
+        )
+        words = " ".join(operation.words)[:MAX_VALUE_CHARS]
+        lines.append(f"{operation.client} ran '{words}' at {operation.via} from {operation.begun:.3f} s")
+        calls = [
+            one
+            for one in trace.calls
+            if one.member == operation.via
+            and one.ended is not None
+            and operation.begun < one.begun <= one.ended < (operation.ended or 0)
+        ]
+        if calls:
+            call = max(calls, key=lambda one: (one.ended, _words_in(one, operation.words), -one.begun))
+            lines += _describe_call(call)
+        members.insert(0, operation.via)
+    if revision := _REVISION.search(result.detail):
+        with limits.applied(trace.world.scenario.options):
+            made = list(_effective_entries(trace))[max(int(revision[1]) - 2, 0) : int(revision[1]) - 1]
+        lines += [f"revision {revision[1]} was made by {_describe_entry(entry)}" for entry in made]
+    lines.append(
+        "every sampled state of every member equals a replay of the log, so replication and recovery worked: "
+        "look at the code that executes, answers or stores this"
+    )
+    return Cause(result.failed_at, lines, members)
+
+
+def _words_in(call: Call, words: Sequence[str]) -> int:
+    """Return how many of an operation's keys and values occur in a request."""
+    text = plain(call.message)
+    return sum(word.partition("*")[0] in text for word in words[1:])
+
+
+def _revision_of(call: Call) -> int:
+    return int(getattr(getattr(call.response, "header", None), "revision", 0))
+
+
+def _newer(one: Call, other: Call) -> Call:
+    return max(one, other, key=_revision_of)
+
+
+def _stale_read(calls: list[Call]) -> Cause | None:
+    """Describe the first linearizable read that was older than a response given before it arrived."""
+    answered = sorted((one for one in calls if _revision_of(one)), key=lambda one: one.ended or 0.0)
+    newest = list(accumulate(answered, _newer))
+    for call in answered:
+        if not isinstance(call.message, RangeRequest) or call.message.serializable:
+            continue
+        count = bisect_right(answered, call.begun, key=lambda one: one.ended or 0.0)
+        if count and _revision_of(earlier := newest[count - 1]) > _revision_of(call) and earlier.state:
+            lines = [
+                f"{call.member} served a stale read at revision {_revision_of(call)}; {earlier.member}, "
+                f"{describe_role(earlier.state)}, had returned revision {_revision_of(earlier)} at "
+                f"{earlier.ended:.3f} s, before that read arrived",
+                *_describe_call(call)[:2],
+            ]
+            return Cause(call.ended or 0.0, lines, [call.member, earlier.member])
+    return None
+
+
+def _describe_call(call: Call) -> list[str]:
+    if call.state is None:
+        return []
+    error = call.error
+    answer = f"{type(error).__name__}: {error}" if isinstance(error, RaftKvError) else _short(call.response)
+    return [
+        f"{call.member} received {_short(call.message)} at {call.begun:.3f} s, when the cluster had "
+        f"committed index {call.committed}",
+        f"it answered at {call.ended:.3f} s as {describe_role(call.state)}, with commit index "
+        f"{call.state.commit_index} and applied index {call.state.applied_index}",
+        f"the answer: {answer}",
+    ]
+
+
+# ---------------------------------------------------------------- the events that bear on a failure
+
+
+def _related(notes: Iterable[Note], cause: Cause) -> list[Note]:
+    """Return the latest notes about the members involved, the latest elections, and the recent faults."""
+    found: dict[tuple[str, str], list[Note]] = {}
+    for note in notes:
+        if note.at > cause.at or (note.topic == "exit" and note.at == cause.at):
+            continue
+        if note.topic == "fault":
+            named = _members_in(note.text)
+            if note.until >= cause.at - RECENT_SECONDS and (not named or {*named} & {*cause.members}):
+                found.setdefault(("fault", ""), []).append(note)
+        elif note.topic in NOTES_PER_TOPIC:
+            found.setdefault((note.topic, ""), []).append(note)
+        elif note.member in cause.members[:2]:
+            found.setdefault((note.topic, note.member), []).append(note)
+    counts = {**NOTES_PER_TOPIC, "fault": 3}
+    latest = [note for (topic, _), some in found.items() for note in some[-counts.get(topic, 1) :]]
+    return sorted(latest, key=lambda note: (note.member in cause.members[:1], note.at))[-MAX_NOTES:]
+
+
+def _history_of_entry(history: History, cause: Cause) -> list[Note]:
+    """Return notes on which leaders appended an entry at the index involved, and which committed it."""
+    notes, index, is_committed = [], cause.entry, False
+    for at, step, last_before, last_after in history.steps if index else ():
+        before, after, name = step.before, step.after, member_name(step.node_id)
+        if before is None or at > cause.at:
+            continue
+        if after.leader == step.node_id and last_before < index <= last_after:
+            notes.append(Note(at, "entry", name, f"appended entry {index} as leader of term {after.term}"))
+        if not is_committed and before.commit_index < index <= after.commit_index:
+            is_committed = True
+            notes.append(
+                Note(at, "entry", name, f"was first to commit entry {index}, as {describe_role(after)}")
+            )
+    return notes[-3:]

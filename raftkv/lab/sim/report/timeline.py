@@ -1,0 +1,504 @@
+"""Timeline of a run: records what happens as a ``raftkv.viewer`` document and writes it as a web page."""
+
+import re
+from collections.abc import Callable, Mapping
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from raftkv.lab.checkers.linearizability.mvcc_kv import Kv
+from raftkv.lab.invariants.ledger import (
+    ChangeProposed,
+    Compacted,
+    Persisted,
+    Proposed,
+    ReadAsked,
+    Received,
+    Reported,
+    Started,
+    Step,
+    Ticked,
+    TransferAsked,
+)
+from raftkv.lab.invariants.rules import RuleViolated, Violation
+from raftkv.lab.sim.report.headline import headline
+from raftkv.lab.sim.run import Result, run_scenario
+from raftkv.lab.sim.scenario import Scenario, member_name
+from raftkv.lab.sim.world.members import CoreFactory
+from raftkv.lab.sim.world.tracer import Link, TimedObserver, Tracer
+from raftkv.lab.sim.world.world import describe_error
+from raftkv.raft import Entry, Message, Status, make_core
+from raftkv.server.api.debug.format import (
+    MessageWeights,
+    entry_row,
+    event_weight,
+    message_text,
+    shortened,
+    state_of,
+)
+from raftkv.trace import Event, LeaderChanged, LogTruncated, RoleChanged, VoteCast, describe
+from raftkv.viewer import FORMAT, Document, render
+
+CORE_EVENTS = RoleChanged | LeaderChanged | VoteCast | LogTruncated
+"""Events that a core emits during a call. They are shown as part of that call's step."""
+
+FAULTS_WITH_OWN_HOOK = ("crash", "kill", "start", "pause", "cut")
+"""Faults that reach the timeline through their own ``Tracer`` methods."""
+
+
+MAX_PENDING_MESSAGES = 1000
+"""Delivered messages remembered until the core steps them. Older ones are assumed to have been dropped."""
+
+KEY_FIELDS = ("role", "term", "vote", "snapshot")
+"""A step that changes one of these fields gets the highest weight."""
+
+LOG_INDEX = re.compile(
+    r"(?:\b(?:entry|entries|index|indexes|position|a change at)|commitIndex went from \d+ to"
+    r"|matchIndex of member \d+ is|its own is \(\d+,) \[?([1-9]\d*)"
+)
+"""Finds the offending log index in the detail of a violation (see ``raftkv.lab.invariants.rules``)."""
+
+OTHER_MEMBER = re.compile(r"(?:the log of leader|matchIndex of member) (\d+)")
+"""Finds the member whose log a detail is about, if that is not the member that took the step."""
+
+_ROW_OF = partial(entry_row, name=member_name)
+
+CRASHES: Mapping[str, str] = {
+    "": "killed: written data survives",
+    "nothing": "power loss: unsynced data is lost",
+    "all": "power loss: all written data survives",
+    "prefix": "power loss: the first unsynced writes survive",
+    "torn": "power loss: unsynced data survives up to some byte",
+    "sectors": "power loss: some unsynced sectors survive",
+}
+"""The description of each crash outcome."""
+
+
+def write_page(scenario: Scenario, path: Path, make: CoreFactory = make_core) -> Result:
+    """Run a scenario, write its timeline page to ``path``, and return the result.
+
+    Raises OSError if the file cannot be written, and ConfigError if the scenario is invalid.
+    """
+    result, document = record_timeline(scenario, make)
+    path.write_text(render(document), encoding="ascii")
+    return result
+
+
+def record_timeline(scenario: Scenario, make: CoreFactory = make_core) -> tuple[Result, Document]:
+    """Run a scenario and return its result and its ``raftkv.viewer`` document."""
+    timeline = Timeline()
+    result = run_scenario(scenario, make, tracer=timeline)
+    return result, timeline.document(scenario, result)
+
+
+class _Observer(TimedObserver):
+    """Invariant observer that adds every step to the timeline before checking it."""
+
+    def __init__(self, timeline: "Timeline", clock: Callable[[], float]) -> None:
+        super().__init__()
+        self._timeline = timeline
+        self._clock = clock
+
+    def observe(self, step: Step) -> None:
+        """Record the step, check it, and record any violation."""
+        self._timeline.stepped(self._clock(), step)
+        try:
+            super().observe(step)
+        except RuleViolated as broken:
+            self._timeline.violated(self._clock(), step, broken.violation)
+            raise
+
+
+class Timeline(Tracer):
+    """Tracer that builds a ``raftkv.viewer`` document. ``row_of`` formats a log entry."""
+
+    def __init__(self, row_of: Callable[[Entry], list[Any]] = _ROW_OF) -> None:
+        self._row_of = row_of
+        self._lanes: dict[str, Swimlane] = {}
+        self._entries: dict[Entry, int] = {}
+        self._steps: list[dict[str, Any]] = []
+        self._messages: list[dict[str, Any]] = []
+        self._in_flight: dict[int, Message] = {}
+        self._spans: list[dict[str, Any]] = []
+        self._cuts: list[dict[str, Any]] = []
+        self._open_cuts: dict[Link, dict[str, Any]] = {}
+        self._operations: list[dict[str, Any]] = []
+        self._violations: list[tuple[int, Violation]] = []
+        self._stops: list[int] = []
+        self._weights = MessageWeights()
+
+    # ---------------------------------------------------------------- members
+
+    def observer(self, clock: Callable[[], float]) -> TimedObserver:
+        """Return an invariant observer that also records each step here."""
+        return _Observer(self, clock)
+
+    def stepped(self, now: float, step: Step) -> None:
+        """Record one step of a core."""
+        lane = self._lane(member_name(step.node_id))
+        found = lane.document_step(step, lambda entry: self._entries.setdefault(entry, len(self._entries)))
+        if found is not None:
+            self._steps.append({"t": _rounded(now), **found})
+
+    def violated(self, now: float, step: Step, violation: Violation) -> None:
+        """Record an invariant violation as an extra step after the one that caused it."""
+        last = self._steps[-1]
+        self._add(now, member_name(step.node_id), f"violates an invariant: {violation.detail}", weight=2)
+        broken = self._steps[-1]
+        if "message" in last and (last["t"], last["lane"]) == (broken["t"], broken["lane"]):
+            broken["message"] = last["message"]
+        self._violations.append((len(self._steps) - 1, violation))
+
+    def happened(self, now: float, name: str, event: Event) -> None:
+        """Record an event, as its own step or as part of the core's next one."""
+        text = describe(event, member_name)
+        if isinstance(event, CORE_EVENTS):
+            self._lane(name).event_texts.append(text)
+        else:
+            self._add(now, name, text, weight=event_weight(event))
+
+    def started(self, now: float, name: str) -> None:
+        """Record that a member started."""
+        self._add(now, name, "starts", weight=2, state="up", role="")
+
+    def crashed(self, now: float, name: str, outcome: str) -> None:
+        """Record that a member crashed."""
+        self._add(now, name, CRASHES[outcome], weight=2, state="down")
+        self._lane(name).ended()
+
+    def ended(self, now: float, name: str, reasons: list[BaseException]) -> None:
+        """Record that a member stopped with an error."""
+        why = "; ".join(describe_error(one, located=False) for one in reasons) or "no error"
+        self._add(now, name, f"stops: {shortened(why, 500)}", weight=2, state="down")
+        self._lane(name).ended()
+        self._stops.append(len(self._steps) - 1)
+
+    def paused(self, now: float, name: str) -> None:
+        """Record that a member was paused."""
+        self._add(now, name, "is paused", weight=2, state="paused")
+
+    def resumed(self, now: float, name: str) -> None:
+        """Record that a member was resumed, if it was paused."""
+        if self._lane(name).known.get("state") == "paused":
+            self._add(now, name, "resumes", weight=2, state="up")
+
+    # ---------------------------------------------------------------- the network
+
+    def sent(self, now: float, message: Message) -> int:
+        """Record a sent message and return its number."""
+        number = len(self._messages)
+        self._in_flight[number] = message
+        found = {
+            "from": self._lane(member_name(message.source)).number,
+            "to": self._lane(member_name(message.target)).number,
+            "kind": type(message).__name__,
+            "text": message_text(message),
+            "sent": _rounded(now),
+        }
+        if (weight := self._weights.of(message)) != 1:
+            found["weight"] = weight
+        self._messages.append(found)
+        return number
+
+    def arrived(self, now: float, number: int) -> None:
+        """Record a message's arrival."""
+        self._messages[number]["arrived"] = _rounded(now)
+        message = self._in_flight.pop(number)
+        self._lane(member_name(message.target)).arrived(message, number)
+
+    def lost(self, now: float, number: int, why: str) -> None:
+        """Record a message's loss."""
+        self._messages[number] |= {"lost": _rounded(now), "why": why}
+        del self._in_flight[number]
+
+    def cut(self, now: float, link: Link) -> None:
+        """Record the start of a cut."""
+        source, target = (self._lane(member_name(one)).number for one in link)
+        self._open_cuts[link] = {"from": source, "to": target, "begin": _rounded(now), "end": None}
+        self._cuts.append(self._open_cuts[link])
+
+    def link_restored(self, now: float, link: Link) -> None:
+        """Record the end of a cut."""
+        self._open_cuts.pop(link)["end"] = _rounded(now)
+
+    # ---------------------------------------------------------------- faults and clients
+
+    def fault(self, now: float, kind: str, words: tuple[str, ...], seconds: float) -> None:
+        """Record a fault, with a time span if it has a duration."""
+        if kind in FAULTS_WITH_OWN_HOOK:
+            if kind == "cut":
+                self._add(now, "", fault_text(kind, words, seconds), weight=2)
+            return
+        text = fault_text(kind, words, seconds)
+        name = words[0] if words and words[0] in self._lanes else ""
+        self._add(now, name, text, weight=2)
+        if seconds:
+            span = {"lane": self._number(name), "kind": kind, "text": text}
+            self._spans.append({**span, "begin": _rounded(now), "end": _rounded(now + seconds)})
+
+    def healed(self, now: float, core: list[str]) -> None:
+        """Record the healing, which ends all fault spans."""
+        text = f"{' '.join(core)} are healed" if core else "no member can be healed"
+        self._add(now, "", text, weight=2)
+        for span in self._spans:
+            span["end"] = min(span["end"], _rounded(now))
+
+    def requested(self, now: float, client: str, via: str, words: tuple[str, ...]) -> int:
+        """Record a client's request and return its number."""
+        found = {"client": client, "lane": self._lane(via).number, "text": " ".join(words)}
+        found |= {"begin": _rounded(now), "end": None, "outcome": "", "answer": ""}
+        self._operations.append(found)
+        return len(self._operations) - 1
+
+    def responded(self, now: float, number: int, outcome: str, answer: object) -> None:
+        """Record a request's outcome."""
+        found = {"end": _rounded(now), "outcome": outcome, "answer": answer_text(answer)}
+        self._operations[number] |= found
+
+    # ---------------------------------------------------------------- the document
+
+    def document(self, scenario: Scenario, result: Result) -> Document:
+        """Return the document of a finished run."""
+        failure = self._failure(result) if result.check else None
+        if failure is not None:
+            failure["headline"] = headline(result.check, result.detail)
+        title = f"raftkv simulation, seed {scenario.seed}"
+        return self.drawn(title, _facts(scenario, result), result.simulated, failure)
+
+    def drawn(
+        self, title: str, facts: list[list[str]], seconds: float, failure: dict[str, Any] | None
+    ) -> Document:
+        """Return the ``raftkv.viewer`` document of a recording that lasted ``seconds``."""
+        end = _rounded(seconds)
+        return {
+            "format": FORMAT,
+            "title": title,
+            "facts": facts,
+            "notes": [],
+            "lanes": list(self._lanes),
+            "begin": 0.0,
+            "end": end,
+            "entries": list(map(self._row_of, self._entries)),
+            "steps": self._steps,
+            "messages": self._messages,
+            "spans": [{**one, "end": min(one["end"], end)} for one in self._spans],
+            "cuts": [{**one, "end": one["end"] or end} for one in self._cuts],
+            "operations": self._operations,
+            "failure": failure,
+        }
+
+    def _failure(self, result: Result) -> dict[str, Any]:
+        """Describe the failure and locate it: at a violation, at a member's stop, or at the end."""
+        found = {"check": result.check, "rule": "", "source": "", "detail": result.detail}
+        for step, violation in self._violations:
+            if str(violation) in result.detail:
+                rule = {"rule": violation.rule.text, "source": violation.rule.citation}
+                where = self.locate(member_name(violation.node_id), violation.detail)
+                return {"step": step, **found, **rule, **where, "detail": violation.detail}
+        for step in self._stops:
+            if result.detail.startswith(f"{list(self._lanes)[self._steps[step]['lane']]}: "):
+                return {"step": step, **found}
+        self._add(result.simulated, "", f"{result.check}: {shortened(result.detail, 500)}", weight=2)
+        return {"step": len(self._steps) - 1, **found}
+
+    def locate(self, member: str, detail: str) -> dict[str, int]:
+        """Return a failure's ``lane`` and ``index``, given a violation's member and detail."""
+        if (other := OTHER_MEMBER.search(detail)) and member_name(int(other[1])) in self._lanes:
+            member = member_name(int(other[1]))
+        index = LOG_INDEX.search(detail)
+        return {"lane": self._lane(member).number, **({"index": int(index[1])} if index else {})}
+
+    def noted(self, now: float, name: str, text: str) -> int:
+        """Add a note to a member's lane, or to none if ``name`` is "". Return its step number."""
+        self._add(now, name, text, weight=2)
+        return len(self._steps) - 1
+
+    def _add(self, now: float, name: str, text: str, *, weight: int, **values: str) -> None:
+        step: dict[str, Any] = {"t": _rounded(now), "lane": self._number(name), "text": text}
+        step["weight"] = weight
+        if values and (changed := self._lane(name).set(**values)):
+            step["set"] = changed
+        self._steps.append(step)
+
+    def _number(self, name: str) -> int | None:
+        return self._lane(name).number if name else None
+
+    def _lane(self, name: str) -> "Swimlane":
+        if name not in self._lanes:
+            self._lanes[name] = Swimlane(len(self._lanes))
+        return self._lanes[name]
+
+
+def _facts(scenario: Scenario, result: Result) -> list[list[str]]:
+    options = " ".join(f"{name}={value}" for name, value in sorted(scenario.options.items()))
+    note = [["note", result.note]] if result.note else []
+    return [
+        ["members", str(scenario.nodes)],
+        ["simulated", f"{result.simulated:.3f} s"],
+        ["requests", f"{result.operations}, {result.completed} answered"],
+        ["options", options or "none"],
+        ["digest", result.digest],
+        *note,
+    ]
+
+
+def _rounded(now: float) -> float:
+    """Round a time to microseconds, which is enough to order events."""
+    return round(now, 6)
+
+
+# ---------------------------------------------------------------- swimlanes
+
+
+class Swimlane:
+    """One member's row in a timeline, which tracks what each step of its core changes.
+
+    ``number`` is the row's position. ``event_texts`` describes the events since the last step. ``known``
+    holds the latest value of each field in the ``set`` objects of the document's steps.
+    """
+
+    def __init__(self, number: int) -> None:
+        self.number = number
+        self.known: dict[str, Any] = {}
+        self.event_texts: list[str] = []
+        self._log: dict[int, Entry] = {}
+        self._last_event: object = None
+        self._waiting: list[tuple[Message, int]] = []
+        self._weights = MessageWeights()
+
+    def arrived(self, message: Message, number: int) -> None:
+        """Remember a delivered message until the core steps it."""
+        self._waiting = [*self._waiting[-MAX_PENDING_MESSAGES:], (message, number)]
+
+    def ended(self) -> None:
+        """Reset the lane when the member stops."""
+        self._waiting.clear()
+        self.event_texts.clear()
+        self._last_event = None
+
+    def set(self, **values: Any) -> dict[str, Any]:
+        """Update ``known`` and return the values that changed."""
+        changed = {name: value for name, value in values.items() if self.known.get(name) != value}
+        self.known |= changed
+        return changed
+
+    def document_step(self, step: Step, place: Callable[[Entry], int]) -> dict[str, Any] | None:
+        """Convert a core step to a document step without a time, or return None if nothing visible happened.
+
+        ``place`` returns an entry's position in the document's list of entries.
+        """
+        added = self._new_entries(step.after)
+        state = state_of(step.after, member_name)
+        if state["elapsed"] == 1 and self.known.get("elapsed") == 0:
+            del state["elapsed"]  # a healthy follower would otherwise add a step for every tick
+        changed = self.set(**state)
+        is_new = step.event is not self._last_event
+        self._last_event = step.event
+        if not (changed or added or self.event_texts or (is_new and isinstance(step.event, Received))):
+            return None
+        found: dict[str, Any] = {"lane": self.number, "text": self._text(step)}
+        is_beat = isinstance(step.event, Received) and self._weights.of(step.event.message) == 0
+        if (weight := _weight(step, changed, is_beat=is_beat, has_events=bool(self.event_texts))) != 1:
+            found["weight"] = weight
+        if is_new and (number := self._message(step)) is not None:
+            found["message"] = number
+        if changed:
+            found["set"] = changed
+        if added:
+            found["add"] = [place(entry) for entry in added]
+        self.event_texts = []
+        return found
+
+    def _new_entries(self, after: Status) -> list[Entry]:
+        """Return the new and replaced log entries, and forget truncated ones."""
+        log, fresh = after.log, []
+        for index in range(log.last_index, log.first_index - 1, -1):
+            entry = log.slice(index, index)[0]
+            if self._log.get(index) == entry:
+                break
+            fresh.append(entry)
+        for index in range(log.last_index + 1, self.known.get("last", 0) + 1):
+            self._log.pop(index, None)
+        self._log |= {entry.index: entry for entry in fresh}
+        return fresh[::-1]
+
+    def _text(self, step: Step) -> str:
+        text = event_text(step)
+        if self.event_texts:
+            return f"{text}: {'; '.join(self.event_texts)}"
+        return text
+
+    def _message(self, step: Step) -> int | None:
+        """Return the number of the message that a step receives, if any, and stop tracking it."""
+        if not isinstance(step.event, Received):
+            return None
+        for place, (message, number) in enumerate(self._waiting):
+            if message == step.event.message:
+                del self._waiting[place]
+                return number
+        return None
+
+
+def _weight(step: Step, changed: dict[str, Any], *, is_beat: bool, has_events: bool) -> int:
+    if any(name in changed for name in KEY_FIELDS):
+        return 2
+    quiet = is_beat or isinstance(step.event, Reported | Ticked)
+    return 0 if quiet and not has_events and not set(changed) - {"applied", "elapsed", "timeout"} else 1
+
+
+def event_text(step: Step) -> str:
+    """Describe the input of a step."""
+    match step.event:
+        case Started():
+            return f"starts in term {step.after.term} with last index {step.after.log.last_index}"
+        case Received(message):
+            return f"receives {type(message).__name__} from {member_name(message.source)}"
+        case Proposed():
+            return "a command is proposed"
+        case ReadAsked():
+            return "a read index is requested"
+        case ChangeProposed(change):
+            return f"a membership change is proposed: {change.kind.value} {member_name(change.member)}"
+        case TransferAsked(target):
+            return f"is asked to transfer leadership to {member_name(target)}"
+        case Compacted(snapshot, _):
+            return f"has a snapshot at index {snapshot.index}"
+        case Reported(peer):
+            about = "the restart of" if step.restarted_peer else "the link to"
+            return f"gets a report about {about} {member_name(peer)}"
+        case Persisted():
+            return f"its log is durable up to index {step.after.durable_index}"
+        case _:
+            return "time passes"
+
+
+# ---------------------------------------------------------------- descriptions of responses and faults
+
+
+def answer_text(answer: object) -> str:
+    """Summarize a response, given as (revision, result) as in a history."""
+    match answer:
+        case (int(revision), result):
+            found = _result(result)
+            return shortened(f"{found}, revision {revision}" if found else f"revision {revision}")
+    return ""
+
+
+def _result(result: object) -> str:
+    match result:
+        case Kv():
+            return f"{result.value} (modified at {result.mod_revision})"
+        case (bool(succeeded), tuple(results)):
+            parts = ", ".join(_result(one) for one in results if one is not None)
+            return " ".join(part for part in ("done" if succeeded else "not equal", parts) if part)
+        case bool():
+            return "done" if result else "not done"
+        case int(deleted):
+            return f"{deleted} deleted"
+    return ""
+
+
+def fault_text(kind: str, words: tuple[str, ...], seconds: float) -> str:
+    """Describe a fault like its scenario line, without the time."""
+    lasting = f" for {seconds:g} s" if seconds else ""
+    return f"{kind} {' '.join(words)}".strip() + lasting

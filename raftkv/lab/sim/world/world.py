@@ -1,0 +1,586 @@
+"""The simulated world of one run: its members, their network, and the clients' connections.
+
+The world knows the global state, such as which links are cut and why a member is down. Members know only what
+their messages say.
+"""
+
+import asyncio
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
+from contextlib import aclosing, asynccontextmanager
+from functools import partial
+from hashlib import blake2b
+from random import Random
+from struct import Struct
+from typing import Any
+
+from raftkv.client.errors import OutcomeUnknown
+from raftkv.errors import (
+    FormatTooNew,
+    MemberRefused,
+    MemberRemoved,
+    PeerProtocolError,
+    PeerUnavailable,
+    RaftKvError,
+    SnapshotDamaged,
+    StorageCorrupt,
+    StorageError,
+)
+from raftkv.lab.core_loader import in_words
+from raftkv.lab.invariants.rules import RuleViolated
+from raftkv.lab.sim.scenario import Fault, Scenario
+from raftkv.lab.sim.world.disk import WRITE_CALLS, Effect, Failure, Outcome, SimDisk
+from raftkv.lab.sim.world.endless import EndlessLoop
+from raftkv.lab.sim.world.io_faults import ERRORS, KILL, RESTART_SECONDS
+from raftkv.lab.sim.world.limits import LIMITS, flags_of
+from raftkv.lab.sim.world.loop import Incarnation, SimLoop
+from raftkv.lab.sim.world.members import (
+    LOG,
+    SWITCHES,
+    CoreFactory,
+    Member,
+    MemberFactory,
+    Process,
+    Sizes,
+    is_expected,
+    leaf_errors,
+    peer_url,
+)
+from raftkv.lab.sim.world.network import SimNetwork, SimTransport
+from raftkv.lab.sim.world.services import BLOCKING_REQUESTS, Stream, Streamed
+from raftkv.lab.sim.world.tracer import NO_TRACER, Tracer
+from raftkv.lab.workloads.outcomes import NotSent
+from raftkv.raft import make_core
+from raftkv.server.config import Config
+from raftkv.server.node.node import Node
+from raftkv.server.node.transport import SnapshotChunk
+from raftkv.trace import Event
+
+OUTCOMES = {
+    "nothing": Outcome.NOTHING,
+    "all": Outcome.ALL,
+    "prefix": Outcome.PREFIX,
+    "torn": Outcome.TORN,
+    "sectors": Outcome.SECTORS,
+}
+
+CORRUPTION_ERRORS = (StorageCorrupt, SnapshotDamaged, FormatTooNew, PeerProtocolError)
+"""Errors that indicate corrupt data. They fail the run unless the member's disk was corrupted."""
+
+WRITE_LATENCY_RATIO = 0.1
+"""Latency of an unsynced write as a fraction of the fastest fsync. Other tasks can run meanwhile."""
+
+PROGRESS_NOTIFY_INTERVAL = "700ms"
+"""The interval between watch progress notifications; short, so that a run has several."""
+
+TRANSFER_SECONDS = 0.5
+"""Seconds that a leader waits for its successor before it shuts down, as in ``raftkv.server.main``."""
+
+CLIENT_LATENCY_SECONDS = 0.0005
+"""One-way latency between a client and a member, in seconds."""
+
+_ARRIVAL = Struct("<QQd")
+"""A frame's source, target and arrival time, as hashed into the digest."""
+
+DURATIONS = {
+    "corruption-check-seconds": "experimental_corrupt_check_time",
+    "auto-compaction-seconds": "auto_compaction_retention",
+}
+"""The options that turn on a periodic task, with the field of ``Config`` that each sets."""
+
+OPTIONS = {
+    **dict.fromkeys(DURATIONS, int),
+    "lease-reads": bool,
+    **dict.fromkeys(("snapshot-count", "heartbeat-interval", "election-timeout", "max-learners"), int),
+    "max-txn-ops": int,
+}
+"""The server flags that a scenario may set, with their types."""
+
+MAX_LEARNERS = 100
+"""The default of the option ``max-learners``: so many that the scenario decides how many there are."""
+
+
+class CheckFailed(Exception):
+    """A check failed.
+
+    ``check`` is its name, ``detail`` the description, and ``at`` the time (None for now).
+    """
+
+    def __init__(self, check: str, detail: str, at: float | None = None) -> None:
+        super().__init__(f"{check}: {detail}")
+        self.at = at
+        self.check = check
+        self.detail = detail
+
+
+EventListener = Callable[[float, str, Event], None]
+"""A callback for members' events, called with the time, the member's name and the event."""
+
+
+class World:
+    """The state of one run. Create it outside any incarnation."""
+
+    def __init__(
+        self,
+        scenario: Scenario,
+        loop: SimLoop,
+        make: CoreFactory = make_core,
+        tracer: Tracer = NO_TRACER,
+    ) -> None:
+        self.scenario = scenario
+        self.loop = loop
+        self.tracer = tracer
+        self.network = SimNetwork(loop, Random(f"{scenario.seed}:delays"), self._on_frame, tracer)
+        self.network.conditions = scenario.network
+        self.network.serve = self._serve_snapshot
+        self.network.answer = self._answer
+        self.observer = tracer.observer(lambda: loop.now)
+        self.members: dict[int, Member] = {}
+        self.marks: Counter[str] = Counter()
+        self.failures: list[CheckFailed] = []
+        self.stopped_incarnations: list[Incarnation] = []
+        self.listeners: list[EventListener] = []
+        self.on_down: list[Callable[[Member], None]] = []
+        self.on_fault: list[Callable[[Fault], None]] = []
+        self.on_request: list[Callable[[Member, Any, asyncio.Task[Any]], None]] = []
+        self.on_disk_call: list[Callable[[Member, str, str], None]] = []
+        self._digest = blake2b(digest_size=16)
+        self.random = Random(f"{scenario.seed}:world")
+        self._disk_random = Random(f"{scenario.seed}:disks")
+        founders = tuple(range(1, scenario.nodes + 1))
+        sizes = Sizes.of(scenario.options)
+        self._factory = MemberFactory(self._config, founders, self.observer, make, sizes)
+        self.on_start = self._factory.on_start
+        for number in founders:
+            self.add_member(number)
+
+    @property
+    def digest(self) -> str:
+        """A hash of everything that has happened so far, in hex. Equal digests mean identical runs."""
+        return self._digest.hexdigest()
+
+    def note(self, text: str) -> None:
+        """Add a line of text and the current time to the digest."""
+        self._digest.update(f"{self.loop.now:.9f} {text}\n".encode())
+
+    def fail(self, check: str, detail: str) -> None:
+        """Record a failed check."""
+        self.failures.append(CheckFailed(check, detail, self.loop.now))
+
+    # ---------------------------------------------------------------- members
+
+    def add_member(self, number: int) -> Member:
+        """Create a member with an empty disk, without starting it."""
+        member = Member(number, SimDisk(self._disk_random.getrandbits(32)))
+        self.members[number] = member
+        self._set_disk(member)
+        return member
+
+    def start(self, member: Member) -> None:
+        """Start a member, unless it is running or cannot be restarted."""
+        if member.running is not None or member.gone:
+            return
+        member.starts += 1
+        incarnation = Incarnation(member.name, drift=member.drift, offset=member.offset)
+        running = member.running = Process(incarnation, started=1 + int(self.loop.now * 1e6))
+        transport = SimTransport(member.number, self.network)
+        seed = f"{self.scenario.seed}:{member.name}:{member.starts}"
+        self.note(f"start {member.name}")
+        self.tracer.started(self.loop.now, member.name)
+
+        def emit(event: Event) -> None:
+            self._on_event(member, event)
+
+        run_member = self._factory.run_member(member, running, transport, seed, emit)
+        task = running.task = self.loop.spawn(incarnation, run_member, "life")
+        task.add_done_callback(lambda task: self._ended(member, running, task), context=self.loop.world)
+
+    def crash(self, member: Member, outcome: str) -> None:
+        """Crash a member.
+
+        ``outcome`` is a key of ``OUTCOMES`` for a power loss, or "" to kill the process only.
+        """
+        if member.running is None:
+            return
+        self.note(f"crash {member.name} {outcome}")
+        self._going_down(member)
+        self.tracer.crashed(self.loop.now, member.name, outcome)
+        disk = member.disk
+        disk.crash()
+        self._stop(member)
+        if outcome:
+            member.disk = disk.power_loss(OUTCOMES[outcome], self._disk_random.getrandbits(32))
+        else:
+            member.disk = disk.kill()
+        self._set_disk(member)
+
+    def shut_down(self, member: Member) -> None:
+        """Stop a member in an orderly way, as the server does on SIGTERM, and then start it again."""
+        running, node = member.running, member.node
+        if running is None or node is None or running.is_stopping or member.corrupted:
+            return
+        running.is_stopping = running.is_supervised = True
+
+        async def stop() -> None:
+            await node.transfer_before_stop(TRANSFER_SECONDS)
+            assert running.task is not None, f"{member.name} has started"
+            running.task.cancel()
+
+        self.run_in(member, stop, "shutdown")
+
+    def replace_disk(self, member: Member, disk: SimDisk | None = None) -> None:
+        """Replace a stopped member's disk, by default with an empty one."""
+        assert member.running is None, f"{member.name} is running"
+        member.disk = disk or SimDisk(self._disk_random.getrandbits(32))
+        self._set_disk(member)
+
+    def _going_down(self, member: Member) -> None:
+        for listener in self.on_down:
+            listener(member)
+
+    def _stop(self, member: Member) -> None:
+        running, member.running = member.running, None
+        assert running is not None, f"{member.name} is not running"
+        self.loop.end(running.incarnation)
+        self.stopped_incarnations.append(running.incarnation)
+        self.network.detach(member.number)
+        if (record := self.observer.ledger.members.get(member.number)) is not None:
+            record.leads = 0  # the next start shows which in-flight writes reached the disk
+        for answer in list(running.requests):
+            if not answer.done():
+                answer.set_exception(OutcomeUnknown("the connection was lost"))
+        running.requests.clear()
+
+    def _ended(self, member: Member, running: Process, task: "asyncio.Task[Any]") -> None:
+        """Handle a member that stopped on its own, and fail the run unless an injected fault explains it."""
+        if member.running is not running:
+            return
+        error = task.exception() if not task.cancelled() else None
+        found = leaf_errors(error) if error is not None else []
+        self.note(f"end {member.name} {[type(one).__name__ for one in found]}")
+        self.tracer.ended(self.loop.now, member.name, found)
+        failed = member.disk.failed_calls
+        # A member cannot tell a snapshot that is unreadable for now from a corrupt one.
+        corruption = [
+            one
+            for one in found
+            if isinstance(one, CORRUPTION_ERRORS)
+            and not (isinstance(one, SnapshotDamaged) and "read" in failed)
+        ]
+        for one in found:
+            if not is_expected(one):
+                self.fail(check_of(one), f"{member.name}: {describe_error(one)}")
+            elif one in corruption and not member.corrupted:
+                self.fail("refused start", f"{member.name} reported corruption on an intact disk: {one}")
+            elif isinstance(one, StorageError) and not (failed or member.corrupted):
+                self.fail("refused start", f"{member.name} reported a disk error, but no call failed: {one}")
+            elif isinstance(one, MemberRefused) and not member.wiped:
+                self.fail(
+                    "refused start", f"{member.name} was rejected although its disk was not wiped: {one}"
+                )
+        self._going_down(member)
+        self._stop(member)
+        # Only the process has exited, so its unsynced writes survive.
+        member.disk = member.disk.kill()
+        self._set_disk(member)
+        refuses = running.node is None and bool(corruption)
+        if refuses or any(isinstance(one, MemberRemoved) for one in found):
+            member.gone = str(found[0])  # other errors may be gone after a restart
+        if running.is_supervised:
+            self._restart_soon(member)
+
+    def _restart_soon(self, member: Member) -> None:
+        def restart(starts: int) -> None:
+            if member.starts == starts:
+                self.start(member)
+
+        self.loop.call_world_at(self.loop.now + RESTART_SECONDS, restart, member.starts)
+
+    def _intercept(self, member: Member, call: str, path: str) -> Failure | None:
+        """Return how a member's disk call fails, if an ``io-error`` or a ``crash-at`` strikes it."""
+        running = member.running
+        if running is None or (outcome := member.io_faults.strike(self.loop.now, call, path)) is None:
+            return None
+        self.note(f"{member.name} {call} {path} {outcome}")
+        self.marks["DiskCallStruck"] += 1
+        if outcome not in ERRORS:
+            self.loop.call_world_at(self.loop.now, self._crash_and_restart, member, running, outcome)
+            return Failure(None, Effect.NONE)
+        running.is_supervised = True
+        error, text, effect = ERRORS[outcome]
+        # The WAL prepares segments in the background, and reports a failure only at the next write.
+        member.disk.has_failed |= path.startswith(LOG) and (error is StorageError or call == "sync")
+        return Failure(error(f"{path}: {call} failed: {text}"), effect)
+
+    def _crash_and_restart(self, member: Member, running: Process, outcome: str) -> None:
+        if member.running is running:
+            self.crash(member, "" if outcome == KILL else outcome)
+            self._restart_soon(member)
+
+    def _set_disk(self, member: Member) -> None:
+        disk, random, speed = member.disk, self._disk_random, self.scenario.disk
+        span = speed.longest - speed.shortest
+
+        def on_call(action: str, path: str) -> None:
+            for listener in self.on_disk_call:
+                listener(member, action, path)
+
+        disk.on_call = on_call
+
+        def delay(action: str) -> float:
+            if action in ("sync", "sync directory"):
+                hung = max(0.0, member.hung_until - self.loop.now)
+                return hung + (speed.shortest + random.random() * span) * member.slowness
+            return speed.shortest * WRITE_LATENCY_RATIO if action in WRITE_CALLS else 0.0
+
+        disk.delay = delay
+        disk.intercept = partial(self._intercept, member)
+
+    def _config(self, name: str) -> Config:
+        settings: dict[str, Any] = {"max_learners": MAX_LEARNERS, **flags_of(self.scenario.options)}
+        for option, value in self.scenario.options.items():
+            if option in LIMITS or option in SWITCHES:
+                continue
+            if option in DURATIONS:
+                settings[DURATIONS[option]] = f"{value}s"
+                continue
+            field = option.replace("-", "_")
+            settings[field] = value == "true" if OPTIONS[option] is bool else int(value)
+        return Config(
+            name=name,
+            initial_cluster={name: (peer_url(int(name[1:])),)},
+            initial_advertise_peer_urls=(peer_url(int(name[1:])),),
+            advertise_client_urls=(f"http://{name}:2379",),
+            experimental_watch_progress_notify_interval=PROGRESS_NOTIFY_INTERVAL,
+            **settings,
+        )
+
+    def voters(self) -> tuple[int, ...]:
+        """Return the voters of the latest committed configuration."""
+        ledger = self.observer.ledger
+        return ledger.configuration_at(len(ledger.committed)).voters
+
+    def voter_sets(self, members: Iterable[int]) -> list[tuple[int, ...]]:
+        """Return the committed voter set, and every uncommitted one in the logs of ``members``.
+
+        A configuration takes effect as soon as it is appended (thesis §4.1), so uncommitted ones count too.
+        """
+        ledger = self.observer.ledger
+        found = [self.voters()]
+        for number in members:
+            if (record := ledger.members.get(number)) is not None:
+                end = len(ledger.committed)
+                found += [one.voters for index, one in record.configurations if index > end]
+        return found
+
+    def removed(self) -> tuple[int, ...]:
+        """Return the members whose removal is committed."""
+        ledger = self.observer.ledger
+        return ledger.configuration_at(len(ledger.committed)).removed
+
+    # ---------------------------------------------------------------- clients
+
+    async def ask(self, member: Member, message: Any) -> Any:
+        """Send a client request to a member and return the response.
+
+        Raises NotSent if the member is down, OutcomeUnknown if the connection is lost, or the service's
+        error.
+        """
+        answer: asyncio.Future[Any] = self.loop.create_future()
+        self.loop.call_world_at(
+            self.loop.now + CLIENT_LATENCY_SECONDS, self._deliver, member, message, answer
+        )
+        return await answer
+
+    def _deliver(self, member: Member, message: Any, answer: "asyncio.Future[Any]") -> None:
+        """Deliver a request. This uses callbacks because a task per request would slow the run down."""
+        running = member.running
+        if answer.done():
+            return
+        if running is None or running.services is None:
+            answer.set_exception(NotSent(f"{member.name} is down"))
+            return
+
+        def back(task: "asyncio.Task[Any]", error: BaseException | None) -> None:
+            self.loop.call_world_at(self.loop.now + CLIENT_LATENCY_SECONDS, _complete, task, error, answer)
+
+        task = self._spawn(running, running.services.serve(message), answer, back)
+        for listener in self.on_request:
+            listener(member, message, task)
+        if isinstance(message, BLOCKING_REQUESTS):
+
+            def gone(answer: "asyncio.Future[Any]") -> None:
+                if answer.cancelled():
+                    self.loop.call_world_at(self.loop.now + CLIENT_LATENCY_SECONDS, task.cancel)
+
+            answer.add_done_callback(gone)
+
+    @asynccontextmanager
+    async def watch(self, member: Member, request: Streamed) -> AsyncIterator[AsyncIterator[Any]]:
+        """Open a response stream from a member for the duration of the context.
+
+        The iterator raises NotSent if the member is down, OutcomeUnknown if the connection is lost, or the
+        service's error.
+        """
+        stream = Stream(self.loop, CLIENT_LATENCY_SECONDS)
+        self.loop.call_world_at(
+            self.loop.now + CLIENT_LATENCY_SECONDS, self._open_watch, member, request, stream
+        )
+        try:
+            async with aclosing(stream.responses()) as responses:
+                yield responses
+        finally:
+            stream.over.cancel()
+
+    def _open_watch(self, member: Member, request: Streamed, stream: Stream) -> None:
+        running = member.running
+        if stream.over.done():
+            return
+        if running is None or running.services is None:
+            stream.over.set_exception(NotSent(f"{member.name} is down"))
+            return
+
+        def ended(task: "asyncio.Task[Any]", error: BaseException | None) -> None:
+            self.loop.call_world_at(
+                self.loop.now + CLIENT_LATENCY_SECONDS, _complete, task, error, stream.over
+            )
+
+        task = self._spawn(running, running.services.feed(request, stream.send), stream.over, ended)
+        stream.over.add_done_callback(
+            lambda over: self.loop.call_world_at(self.loop.now + CLIENT_LATENCY_SECONDS, task.cancel)
+        )
+
+    async def _call(self, running: Process, work: Coroutine[Any, Any, Any]) -> Any:
+        """Run ``work`` in a member and return its result. Raises OutcomeUnknown if the member stops first."""
+        answer: asyncio.Future[Any] = self.loop.create_future()
+        self._spawn(running, work, answer, lambda task, error: _complete(task, error, answer))
+        try:
+            return await answer
+        finally:
+            running.requests.pop(answer, None)
+
+    def _spawn(
+        self,
+        running: Process,
+        work: Coroutine[Any, Any, Any],
+        answer: "asyncio.Future[Any]",
+        then: Callable[["asyncio.Task[Any]", BaseException | None], None],
+    ) -> "asyncio.Task[Any]":
+        """Start ``work`` in a member and call ``then`` when it finishes.
+
+        If the member stops first, fail ``answer``.
+        """
+        running.requests[answer] = None
+        task = self.loop.spawn(running.incarnation, work, "request")
+
+        def done(task: "asyncio.Task[Any]") -> None:
+            running.requests.pop(answer, None)
+            running.incarnation.tasks.pop(task, None)
+            error = None if task.cancelled() else task.exception()
+            if error is not None and not is_expected(error):
+                self.fail(check_of(error), f"{running.incarnation.name}: {describe_error(error)}")
+                error = OutcomeUnknown("internal error")
+            then(task, error)
+
+        task.add_done_callback(done, context=self.loop.world)
+        return task
+
+    async def _serve_snapshot(self, member: int, index: int, term: int, offset: int) -> SnapshotChunk | None:
+        chunk: SnapshotChunk | None = await self._for_peer(
+            member, lambda node: node.serve_snapshot(index, term, offset)
+        )
+        return chunk
+
+    async def _answer(self, member: int, question: bytes) -> bytes:
+        answer: bytes = await self._for_peer(member, lambda node: node.serve_rpc(question))
+        return answer
+
+    async def _for_peer(self, member: int, work: Callable[[Node], Coroutine[Any, Any, Any]]) -> Any:
+        """Run ``work`` in a member on behalf of a peer. Raises PeerUnavailable."""
+        running = self.members[member].running
+        if running is None or running.node is None:
+            raise PeerUnavailable(f"member {member} is down")
+        try:
+            return await self._call(running, work(running.node))
+        except OutcomeUnknown as error:
+            raise PeerUnavailable(f"member {member} went down") from error
+
+    async def call_in(self, member: Member, work: Coroutine[Any, Any, Any]) -> Any:
+        """Run ``work`` in a running member and return its result.
+
+        Raises OutcomeUnknown if the member stops first, or the error of ``work``.
+        """
+        assert member.running is not None, f"{member.name} is down"
+        return await self._call(member.running, work)
+
+    def run_in(self, member: Member, work: Callable[[], Coroutine[Any, Any, Any]], name: str) -> None:
+        """Start ``work`` in a running member without waiting for it."""
+        assert member.running is not None, f"{member.name} is down"
+        task = self.loop.spawn(member.running.incarnation, _ignore_injected_errors(work), name)
+
+        def done(task: "asyncio.Task[None]") -> None:
+            error = None if task.cancelled() else task.exception()
+            if error is not None:
+                self.fail(check_of(error), f"{member.name}: {describe_error(error)}")
+
+        task.add_done_callback(done, context=self.loop.world)
+
+    # ---------------------------------------------------------------- digest and events
+
+    def _on_frame(self, source: int, target: int, frame: bytes) -> None:
+        self._digest.update(_ARRIVAL.pack(source, target, self.loop.now) + frame)
+
+    def _on_event(self, member: Member, event: Event) -> None:
+        self.note(f"{member.name} {event!r}")
+        self.marks[type(event).__name__] += 1
+        self.tracer.happened(self.loop.now, member.name, event)
+        for listener in self.listeners:
+            listener(self.loop.now, member.name, event)
+
+
+def check_of(error: BaseException) -> str:
+    """Name the check that an unexpected error fails. The same bug always gives the same name."""
+    if isinstance(error, RuleViolated):
+        return f"rule {error.violation.rule.name}"
+    if isinstance(error, EndlessLoop):
+        return "progress"
+    place = error.__traceback__
+    while place is not None and place.tb_next is not None:
+        place = place.tb_next
+    where = f" in {place.tb_frame.f_code.co_qualname}" if place is not None else ""
+    kind = AssertionError if isinstance(error, AssertionError) else type(error)
+    return f"{kind.__name__}{where}"
+
+
+def describe_error(error: BaseException, *, located: bool = True) -> str:
+    """Describe an error in one line that starts with a plain sentence.
+
+    Only an unexpected exception is named by its type, which is needed to find the bug. With ``located``, such
+    an exception or a failed assertion also gets the line of the user's own code that it came from, if any.
+    """
+    if isinstance(error, RuleViolated | RaftKvError | EndlessLoop):
+        return str(error)
+    name = type(error).__name__
+    text = in_words(error) if located else f"{name}: {error}".removesuffix(": ")
+    if isinstance(error, AssertionError):
+        return "an assertion failed" + text.removeprefix(name)
+    return f"unexpected exception {text}"
+
+
+async def _ignore_injected_errors(work: Callable[[], Coroutine[Any, Any, Any]]) -> None:
+    """Await ``work``, ignoring errors that injected faults can cause."""
+    try:
+        await work()
+    except RaftKvError:
+        return
+
+
+def _complete(task: "asyncio.Task[Any]", error: BaseException | None, answer: "asyncio.Future[Any]") -> None:
+    if answer.done():
+        return
+    if task.cancelled():
+        answer.set_exception(OutcomeUnknown("the member cancelled the request"))
+    elif error is not None:
+        answer.set_exception(error)
+    else:
+        answer.set_result(task.result())

@@ -1,0 +1,125 @@
+"""The availability checks: each script passes, and fails during its faults if raftkv is broken."""
+
+import pytest
+
+from raftkv.lab.mutants.catalogue import BY_ID
+from raftkv.lab.mutants.mutant import Patch
+from raftkv.lab.sim.checks.health import Health
+from raftkv.lab.sim.run import run_scenario
+from raftkv.lab.sim.scenario import Fault, parse_scenario
+from raftkv.raft.core import Raft
+from raftkv.server.node.proposals import Waiters
+from raftkv.server.node.read_index import ReadBarrier
+from tests.lab.sim.cluster import SimCluster
+
+ISOLATE_N3 = "cut n3>n1 n3>n2 n1>n3 n2>n3"
+
+
+@pytest.fixture(autouse=True)
+def without_step_checks(monkeypatch):
+    """The step checks would find several of these bugs first."""
+    monkeypatch.setattr("raftkv.lab.sim.run.StepChecks", lambda world: None)
+
+
+def run(lines, apply=None):
+    """Run the fault phase of a script in which n1 leads from 1.5 s on."""
+    head = "# raftkv scenario 1\noption election-timeout 500\nat 1 transfer n1\n"
+    patch = Patch()
+    try:
+        if apply is not None:
+            apply(patch)
+        return run_scenario(parse_scenario(head + lines.replace("; ", "\n")), safety_only=True)
+    finally:
+        patch.restore()
+
+
+def setting(owner, name, value):
+    return lambda patch: patch.set(owner, name, value)
+
+
+CASES = {
+    "no CheckQuorum": (
+        "at 2 leader-cut both for 9; heal at 6 with n1 n2 n3",
+        BY_ID["B2"].apply,
+        "liveness of step-down",
+    ),
+    "no no-op entry": (
+        "at 2 kill n1; at 4 c2 via n2 get k1; heal at 9 with n2 n3",
+        BY_ID["B1"].apply,
+        "liveness of requests",
+    ),
+    "snapshot not offered again": (
+        f"at 2 {ISOLATE_N3} for 2.5; at 2.1 c1 via n1 put k1 a; at 2.3 c1 via n1 put k1 b; "
+        "at 2.5 snapshot n1; at 2.7 c1 via n1 put k1 c; at 3 snapshot n1; "
+        "option snapshot-count 1; heal at 13.5 with n1 n2 n3",
+        BY_ID["B3"].apply,
+        "liveness of replication",
+    ),
+    "proposal not resubmitted": (
+        "at 2 leader-cut both for 9; at 2.01 c2 via n2 put k1 a; heal at 8 with n1 n2 n3",
+        BY_ID["B12"].apply,
+        "liveness of requests",
+    ),
+    "transfer not aborted": (
+        f"at 2 {ISOLATE_N3} for 9; at 2.1 transfer n3; heal at 5 with n1 n2 n3",
+        setting(Raft, "expire_transfer", lambda _: None),
+        "liveness of transfers",
+    ),
+    "no PreVote": (
+        f"at 2 {ISOLATE_N3} for 3; heal at 7 with n1 n2 n3",
+        setting(Raft, "pre_vote", lambda self: self.campaign()),
+        "disruption",
+    ),
+    "one election only": (
+        "at 2 kill n1; heal at 9 with n2 n3",
+        setting(Raft, "may_campaign", lambda self: self.current_term < 2 or self.leader != 0),
+        "liveness of elections",
+    ),
+    "write never times out": (
+        "at 2 kill n2; at 2 kill n3; at 2.1 c2 via n1 put k1 a; heal at 11.5 with n1 n2 n3",
+        setting(Waiters, "expire", lambda _: None),
+        "liveness of requests",
+    ),
+    "read never times out": (
+        "at 2 kill n2; at 2 kill n3; at 2.1 c2 via n1 get k1; heal at 19 with n1 n2 n3",
+        setting(ReadBarrier, "_drop_expired", lambda _, reads: reads),
+        "liveness of requests",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_bug_is_found_before_healing(name):
+    lines, apply, check = CASES[name]
+    correct = run(lines)
+    assert correct.passed, correct.detail
+    broken = run(lines, apply)
+    assert (broken.check, broken.early) == (check, True), broken.detail
+
+
+def test_window_is_counted_only_during_a_fault():
+    mark = "healthy quorum during a fault"
+    assert run("at 2 kill n3; heal at 5 with n1 n2").coverage[mark] == 1
+    assert mark not in run("heal at 5 with n1 n2").coverage
+
+
+def quorums_since(health, since):
+    health.update()
+    return list(health.quorums(since))
+
+
+def test_short_cut_between_two_updates_counts(cluster: SimCluster):
+    health, now = Health(cluster.world), cluster.loop.now
+    assert quorums_since(health, now)[0] == (1, 2, 3)
+    cluster.loop.now += 1
+    cluster.world.network.cut([(1, 2)])
+    cluster.world.network.restore_links([(1, 2)])
+    assert quorums_since(health, now) == [(1, 3), (2, 3)]
+
+
+def test_unknown_fault_disturbs_everything_while_it_lasts(cluster: SimCluster):
+    health, now = Health(cluster.world), cluster.loop.now
+    for listener in cluster.world.on_fault:
+        listener(Fault(now, "earthquake", (), 2.0))
+    assert quorums_since(health, now + 1) == []
+    assert quorums_since(health, now + 2)

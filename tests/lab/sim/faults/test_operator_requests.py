@@ -1,0 +1,112 @@
+"""Operator requests: raftkv refuses each unsafe one, and the run fails if a guard is missing."""
+
+import pytest
+
+from raftkv.errors import MemberNotFound
+from raftkv.raft import core
+from raftkv.raft.core import Raft
+from raftkv.server.node import membership as node_membership
+from raftkv.server.node.node import Node
+from raftkv.server.service import cluster
+from raftkv.server.state import membership
+from tests.lab.sim.checks.test_availability import ISOLATE_N3, run, setting, without_step_checks  # noqa: F401
+
+UNSAFE, WRONG_REFUSAL = "unsafe request accepted", "wrong refusal"
+ADD_N4 = "at 6 member n2 add-learner n4"
+
+
+def nothing(*_, **__):
+    return None
+
+
+def refuses_afterwards(patch):
+    change = Node.change_members
+
+    async def refuse(self, kind, member):
+        await change(self, kind, member)
+        raise MemberNotFound("no such member")
+
+    patch.set(Node, "change_members", refuse)
+
+
+def transfers_to_anyone(self, target):
+    self.transferee, self._transfer_elapsed = target, 0
+
+
+def checks_with_limit(limit):
+    def check(members, kind, target, _):
+        membership.check_change(members, kind, target, limit)
+
+    return setting(node_membership, "check_change", check)
+
+
+CASES = {
+    "removal that costs the quorum": (
+        f"at 5.5 {ISOLATE_N3} for 1; at 6 member n1 remove n2",
+        setting(cluster, "check_removal", nothing),
+        UNSAFE,
+    ),
+    "addition that costs the quorum": (
+        "at 5.5 kill n3; at 6 member n2 add-voter n4",
+        setting(cluster, "check_addition", nothing),
+        UNSAFE,
+    ),
+    "promotion of a learner that lags": (
+        f"at 5 cut n1>n4 for 3; {ADD_N4}; at 6.5 member n3 promote n4",
+        setting(core, "check_caught_up", nothing),
+        UNSAFE,
+    ),
+    "peer URL in use": ("at 6 member n3 update n2 n1", setting(membership, "_check_urls", nothing), UNSAFE),
+    "too many learners": (
+        f"option max-learners 1; {ADD_N4}; at 6 member n3 add-learner n5",
+        checks_with_limit(2),
+        UNSAFE,
+    ),
+    "learner refused below the limit": (
+        f"option max-learners 1; {ADD_N4}; at 6.5 member n3 add-learner n5",
+        checks_with_limit(0),
+        WRONG_REFUSAL,
+    ),
+    "promotion of a voter": (
+        "at 6 member n2 promote n3",
+        setting(node_membership, "check_change", nothing),
+        WRONG_REFUSAL,
+    ),
+    "removed id": (
+        f"{ADD_N4}; at 6.2 member n2 remove n4; at 6.4 member n3 add-learner n4",
+        setting(node_membership.MembershipChanges, "_check_fits", nothing),
+        WRONG_REFUSAL,
+    ),
+    "refusal that changes the members": (
+        f"{ADD_N4}; at 6 compact-future n1",
+        refuses_afterwards,
+        WRONG_REFUSAL,
+    ),
+    "transfer to a learner": (
+        f"at 6.5 move-leader n2 n3; {ADD_N4}; at 6.5 move-leader n1 n4",
+        lambda patch: patch.set(
+            Raft,
+            "transfer_leadership",
+            lambda self, target, real=Raft.transfer_leadership: (
+                transfers_to_anyone if target == 4 else real
+            )(self, target),
+        ),
+        UNSAFE,
+    ),
+}
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_missing_guard_is_found(name):
+    lines, apply, check = CASES[name]
+    lines += "; heal at 9.5 with n1 n2 n3"
+    correct = run(lines)
+    assert correct.passed, correct.detail
+    assert correct.coverage["operator request refused"]
+    broken = run(lines, apply)
+    assert broken.check == check, broken.detail
+
+
+def test_last_voter_is_not_removed():
+    result = run("at 2 remove n2; at 3 remove n3; at 6 member n1 remove n1; heal at 7 with n1")
+    assert result.passed and result.coverage["operator request refused"] == 1

@@ -1,0 +1,110 @@
+"""Failure reports name the first wrong step, and what led to it."""
+
+import pytest
+
+from raftkv.errors import NoLeader
+from raftkv.lab.mutants.catalogue import BY_ID
+from raftkv.lab.mutants.mutant import installed
+from raftkv.lab.sim.report.explain import explain, explain_schedule
+from raftkv.lab.sim.report.headline import SENTENCES, headline
+from raftkv.lab.sim.run import Result, run_scenario
+from raftkv.lab.sim.scenario import parse_scenario
+from raftkv.lab.sim.search.core_tier import run_batch
+from raftkv.server.node.loop import ReadyLoop
+from raftkv.server.node.read_index import ReadBarrier
+from raftkv.server.service.kv import KvService
+from tests.lab.sim.checks.test_availability import without_step_checks  # noqa: F401
+
+PUTS = "at 2 c1 via n1 put k1 a; at 2.1 c1 via n1 put k1 b; at 2.2 c1 via n1 put k1 c"
+
+
+def report(lines):
+    head = "# raftkv scenario 1\noption election-timeout 500\nat 1 transfer n1\n"
+    scenario = parse_scenario(head + lines.replace("; ", "\n"))
+    result = run_scenario(scenario)
+    assert not result.passed
+    return "\n".join([headline(result.check, result.detail), *explain(scenario, result)])
+
+
+def test_state_lost_in_a_snapshot_is_traced_to_the_restart():
+    with installed(BY_ID["S5"]):
+        text = report(f"{PUTS}; at 3 snapshot n2; at 3.5 kill n2; at 3.6 start n2; heal at 4 with n1 n2 n3")
+    assert "the state of n2 first differs" in text and "sections that differ: sessions" in text
+    assert "its own snapshot at a restart" in text
+    assert "n2 took a snapshot" in text and "n2 restarted in term" in text
+
+
+def test_skipped_entry_is_named(monkeypatch):
+    apply = ReadyLoop._apply
+
+    def skipping(self, entry):
+        if self._member_id != 3 or b"skipped" not in entry.data:
+            apply(self, entry)
+
+    monkeypatch.setattr(ReadyLoop, "_apply", skipping)
+    text = report(
+        f"{PUTS}; at 2.5 c1 via n1 put k2 skipped; at 3 c1 via n1 put k1 d; heal at 4 with n1 n2 n3"
+    )
+    assert "n3" in text.splitlines()[2]
+    assert "skipped" in text.split("then applied:")[1].splitlines()[1]
+
+
+def test_stale_read_names_the_member_and_its_role(monkeypatch):
+    async def no_wait(self):
+        return None
+
+    monkeypatch.setattr(ReadBarrier, "wait", no_wait)
+    text = report(f"at 1.9 cut n1>n3 for 0.45; {PUTS}; at 2.3 c2 via n3 get k1; heal at 3 with n1 n2 n3")
+    assert "n3" in text.splitlines()[2] and "follower of n1" in text
+    assert "fault: cut n1>n3" in text
+
+
+def test_write_that_is_reported_as_failed_is_named(monkeypatch):
+    put = KvService.put
+
+    async def denying(self, request):
+        response = await put(self, request)
+        if request.value == b"b":
+            raise NoLeader("no leader is known")
+        return response
+
+    monkeypatch.setattr(KvService, "put", denying)
+    text = report(f"option dedup-window 2; {PUTS}; heal at 3 with n1 n2 n3")
+    assert "n1 reported that a write had failed, but it took effect" in text
+
+
+def test_exception_shows_the_innermost_frames(monkeypatch):
+    monkeypatch.setattr(KvService, "put", lambda self, request, put=KvService.put: put(self, None))
+    lines = report(f"{PUTS}; heal at 3 with n1 n2 n3").splitlines()
+    assert lines[0].startswith("Member n1 raised ")
+    assert lines[3].lstrip().startswith("raftkv/") and "lab/sim" not in lines[3]
+
+
+def test_stuck_leader_says_what_it_waits_for():
+    with installed(BY_ID["B1"]):
+        text = report("at 2 kill n1; at 4 c2 via n2 get k1; heal at 9 with n2 n3")
+    assert "committed no entry of its term" in text
+
+
+def test_core_only_failure_names_the_step():
+    with installed(BY_ID["E1"]):
+        result, commands = next(run for run in map(run_batch, range(50)) if not run[0].passed)
+        lines = explain_schedule(commands, result)
+    assert lines[0] == f"first wrong step, at step {result.step}:"
+    assert "RequestVote" in lines[2]
+
+
+def test_run_that_does_not_fail_again_is_not_explained():
+    scenario = parse_scenario("# raftkv scenario 1\nheal at 0.5 with n1 n2 n3")
+    assert explain(scenario, Result(0, "disruption")) == []
+
+
+def test_headline_of_a_step_check_is_its_detail():
+    detail = "n2 applied entry 7 directly after entry 5 (term 2, applied index 5)"
+    assert headline("apply order", detail) == "Member n2 applied entry 7 directly after entry 5."
+
+
+@pytest.mark.parametrize("check", [*SENTENCES, "G-single", "KeyError in Raft.step", "rule unknown"])
+def test_headline_is_one_sentence(check):
+    sentence = headline(check, "n2: something")
+    assert sentence[0].isupper() and sentence.endswith(".") and ". " not in sentence
