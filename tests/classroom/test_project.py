@@ -13,7 +13,7 @@ from raftkv.classroom.project import starter, task
 from raftkv.classroom.project.grade import Submission, run_stage
 from raftkv.classroom.project.stages import STAGES
 from raftkv.cli.main import main
-from raftkv.lab.chaos.maelstrom.run import watched
+from raftkv.lab.chaos.systems.maelstrom.run import watched
 from tests.classroom import raft_node
 
 BUGS = {

@@ -11,17 +11,17 @@ from typing import Any
 import pytest
 
 from raftkv.client import Client, OutcomeUnknown
-from raftkv.lab.chaos.cluster import Cluster
 from raftkv.lab.chaos.nemesis import targets
 from raftkv.lab.chaos.nemesis.disk_and_clock import FailingDisk, FullDisk, SlowDisk
 from raftkv.lab.chaos.nemesis.maintenance import Compact, Snapshot, Transfer
 from raftkv.lab.chaos.nemesis.members import Learner, Replace
 from raftkv.lab.chaos.nemesis.partitions import Partition, leader_alone
 from raftkv.lab.chaos.nemesis.processes import Kill, Pause, RollingRestart
+from raftkv.lab.chaos.nemesis.schedule import Schedule
 from raftkv.lab.chaos.nemesis.torn import TornKill
-from raftkv.lab.chaos.schedule import Schedule
-from raftkv.lab.chaos.system import Effect, Fault
-from raftkv.lab.chaos.systems import make_system
+from raftkv.lab.chaos.systems.builtin import make_system
+from raftkv.lab.chaos.systems.etcd.cluster import Cluster
+from raftkv.lab.chaos.systems.interface import Effect, Fault
 from raftkv.lab.cluster.layout import HOST
 from raftkv.lab.cluster.ports import is_free
 

@@ -5,10 +5,10 @@ from typing import NamedTuple
 
 from raftkv.classroom.project.trial import Trial
 from raftkv.lab import partitions
-from raftkv.lab.chaos.maelstrom.faults import BadLinks, Kill, Partition, Pause, all_nodes, the_leader
-from raftkv.lab.chaos.maelstrom.network import Conditions, Violation
-from raftkv.lab.chaos.maelstrom.protocol import KEY_DOES_NOT_EXIST, PRECONDITION_FAILED
 from raftkv.lab.chaos.nemesis.partitions import Cut
+from raftkv.lab.chaos.systems.maelstrom.faults import BadLinks, Kill, Partition, Pause, all_nodes, the_leader
+from raftkv.lab.chaos.systems.maelstrom.network import Conditions, Violation
+from raftkv.lab.chaos.systems.maelstrom.protocol import KEY_DOES_NOT_EXIST, PRECONDITION_FAILED
 from raftkv.lab.checkers.history import Outcome
 
 SAFETY = "safety"

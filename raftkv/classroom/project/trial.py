@@ -7,10 +7,10 @@ from itertools import count, cycle
 from random import Random
 
 from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.maelstrom.clients import PAUSE_SECONDS, POLL_SECONDS, Clients
-from raftkv.lab.chaos.maelstrom.history import Call
-from raftkv.lab.chaos.maelstrom.protocol import Body
-from raftkv.lab.chaos.system import Fault, FaultRecord
+from raftkv.lab.chaos.systems.interface import Fault, FaultRecord
+from raftkv.lab.chaos.systems.maelstrom.clients import PAUSE_SECONDS, POLL_SECONDS, Clients
+from raftkv.lab.chaos.systems.maelstrom.history import Call
+from raftkv.lab.chaos.systems.maelstrom.protocol import Body
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.verdict import Validity
 

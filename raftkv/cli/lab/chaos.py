@@ -15,16 +15,17 @@ from raftkv.cli.args import parse_seconds
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_json, print_stderr, print_table, print_verdict
 from raftkv.errors import ConfigError
-from raftkv.lab.chaos import check, matrix
-from raftkv.lab.chaos.analysis.coverage import MIN_OPS
-from raftkv.lab.chaos.clients.credentials import Security
+from raftkv.lab.chaos import matrix
+from raftkv.lab.chaos.checks import recheck as check
+from raftkv.lab.chaos.checks.coverage import MIN_OPS
 from raftkv.lab.chaos.failover import FailoverTimes, measure_failover
-from raftkv.lab.chaos.maelstrom import run as maelstrom
 from raftkv.lab.chaos.options import RunOptions, execute, is_custom
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report.report_data import repeat_command
 from raftkv.lab.chaos.report.run_dir import DIAGRAM, finding_object, make_run_directory, new_run_directory
-from raftkv.lab.chaos.runner import Progress
+from raftkv.lab.chaos.run import Progress
+from raftkv.lab.chaos.systems.etcd.credentials import Security
+from raftkv.lab.chaos.systems.maelstrom import run as maelstrom
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.workloads.port import Finding

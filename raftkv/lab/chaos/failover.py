@@ -10,10 +10,10 @@ from time import perf_counter
 from typing import NamedTuple
 
 from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.clients.ports import HttpPort
-from raftkv.lab.chaos.cluster import Cluster
 from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.chaos.systems import make_system
+from raftkv.lab.chaos.systems.builtin import make_system
+from raftkv.lab.chaos.systems.etcd.cluster import Cluster
+from raftkv.lab.chaos.systems.etcd.ports import HttpPort
 from raftkv.schema.kv import PutRequest
 
 NODES = 3

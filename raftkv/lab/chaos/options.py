@@ -9,16 +9,16 @@ from random import Random
 from typing import Any, NamedTuple
 
 from raftkv.errors import ConfigError, RaftKvError
-from raftkv.lab.chaos.analysis.coverage import MIN_OPS
-from raftkv.lab.chaos.clients.credentials import INSECURE, Security
-from raftkv.lab.chaos.cluster import Cluster
-from raftkv.lab.chaos.custom.run import CustomRun
+from raftkv.lab.chaos.checks.coverage import MIN_OPS
+from raftkv.lab.chaos.nemesis.schedule import Schedule
 from raftkv.lab.chaos.record import Record
 from raftkv.lab.chaos.report.report import write_reports
 from raftkv.lab.chaos.report.run_dir import make_run_directory, write_run_directory
-from raftkv.lab.chaos.runner import Clock, Components, Progress, Run, Settings
-from raftkv.lab.chaos.schedule import Schedule
-from raftkv.lab.chaos.systems import make_system
+from raftkv.lab.chaos.run import Clock, Components, Progress, Run, Settings
+from raftkv.lab.chaos.systems.builtin import make_system
+from raftkv.lab.chaos.systems.custom.run import CustomRun
+from raftkv.lab.chaos.systems.etcd.cluster import Cluster
+from raftkv.lab.chaos.systems.etcd.credentials import INSECURE, Security
 from raftkv.lab.core_loader import absolute, core_named
 from raftkv.lab.workloads import make
 from raftkv.raft import Part

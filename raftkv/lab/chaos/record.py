@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, NamedTuple
 
-from raftkv.lab.chaos.system import FaultRecord, NodeState
+from raftkv.lab.chaos.systems.interface import FaultRecord, NodeState
 from raftkv.lab.checkers.report import Report
 from raftkv.lab.workloads.port import Finding
 

@@ -9,8 +9,8 @@ from typing import NamedTuple
 from raftkv.client.endpoint import Endpoint, Endpoints
 from raftkv.client.http import Http
 from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.runner import Clock, Progress
-from raftkv.lab.chaos.system import Capability, Effect, FaultRecord, NodeState
+from raftkv.lab.chaos.run import Clock, Progress
+from raftkv.lab.chaos.systems.interface import Capability, Effect, FaultRecord, NodeState
 from raftkv.lab.cluster import free_ports
 from raftkv.lab.member import build
 from raftkv.schema.maintenance import StatusRequest, StatusResponse

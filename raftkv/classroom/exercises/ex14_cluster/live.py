@@ -10,7 +10,7 @@ from raftkv.classroom.card import Card
 from raftkv.classroom.claims import Claim
 from raftkv.lab.chaos.options import RunOptions, execute
 from raftkv.lab.chaos.record import Record, RunVerdict
-from raftkv.lab.chaos.runner import Progress
+from raftkv.lab.chaos.run import Progress
 from raftkv.lab.checkers.verdict import Validity
 
 RUN_SECONDS = 60.0

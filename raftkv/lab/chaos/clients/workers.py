@@ -6,10 +6,10 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from random import Random
 from typing import Protocol
 
-from raftkv.lab.chaos.clients.ports import CALL_SECONDS, ClientPort, HttpPort, SeenRevision
 from raftkv.lab.chaos.errors import ChaosError
 from raftkv.lab.chaos.record import ClientOperation
-from raftkv.lab.chaos.system import System
+from raftkv.lab.chaos.systems.etcd.ports import CALL_SECONDS, ClientPort, HttpPort, SeenRevision
+from raftkv.lab.chaos.systems.interface import System
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.mixed import TURNS

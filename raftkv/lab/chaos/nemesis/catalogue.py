@@ -10,7 +10,7 @@ from raftkv.lab.chaos.nemesis import disk_and_clock, links, maintenance, members
 from raftkv.lab.chaos.nemesis.processes import Kill, Pause, RollingRestart
 from raftkv.lab.chaos.nemesis.torn import TornKill
 from raftkv.lab.chaos.proxy.link import Impairment
-from raftkv.lab.chaos.system import Capability, Fault, System
+from raftkv.lab.chaos.systems.interface import Capability, Fault, System
 
 
 class Lane(StrEnum):

@@ -9,12 +9,12 @@ from typing import Any
 
 import aiohttp
 
-from raftkv.lab.chaos.cluster import Cluster
 from raftkv.lab.chaos.errors import NotApplicable
 from raftkv.lab.chaos.nemesis.processes import restart
 from raftkv.lab.chaos.nemesis.targets import Choose, NodeFault
 from raftkv.lab.chaos.proxy.network import cancel_and_wait
-from raftkv.lab.chaos.system import Capability, Effect
+from raftkv.lab.chaos.systems.etcd.cluster import Cluster
+from raftkv.lab.chaos.systems.interface import Capability, Effect
 from raftkv.lab.cluster.fault_client import FaultRefused
 from raftkv.lab.faults.spec import LOG, SNAPSHOTS, ClockFault, DiskFault, FaultSpec
 

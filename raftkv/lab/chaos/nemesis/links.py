@@ -3,12 +3,12 @@
 from collections.abc import Callable, Sequence
 from random import Random
 
-from raftkv.lab.chaos.cluster import Cluster
 from raftkv.lab.chaos.nemesis.partitions import Flapping, proof
 from raftkv.lab.chaos.proxy.link import Impairment
 from raftkv.lab.chaos.proxy.network import CLIENTS, Hold, Way, since
-from raftkv.lab.chaos.system import Capability, Effect
-from raftkv.lab.chaos.systems import External
+from raftkv.lab.chaos.systems.builtin import External
+from raftkv.lab.chaos.systems.etcd.cluster import Cluster
+from raftkv.lab.chaos.systems.interface import Capability, Effect
 from raftkv.lab.partitions import between
 
 Choose = Callable[[Random, Sequence[str]], tuple[tuple[str, ...], tuple[Way, ...]]]

@@ -12,11 +12,11 @@ from random import Random
 import aiohttp
 
 from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.cluster import Cluster
 from raftkv.lab.chaos.errors import NotApplicable
 from raftkv.lab.chaos.nemesis.targets import leader_of
 from raftkv.lab.chaos.proxy.network import cancel_and_wait
-from raftkv.lab.chaos.system import Capability, Effect
+from raftkv.lab.chaos.systems.etcd.cluster import Cluster
+from raftkv.lab.chaos.systems.interface import Capability, Effect
 
 
 class _Periodic(ABC):

@@ -11,10 +11,10 @@ from collections.abc import Awaitable, Callable, Sequence
 from random import Random
 
 from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.cluster import Cluster, Node
 from raftkv.lab.chaos.errors import ChaosError, NotApplicable
 from raftkv.lab.chaos.nemesis.targets import claim, leader_of, release
-from raftkv.lab.chaos.system import Capability, Effect
+from raftkv.lab.chaos.systems.etcd.cluster import Cluster, Node
+from raftkv.lab.chaos.systems.interface import Capability, Effect
 
 STEP_SECONDS = 60.0
 JOIN_SECONDS = 10.0

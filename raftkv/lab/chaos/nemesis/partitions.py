@@ -6,11 +6,11 @@ from random import Random
 from typing import NamedTuple
 
 from raftkv.lab import partitions
-from raftkv.lab.chaos.cluster import Cluster
 from raftkv.lab.chaos.errors import NotApplicable
 from raftkv.lab.chaos.nemesis.targets import leader_of
 from raftkv.lab.chaos.proxy.network import Hold, Network, Way, cancel_and_wait, since
-from raftkv.lab.chaos.system import Capability, Effect
+from raftkv.lab.chaos.systems.etcd.cluster import Cluster
+from raftkv.lab.chaos.systems.interface import Capability, Effect
 
 
 class Cut(NamedTuple):

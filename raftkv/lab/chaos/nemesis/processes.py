@@ -5,10 +5,10 @@ import signal
 from collections.abc import Sequence
 from random import Random
 
-from raftkv.lab.chaos.cluster import Cluster
 from raftkv.lab.chaos.errors import ChaosError
 from raftkv.lab.chaos.nemesis.targets import Choose, NodeFault, claim, release
-from raftkv.lab.chaos.system import Capability, Effect
+from raftkv.lab.chaos.systems.etcd.cluster import Cluster
+from raftkv.lab.chaos.systems.interface import Capability, Effect
 
 RESTART_SECONDS = 10.0
 """Seconds to wait for a restarted node. Without a quorum it may not respond even then."""

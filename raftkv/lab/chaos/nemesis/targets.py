@@ -5,9 +5,9 @@ from collections.abc import Awaitable, Callable, Sequence
 from random import Random
 
 from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.cluster import Cluster
 from raftkv.lab.chaos.errors import NotApplicable
-from raftkv.lab.chaos.system import Effect
+from raftkv.lab.chaos.systems.etcd.cluster import Cluster
+from raftkv.lab.chaos.systems.interface import Effect
 
 Choose = Callable[[Cluster, Random], Awaitable[list[str]]]
 """Chooses nodes. Raises ``NotApplicable`` if no node qualifies."""

@@ -12,7 +12,7 @@ from random import Random
 from raftkv.lab.chaos.errors import ChaosError
 from raftkv.lab.chaos.nemesis.processes import restart
 from raftkv.lab.chaos.nemesis.targets import NodeFault
-from raftkv.lab.chaos.system import Capability, Effect
+from raftkv.lab.chaos.systems.interface import Capability, Effect
 from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.inspection import Inspection, inspect
 from raftkv.server.storage.records import BATCH_HEADER_BYTES, BatchHeader, encode_batch

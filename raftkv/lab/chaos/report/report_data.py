@@ -9,7 +9,7 @@ from typing import Any
 from raftkv.lab.chaos.record import ClientOperation, Record, RunVerdict, Sample
 from raftkv.lab.chaos.report.page import FORMAT
 from raftkv.lab.chaos.report.run_dir import DIAGRAM, HISTORY
-from raftkv.lab.chaos.system import FaultRecord, NodeState
+from raftkv.lab.chaos.systems.interface import FaultRecord, NodeState
 from raftkv.lab.checkers.etcd.lock import Hold, holds_of
 from raftkv.lab.checkers.formats.runs_jsonl import read_locks
 from raftkv.lab.checkers.history import Operation

@@ -8,9 +8,9 @@ from typing import Any, cast
 
 import pytest
 
-from raftkv.lab.chaos.analysis.coverage import unavailable
+from raftkv.lab.chaos.checks.coverage import unavailable
 from raftkv.lab.chaos.clients.workers import CountingPort, Workers
-from raftkv.lab.chaos.system import System
+from raftkv.lab.chaos.systems.interface import System
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.workloads import make
 from raftkv.lab.workloads.mixed import TURNS

@@ -9,7 +9,7 @@ import pytest
 
 from raftkv.lab.chaos.errors import ChaosError, NotApplicable
 from raftkv.lab.chaos.nemesis.targets import NodeFault
-from raftkv.lab.chaos.system import Effect
+from raftkv.lab.chaos.systems.interface import Effect
 
 
 class StubFault(NodeFault):

@@ -1,0 +1,250 @@
+"""Coverage of a run, and the thresholds below which it is inconclusive.
+
+========================  ==========================================================================
+``acknowledged``          at least ``--min-ops`` operations were acknowledged; their rate does not matter
+``unknown``               under 20 % of the operations that may have had an effect have an unknown outcome
+``fault share``           a fault is active for at least 60 % of the time
+``kinds``                 each chosen kind of fault was covered at least once: it had an effect, and at least
+                          ``--min-ops`` operations were acknowledged during it and in the 10 s after it
+``leader changes``        at least 3, where a fault that deposes leaders was chosen
+``whole cluster``         at least one kill of all nodes, where such a kind was chosen
+========================  ==========================================================================
+
+These are for runs of a minute or more. A run of t < 60 s needs t/60 of the leader changes and of the
+kinds, rounded down, and the kill of all nodes only from 30 s on. The other thresholds are never scaled.
+"""
+
+import re
+from bisect import bisect_left, bisect_right
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from itertools import pairwise
+from math import inf
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from raftkv.lab.chaos.record import ClientOperation, Sample
+from raftkv.lab.chaos.systems.interface import FaultRecord
+
+MIN_OPS = 10
+"""The default of ``--min-ops``."""
+
+RECOVERY_SECONDS = 10.0
+"""Seconds after the end of a fault in which an acknowledged operation counts for that fault."""
+
+MAX_UNKNOWN_SHARE = 0.2
+MIN_FAULT_SHARE = 0.6
+MIN_LEADER_CHANGES = 3
+FULL_RUN_SECONDS = 60.0
+KILL_ALL_FROM_SECONDS = 30.0
+
+DEPOSING_GROUPS = frozenset({"kill", "pause", "partition", "torn", "transfer"})
+"""Fault groups that cause leader changes."""
+
+KILLS_ALL = "kill-all"
+"""The fault kind that kills all nodes together."""
+
+UNAVAILABLE_SECONDS = 1.0
+"""Seconds without an acknowledged operation that count as a window of unavailability."""
+
+
+_ELECTED = re.compile(rb"became leader (?:in|at) term (\d+)")
+"""The line that raftkv and etcd log when a node wins an election."""
+
+
+class Thresholds(NamedTuple):
+    """The options that set a run's coverage thresholds: fault kinds with groups, time, and ``--min-ops``.
+
+    ``recovery`` is False for a run that was recorded by a version whose clients stopped with the last fault.
+    The last faults of such a run had no chance to be covered, so they only need to have had an effect.
+    ``leaders`` is False if leader changes are not required: the system hides its roles, or elects no leader.
+    """
+
+    kinds: tuple[tuple[str, str], ...]
+    seconds: float
+    min_ops: int = MIN_OPS
+    recovery: bool = True
+    leaders: bool = True
+
+
+class FaultCoverage(NamedTuple):
+    """Operations acknowledged while one fault was active and in the ``RECOVERY_SECONDS`` after it."""
+
+    kind: str
+    begun: float
+    during: int
+    after: int
+    covered: bool
+
+
+class Statistics(NamedTuple):
+    """Statistics of a run. Times are in seconds, and shares are fractions between 0 and 1."""
+
+    seconds: float
+    operations: int
+    acknowledged: int
+    failed: int
+    unknown: int
+    per_second: float
+    unknown_share: float
+    fault_share: float
+    fired: dict[str, int]
+    leader_changes: int
+    whole_cluster_kills: int
+    unavailable: list[tuple[float, float]]
+    coverage: list[FaultCoverage]
+
+    def as_object(self) -> dict[str, Any]:
+        """Return the statistics as a JSON object."""
+        rounded = {name: round(value, 4) for name, value in self._asdict().items() if type(value) is float}
+        return {**self._asdict(), **rounded, "coverage": [one._asdict() for one in self.coverage]}
+
+
+def measure(
+    operations: Sequence[ClientOperation],
+    samples: Sequence[Sample],
+    faults: Sequence[FaultRecord],
+    thresholds: Thresholds,
+    logs: Iterable[Path] = (),
+) -> Statistics:
+    """Compute the statistics for the workload phase, which starts at time 0."""
+    seconds = thresholds.seconds
+    within = [one for one in operations if one.call < seconds]
+    outcomes = Counter(one.outcome for one in within)
+    possible = outcomes["ok"] + outcomes["unknown"]
+    effective = [one for one in faults if one.effects and not one.error]
+    return Statistics(
+        seconds,
+        len(within),
+        outcomes["ok"],
+        outcomes["fail"],
+        outcomes["unknown"],
+        outcomes["ok"] / seconds,
+        outcomes["unknown"] / possible if possible else 1.0,
+        covered([(one.begun, one.ended) for one in faults], seconds) / seconds,
+        dict(Counter(one.kind for one in effective)),
+        leader_changes(samples, logs),
+        sum(one.kind == KILLS_ALL for one in effective),
+        unavailable(within, seconds),
+        fault_coverage(operations, faults, thresholds),
+    )
+
+
+def fault_coverage(
+    operations: Iterable[ClientOperation], faults: Iterable[FaultRecord], thresholds: Thresholds
+) -> list[FaultCoverage]:
+    """Return the coverage of each fault.
+
+    Operations during and after a fault are added up, because some faults leave no quorum while they last.
+    """
+    moments = sorted(one.returned for one in operations if one.outcome == "ok" and one.returned is not None)
+    exempt_after = inf if thresholds.recovery else thresholds.seconds - RECOVERY_SECONDS
+    found = []
+    for fault in faults:
+        first, end = bisect_left(moments, fault.begun), bisect_right(moments, fault.ended)
+        last = bisect_right(moments, fault.ended + RECOVERY_SECONDS)
+        enough = last - first >= thresholds.min_ops or fault.ended > exempt_after
+        is_covered = enough and bool(fault.effects) and not fault.error
+        found.append(FaultCoverage(fault.kind, fault.begun, end - first, last - end, is_covered))
+    return found
+
+
+def covered(intervals: Iterable[tuple[float, float]], seconds: float) -> float:
+    """Return how many seconds of [0, seconds] lie within at least one interval."""
+    total, until = 0.0, 0.0
+    for begun, ended in sorted(intervals):
+        begin, end = max(begun, until), min(ended, seconds)
+        if end > begin:
+            total += end - begin
+            until = end
+    return total
+
+
+def leader_changes(samples: Iterable[Sample], logs: Iterable[Path] = ()) -> int:
+    """Return the number of terms that had a leader, less one. A term has at most one (thesis §3.4).
+
+    The nodes' logs name every such term, however short it was. Without logs, the result is how far the term
+    rose until a leader was last known, which also counts elections that nobody won.
+    """
+    if elected := {term for log in logs for term in _elected_terms(log)}:
+        return len(elected) - 1
+    first, last = 0, 0
+    for sample in samples:
+        first = first or max((node.term for node in sample.nodes), default=0)
+        last = max([last, *(node.term for node in sample.nodes if node.leader or node.role == "leader")])
+    return max(0, last - first)
+
+
+def _elected_terms(log: Path) -> set[int]:
+    try:
+        with log.open("rb") as lines:
+            return {int(found[1]) for line in lines if (found := _ELECTED.search(line))}
+    except FileNotFoundError:  # the node was never started
+        return set()
+
+
+def unavailable(operations: Sequence[ClientOperation], seconds: float) -> list[tuple[float, float]]:
+    """Return the intervals of a second or more in which no operation was acknowledged."""
+    moments = sorted(one.returned for one in operations if one.outcome == "ok" and one.returned is not None)
+    edges = [0.0, *(moment for moment in moments if 0 <= moment <= seconds), seconds]
+    pairs = pairwise(edges)
+    return [(round(begin, 3), round(end, 3)) for begin, end in pairs if end - begin >= UNAVAILABLE_SECONDS]
+
+
+def shortcomings(statistics: Statistics, thresholds: Thresholds) -> list[str]:
+    """Return the reasons why a run with these statistics is inconclusive, or [] if it is not."""
+    reasons = []
+    if statistics.acknowledged < thresholds.min_ops:
+        reasons.append(
+            f"{statistics.acknowledged} acknowledged operations; "
+            f"at least {thresholds.min_ops} needed (--min-ops)"
+        )
+    if statistics.unknown_share >= MAX_UNKNOWN_SHARE:
+        reasons.append(
+            f"{statistics.unknown_share:.0%} of the operations have an unknown outcome; "
+            f"must be under {MAX_UNKNOWN_SHARE:.0%}"
+        )
+    if thresholds.kinds:
+        reasons += _fault_shortcomings(statistics, thresholds)
+    return reasons
+
+
+def _fault_shortcomings(statistics: Statistics, thresholds: Thresholds) -> list[str]:
+    share, reasons = min(1.0, thresholds.seconds / FULL_RUN_SECONDS), []
+    if statistics.fault_share < MIN_FAULT_SHARE:
+        reasons.append(
+            f"a fault was active for {statistics.fault_share:.0%} of the time; "
+            f"at least {MIN_FAULT_SHARE:.0%} needed"
+        )
+    reasons += _uncovered_kinds(statistics, thresholds)
+    changes = int(MIN_LEADER_CHANGES * share)
+    deposes = any(group in DEPOSING_GROUPS for _, group in thresholds.kinds)
+    if deposes and thresholds.leaders and statistics.leader_changes < changes:
+        reasons.append(f"{statistics.leader_changes} leader changes; at least {changes} needed")
+    kills_all = any(kind == KILLS_ALL for kind, _ in thresholds.kinds)
+    if kills_all and thresholds.seconds >= KILL_ALL_FROM_SECONDS and not statistics.whole_cluster_kills:
+        reasons.append("the whole cluster was never killed at once")
+    return reasons
+
+
+def kinds_needed(chosen: int, seconds: float) -> int:
+    """Return how many of the chosen kinds of fault a run of this length has to cover."""
+    return min(chosen, int(chosen * (seconds / FULL_RUN_SECONDS)) or 1)
+
+
+def _uncovered_kinds(statistics: Statistics, thresholds: Thresholds) -> list[str]:
+    """Return the reason why too few kinds of fault were covered, or nothing."""
+    needed = kinds_needed(len(thresholds.kinds), thresholds.seconds)
+    covered_kinds = {one.kind for one in statistics.coverage if one.covered}
+    missing = sorted(kind for kind, _ in thresholds.kinds if kind not in covered_kinds)
+    count = len(thresholds.kinds) - len(missing)
+    if count >= needed:
+        return []
+    parts = [f"{count} of {len(thresholds.kinds)} kinds of fault were covered; at least {needed} needed"]
+    if absent := [kind for kind in missing if not statistics.fired.get(kind)]:
+        parts.append(f"never injected, or without effect: {', '.join(absent)}")
+    if idle := [kind for kind in missing if statistics.fired.get(kind)]:
+        parts.append(
+            f"fewer than {thresholds.min_ops} operations (--min-ops) during and after: {', '.join(idle)}"
+        )
+    return ["; ".join(parts)]

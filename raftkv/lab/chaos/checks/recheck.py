@@ -1,0 +1,182 @@
+"""Re-checks a recorded run with the current checkers, from the files in its directory."""
+
+import json
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from raftkv.lab.chaos.checks.coverage import MIN_OPS, Thresholds
+from raftkv.lab.chaos.record import Record
+from raftkv.lab.chaos.report.report import write_reports
+from raftkv.lab.chaos.report.run_dir import HISTORY, RUN, RunDirectory, corruption
+from raftkv.lab.chaos.run import INCOMPLETE_CHANGE_LOG, judge
+from raftkv.lab.chaos.systems.etcd import change_log, convergence
+from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
+from raftkv.lab.checkers.formats.reader import read_history
+from raftkv.lab.checkers.history import HistoryError, Operation
+from raftkv.lab.checkers.linearizability.custom import CUSTOM
+from raftkv.lab.checkers.linearizability.models import CasRegister
+from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
+from raftkv.lab.checkers.registry import MODELS, examine_file
+from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
+from raftkv.lab.workloads.kv_checks import OTHERS, durability, writes_of
+from raftkv.lab.workloads.port import Finding, Truth
+from raftkv.lab.workloads.register import misplaced
+from raftkv.text import LineReader
+from raftkv.text.values import plain
+
+_INCOMPLETE_IN_0_1_0 = "nobody told all changes, so answers were only held against each other"
+"""``INCOMPLETE_CHANGE_LOG`` as release 0.1.0 wrote it to run.json."""
+
+
+def check_again(path: Path, min_ops: int | None = None) -> Record:
+    """Check a run directory again, rewrite its reports, and return the run with the new verdict.
+
+    Findings that the files cannot reproduce, such as a malformed response or a crashed node, are kept as
+    recorded. ``min_ops`` overrides the run's own threshold. Raises ``HistoryError`` if the path is not a run
+    directory, and ``OSError``.
+    """
+    directory = RunDirectory(path)
+    record = directory.record()
+    try:
+        thresholds = _thresholds(record.facts, min_ops)
+        recorded = {one["model"]: one for one in directory.run["findings"]}
+    except (KeyError, TypeError, ValueError) as error:
+        raise HistoryError(str(path / RUN), corruption(error)) from None
+    incomplete = {INCOMPLETE_CHANGE_LOG, _INCOMPLETE_IN_0_1_0}.intersection(record.reasons)
+    record.reasons = [INCOMPLETE_CHANGE_LOG] if incomplete else []
+    found = {one.model: one for one in _findings_from_files(directory, record)}
+    kept = [_as_recorded(one) for one in recorded.values() if _keep_recorded(one, found)]
+    names = {one.model for one in kept}
+    record.findings = [*(one for one in found.values() if one.model not in names), *kept]
+    record.facts["min_ops"] = thresholds.min_ops
+    judge(record, thresholds, (path / "logs").glob("*.log"))
+    write_reports(path, record)
+    return record
+
+
+def _thresholds(facts: Mapping[str, Any], min_ops: int | None) -> Thresholds:
+    kinds = tuple((str(name), str(group)) for name, group in facts.get("kinds", ()))
+    threshold = min_ops or int(facts.get("min_ops", MIN_OPS))
+    return Thresholds(
+        kinds, float(facts["time"]), threshold, recovery="min_ops" in facts, leaders=_speaks_etcd(facts)
+    )
+
+
+def _speaks_etcd(facts: Mapping[str, Any]) -> bool:
+    """Return whether the system was raftkv or etcd, whose roles and change log the harness can read."""
+    return "node" not in facts and "custom" not in facts
+
+
+def _findings_from_files(directory: RunDirectory, record: Record) -> list[Finding]:
+    """Return the findings that the files alone can produce."""
+    observed = sorted(
+        directory.read_lines("changes.jsonl", change_log.from_line), key=lambda one: one.revision
+    )
+    has_log = _speaks_etcd(record.facts)
+    is_usable = has_log and INCOMPLETE_CHANGE_LOG not in record.reasons
+    changes = change_log.complete_change_log(observed) if is_usable else None
+    found = []
+    for model, file in _histories(directory).items():
+        examined = examine_file(file, model)
+        verdict = with_times(examined.verdict, times_of(file))
+        if changes is not None and verdict.validity is Validity.VALID:
+            verdict = _check_against_change_log(changes, model, file) or verdict
+        found.append(Finding(model, verdict, examined.operations))
+    if has_log:
+        found.append(change_log.agreement(observed))
+    if record.ends:
+        found.append(convergence.finding(record.ends, convergence.difference(record.ends)))
+    return found
+
+
+def _histories(directory: RunDirectory) -> dict[str, Path]:
+    """Return the history files by model. Raises ``HistoryError`` for an unknown model or a missing file."""
+    files = directory.histories()
+    files.pop(CUSTOM, None)  # its recorded verdict is kept: a run directory must not choose code to execute
+    for model, file in files.items():
+        if model not in MODELS:
+            raise HistoryError(str(file), f"no checker knows the model {model!r}")
+    for one in directory.run["findings"]:
+        if one["model"] in MODELS and one["model"] not in files and one["verdict"] == Validity.VALID.value:
+            raise HistoryError(str(directory.path / f"{HISTORY}{one['model']}.jsonl"), "the file is missing")
+    return files
+
+
+def _check_against_change_log(changes: Truth, model: str, file: Path) -> Verdict | None:
+    """Return a verdict if the change log lacks an acknowledged write, and None otherwise."""
+    if model == MvccKv.name:
+        history = [one for one in read_history(file, model).operations if one.input[1] != OTHERS]
+        anomaly = durability(history, writes_of(changes, lambda _: True))
+    elif model == CasRegister.name:
+        anomaly = misplaced(read_history(file, model).operations, changes)
+    else:
+        return None
+    if anomaly is None:
+        return None
+    return Verdict(Validity.INVALID, 0, anomaly.text, anomalies=(anomaly,))
+
+
+def _keep_recorded(recorded: Mapping[str, Any], found: Mapping[str, Finding]) -> bool:
+    """Return whether to keep a recorded finding because the files cannot reproduce it.
+
+    A violation found through the change log, such as a lost write, has no operations that the linearizability
+    search rejected, and the history alone may be valid.
+    """
+    today = found.get(recorded["model"])
+    if today is None:
+        return True
+    was_wrong = recorded["verdict"] == Validity.INVALID.value and not recorded["refused"]
+    return was_wrong and today.verdict.validity is Validity.VALID
+
+
+def _as_recorded(finding: Mapping[str, Any]) -> Finding:
+    anomalies = tuple(
+        Anomaly(one["name"], one["text"], tuple(map(_operation, one["operations"])))
+        for one in finding["anomalies"]
+    )
+    verdict = Verdict(Validity(finding["verdict"]), finding["steps"], finding["reason"], anomalies=anomalies)
+    return Finding(finding["model"], verdict, finding["operations"])
+
+
+def _operation(found: Mapping[str, Any]) -> Operation:
+    return Operation(
+        found["process"],
+        found["call"] or 0.0,
+        found["returned"],
+        tuple(found["input"]),
+        None if found["output"] is None else plain(found["output"]),
+    )
+
+
+def times_of(file: Path) -> list[float]:
+    """Return the time in seconds of each event in a history file, or [] if its lines are not events."""
+    times = []
+    with file.open("rb") as stream:
+        lines = filter(str.strip, LineReader(stream))
+        next(lines, None)
+        for line in lines:
+            event = json.loads(line)
+            if isinstance(event, dict) and event.get("process") == NEMESIS:
+                continue
+            if not isinstance(event, dict) or "type" not in event or "time" not in event:
+                return []
+            times.append(float(event["time"]))
+    return times
+
+
+def with_times(verdict: Verdict, times: Sequence[float]) -> Verdict:
+    """Replace the event positions in a verdict's operations with times in seconds."""
+
+    def timed(operations: tuple[Operation, ...]) -> tuple[Operation, ...]:
+        return tuple(
+            one._replace(call=_at(one.call, times), returned=_at(one.returned, times)) for one in operations
+        )
+
+    anomalies = tuple(one._replace(operations=timed(one.operations)) for one in verdict.anomalies)
+    return verdict._replace(refused=timed(verdict.refused), anomalies=anomalies)
+
+
+def _at(position: Any, times: Sequence[float]) -> Any:
+    known = isinstance(position, int) and 0 <= position < len(times)
+    return times[position] if known else position

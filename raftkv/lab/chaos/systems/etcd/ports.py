@@ -1,0 +1,426 @@
+"""The two implementations of a workload's ``Port``, which carry its requests to the system under test.
+
+``HttpPort`` sends each request once, to one node. ``ClientPort`` goes through ``raftkv.client``, and so also
+tests that client's retries and failover.
+"""
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Sequence
+from contextlib import asynccontextmanager
+from functools import singledispatchmethod
+from types import TracebackType
+from typing import Any, NamedTuple, Self, TypeVar
+
+from raftkv.client import Watch, errors, results
+from raftkv.client import watch as client_watch
+from raftkv.client.endpoint import Endpoint
+from raftkv.client.errors import Compacted, NoAnswer, WatchCanceled
+from raftkv.client.http import Stream
+from raftkv.errors import RaftKvError
+from raftkv.lab.chaos.systems.etcd.credentials import client, connections
+from raftkv.lab.workloads.outcomes import NotSent, WrongAnswer
+from raftkv.schema import election, kv, lease, lock
+from raftkv.schema.election import LeaderRequest, LeaderResponse
+from raftkv.schema.watch import Event, FilterType, WatchCreateRequest, WatchRequest, WatchResponse
+
+
+class Route(NamedTuple):
+    """A request's HTTP path and response type.
+
+    A ``streamed`` response arrives as one line of a stream. A request that ``waits`` may block for as long as
+    another client holds the lock or the leadership.
+    """
+
+    path: str
+    reply: type
+    streamed: bool = False
+    waits: bool = False
+
+
+ROUTES: dict[type, Route] = {
+    kv.RangeRequest: Route("/v3/kv/range", kv.RangeResponse),
+    kv.PutRequest: Route("/v3/kv/put", kv.PutResponse),
+    kv.DeleteRangeRequest: Route("/v3/kv/deleterange", kv.DeleteRangeResponse),
+    kv.TxnRequest: Route("/v3/kv/txn", kv.TxnResponse),
+    kv.CompactionRequest: Route("/v3/kv/compaction", kv.CompactionResponse),
+    lease.LeaseGrantRequest: Route("/v3/lease/grant", lease.LeaseGrantResponse),
+    lease.LeaseRevokeRequest: Route("/v3/lease/revoke", lease.LeaseRevokeResponse),
+    lease.LeaseKeepAliveRequest: Route("/v3/lease/keepalive", lease.LeaseKeepAliveResponse, streamed=True),
+    lease.LeaseTimeToLiveRequest: Route("/v3/lease/timetolive", lease.LeaseTimeToLiveResponse),
+    lease.LeaseLeasesRequest: Route("/v3/lease/leases", lease.LeaseLeasesResponse),
+    lock.LockRequest: Route("/v3/lock/lock", lock.LockResponse, waits=True),
+    lock.UnlockRequest: Route("/v3/lock/unlock", lock.UnlockResponse),
+    election.CampaignRequest: Route("/v3/election/campaign", election.CampaignResponse, waits=True),
+    election.ProclaimRequest: Route("/v3/election/proclaim", election.ProclaimResponse),
+    election.LeaderRequest: Route("/v3/election/leader", election.LeaderResponse),
+    election.ResignRequest: Route("/v3/election/resign", election.ResignResponse),
+}
+"""The route of every request that a workload may send."""
+
+HTTP_OK = 200
+
+SEEN_SECONDS = 1.0
+POLL_SECONDS = 0.02
+
+SeenRevision = Callable[[], int]
+"""Returns the revision up to which some watcher has recorded all changes."""
+
+
+def unlimited() -> int:
+    """Return the highest possible revision, so that no compaction has to wait."""
+    return 2**63 - 1
+
+
+def route_of(message: Any) -> Route:
+    """Return a request's route. A request that no workload sends is a bug in the harness."""
+    assert type(message) in ROUTES, f"no route for {type(message).__name__}"
+    return ROUTES[type(message)]
+
+
+def workload_error(error: RaftKvError) -> Exception:
+    """Convert a client error to the exception that a workload expects from its port.
+
+    A request that was never sent becomes ``NotSent``. A complete response that does not match its request
+    becomes ``WrongAnswer``, which is a finding and not a failure. For all other errors, the client's rules
+    decide whether they are definite.
+    """
+    reason = error.__cause__ if isinstance(error, errors.OutcomeUnknown) else error
+    match reason:
+        case errors.Unreachable():
+            return NotSent(str(reason))
+        case errors.WrongAnswer(status=status) if status == HTTP_OK:
+            return WrongAnswer(str(reason))
+    return error
+
+
+async def delay_compaction(message: Any, seen: SeenRevision) -> None:
+    """Delay a compaction until the watchers have recorded its revision. Raises ``NotSent`` on timeout.
+
+    Otherwise the first clients after a restart could compact changes that no watcher has seen.
+    """
+    if not isinstance(message, kv.CompactionRequest):
+        return
+    clock = asyncio.get_running_loop().time
+    deadline = clock() + SEEN_SECONDS
+    while seen() < message.revision:
+        if clock() >= deadline:
+            raise NotSent(f"the watchers have not reached revision {message.revision} yet")
+        await asyncio.sleep(POLL_SECONDS)
+
+
+# ---------------------------------------------------------------- one attempt at one node
+
+M = TypeVar("M")
+
+CALL_SECONDS = 3.0
+"""Default request timeout in seconds. After it the outcome is unknown."""
+
+WAIT_SECONDS = 7.0
+"""Timeout in seconds for requests that wait for other clients: a lock or a campaign."""
+
+
+class HttpPort:
+    """A workload ``Port`` that sends each request once, to the JSON gateway of the node at ``url``.
+
+    Use it in ``async with``. A request that could not be sent raises ``NotSent``. One that was rejected
+    without effect raises an error that ``is_definite``. Any other error leaves the outcome unknown.
+    ``WrongAnswer`` means that the response does not match the request. ``failure`` is the message of the last
+    failed call or stream opening, and ``requests`` counts calls and streams.
+    """
+
+    def __init__(
+        self,
+        url: str,
+        clock: Callable[[], float],
+        seconds: float = CALL_SECONDS,
+        seen: SeenRevision = unlimited,
+    ) -> None:
+        """Create a port with the run's ``clock`` and a request timeout of ``seconds``.
+
+        Compactions wait until ``seen`` has reached their revision.
+        """
+        self._seen = seen
+        self.failure = ""
+        self.requests = 0
+        self._http = connections([url], seconds)
+        self._blocking = connections([url], WAIT_SECONDS)
+        self._clock = clock
+
+    async def __aenter__(self) -> Self:
+        await asyncio.gather(self._http.open(), self._blocking.open())
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await asyncio.gather(self._http.close(), self._blocking.close())
+
+    def now(self) -> float:
+        """Return the run's time in seconds."""
+        return self._clock()
+
+    async def sleep(self, seconds: float) -> None:
+        """Sleep for ``seconds``."""
+        await asyncio.sleep(seconds)
+
+    async def call(self, message: Any) -> Any:
+        """Send a request once, and return its response."""
+        self.requests += 1
+        route = route_of(message)
+        await delay_compaction(message, self._seen)
+        try:
+            http = self._blocking if route.waits else self._http
+            return await http.ask(self._node, route.path, message, route.reply, streamed=route.streamed)
+        except RaftKvError as error:
+            self.failure = str(error)
+            raise workload_error(error) from error
+
+    @asynccontextmanager
+    async def watch(self, request: WatchCreateRequest) -> AsyncIterator[AsyncIterator[WatchResponse]]:
+        """Open a watch at the node and yield its responses unchanged, starting with "created"."""
+        message = WatchRequest(create_request=request)
+        async with self._stream("/v3/watch", message, WatchResponse) as responses:
+            yield _until_canceled(responses)
+
+    @asynccontextmanager
+    async def observe(self, request: LeaderRequest) -> AsyncIterator[AsyncIterator[LeaderResponse]]:
+        """Observe an election at the node."""
+        async with self._stream("/v3/election/observe", request, LeaderResponse) as responses:
+            yield responses
+
+    @asynccontextmanager
+    async def _stream(self, path: str, message: Any, reply: type[M]) -> AsyncIterator[AsyncIterator[M]]:
+        self.requests += 1
+        try:
+            stream = await self._http.stream(self._node, path, message, reply, self._http.timeout)
+        except RaftKvError as error:
+            self.failure = str(error)
+            raise workload_error(error) from error
+        try:
+            yield _responses(stream)
+        finally:
+            stream.close()
+
+    @property
+    def _node(self) -> Endpoint:
+        return self._http.endpoints.all[0]
+
+
+async def _responses(stream: Stream[M]) -> AsyncGenerator[M, None]:
+    """Yield a stream's responses until it ends. A malformed line raises ``WrongAnswer``."""
+    while True:
+        try:
+            response = await stream.next(seconds=float("inf"))
+        except NoAnswer:
+            return
+        except RaftKvError as error:
+            raise workload_error(error) from error
+        yield response
+
+
+async def _until_canceled(responses: AsyncIterator[WatchResponse]) -> AsyncGenerator[WatchResponse, None]:
+    async for response in responses:
+        yield response
+        if response.canceled:
+            return
+
+
+# ---------------------------------------------------------------- through raftkv.client
+
+RETRYABLE = (
+    lease.LeaseKeepAliveRequest,
+    lease.LeaseTimeToLiveRequest,
+    lease.LeaseLeasesRequest,
+    LeaderRequest,
+)
+"""Requests, other than key-value ones, that the client retries when it gets no response."""
+
+FIRST_REVISION = 1
+"""The lowest revision that a response header can contain."""
+
+
+class ClientPort:
+    """A workload ``Port`` that uses ``raftkv.client.Client``, with its retries, failover and watches.
+
+    Use it in ``async with``. Key-value requests, transactions and watches go through the client's public
+    methods. Its lease, lock and election objects each send several requests, while a workload needs single
+    ones, so those go through its connection pool, under the same retry rules. ``failure`` is the message of
+    the last failed call, and ``requests`` counts calls and streams.
+    """
+
+    def __init__(
+        self,
+        urls: Sequence[str],
+        clock: Callable[[], float],
+        seconds: float = CALL_SECONDS,
+        seen: SeenRevision = unlimited,
+    ) -> None:
+        """Create a port that tries ``urls`` in order, with ``seconds`` for all attempts together.
+
+        Compactions wait until ``seen`` has reached their revision.
+        """
+        self._seen = seen
+        self.failure = ""
+        self.requests = 0
+        self._client = client(urls, seconds)
+        self._http = connections(urls, seconds)
+        self._clock = clock
+
+    async def __aenter__(self) -> Self:
+        await self._http.open()
+        await self._client.__aenter__()
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self._client.close()
+        await self._http.close()
+
+    def now(self) -> float:
+        """Return the run's time in seconds."""
+        return self._clock()
+
+    async def sleep(self, seconds: float) -> None:
+        """Sleep for ``seconds``."""
+        await asyncio.sleep(seconds)
+
+    async def call(self, message: Any) -> Any:
+        """Send a request through the client, and convert its result to an API response."""
+        self.requests += 1
+        await delay_compaction(message, self._seen)
+        try:
+            return await self._do(message)
+        except RaftKvError as error:
+            self.failure = str(error)
+            raise workload_error(error) from error
+
+    @singledispatchmethod
+    async def _do(self, message: Any) -> Any:
+        route = route_of(message)
+        repeatable = isinstance(message, RETRYABLE)
+        if route.waits:
+            waiting: Coroutine[Any, Any, Any] = self._http.wait(
+                route.path, message, route.reply, asyncio.Event()
+            )
+            try:
+                return await asyncio.wait_for(waiting, WAIT_SECONDS)
+            except TimeoutError:
+                raise NoAnswer(f"no response in {WAIT_SECONDS:g} s") from None
+        return await self._http.call(
+            route.path, message, route.reply, repeatable=repeatable, streamed=route.streamed
+        )
+
+    @_do.register
+    async def _(self, message: kv.RangeRequest) -> Any:
+        options = {
+            name: getattr(message, name)
+            for name in ("limit", "revision", "serializable", "keys_only", "count_only")
+        }
+        end = message.range_end or message.key + b"\0"
+        found = await self._client.get_range(message.key, end, **options)
+        return _range(found)
+
+    @_do.register
+    async def _(self, message: kv.PutRequest) -> Any:
+        written = await self._client.put(
+            message.key, message.value, lease=message.lease, prev_kv=message.prev_kv
+        )
+        return _put(written)
+
+    @_do.register
+    async def _(self, message: kv.DeleteRangeRequest) -> Any:
+        end = message.range_end or message.key + b"\0"
+        return _deleted(await self._client.delete_range(message.key, end, prev_kv=message.prev_kv))
+
+    @_do.register
+    async def _(self, message: kv.TxnRequest) -> Any:
+        txn = self._client.txn().when(*message.compare).then(*message.success).otherwise(*message.failure)
+        return _txn(await txn.commit())
+
+    @_do.register
+    async def _(self, message: kv.CompactionRequest) -> Any:
+        revision = await self._client.compact(message.revision, physical=message.physical)
+        return kv.CompactionResponse(header=_header(revision))
+
+    @asynccontextmanager
+    async def watch(self, request: WatchCreateRequest) -> AsyncIterator[AsyncIterator[WatchResponse]]:
+        """Open the client's watch, which fails over to other nodes. Each revision is one response."""
+        self.requests += 1
+        end = request.range_end or None
+        watch = self._client.watch(
+            request.key,
+            end,
+            start_revision=request.start_revision,
+            prev_kv=request.prev_kv,
+            filters=[FilterType(one) for one in request.filters],
+        )
+        try:
+            async with watch:
+                yield _by_revision(watch)
+        except RaftKvError as error:
+            self.failure = str(error)
+            raise workload_error(error) from error
+
+    @asynccontextmanager
+    async def observe(self, request: LeaderRequest) -> AsyncIterator[AsyncIterator[LeaderResponse]]:
+        """Observe an election directly at the first node, because ``Client`` hides duplicates."""
+        self.requests += 1
+        first = HttpPort(self._http.endpoints.all[0].url, self.now, self._http.timeout)
+        async with first as port, port.observe(request) as responses:
+            yield responses
+
+
+async def _by_revision(watch: Watch) -> AsyncGenerator[WatchResponse, None]:
+    """Yield a "created" response, then one response for each revision."""
+    yield WatchResponse(header=_header(max(watch.next_revision - 1, FIRST_REVISION)), created=True)
+    held: list[Event] = []
+    try:
+        async for event in watch:
+            held.append(_event(event))
+            if watch.next_revision > event.revision:  # this was the revision's last event
+                yield WatchResponse(header=_header(event.revision), events=held)
+                held = []
+    except (Compacted, WatchCanceled) as error:
+        compacted = error.revision if isinstance(error, Compacted) else 0
+        header = _header(max(watch.next_revision - 1, compacted))
+        yield WatchResponse(header, canceled=True, compact_revision=compacted, cancel_reason=str(error))
+
+
+def _event(event: client_watch.Event) -> Event:
+    return Event(type=event.type, kv=event.kv, prev_kv=event.prev_kv)
+
+
+def _header(revision: int) -> kv.ResponseHeader:
+    return kv.ResponseHeader(revision=revision)
+
+
+def _range(found: results.Found) -> kv.RangeResponse:
+    return kv.RangeResponse(header=_header(found.revision), kvs=found.kvs, more=found.more, count=found.count)
+
+
+def _put(written: results.Written) -> kv.PutResponse:
+    return kv.PutResponse(header=_header(written.revision), prev_kv=written.prev_kv)
+
+
+def _deleted(deleted: results.Deleted) -> kv.DeleteRangeResponse:
+    header = _header(deleted.revision)
+    return kv.DeleteRangeResponse(header=header, deleted=deleted.deleted, prev_kvs=deleted.prev_kvs)
+
+
+def _txn(committed: results.Committed) -> kv.TxnResponse:
+    responses = [_response(one) for one in committed.results]
+    return kv.TxnResponse(
+        header=_header(committed.revision), succeeded=committed.succeeded, responses=responses
+    )
+
+
+def _response(result: results.Result) -> kv.ResponseOp:
+    match result:
+        case results.Found():
+            return kv.ResponseOp(response_range=_range(result))
+        case results.Written():
+            return kv.ResponseOp(response_put=_put(result))
+        case results.Deleted():
+            return kv.ResponseOp(response_delete_range=_deleted(result))
+    return kv.ResponseOp(response_txn=_txn(result))

@@ -1,0 +1,112 @@
+"""The message diagram around a violation, as a document for ``raftkv.viewer``."""
+
+from collections.abc import Sequence
+from operator import itemgetter
+from typing import Any
+
+from raftkv.lab.chaos.record import Record
+from raftkv.lab.chaos.report.report_data import first_violation
+from raftkv.lab.chaos.systems.maelstrom.history import Call
+from raftkv.lab.chaos.systems.maelstrom.network import Network, Traced
+from raftkv.lab.chaos.systems.maelstrom.protocol import excerpt
+from raftkv.lab.checkers.verdict import Validity
+from raftkv.lab.workloads.record import MAX_CLIENTS
+from raftkv.viewer import FORMAT, Document
+
+BEFORE_SECONDS, AFTER_SECONDS = 3.0, 0.2
+"""Seconds shown before and after the violation."""
+
+MAX_MESSAGES, MAX_CALLS = 1000, 500
+"""The diagram starts later if it would have more messages or requests."""
+
+Step = dict[str, Any]
+
+
+def diagram(record: Record, network: Network, calls: Sequence[Call], stopped: float) -> Document:
+    """Return the diagram of a failed run: up to its first wrong answer, or else to the time ``stopped``."""
+    finding = next(one for one in record.findings if one.verdict.validity is Validity.INVALID)
+    moment, lane, lanes = stopped, None, network.nodes
+    if wrong := first_violation(record.findings):
+        finding, (operation, *_) = wrong
+        moment = operation.returned or operation.call
+        lane = next(lanes.index(call.node) for call in calls if call.sent == operation.call)
+    end = min(stopped, moment + AFTER_SECONDS)
+    traced = [one for one in network.trace if one.sent <= end][-MAX_MESSAGES:]
+    calls = [call for call in calls if call.sent <= end][-MAX_CALLS:]
+    begin = max(
+        moment - BEFORE_SECONDS,
+        min([moment, *(time for time, _, _ in network.states[:1])]),
+        min(moment, traced[0].sent) if len(traced) == MAX_MESSAGES else -BEFORE_SECONDS,
+    )
+    traced = [one for one in traced if one.sent >= begin]
+    calls = [call for call in calls if (call.returned or call.sent) >= begin]
+    detail, *context = finding.verdict.anomalies[0].text.splitlines()
+    failure = {"t": moment, "lane": lane, "text": detail, "weight": 2}
+    steps = sorted(
+        [*_states(network, begin, end), *_arrivals(traced, lanes, end), failure], key=itemgetter("t")
+    )
+    spans = [
+        {"lane": None, "kind": one.kind, "text": f"{one.kind}: {one.detail}", "begin": one.begun}
+        | {"end": min(one.ended, end)}
+        for one in record.faults
+        if one.begun <= end and one.ended >= begin
+    ]
+    return {
+        "format": FORMAT,
+        "title": f"Messages before the violation: {record.facts['workload']} on {record.facts['system']}",
+        "facts": [["seed", str(record.facts["seed"])]],
+        "notes": [*context, "The nodes are seen from outside, so their roles, terms and logs are not known."],
+        "lanes": lanes,
+        "begin": begin,
+        "end": end,
+        "entries": [],
+        "steps": steps,
+        "messages": [_message(one, lanes, end) for one in traced],
+        "spans": spans,
+        "cuts": [],
+        "operations": [_operation(call, lanes) for call in calls],
+        "failure": {"step": steps.index(failure), "check": finding.model, "rule": "", "source": ""}
+        | {"detail": detail},
+    }
+
+
+def _states(network: Network, begin: float, end: float) -> list[Step]:
+    """Return a step for each node's state at ``begin``, and for each later change."""
+    initial = {name: (begin, name, state) for time, name, state in network.states if time <= begin}
+    return [
+        {"t": time, "lane": network.nodes.index(name), "text": f"{name} is {state}", "weight": 2}
+        | {"set": {"state": state, "role": "running"}}
+        for time, name, state in [
+            *initial.values(),
+            *(one for one in network.states if begin < one[0] <= end),
+        ]
+    ]
+
+
+def _arrivals(traced: Sequence[Traced], lanes: Sequence[str], end: float) -> list[Step]:
+    return [
+        {"t": one.ended, "lane": lanes.index(one.dest), "message": number}
+        | {"text": f"{one.dest} receives {one.kind} from {one.sender}"}
+        for number, one in enumerate(traced)
+        if one.ended is not None and one.ended <= end and not one.lost
+    ]
+
+
+def _message(one: Traced, lanes: Sequence[str], end: float) -> dict[str, Any]:
+    found = {"from": lanes.index(one.sender), "to": lanes.index(one.dest), "kind": one.kind}
+    found |= {"text": excerpt(one.start_of_line), "sent": one.sent}
+    if one.ended is None or one.ended > end:
+        return found
+    return found | ({"lost": one.ended, "why": one.lost} if one.lost else {"arrived": one.ended})
+
+
+def _operation(call: Call, lanes: Sequence[str]) -> dict[str, Any]:
+    return {
+        "client": f"c{call.process % MAX_CLIENTS} at {call.node}",
+        "lane": lanes.index(call.node),
+        "text": call.words,
+        "begin": call.sent,
+        "end": call.returned,
+        "outcome": call.outcome.value,
+        "answer": call.answer,
+    }

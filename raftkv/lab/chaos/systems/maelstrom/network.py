@@ -1,0 +1,310 @@
+"""The network: starts the nodes, routes their messages under the current faults, and keeps a trace."""
+
+import asyncio
+import signal
+from collections import Counter, deque
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from random import Random
+from tempfile import mkdtemp
+from typing import Any, NamedTuple
+
+from raftkv.errors import RaftKvError
+from raftkv.lab.chaos.run import Clock
+from raftkv.lab.chaos.systems.maelstrom.node import MAX_UNREAD_BYTES, Log, Node
+from raftkv.lab.chaos.systems.maelstrom.protocol import (
+    MAX_EXCERPT_BYTES,
+    SERVICES,
+    Body,
+    Message,
+    ProtocolError,
+    check_reply,
+    encode,
+)
+from raftkv.lab.cluster.watchdog import Watchdog
+
+MAX_TRACED = 100_000
+"""The trace keeps this many messages, the newest."""
+
+MAX_IN_FLIGHT_BYTES = 64 << 20
+"""Limit on one node's delayed messages. More than that ends the run."""
+
+LATE_SECONDS = 0.3
+"""A reordered message or a duplicate arrives up to this many seconds late."""
+
+RECENT_MESSAGES = 40
+"""Number of messages from which the leader is guessed."""
+
+MAX_COPIES, MAX_COPY_BYTES = 1000, 16 << 10
+"""``Network.copying`` keeps this many messages, the newest, and skips larger ones."""
+
+Copies = deque[tuple[str, Message]]
+
+
+class Violation(RaftKvError):
+    """The nodes failed the check named ``check``, and the run cannot continue."""
+
+    def __init__(self, check: str, text: str) -> None:
+        super().__init__(text)
+        self.check = check
+
+
+class Conditions(NamedTuple):
+    """The state of all links between nodes: a delay in seconds, and three probabilities per message."""
+
+    delay: float = 0.0
+    loss: float = 0.0
+    duplication: float = 0.0
+    reordering: float = 0.0
+
+
+@dataclass(slots=True)
+class Traced:
+    """A message between nodes. ``ended`` is when it arrived or, if ``lost`` gives a reason, was lost."""
+
+    sender: str
+    dest: str
+    kind: str
+    start_of_line: bytes
+    sent: float
+    ended: float | None = None
+    lost: str = ""
+
+
+class Network:
+    """The nodes n1, n2, ... and the links between them. Clients always reach every running node.
+
+    Faults set ``cut`` and ``conditions``. ``counts`` has the number of messages by what happened to them.
+    ``timeout`` is the number of seconds that a node gets to answer ``init``.
+    """
+
+    def __init__(
+        self, command: Sequence[str], size: int, out: Path, watchdog: Watchdog, *, seed: int, timeout: float
+    ) -> None:
+        self.nodes = [f"n{number}" for number in range(1, size + 1)]
+        self.clock = Clock()
+        self.clock.begin()
+        self.timeout = timeout
+        self.cut: frozenset[tuple[str, str]] = frozenset()
+        self.conditions = Conditions()
+        self.counts = Counter[str]()
+        self.trace = deque[Traced](maxlen=MAX_TRACED)
+        self.tracing = True
+        self.states: list[tuple[float, str, str]] = []
+        self.running: dict[str, Node] = {}
+        self._command = command
+        self._watchdog = watchdog
+        self._data = Path(mkdtemp(dir=watchdog.directory))
+        self._random = Random(f"{seed}:network")  # noqa: S311
+        self._logs = {name: Log(out / "logs" / f"{name}.log") for name in self.nodes}
+        self._held: dict[str, list[bytes]] = {}
+        self._held_bytes = Counter[str]()
+        self._in_flight_bytes = Counter[str]()
+        self._recent = deque[str](maxlen=RECENT_MESSAGES)
+        self._copies: Copies | None = None
+        self._last_ids: dict[str, int] = {}
+        self._waiting: dict[tuple[str, int], tuple[Body, Callable[[Body], None]]] = {}
+        self._violation: asyncio.Future[Violation] = asyncio.get_running_loop().create_future()
+
+    # ---------------------------------------------------------------- processes
+
+    async def run(self, work: Coroutine[Any, Any, None]) -> None:
+        """Start the nodes, run ``work``, and kill them. Raises ``Violation`` as soon as a node misbehaves."""
+
+        async def start_and_work() -> None:
+            await self.start(self.nodes)
+            await work
+
+        task = asyncio.create_task(start_and_work())
+        try:
+            await asyncio.wait((task, self._violation), return_when=asyncio.FIRST_COMPLETED)
+            if self._violation.done():
+                raise self._violation.result()
+            task.result()
+        finally:
+            task.cancel()
+            await asyncio.gather(task, return_exceptions=True)
+            work.close()
+            await self.kill(list(self.running))
+            for log in self._logs.values():
+                log.close()
+
+    async def start(self, names: Sequence[str]) -> None:
+        """Start nodes and wait until they have answered ``init``."""
+        self._held |= {name: [] for name in names}
+        for name in names:
+            directory = self._data / name
+            directory.mkdir(parents=True, exist_ok=True)
+            node = self.running[name] = Node(name, self._logs[name], partial(self._route, name), self._fail)
+            await node.start(self._command, directory, self._watchdog)
+        await asyncio.gather(*map(self._initialize, names))
+
+    async def _initialize(self, name: str) -> None:
+        node, ready = self.running[name], asyncio.Event()
+
+        def on_reply(reply: Body) -> None:
+            if reply["type"] == "error":
+                raise ProtocolError("answered init with an error")
+            self.states.append((self.clock(), name, "up"))
+            del self._held_bytes[name]
+            for line in self._held.pop(name):
+                node.write(line)
+            ready.set()
+
+        init = {"type": "init", "node_id": name, "node_ids": self.nodes}
+        node.write(self._numbered(self._expect("c0", name, init, on_reply)))
+        try:
+            async with asyncio.timeout(self.timeout):
+                await ready.wait()
+        except TimeoutError:
+            advice = "end each message with a newline, and flush stdout"
+            node.fail(f"did not answer init within {self.timeout:g} s; {advice}")
+            raise await asyncio.shield(self._violation) from None
+
+    async def kill(self, names: Sequence[str]) -> None:
+        """Kill nodes at the same instant. Their directories remain."""
+        nodes = [self.running[name] for name in names]
+        self.states += [(self.clock(), name, "down") for name in names]
+        await asyncio.gather(*(node.kill(self._watchdog) for node in nodes))
+        for name in names:
+            del self.running[name]
+
+    def pause(self, names: Sequence[str], *, paused: bool) -> None:
+        """Stop or continue nodes. Messages to a stopped node wait in its stdin."""
+        for name in names:
+            self.running[name].send_signal(signal.SIGSTOP if paused else signal.SIGCONT)
+            self.states.append((self.clock(), name, "paused" if paused else "up"))
+
+    def restart_clock(self) -> None:
+        """Set the clock to 0 and forget the messages so far. All nodes must be up."""
+        self.clock.begin()
+        self.counts["node"] = self.counts["client"] = 0
+        self.trace.clear()
+        self.states = [(0.0, name, "up") for name in self.nodes]
+
+    def likely_leader(self) -> str:
+        """Return the node that sent the most of the recent messages, as a leader does."""
+        return max(self.nodes, key=self._recent.count)
+
+    def _fail(self, text: str) -> None:
+        if not self._violation.done():
+            self._violation.set_result(Violation("protocol", text))
+
+    # ---------------------------------------------------------------- clients
+
+    def request(self, client: str, node: str, body: Body, on_reply: Callable[[Body], None]) -> bool:
+        """Send a client's request; ``on_reply`` gets the first reply. Return False if it was not sent."""
+        self.counts["client"] += 1
+        return self._write(self._expect(client, node, body, on_reply))
+
+    def _expect(self, client: str, node: str, body: Body, on_reply: Callable[[Body], None]) -> Message:
+        number = self._last_ids[client] = self._last_ids.get(client, 0) + 1
+        self._waiting[client, number] = (body, on_reply)
+        return encode(client, node, {**body, "msg_id": number})
+
+    def _reply(self, message: Message) -> None:
+        number = message.body.get("in_reply_to")
+        if type(number) is not int:
+            raise ProtocolError('sent a client a message without an integer "in_reply_to"')
+        self.counts["client"] += 1
+        if waiting := self._waiting.pop((message.dest, number), None):
+            request, on_reply = waiting
+            check_reply(request, message.body)
+            self.counts["ok"] += message.body["type"] != "error"
+            on_reply(message.body)
+
+    # ---------------------------------------------------------------- routing
+
+    def _route(self, sender: str, message: Message) -> None:
+        """Handle a message that a node printed. Raises ``ProtocolError``."""
+        if message.dest in SERVICES:
+            raise ProtocolError(
+                f"called Maelstrom's {message.dest} service, but raftkv has no built-in services; "
+                "the nodes must store the data themselves"
+            )
+        for field, address in (("src", message.src), ("dest", message.dest)):
+            if address not in self.nodes and address not in self._last_ids:
+                raise ProtocolError(f'printed a message whose "{field}" is neither a node nor a client')
+        if message.dest not in self.nodes:
+            self._reply(message)
+            return
+        self.counts["node"] += 1
+        if message.src in self.nodes:
+            self._recent.append(sender)
+            if self._copies is not None and len(message.line) <= MAX_COPY_BYTES:
+                self._copies.append((sender, message))
+        conditions = self.conditions if sender != message.dest else Conditions()
+        delay = conditions.delay
+        self.counts["delayed"] += delay > 0
+        if self._happens("reordered", conditions.reordering):
+            delay += self._random.uniform(0, LATE_SECONDS)
+        self._send(sender, message, delay, lose=self._happens("lost", conditions.loss))
+        # Maelstrom's own Raft nodes forward a request with the client as "src", and expect it at most once.
+        if message.src in self.nodes and self._happens("duplicated", conditions.duplication):
+            self._send(sender, message, delay + self._random.uniform(0, LATE_SECONDS), lose=False)
+
+    @contextmanager
+    def copying(self) -> Iterator[Copies]:
+        """Collect the messages that nodes send each other during the block, for ``duplicate``."""
+        self._copies = deque(maxlen=MAX_COPIES)
+        try:
+            yield self._copies
+        finally:
+            self._copies = None
+
+    def duplicate(self, copies: Copies) -> None:
+        """Deliver old messages again, now."""
+        for sender, message in copies:
+            self._send(sender, message, 0.0, lose=False)
+
+    def _happens(self, what: str, probability: float) -> bool:
+        happens = self._random.random() < probability
+        self.counts[what] += happens
+        return happens
+
+    def _send(self, sender: str, message: Message, delay: float, *, lose: bool) -> None:
+        kind = message.body.get("type")
+        kind = kind[:40] if isinstance(kind, str) else "message"
+        traced = Traced(sender, message.dest, kind, message.line[: MAX_EXCERPT_BYTES + 1], self.clock())
+        if self.tracing:
+            self.trace.append(traced)
+        if lose:
+            traced.ended, traced.lost = traced.sent, "packet loss"
+            return
+        self._in_flight_bytes[sender] += len(message.line)
+        if self._in_flight_bytes[sender] > MAX_IN_FLIGHT_BYTES:
+            raise ProtocolError(f"floods the network: over {MAX_IN_FLIGHT_BYTES >> 20} MiB are in flight")
+        if delay and (sender, message.dest) not in self.cut:
+            asyncio.get_running_loop().call_later(delay, self._deliver, message, traced)
+        else:
+            self._deliver(message, traced)
+
+    def _deliver(self, message: Message, traced: Traced) -> None:
+        self._in_flight_bytes[traced.sender] -= len(message.line)
+        traced.ended = self.clock()
+        if (traced.sender, message.dest) in self.cut:
+            self.counts["cut off"] += 1
+            traced.lost = "the link is cut"
+        elif not self._write(message):
+            traced.lost = f"{message.dest} is down or does not read its stdin"
+
+    def _write(self, message: Message) -> bool:
+        """Give a message to its node, or hold it until the node has answered ``init``."""
+        name, line = message.dest, self._numbered(message)
+        if name not in self._held:
+            return name in self.running and self.running[name].write(line)
+        self._held_bytes[name] += len(line)
+        if self._held_bytes[name] > MAX_UNREAD_BYTES:
+            return False
+        self._held[name].append(line)
+        return True
+
+    def _numbered(self, message: Message) -> bytes:
+        """Return the line with the ``id`` that Maelstrom adds. A forwarded message keeps its own."""
+        self.counts["written"] += 1
+        if message.has_id:
+            return message.line
+        return b'{"id": %d, %s' % (self.counts["written"], message.line[1:])

@@ -1,0 +1,205 @@
+"""One node's process: its pipes, the limits on its output, and its cleanup."""
+
+import asyncio
+import os
+import shlex
+import shutil
+import signal
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import cast
+
+from raftkv.errors import ConfigError
+from raftkv.lab.chaos.errors import as_chaos_error
+from raftkv.lab.chaos.systems.maelstrom.protocol import Message, ProtocolError, excerpt, parse, printable
+from raftkv.lab.cluster.watchdog import Watchdog
+
+DATA_DIR = "NODE_DATA_DIR"
+"""The environment variable that names a node's own directory, which survives restarts."""
+
+MAX_LINE_BYTES = 8 << 20
+"""A longer line on stdout ends the run."""
+
+MAX_UNREAD_BYTES = 16 << 20
+"""Limit on the input that waits for a node. Further messages to it are lost."""
+
+MAX_LOG_BYTES, TAIL_BYTES = 8 << 20, 64 << 10
+"""A node's log keeps this much of the start of its stderr, and this much of the end."""
+
+BURST_LINES, LINES_PER_SECOND, LINES_PER_INPUT = 20_000, 1_000, 20
+"""Token bucket for stdout: its size, and its refill by time and by input. An empty bucket ends the run."""
+
+EXIT_SECONDS = 2.0
+"""Seconds to wait for the rest of an exited node's output. A detached child can hold the pipes open."""
+
+_GATE = ("/bin/sh", "-c", 'read -r _ && exec "$@"', "node")
+"""Runs its arguments after a first line of input, which is sent once the watchdog knows the process."""
+
+
+def parse_command(text: str) -> list[str]:
+    """Split the value of ``--node`` into words. Raises ``ConfigError`` if it names no executable."""
+    try:
+        words = shlex.split(text)
+    except ValueError as error:
+        raise ConfigError(f"--node {text}: {str(error).lower()}") from None
+    if not words:
+        raise ConfigError("--node is empty; give the command that starts one node, such as 'python3 node.py'")
+    if shutil.which(words[0]) is None:
+        problem = f"there is no program {words[0]}"
+        if Path(words[0]).is_file() and os.access(words[0], os.X_OK):
+            problem = f"{words[0]} is not on PATH; write ./{words[0]}"
+        elif Path(words[0]).is_file():
+            problem = f"{words[0]} is not executable; use chmod +x, or put its interpreter first"
+        raise ConfigError(f"--node {text}: {problem}")
+    return words
+
+
+class Log:
+    """A node's stderr across restarts, in a file of bounded size."""
+
+    def __init__(self, path: Path) -> None:
+        path.parent.mkdir(exist_ok=True)
+        self._file = path.open("wb", buffering=0)
+        self._size = 0
+        self._tail = b""
+
+    def write(self, data: bytes) -> None:
+        """Append to the log."""
+        self._file.write(data[: max(0, MAX_LOG_BYTES - self._size)])
+        self._size += len(data)
+        self._tail = (self._tail + data)[-TAIL_BYTES:]
+
+    def last_lines(self) -> str:
+        """Return the last few lines, for an error message."""
+        return "\n".join(printable(self._tail[-1000:]).splitlines()[-10:])
+
+    def close(self) -> None:
+        """Append the end of an overlong log, and close the file."""
+        with self._file:
+            if (over := self._size - MAX_LOG_BYTES) > TAIL_BYTES:
+                self._file.write(b"\n[%d bytes left out]\n" % (over - TAIL_BYTES))
+            if over > 0:
+                self._file.write(self._tail[-over:])
+
+
+class Node(asyncio.SubprocessProtocol):
+    """A node from one start to its exit. It has its own process group, so signals reach its children too.
+
+    ``on_message`` gets each line of stdout and may raise ``ProtocolError``. ``on_error`` gets the description
+    of anything that the node does wrong. ``lines`` counts the lines of stdout.
+    """
+
+    def __init__(
+        self, name: str, log: Log, on_message: Callable[[Message], None], on_error: Callable[[str], None]
+    ) -> None:
+        self.name = name
+        self.lines = 0
+        self._log = log
+        self._on_message = on_message
+        self._on_error = on_error
+        self._loop = asyncio.get_running_loop()
+        self._transport: asyncio.SubprocessTransport | None = None
+        self._closed = asyncio.Event()
+        self._silenced = False
+        self._exited = False
+        self._partial = bytearray()
+        self._last_line = b""
+        self._tokens, self._refilled = float(BURST_LINES), self._loop.time()
+
+    async def start(self, command: Sequence[str], directory: Path, watchdog: Watchdog) -> None:
+        """Start the process. Raises ``ChaosError`` if the watchdog fails."""
+        environment = {**os.environ, DATA_DIR: str(directory)}
+        self._transport, _ = await self._loop.subprocess_exec(
+            lambda: self, *_GATE, *command, env=environment, start_new_session=True
+        )
+        await self._register(watchdog, running=True)
+        self.write(b"")
+
+    async def kill(self, watchdog: Watchdog) -> None:
+        """Kill the process group with SIGKILL, and wait until it is gone."""
+        self._silenced = True
+        if self._transport is not None:
+            self.send_signal(signal.SIGKILL)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(EXIT_SECONDS):
+                    await self._closed.wait()
+            self._transport.close()
+            await self._register(watchdog, running=False)
+
+    async def _register(self, watchdog: Watchdog, *, running: bool) -> None:
+        assert self._transport is not None
+        with as_chaos_error():
+            await asyncio.to_thread(watchdog.track_group, self._transport.get_pid(), running=running)  # noqa: TID251
+
+    def send_signal(self, number: signal.Signals) -> None:
+        """Send a signal to the process group."""
+        if self._transport is not None and not self._exited:
+            with suppress(ProcessLookupError, PermissionError):  # macOS refuses to signal zombies
+                os.killpg(self._transport.get_pid(), number)
+
+    def write(self, line: bytes) -> bool:
+        """Write a line to stdin. Return False if the pipe is closed or too much is unread."""
+        stdin = cast(
+            "asyncio.WriteTransport | None", self._transport and self._transport.get_pipe_transport(0)
+        )
+        if stdin is None or stdin.is_closing() or stdin.get_write_buffer_size() > MAX_UNREAD_BYTES:
+            return False
+        stdin.write(line + b"\n")
+        self._tokens += LINES_PER_INPUT
+        return True
+
+    def fail(self, problem: str) -> None:
+        """Report a problem, with the node's last output, and ignore the node from now on."""
+        text = f"{self.name} {problem}"
+        if self.lines:
+            text += f"\nline {self.lines} of its stdout: {excerpt(self._last_line) or '(empty)'}"
+        if self._partial:
+            text += f"\nunfinished line {self.lines + 1} of its stdout: {excerpt(self._partial)}"
+        if stderr := self._log.last_lines():
+            text += f"\nend of its stderr:\n{stderr}"
+        if not self._silenced:
+            self._silenced = True
+            self._on_error(text)
+
+    def pipe_data_received(self, fd: int, data: bytes) -> None:
+        """Handle output of the process."""
+        if fd == 2:
+            self._log.write(data)
+        elif not self._silenced:
+            try:
+                self._read(data)
+            except ProtocolError as error:
+                self.fail(str(error))
+
+    def _read(self, data: bytes) -> None:
+        now = self._loop.time()
+        self._tokens = min(BURST_LINES, self._tokens + (now - self._refilled) * LINES_PER_SECOND)
+        self._refilled = now
+        for piece in data.splitlines(keepends=True):
+            self._partial += piece
+            if len(self._partial) > MAX_LINE_BYTES:
+                raise ProtocolError(f"printed a line of more than {MAX_LINE_BYTES >> 20} MiB")
+            if piece.endswith(b"\n"):
+                self._last_line, self._partial = bytes(self._partial).strip(), bytearray()
+                self.lines += 1
+                self._tokens -= 1
+                if self._tokens < 0:
+                    raise ProtocolError("floods the network; look for a loop that sends without waiting")
+                self._on_message(parse(self._last_line))
+
+    def process_exited(self) -> None:
+        """Kill any children, and report the exit once the remaining output has been read."""
+        self.send_signal(signal.SIGKILL)
+        self._exited = True  # the group's id may be reused from now on
+        self._loop.call_later(EXIT_SECONDS, self._report_exit)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Handle the end of the process and of all its pipes."""
+        self._closed.set()
+        self._report_exit()
+
+    def _report_exit(self) -> None:
+        if self._transport is not None and not self._silenced:
+            code = self._transport.get_returncode() or 0
+            self.fail(f"exited with status {code}" if code >= 0 else f"was killed by signal {-code}")

@@ -1,0 +1,278 @@
+"""The fault schedule, in virtual time and with stub faults."""
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+from random import Random
+from typing import Any
+
+import pytest
+
+from raftkv.errors import ConfigError, RequestTimedOut
+from raftkv.lab.chaos.errors import NotApplicable
+from raftkv.lab.chaos.nemesis.catalogue import (
+    ELECTION_SECONDS,
+    GROUPS,
+    KINDS,
+    REQUEST_TIMEOUT_SECONDS,
+    Kind,
+    Lane,
+    kinds_for,
+)
+from raftkv.lab.chaos.nemesis.schedule import HEAL_SECONDS, MAX_OUTAGE_SECONDS, Schedule
+from raftkv.lab.chaos.systems.interface import Capability, Effect, FaultRecord
+from raftkv.lab.sim.world.loop import SimLoop
+from raftkv.server.config import Config
+
+
+class NoNodes:
+    """A system with every capability and no nodes."""
+
+    name = "nothing"
+    capabilities = frozenset(Capability)
+
+
+class Stub:
+    """A stub fault that takes time to begin and to end. ``times`` counts the attempts of each kind."""
+
+    def __init__(self, kind: Kind, times: dict[str, int]) -> None:
+        self.kind, self.group, self.needs = kind.name, kind.group, kind.needs
+        self.times = times
+
+    async def begin(self, system: Any, random: Random) -> tuple[tuple[str, ...], str]:
+        self.times[self.kind] = self.times.get(self.kind, 0) + 1
+        await asyncio.sleep(0.1)
+        return (random.choice(("n1", "n2", "n3")),), "nothing"
+
+    async def end(self) -> Sequence[Effect]:
+        await asyncio.sleep(0.3)
+        return [Effect("nothing", 1)]
+
+
+class LateApplicable(Stub):
+    """Not applicable on the first two attempts."""
+
+    async def begin(self, system: Any, random: Random) -> tuple[tuple[str, ...], str]:
+        begun = await super().begin(system, random)
+        if self.times[self.kind] <= 2:
+            raise NotApplicable("later")
+        return begun
+
+
+class LateEffective(Stub):
+    """Has no effect the first time."""
+
+    async def end(self) -> Sequence[Effect]:
+        return await super().end() if self.times[self.kind] > 1 else [Effect("processes killed", 0)]
+
+
+class Claiming(Stub):
+    """Claims one node or all, and is not applicable while another fault has the nodes it needs."""
+
+    async def begin(self, system: Any, random: Random) -> tuple[tuple[str, ...], str]:
+        wanted = 3 if self.kind in ALL_NODES else 1
+        if self.times.get("taken", 0) + wanted > 3:
+            if self.kind in ALL_NODES:
+                REFUSED.append(self.kind)
+            raise NotApplicable("taken")
+        if REFUSED:
+            assert self.kind == REFUSED[0], f"{self.kind} takes a node that {REFUSED[0]} waits for"
+            REFUSED.clear()
+        self.wanted = wanted
+        self.times["taken"] = self.times.get("taken", 0) + wanted
+        return await super().begin(system, random)
+
+    async def end(self) -> Sequence[Effect]:
+        self.times["taken"] -= self.wanted
+        return await super().end()
+
+
+class Exclusive(Stub):
+    """Not applicable while another fault is active."""
+
+    async def begin(self, system: Any, random: Random) -> tuple[tuple[str, ...], str]:
+        if self.times.get("there", 0):
+            raise NotApplicable("another one is there")
+        self.times["there"] = 1
+        return await super().begin(system, random)
+
+    async def end(self) -> Sequence[Effect]:
+        self.times["there"] = 0
+        return await super().end()
+
+
+REFUSED: list[str] = []
+"""The kinds that are waiting for all nodes, once for each attempt."""
+
+ALL_NODES = {kind.name for kind in KINDS if kind.needs_all}
+
+
+class Failing(Stub):
+    """Fails when it is ended."""
+
+    async def end(self) -> Sequence[Effect]:
+        raise RequestTimedOut("no answer")
+
+
+@pytest.fixture
+def loop() -> Iterator[SimLoop]:
+    loop = SimLoop()
+    asyncio.set_event_loop(loop)
+    yield loop
+    asyncio.set_event_loop(None)
+    loop.close()
+
+
+def schedule(loop: SimLoop, seed: int, kinds: Sequence[Kind] = KINDS, fault: type[Stub] = Stub) -> Schedule:
+    made = Schedule(NoNodes(), "all", seed, clock=loop.time, safe_revision=lambda: 0)  # type: ignore[arg-type]
+    times: dict[str, int] = {}
+    made.kinds = [kind._replace(make=lambda kind=kind: fault(kind, times)) for kind in kinds]  # type: ignore[misc]
+    return made
+
+
+def run(loop: SimLoop, made: Schedule, seconds: float) -> list[FaultRecord]:
+    begun = loop.time()
+    loop.run_until_complete(made.run(seconds))
+    assert begun + seconds <= loop.time() + 0.01 < begun + seconds + HEAL_SECONDS
+    assert made.active == []
+    return made.records
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_one_minute_covers_every_kind_and_most_of_the_time(loop: SimLoop, seed: int) -> None:
+    made = schedule(loop, seed)
+    records = run(loop, made, 60)
+    assert made.missed == []
+    moments = [number / 10 for number in range(600)]
+    active = [sum(one.begun <= moment < one.ended for one in records) for moment in moments]
+    assert sum(count > 0 for count in active) >= 0.6 * len(moments)
+    assert max(active) == len(Lane)
+
+
+def test_faults_of_one_lane_do_not_overlap_and_outages_are_short(loop: SimLoop) -> None:
+    records = run(loop, schedule(loop, 1), 60)
+    by_name = {kind.name: kind for kind in KINDS}
+    for lane in Lane:
+        inside = [one for one in records if by_name[one.kind].lane == lane]
+        assert all(one.ended <= two.begun for one, two in pairwise(inside))
+    assert all(
+        one.ended - one.begun <= MAX_OUTAGE_SECONDS + 0.5 for one in records if by_name[one.kind].outage
+    )
+
+
+def test_deaf_partition_outlasts_the_request_timeout_if_time_allows(loop: SimLoop) -> None:
+    partitions = [kind for kind in KINDS if kind.group == "partition"]
+    lasted = [
+        max(one.ended - one.begun for one in records if one.kind == "partition-deaf")
+        for records in (run(loop, schedule(loop, 4, partitions), 60), run(loop, schedule(loop, 4), 60))
+    ]
+    assert lasted[0] >= REQUEST_TIMEOUT_SECONDS > Config().request_timeout > lasted[1]
+
+
+@pytest.mark.parametrize("group", ["partition", "pause"])
+def test_leader_fault_outlasts_an_election_even_in_a_short_run(loop: SimLoop, group: str) -> None:
+    records = run(loop, schedule(loop, 3, [kind for kind in KINDS if kind.group == group]), 20)
+    lasted = {one.kind: one.ended - one.begun for one in reversed(records)}
+    assert lasted[f"{group}-leader"] >= ELECTION_SECONDS
+    assert set(lasted) == {kind.name for kind in KINDS if kind.group == group}
+
+
+def test_schedule_is_determined_by_the_seed(loop: SimLoop) -> None:
+    def plan(seed: int) -> list[tuple[str, tuple[str, ...], float]]:
+        start = loop.time()
+        return [
+            (one.kind, one.targets, round(one.begun - start, 6))
+            for one in run(loop, schedule(loop, seed), 30)
+        ]
+
+    assert plan(1) == plan(1) != plan(2)
+
+
+@pytest.mark.parametrize("group", GROUPS)
+def test_single_group_fills_the_run(loop: SimLoop, group: str) -> None:
+    kinds = [kind for kind in KINDS if kind.group == group]
+    records = run(loop, schedule(loop, 3, kinds), 60)
+    assert {one.kind for one in records} == {kind.name for kind in kinds}
+    assert sum(one.ended - one.begun for one in records) >= 0.6 * 60
+
+
+def test_inapplicable_fault_is_retried_later(loop: SimLoop) -> None:
+    made = schedule(loop, 1, KINDS[:4], LateApplicable)
+    run(loop, made, 60)
+    assert made.missed == []
+
+
+def test_fault_that_needs_all_nodes_does_not_starve(loop: SimLoop) -> None:
+    kinds = [kind for kind in KINDS if kind.impairs and kind.lane is not Lane.NETWORK]
+    made = schedule(loop, 1, kinds, Claiming)
+    REFUSED.clear()
+    run(loop, made, 60)
+    assert made.missed == []
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_no_kind_repeats_while_another_lane_has_kinds_left(loop: SimLoop, seed: int) -> None:
+    """Regression: repeated kills and pauses kept two partition kinds from running within a minute."""
+    kinds = [kind for kind in KINDS if kind.impairs]
+    records = run(loop, schedule(loop, seed, kinds, Exclusive), 60)
+    lanes = {kind.name: kind.lane for kind in kinds}
+    come: list[str] = []
+    for record in sorted(records, key=lambda one: one.begun):
+        if record.kind in come:
+            assert {lanes[name] for name in lanes.keys() - set(come)} <= {lanes[record.kind]}
+        come.append(record.kind)
+
+
+def test_fault_without_effect_is_repeated(loop: SimLoop) -> None:
+    made = schedule(loop, 1, KINDS[:4], LateEffective)
+    records = run(loop, made, 30)
+    assert made.missed == []
+    assert {one.kind for one in records if not one.effects} == {kind.name for kind in KINDS[:4]}
+
+
+def test_failing_fault_is_recorded_without_effect(loop: SimLoop) -> None:
+    made = schedule(loop, 1, KINDS[:2], Failing)
+    assert {one.error for one in run(loop, made, 10)} == {"no answer"}
+    assert made.missed == [kind.name for kind in KINDS[:2]]
+
+
+class Slow(Stub):
+    """A fault on a machine where nodes are slow to restart."""
+
+    async def end(self):
+        await asyncio.sleep(4)
+        return await super().end()
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_kinds_that_did_not_fit_in_the_time_follow_in_overtime(seed, loop):
+    made = schedule(loop, seed, fault=Slow)
+    records = run(loop, made, 60)
+    assert made.missed == []
+    late = [one.kind for one in records if one.begun > 60]
+    assert late
+    assert not set(late) & {one.kind for one in records if one.begun <= 60}
+
+
+def test_faults_none_injects_nothing(loop: SimLoop) -> None:
+    made = Schedule(NoNodes(), "none", 1, clock=loop.time, safe_revision=lambda: 0)  # type: ignore[arg-type]
+    assert run(loop, made, 10) == []
+
+
+def test_groups_are_chosen_by_name_and_capability() -> None:
+    system: Any = NoNodes()
+    assert {kind.group for kind in kinds_for("kill, pause", system)} == {"kill", "pause"}
+    assert kinds_for("all", system) == KINDS
+    system.capabilities = frozenset({Capability.CLIENT_LINKS})
+    assert {kind.group for kind in kinds_for("all", system)} == {"client-links"}
+    with pytest.raises(ConfigError, match="nothing does not support the fault group kill"):
+        kinds_for("kill", system)
+    with pytest.raises(ConfigError, match="choose from: all, none, kill, pause, partition"):
+        kinds_for("killing", system)
+
+
+def test_every_kind_creates_a_fault_with_matching_attributes() -> None:
+    for kind in KINDS:
+        fault = kind.make()
+        assert (fault.kind, fault.group, fault.needs) == (kind.name, kind.group, kind.needs)
+    assert len({kind.name for kind in KINDS}) == len(KINDS)

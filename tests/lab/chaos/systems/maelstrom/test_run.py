@@ -1,0 +1,210 @@
+"""``chaos run --node`` with real processes: verdicts, faults, misbehaving nodes and cleanup."""
+
+import asyncio
+import json
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from raftkv.classroom.project import starter
+from raftkv.cli.main import main
+from raftkv.lab.chaos.checks.recheck import check_again
+from raftkv.lab.chaos.systems.maelstrom import node
+from raftkv.lab.chaos.systems.maelstrom.faults import kinds_for
+from raftkv.lab.chaos.systems.maelstrom.network import Conditions, Network, Violation
+from raftkv.lab.chaos.systems.maelstrom.run import watched
+from raftkv.lab.cluster.processes import command_line, wait_until
+from tests.classroom import raft_node
+from tests.lab.chaos.systems.maelstrom import echo_node
+
+
+def python(*words):
+    return shlex.join([sys.executable, "-IS", *map(str, words)])
+
+
+def echo(statement=""):
+    return python(echo_node.__file__, statement)
+
+
+def chaos(capsys, out, command, *options):
+    defaults = ("--workload", "echo", "--nodes", "1", "--faults", "none", "--time", "0.3s", "--min-ops", "1")
+    code = main(["chaos", "run", "--node", command, "--out", str(out), *defaults, *options])
+    return code, capsys.readouterr().out
+
+
+def page_data(path):
+    return json.loads(
+        path.read_text().split('<script type="application/json"')[1].split(">")[1].split("<")[0]
+    )
+
+
+def test_an_echo_node_is_valid_and_the_report_has_its_stderr(tmp_path, capsys):
+    code, output = chaos(capsys, tmp_path, echo(), "--nodes", "2")
+    assert code in (0, 7), output  # a loaded machine may acknowledge nothing in 0.3 s
+    report = page_data(tmp_path / "report.html")
+    assert [(one["model"], one["verdict"]) for one in report["findings"]] == [("echo", "valid")]
+    assert [one["text"] for one in report["files"]] == ["n1 is ready", "n2 is ready"]
+    assert ["messages per operation", "0.0 between nodes"] in report["facts"]
+    assert check_again(tmp_path).verdict.label == output.partition(":")[0]
+
+
+def test_unreplicated_nodes_fail_with_a_diagram_and_fail_again_when_rechecked(tmp_path, capsys):
+    (tmp_path / "node.py").write_text(starter("python"))
+    out, options = tmp_path / "run", ("--workload", "lin-kv", "--nodes", "3", "--min-ops", "20")
+    code, output = chaos(capsys, out, python(tmp_path / "node.py"), *options)
+    assert code == 1
+    drawn = page_data(out / "messages.html")
+    assert f"first wrong answer: {drawn['failure']['detail']}" in output
+    assert drawn["begin"] <= drawn["steps"][drawn["failure"]["step"]]["t"] <= drawn["end"]
+    assert page_data(out / "report.html")["files"][0]["path"] == "messages.html"
+    assert [one.verdict.validity.value for one in check_again(out).findings] == ["invalid"]
+
+
+@pytest.mark.parametrize(
+    ("statement", "expected"),
+    [
+        ("print('hello', flush=True)", ["n1 printed invalid JSON", "line 2 of its stdout: hello"]),
+        ("1 / 0", ["n1 exited with status 1", "ZeroDivisionError"]),
+        ("import os; os.kill(os.getpid(), 9)", ["n1 was killed by signal 9"]),
+        ("send('lin-kv', type='read')", ["n1 called Maelstrom's lin-kv service", "no built-in services"]),
+        ("send('n7')", ['n1 printed a message whose "dest" is neither', '"dest": "n7"']),
+        ("send(client, type='echo_ok')", ['n1 sent a client a message without an integer "in_reply_to"']),
+        ("while True: send(client, in_reply_to=0)", ["n1 floods the network"]),
+        ("while True: print('x' * 65536, end='')", ["n1 printed a line of more than 8 MiB"]),
+        ("body['echo'] += '!'", ["n1 echoed a different payload"]),
+    ],
+)
+def test_a_misbehaving_node_is_named(statement, expected, tmp_path, capsys):
+    code, output = chaos(capsys, tmp_path, echo(statement))
+    assert code == 1
+    assert [text for text in expected if text not in output] == [], output
+    assert len(output) < 3000
+
+
+def test_a_node_that_never_answers_init_is_named(tmp_path, capsys):
+    code, output = chaos(capsys, tmp_path, "sleep 600", "--timeout", "0.2s")
+    assert code == 1
+    assert "n1 did not answer init within 0.2 s" in output
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("who", "expected"), [("n2", "n2 hangs"), ("n1 n2", "no echo was acknowledged for 10 s after the start")]
+)
+def test_a_node_that_hangs_is_named(who, expected, tmp_path, capsys):
+    command = echo(f"if name in {who!r}: import time; time.sleep(600)")
+    code, output = chaos(capsys, tmp_path, command, "--nodes", "2", "--timeout", "10s")
+    assert code == 1
+    assert expected in output
+
+
+def test_a_log_keeps_its_start_and_end(tmp_path, monkeypatch):
+    monkeypatch.setattr(node, "MAX_LOG_BYTES", 4)
+    monkeypatch.setattr(node, "TAIL_BYTES", 3)
+    for text, kept in ((b"abcdef", b"abcdef"), (b"abcdefghij", b"abcd\n[3 bytes left out]\nhij")):
+        log = node.Log(tmp_path / "log")
+        for byte in text:
+            log.write(bytes([byte]))
+        log.close()
+        assert (tmp_path / "log").read_bytes() == kept
+
+
+@pytest.mark.parametrize("number", [pytest.param(15, marks=pytest.mark.long), 9])
+def test_no_node_or_child_outlives_a_killed_harness(number, tmp_path):
+    pids = tmp_path / "pids"
+    script = f"sleep 600 & echo $$ $! > {pids}.new; mv {pids}.new {pids}; kill -STOP $$"
+    command = ["chaos", "run", "--node", shlex.join(["sh", "-c", script]), "--nodes", "1", "--timeout", "5m"]
+    with subprocess.Popen([sys.executable, "-m", "raftkv", *command, "--out", tmp_path / "run"]) as harness:
+        try:
+            assert wait_until(pids.exists, 120)
+        finally:
+            harness.send_signal(number)
+    assert wait_until(lambda: not any(command_line(int(pid)) for pid in pids.read_text().split()), 60)
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        (["--node", ""], "--node is empty"),
+        (["--node", "'open"], "no closing quotation"),
+        (["--node", "./missing"], "there is no program ./missing"),
+        (["--node", __file__], "is not executable"),
+        (["--node", "cat", "--workload", "bank"], "choose from: lin-kv, echo"),
+        (["--node", "cat", "--faults", "disk"], "no fault group 'disk'"),
+        (["--node", "cat", "--faults", "partition", "--nodes", "2"], "at least 3 nodes"),
+        (["--node", "cat", "--nodes", "26"], "at most 25 nodes"),
+        (["--node", "cat", "--tls"], "--tls cannot be combined with --node"),
+        (["--nodes", "4"], "choose 3 or 5"),
+        (["--timeout", "1s"], "applies only to --node"),
+    ],
+)
+def test_bad_options_are_refused_before_anything_is_written(options, expected, tmp_path, capsys):
+    assert main(["chaos", "run", *options, "--out", str(tmp_path / "run")]) == 2
+    assert expected in capsys.readouterr().err
+    assert not (tmp_path / "run").exists()
+
+
+def test_kill_is_only_injected_on_request():
+    assert {kind.group for kind in kinds_for("all", 3)} == {"partition", "links", "pause"}
+    assert {kind.group for kind in kinds_for("all,kill", 1)} == {"pause", "kill"}
+
+
+RELAY = """
+if client[0] == "c" and name == "n1":
+    send("n2", type="echo", msg_id=0, echo=0)
+    print(json.dumps({**message, "dest": "n2"}), flush=True)
+    name, client = "n1", "c0"
+if client[0] == "n":
+    client = "c0"
+"""
+"""n1 sends n2 a message of its own, and passes the request on unchanged, as Maelstrom's demo does."""
+
+
+@pytest.mark.parametrize(
+    ("conditions", "cut", "expected"),
+    [
+        (Conditions(), (), ["", ""]),
+        (Conditions(delay=0.01, reordering=1), (), ["", ""]),
+        (Conditions(duplication=1), (), ["", "", ""]),
+        (Conditions(loss=1), (), ["packet loss"] * 2),
+        (Conditions(), [("n1", "n2")], ["the link is cut"] * 2),
+        (Conditions(), [("n2", "n1")], ["", ""]),
+    ],
+)
+async def test_faults_apply_to_the_real_sender_and_never_duplicate_a_request(
+    conditions, cut, expected, tmp_path
+):
+    async def work():
+        network.conditions, network.cut = conditions, frozenset(cut)
+        replied = asyncio.Event()
+        network.request("c1", "n1", {"type": "echo", "echo": "x"}, lambda _: replied.set())
+        while len(network.trace) < 2 or any(one.ended is None for one in network.trace):
+            await asyncio.sleep(0.01)
+        if not expected[0]:
+            await replied.wait()
+
+    async with watched() as watchdog:
+        network = Network(shlex.split(echo(RELAY)), 2, tmp_path, watchdog, seed=0, timeout=60)
+        await asyncio.wait_for(network.run(work()), 120)
+    assert [one.lost for one in network.trace] == expected
+
+
+async def test_an_error_in_reply_to_init_ends_the_run(tmp_path):
+    reply = json.dumps({"src": "n1", "dest": "c0", "body": {"type": "error", "code": 13, "in_reply_to": 1}})
+    async with watched() as watchdog:
+        command = ["sh", "-c", f"read line; echo '{reply}'; cat"]
+        with pytest.raises(Violation, match="n1 answered init with an error"):
+            await Network(command, 1, tmp_path, watchdog, seed=0, timeout=60).run(asyncio.sleep(0))
+
+
+@pytest.mark.long
+def test_a_correct_raft_survives_every_fault(tmp_path, capsys):
+    options = ("--workload", "lin-kv", "--nodes", "3", "--faults", "all,kill", "--time", "60s")
+    code, output = chaos(capsys, tmp_path, python(raft_node.__file__), *options)
+    assert code in (0, 7), output
+    run = json.loads(Path(tmp_path, "run.json").read_text())
+    assert {one["group"] for one in run["faults_done"]} == {"partition", "links", "pause", "kill"}
+    assert [one.verdict.validity.value for one in check_again(tmp_path).findings] == ["valid"]

@@ -1,0 +1,236 @@
+"""``chaos run --system FILE.py:CLASS``: the documented examples, each workload, and mistakes in the class."""
+
+import json
+import signal
+from contextlib import chdir, redirect_stderr, redirect_stdout
+from io import StringIO
+from pathlib import Path
+from subprocess import CompletedProcess
+
+import pytest
+
+from raftkv.cli.main import main
+from raftkv.lab.cluster.processes import command_line
+from tests.programs import require
+
+EXAMPLES = Path(__file__).parents[4] / "docs" / "lab" / "examples"
+REDIS = EXAMPLES / "redis_replicas.py"
+
+pytestmark = pytest.mark.e2e
+
+IN_MEMORY = '''
+import threading
+from raftkv.lab.checkers import REFUSED
+
+class Store:
+    """A linearizable store in the harness's process. Its nodes only have to exist."""
+    data, lock = {}, threading.Lock()
+
+    def command(self, node):
+        return ["sh", "-c", "sleep 600 & echo $!; wait"]
+
+    def role(self, node):
+        return "leader" if node.name == "n1" else "follower"
+
+    def perform(self, node, f, key, value):
+        with self.lock:
+            return self.apply(f, key, value)
+
+    def apply(self, f, key, value):
+        old = self.data.get(key)
+        if f == "txn":
+            return [[g, k, self.apply(g, k, v)] for g, k, v in value]
+        if f in ("read", "r"):
+            return old
+        if f == "append":
+            self.data[key] = [*(old or ()), value]
+            return value
+        if f == "swap":
+            self.data[key] = value
+            return old
+        swaps = {"acquire": (None, value), "release": (value, None), "write": (old, value)}
+        before, after = swaps.get(f, value)
+        if before == old:
+            self.data[key] = after
+        return before == old
+
+class Set(Store):
+    def apply(self, f, key, value):
+        return super().apply("append" if f == "add" else f, key, value)
+
+class Counter(Set):
+    def apply(self, f, key, value):
+        found = super().apply(f, key, value)
+        return sum(found or ()) if f == "read" else None
+
+class Agreeable(Store):
+    def apply(self, f, key, value):
+        return True
+
+class Swap:
+    initial = None
+    def step(self, state, f, value, result):
+        return value if result == state else REFUSED
+    def generate(self, random, unique):
+        return "swap", unique
+
+class Typo(Store):
+    def apply(self, f, key, value):
+        return reslt
+
+class Text(Store):
+    def apply(self, f, key, value):
+        return b"1"
+
+class ReadOnly(Store):
+    def apply(self, f, key, value):
+        if f != "read":
+            raise OSError("read-only")
+
+class NeverReleases(Store):
+    def apply(self, f, key, value):
+        return f == "acquire" and super().apply(f, key, value)
+
+class NoSteps(Store):
+    def apply(self, f, key, value):
+        return []
+
+class Missing(Store):
+    def command(self, node):
+        return ["no-such-program"]
+
+class Exits(Store):
+    def command(self, node):
+        return ["sh", "-c", "echo bad flag"]
+    def role(self, node):
+        raise ConnectionRefusedError
+
+class Incomplete(Store):
+    def perform(self, operation):
+        pass
+'''
+
+
+def raftkv(directory, *words):
+    """Run a command in this process, which saves its start-up time."""
+    handler = signal.getsignal(signal.SIGTERM)
+    with chdir(directory), redirect_stdout(StringIO()) as out, redirect_stderr(StringIO()) as err:
+        try:
+            code = main(list(map(str, words)))
+        finally:
+            signal.signal(signal.SIGTERM, handler)
+    return CompletedProcess(words, code, out.getvalue(), err.getvalue())
+
+
+def run(directory, system, *words, faults="none", time="0.5s"):
+    (directory / "s.py").write_text(IN_MEMORY)
+    options = ["--system", system, "--faults", faults, "--time", time, "--out", "out"]
+    return raftkv(directory, "chaos", "run", *options, *words)
+
+
+def recorded(directory):
+    return json.loads((directory / "out" / "run.json").read_text())
+
+
+def assert_stale_read(directory, done):
+    """Assert that the run's only violation is a read that fits nowhere."""
+    assert done.returncode == 1, done.stdout + done.stderr
+    found = recorded(directory)
+    assert not found["error"]
+    assert [one["model"] for one in found["findings"] if one["verdict"] == "invalid"] == ["cas-register"]
+    refused = found["findings"][0]["refused"]
+    assert "read" in [one["input"][0] for one in refused]
+    assert found["findings"][0]["placed"]  # the value was once right: it is stale, not garbage
+    assert 'class="wrong"' in (directory / "out" / "report.html").read_text()
+
+
+ENOUGH = ("--min-ops", 500)
+"""On a busy machine, this keeps the clients working for longer."""
+
+SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 6))]
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_redis_replicas_serve_stale_reads(tmp_path, seed):
+    require("redis-server")
+    done = run(tmp_path, f"{REDIS}:Redis", *ENOUGH, "--seed", seed, faults="partition", time="3s")
+    assert_stale_read(tmp_path, done)
+    assert any(one["effects"] for one in recorded(tmp_path)["faults_done"])
+    assert raftkv(tmp_path, "chaos", "check", "out").stdout.startswith("failed: register on Redis")
+    assert 'class="wrong"' in (tmp_path / "out" / "report.html").read_text()
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_pysyncobj_serves_stale_reads(tmp_path, seed):
+    words = [f"{EXAMPLES / 'pysyncobj_dict.py'}:PySyncObj", "--workload", "read-write", "--seed", seed]
+    assert_stale_read(tmp_path, run(tmp_path, *words, *ENOUGH, faults="partition", time="4s"))
+
+
+@pytest.mark.long
+def test_redis_is_linearizable_under_all_faults_if_reads_go_to_the_primary(tmp_path):
+    require("redis-server")
+    source = REDIS.read_text().replace('request(node, "GET"', 'request(primary, "GET"')
+    (tmp_path / "primary.py").write_text(source)
+    done = run(tmp_path, "primary.py:Redis", faults="all", time="20s")
+    found = recorded(tmp_path)
+    assert {one["verdict"] for one in found["findings"]} == {"valid"}, done.stdout
+    assert not found["error"]
+    assert {"kill", "pause", "partition"} & {one["group"] for one in found["faults_done"] if one["effects"]}
+
+
+@pytest.mark.parametrize(
+    ("words", "model"),
+    [
+        ("Store --workload append", "list-append"),
+        ("Store --workload mutex", "mutex"),
+        ("Store --model s.py:Swap", "custom"),
+        pytest.param("Store", "cas-register", marks=pytest.mark.long),
+        pytest.param("Set --workload set", "set", marks=pytest.mark.long),
+        pytest.param("Counter --workload counter", "counter", marks=pytest.mark.long),
+    ],
+)
+def test_a_correct_store_passes_and_leaves_no_process(tmp_path, words, model):
+    done = run(tmp_path, *f"s.py:{words}".split(), "--min-ops", 1)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert recorded(tmp_path)["findings"][0]["model"] == model
+    children = [int(pid) for log in (tmp_path / "out" / "logs").iterdir() for pid in log.read_text().split()]
+    assert children
+    assert "sleep 600" not in map(command_line, children)
+    assert raftkv(tmp_path, "chaos", "check", "out").returncode == 0
+
+
+@pytest.mark.parametrize(
+    ("words", "code", "message"),
+    [
+        ("s.py:Agreeable --workload mutex", 1, "mutex: invalid"),
+        ("s.py:Agreeable --model s.py:Swap", 1, "custom: invalid"),
+        ("s.py:Typo", 1, "NameError: name 'reslt' is not defined (at s.py:"),
+        ("s.py:Text", 1, "Text.perform returned b'1' for read; return an integer or None"),
+        ("s.py:ReadOnly", 7, "no write succeeded: OSError: read-only"),
+        ("s.py:NeverReleases --workload mutex", 7, "no release succeeded: it always returned False"),
+        ("s.py:NoSteps --workload append", 1, "the steps [] are not those of the invocation"),
+        ("s.py:Missing", 1, "the program no-such-program was not found"),
+        ("s.py:Exits", 1, "exited during startup; it must stay in the foreground\nbad flag"),
+    ],
+)
+def test_a_wrong_system_is_explained(tmp_path, words, code, message):
+    done = run(tmp_path, *words.split())
+    assert message in done.stdout, done.stdout + done.stderr
+    assert done.returncode == code
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        ("s.py", "use FILE.py:CLASS"),
+        ("s.py:Incomplete", "needs a method perform(self, node, f, key, value)"),
+        ("s.py:Store --workload watch", "use register, read-write"),
+        ("s.py:Store --faults compact", "does not support the fault group compact"),
+        ("s.py:Store --tls", "do not apply to your own --system"),
+        ("raftkv --model s.py:Swap", "--model needs your own system"),
+    ],
+)
+def test_bad_options_are_refused_before_anything_starts(tmp_path, words, message):
+    done = run(tmp_path, *words.split())
+    assert (done.returncode, message in done.stderr) == (2, True), done.stderr
+    assert not (tmp_path / "out").exists()

@@ -1,0 +1,195 @@
+"""Whole runs, from start to verdict, with in-process nodes."""
+
+import asyncio
+import json
+from collections.abc import Callable
+from itertools import pairwise
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import pytest
+
+from raftkv.lab.chaos import run as runner
+from raftkv.lab.chaos.clients.workers import OPERATION_SECONDS
+from raftkv.lab.chaos.errors import ChaosError
+from raftkv.lab.chaos.record import Record, RunVerdict
+from raftkv.lab.chaos.report.run_dir import RunDirectory, write_run_directory
+from raftkv.lab.chaos.run import Clock, Components, Run, Settings
+from raftkv.lab.chaos.systems.etcd.change_log import NodeWatcher
+from raftkv.lab.checkers.registry import MODELS, examine_file
+from raftkv.lab.checkers.verdict import Validity
+from raftkv.lab.workloads import make
+from raftkv.server.config import Config
+from tests.client.fake import Member, answers
+from tests.lab.chaos.fakes import InProcess, NoFaults, Restarts, ignore_progress
+
+SETTINGS = Settings(seconds=1.0, seed=7, clients=6)
+
+
+def a_run(
+    system: InProcess,
+    workload: str = "kv",
+    faults: Callable[[InProcess, Clock], Any] = lambda system, clock: NoFaults(),
+    settings: Settings = SETTINGS,
+) -> Run:
+    clock = Clock()
+    made = make(workload, clients=settings.clients, random=Random(settings.seed))
+    parts = Components(system, made, faults(system, clock), clock, ignore_progress)
+    facts = {"system": "raftkv", "nodes": 3, "workload": workload, "seed": settings.seed}
+    return Run(parts, settings, Record(facts))
+
+
+@pytest.mark.parametrize("workload", ["kv", "register"])
+@pytest.mark.parametrize("through", ["http", "client"])
+async def test_correct_system_has_no_violation_and_valid_history_files(
+    workload: str, through: str, tmp_path: Path
+) -> None:
+    run = a_run(InProcess(tmp_path), workload, settings=SETTINGS._replace(through=through))
+    await run.run()
+    record = run.record
+    assert record.verdict in (RunVerdict.PASSED, RunVerdict.INCONCLUSIVE), record.findings
+    assert not record.error
+    assert {one.model for one in record.findings} >= {"witnesses", "answers", "last words", "convergence"}
+    assert all(one.verdict.validity is Validity.VALID for one in record.findings)
+    assert sum(one.outcome == "ok" for one in record.operations) > 20
+    assert len({line["revision"] for line in record.changes}) == record.ends[0].revision - 1
+    assert {tuple(line["nodes"]) for line in record.changes} == {("n1", "n2", "n3")}
+    write_run_directory(tmp_path / "run", record)
+    for model, file in RunDirectory(tmp_path / "run").histories().items():
+        assert model in MODELS
+        assert examine_file(file, model).verdict.validity is Validity.VALID
+
+
+async def test_restarting_nodes_causes_no_violation(tmp_path: Path) -> None:
+    run = a_run(InProcess(tmp_path), faults=Restarts, settings=SETTINGS._replace(seconds=2.0))
+    await run.run()
+    assert run.record.verdict in (RunVerdict.PASSED, RunVerdict.INCONCLUSIVE), run.record.findings
+    assert run.record.figures["fired"]["stop"] >= 1
+    assert run.record.faults[0].targets == ("n1",)
+    assert run.record.figures["coverage"][-1]["after"] >= SETTINGS.min_ops  # clients outlast the last fault
+    assert run.record.samples
+
+
+async def test_interrupted_run_stops_its_system_and_keeps_its_record(tmp_path: Path) -> None:
+    system = InProcess(tmp_path)
+    run = a_run(system, settings=SETTINGS._replace(seconds=600.0))
+    task = asyncio.create_task(run.run())
+    while len(run.record.operations) < 20:
+        await asyncio.sleep(0.01)
+    task.cancel()
+    await asyncio.gather(task, return_exceptions=True)
+    assert task.cancelled()
+    assert run.record.verdict is RunVerdict.ERROR
+    assert len(run.record.operations) >= 20
+    assert not [node for node in await system.poll() if node.up]
+    write_run_directory(tmp_path / "run", run.record)
+    found = json.loads((tmp_path / "run" / "run.json").read_text())
+    assert (found["verdict"], found["error"]) == ("error", "interrupted")
+    assert RunDirectory(tmp_path / "run").record().operations == run.record.operations
+
+
+async def test_a_system_that_does_not_start_is_an_error(tmp_path: Path) -> None:
+    class Broken(InProcess):
+        async def start(self) -> None:
+            raise ChaosError("n1 ended at once")
+
+    run = a_run(Broken(tmp_path))
+    with pytest.raises(ChaosError):
+        await run.run()
+    assert run.record.verdict is RunVerdict.ERROR
+    assert run.record.error == "n1 ended at once"
+
+
+async def test_failing_background_task_aborts_the_run(tmp_path: Path) -> None:
+    class Blind(InProcess):
+        samples = 0
+
+        async def poll(self) -> Any:
+            self.samples += 1
+            if self.samples > 30:
+                raise ValueError("no eyes")
+            return await super().poll()
+
+    run = a_run(Blind(tmp_path), settings=SETTINGS._replace(seconds=600.0))
+    with pytest.raises(ChaosError, match="no eyes"):
+        await run.run()
+    assert run.record.verdict is RunVerdict.ERROR
+
+
+async def test_some_clients_wait_longer_than_the_server_request_timeout(tmp_path: Path) -> None:
+    run = a_run(InProcess(tmp_path), "register", settings=SETTINGS._replace(seconds=0.3))
+    make_port, timeouts = run._workers.make_port, list[float]()
+
+    def noting(node: str, seconds: float) -> Any:
+        timeouts.append(seconds)
+        return make_port(node, seconds)
+
+    run._workers.make_port = noting
+    await run.run()
+    assert max(timeouts) > Config().request_timeout > min(timeouts)
+    assert max(timeouts) < OPERATION_SECONDS
+
+
+async def test_malformed_responses_fail_the_run(tmp_path: Path) -> None:
+    system = InProcess(tmp_path)
+    run = a_run(system)
+    async with Member(answers('{"header": 7}')).serving() as member:
+        system.client_urls["n3"] = member.url
+        await run.run()
+    assert run.record.verdict is RunVerdict.FAILED
+    [found] = [one for one in run.record.findings if one.model == "answers"]
+    assert found.verdict.validity is Validity.INVALID
+
+
+async def test_node_that_withholds_watch_events_fails_the_run(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def withholds(self: NodeWatcher, url: Callable[[], str]) -> None:
+        await (asyncio.Event().wait() if self.name == "n2" else watch(self, url))
+
+    watch = NodeWatcher.watch
+    monkeypatch.setattr(NodeWatcher, "watch", withholds)
+    monkeypatch.setattr(runner, "WATCHER_SECONDS", 0.5)
+    run = a_run(InProcess(tmp_path))
+    await run.run()
+    assert run.record.verdict is RunVerdict.FAILED
+    [found] = [one for one in run.record.findings if one.verdict.validity is not Validity.VALID]
+    assert found.model == "watching"
+    assert "the watch on n2 has only reached revision 1" in found.verdict.reason
+
+
+async def test_failing_watcher_aborts_the_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def breaks(self: NodeWatcher, response: Any) -> None:
+        raise ValueError("no ears")
+
+    monkeypatch.setattr(NodeWatcher, "take", breaks)
+    run = a_run(InProcess(tmp_path), settings=SETTINGS._replace(seconds=600.0))
+    with pytest.raises(ChaosError, match="no ears"):
+        await run.run()
+    assert run.record.verdict is RunVerdict.ERROR
+
+
+@pytest.mark.parametrize("part", ["client", "check"])
+async def test_harness_bug_is_reported_as_an_error(
+    part: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def breaks(*_: Any) -> Any:
+        raise ValueError("no hands")
+
+    run = a_run(InProcess(tmp_path), settings=SETTINGS._replace(seconds=0.3))
+    monkeypatch.setattr(run._parts.workload, {"client": "draw", "check": "check"}[part], breaks)
+    with pytest.raises(ValueError, match="no hands"):
+        await run.run()
+    assert run.record.verdict is RunVerdict.ERROR
+    assert "no hands" in run.record.error
+
+
+def test_clock_is_strictly_increasing() -> None:
+    clock = Clock()
+    before = [clock() for _ in range(1000)]
+    assert before[-1] < 0
+    clock.begin()
+    times = [*before, *(clock() for _ in range(10_000))]
+    assert all(one < other for one, other in pairwise(times))
+    assert 0 < times[-1] < 60
