@@ -23,7 +23,8 @@ from raftkv.lab.checkers import (
     Validity,
     Verdict,
 )
-from raftkv.lab.checkers.formats.records import LIST_APPEND
+from raftkv.lab.checkers.elle.levels import level_named
+from raftkv.lab.checkers.formats.records import TRANSACTIONAL
 from raftkv.lab.checkers.formats.sources import find_histories, read_text, to_text
 from raftkv.lab.checkers.history import NamedProcess
 from raftkv.lab.checkers.linearizability.custom import CUSTOM
@@ -99,9 +100,12 @@ def _check_outputs(arguments: argparse.Namespace, inputs: list[str]) -> None:
 def _given(arguments: argparse.Namespace, model: str, custom: Model | None) -> Given:
     header = {} if arguments.initial is None else {"initial": _initial(arguments.initial, model)}
     if arguments.consistency is not None:
-        if model != LIST_APPEND:
-            raise ConfigError(f"--consistency applies only to {LIST_APPEND}, not to {model}")
-        header["consistency"] = arguments.consistency
+        if model not in TRANSACTIONAL:
+            raise ConfigError(f"--consistency applies only to {' and '.join(TRANSACTIONAL)}, not to {model}")
+        try:
+            header["consistency"] = level_named(arguments.consistency).name
+        except ValueError as error:
+            raise ConfigError(f"--{error}") from None
     return Given(
         arguments.max_steps,
         header,

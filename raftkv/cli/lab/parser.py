@@ -25,8 +25,8 @@ def _jobs(text: str) -> int:
 
 _SYSTEMS = ("raftkv", "etcd", "external")
 _MODELS = (
-    *("cas-register", "kv-append", "mvcc-kv", "mutex", "list-append", "bank", "set", "counter"),
-    *("watch", "lease", "lock", "election"),
+    *("cas-register", "kv-append", "mvcc-kv", "mutex", "list-append", "rw-register", "bank", "set"),
+    *("counter", "watch", "lease", "lock", "election"),
 )
 """The checkers' model names, repeated here so that parsing does not import the checkers."""
 
@@ -215,13 +215,17 @@ def history_check_parser(history: Parser) -> Parser:
     add = parser.add_argument
     text = "the model to check against, or your own as FILE.py:CLASS (default: the one in the file's header)"
     add("--model", choices=_OrClass(_MODELS), help=text)
-    text = "the guarantee that list-append checks (default: the header's, or strict-serializable)"
-    add("--consistency", choices=("strict-serializable", "serializable"), help=text)
+    text = (
+        "the isolation level that list-append and rw-register check: read-uncommitted, read-committed, "
+        "snapshot-isolation, repeatable-read, serializable, or a form such as strong-session-serializable "
+        "(default: the header's, or strict-serializable)"
+    )
+    add("--consistency", metavar="LEVEL", help=text)
     add("--html", metavar="FILE", help="draw the histories, and why they are invalid, on this HTML page")
     add("--junit", metavar="FILE", help="also write a JUnit report, with a test case for each history")
     text = "search steps per file, after which the verdict is unknown (default: 2000000 + 50 per operation)"
     add("--max-steps", type=positive, metavar="N", help=text)
-    text = "initial value for cas-register, kv-append and counter (default: the header's, or no value)"
+    text = "initial value for registers, kv-append and counter (default: the header's, or no value)"
     add("--initial", metavar="VALUE", help=text)
     text = "check: a read of null means that there is no value (default); ignore: skip it, as Knossos does"
     add("--null-reads", choices=("check", "ignore"), default="check", help=text)

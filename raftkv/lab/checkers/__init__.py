@@ -17,7 +17,7 @@ The modules in ``etcd`` start with the shapes of these operations and the anomal
 from raftkv.lab.checkers.bank import check_bank
 from raftkv.lab.checkers.changes import Change
 from raftkv.lab.checkers.counter import check_counter
-from raftkv.lab.checkers.elle.list_append import check_list_append
+from raftkv.lab.checkers.elle.check import check_list_append, check_rw_register
 from raftkv.lab.checkers.etcd.election import ElectionRun, check_elections
 from raftkv.lab.checkers.etcd.lease import LeaseRun, check_leases
 from raftkv.lab.checkers.etcd.lock import LockRun, check_locks
@@ -81,6 +81,7 @@ __all__ = [
     "check_leases",
     "check_list_append",
     "check_locks",
+    "check_rw_register",
     "check_set",
     "check_watches",
     "count_set",

@@ -4,38 +4,60 @@ import re
 from collections.abc import Hashable, Iterator, Mapping
 from typing import Any
 
-from raftkv.lab.checkers.elle.list_append import SERIALIZABLE
+from raftkv.lab.checkers.elle.levels import STRICT, level_named
 from raftkv.lab.checkers.formats.event_log import EventLog
-from raftkv.lab.checkers.formats.records import BANK, COUNTER, LIST_APPEND, SET, Records
+from raftkv.lab.checkers.formats.records import (
+    BANK,
+    COUNTER,
+    LIST_APPEND,
+    RW_REGISTER,
+    SET,
+    TRANSACTIONAL,
+    Records,
+)
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.values import show
 
+_ATOMIC = "every operation appears to take effect at one instant between its call and its response"
 _PROPERTIES = {
-    "cas-register": "each register should be linearizable",
-    "kv-append": "each key should be linearizable",
-    "mvcc-kv": "the store should be linearizable, and no other client changed it",
-    "mutex": "each lock should be linearizable; it starts free, and any process may release it",
-    CUSTOM: "each key should be linearizable under the given model, from its initial state",
-    LIST_APPEND: "transactions should be strictly serializable",
+    "cas-register": f"each register should be linearizable: {_ATOMIC}",
+    "kv-append": f"each key should be linearizable: {_ATOMIC}",
+    "mvcc-kv": f"the store, with its revisions, should be linearizable: {_ATOMIC}",
+    "mutex": "each lock should be linearizable: it is never acquired again before it is released",
+    CUSTOM: f"each key should be linearizable under the given model: {_ATOMIC}",
     BANK: "each read should show the same accounts and total; single transfers are not traced",
-    SET: "the set should be linearizable, not only eventually consistent",
+    SET: "the set should be linearizable: a read has every acknowledged element, and none that was not added",
     COUNTER: "each read should lie between the sums of the acknowledged and the attempted additions",
+    "watch": "each watch should receive every change of its keys, once and in the order of their revisions",
+    "lease": "a lease and its keys should last while it is renewed, and go when it expires or is revoked",
+    "lock": "a lock should have one holder at a time, or else fencing should refuse the older one's writes",
+    "election": "an election should have one leader at a time, and observers should see the leaders in order",
 }
 _NULL = {LIST_APPEND: "the list is empty", SET: "the set is empty", BANK: "there are no accounts"}
 _NOT_FOUND = re.compile(r"not.?found|not.exist", re.IGNORECASE)
 
 
+def describe_check(model: str, consistency: str = STRICT) -> str:
+    """Return one sentence on the property that a model checks. Only transactions have a ``consistency``."""
+    if model not in TRANSACTIONAL:
+        return _PROPERTIES[model]
+    level = level_named(consistency)
+    return f"transactions should be {level.name}: {level.meaning}"
+
+
 def of_model(model: str, header: Mapping[str, Any], *, ignore_nulls: bool) -> Iterator[str]:
     """Yield the property that is checked, the initial state and the meaning of null."""
-    if model == LIST_APPEND and header.get("consistency") == SERIALIZABLE:
-        yield "transactions should be serializable, in any order: real time and process order do not matter"
-    else:
-        yield _PROPERTIES[model]
-    if model in ("mutex", CUSTOM):
+    yield describe_check(model, header.get("consistency", STRICT))
+    if model == RW_REGISTER:
+        yield "where no read reveals the order of two writes, it was harmless; list-append reveals more"
+    if model == CUSTOM:
+        return
+    if model == "mutex":
+        yield "a lock starts free, and any process may release it"
         return
     yield _initial_state(model, header)
-    if ignore_nulls and model not in (LIST_APPEND, "mvcc-kv"):
+    if ignore_nulls and model not in (*TRANSACTIONAL, "mvcc-kv"):
         yield "a read of null observed nothing, and is skipped (--null-reads ignore)"
     else:
         flag = " (--null-reads ignore does not apply to this model)" if ignore_nulls else ""
@@ -44,12 +66,13 @@ def of_model(model: str, header: Mapping[str, Any], *, ignore_nulls: bool) -> It
 
 def _initial_state(model: str, header: Mapping[str, Any]) -> str:
     initial = header.get("initial")
-    if model == "cas-register":
+    if model in ("cas-register", RW_REGISTER):
         return f"a register starts {'without a value' if initial is None else f'at {show(initial)}'}"
     if model == "kv-append":
         return f"a key starts {f'as {show(initial)}' if initial else 'empty'}"
     if model == "mvcc-kv":
-        return f"the store starts empty at revision {header.get('initial_revision', 1)}"
+        revision = header.get("initial_revision", 1)
+        return f"the store starts empty at revision {revision}, and no other client changed it"
     if model == COUNTER:
         return f"the counter starts at {initial or 0}"
     if model == BANK:
@@ -107,7 +130,7 @@ def gaps(log: EventLog, records: Records, model: str) -> Iterator[str]:
     for key, operation in zip(records.keys, records.operations, strict=True):
         if operation.outcome is not Outcome.OK or model in (BANK, "mvcc-kv", "mutex", CUSTOM):
             continue
-        for name, on, *_ in operation.input[1] if model == LIST_APPEND else [(operation.input[0], key)]:
+        for name, on, *_ in operation.input[1] if model in TRANSACTIONAL else [(operation.input[0], key)]:
             if name in ("read", "get", "r", "cas"):
                 last_read[on] = operation.call
             if name not in ("read", "get", "r") and not is_failed_comparison(operation):

@@ -9,23 +9,26 @@ from typing import Any
 from raftkv.lab.checkers import assumptions
 from raftkv.lab.checkers.bank import check_bank
 from raftkv.lab.checkers.counter import check_counter
-from raftkv.lab.checkers.elle.list_append import (
+from raftkv.lab.checkers.elle.check import at_level, find_anomalies
+from raftkv.lab.checkers.elle.levels import (
+    LEVELS,
     SERIALIZABLE,
     STRICT,
-    check_list_append,
-    is_serializable,
-    without_real_time,
+    describe_levels,
+    level_named,
+    ruled_out,
 )
+from raftkv.lab.checkers.elle.transactions import APPEND, WRITE
 from raftkv.lab.checkers.formats.event_log import EventLog, Order, read_events
 from raftkv.lab.checkers.formats.reader import is_null_read, make_model, read_operations
-from raftkv.lab.checkers.formats.records import BANK, COUNTER, LIST_APPEND, SET, Records
+from raftkv.lab.checkers.formats.records import BANK, COUNTER, LIST_APPEND, SET, TRANSACTIONAL, Records
 from raftkv.lab.checkers.history import HistoryError, Operation, Outcome
 from raftkv.lab.checkers.linearizability.check import MAX_STEPS, check
 from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.linearizability.models import Mutex
 from raftkv.lab.checkers.report import NOTHING_TO_CHECK, Examined, Given, Report, count_outcomes
 from raftkv.lab.checkers.sets import check_set, count_set
-from raftkv.lab.checkers.values import show, show_name
+from raftkv.lab.checkers.values import frozen, show, show_name
 from raftkv.lab.checkers.verdict import Validity, Verdict, one_of_each
 
 STEPS_PER_OPERATION = 50
@@ -39,11 +42,7 @@ def report_events(text: str, name: str, given: Given, model: str) -> Report:
     readings, order = _real_time_orders(log, model, given.order)
     checked = _apply(readings[0], given)
     notes = list(assumptions.gaps(log, checked, model))
-    assumed = [
-        *assumptions.of_model(model, checked.header, ignore_nulls=given.ignore_null_reads),
-        order,
-        *assumptions.of_file(log, checked),
-    ]
+    of_file = list(assumptions.of_file(log, checked))
     log.events.clear()  # they take more memory than the search does
     examined, *others = (_examine(records, model, given, name) for records in readings)
     validity = examined.verdict.validity
@@ -54,6 +53,10 @@ def report_events(text: str, name: str, given: Given, model: str) -> Report:
     if validity is Validity.INVALID and model != CUSTOM:
         flags = _lenient_flags(readings, model, given, name) if given.suggest_flags else ()
         notes = [*flags, *_type_mismatch(checked, examined.verdict)]
+    if (anomalies := examined.facts.get("anomaly_types")) is not None:
+        notes = [*describe_levels(anomalies), *notes]
+    of_model = assumptions.of_model(model, checked.header, ignore_nulls=given.ignore_null_reads)
+    assumed = [*of_model, order, *of_file]
     return Report(model, examined, count_outcomes(checked.operations), assumed, notes, checked.operations)
 
 
@@ -65,7 +68,7 @@ def _real_time_orders(log: EventLog, model: str, order: Order | None) -> tuple[l
     """
 
     def read(order: Order | None) -> Records:
-        operations, keys = read_operations(log, model, order, unique=model in (SET, LIST_APPEND))
+        operations, keys = read_operations(log, model, order, unique=model in (SET, *TRANSACTIONAL))
         return Records(operations, log.header, keys)
 
     by_time = f"the {log.clock} of the events gives the real-time order, on one clock for all processes"
@@ -114,8 +117,8 @@ def _examine(records: Records, model: str, given: Given, name: str) -> Examined:
 def _check(records: Records, model: str, given: Given, place: str) -> tuple[Verdict, Mapping[str, Any]]:
     """Return the verdict and the model's own facts. ``place`` is that of the header."""
     operations, header, _ = records
-    if model == LIST_APPEND:
-        return _check_transactions(operations, header.get("consistency", STRICT), place)
+    if model in TRANSACTIONAL:
+        return _check_transactions(records, model, place)
     if model == BANK:
         check_one = partial(
             check_bank,
@@ -137,15 +140,22 @@ def _check(records: Records, model: str, given: Given, place: str) -> tuple[Verd
     return check(operations, specification, max_steps=max_steps), {}
 
 
-def _check_transactions(
-    operations: list[Operation], consistency: Any, place: str
-) -> tuple[Verdict, Mapping[str, Any]]:
-    if consistency not in (STRICT, SERIALIZABLE):
-        raise HistoryError(place, f"consistency must be {STRICT} or {SERIALIZABLE}, not {show(consistency)}")
-    verdict = check_list_append(operations)
-    strict = verdict.validity is Validity.VALID
-    facts = {"serializable": is_serializable(verdict.anomalies), "strict_serializable": strict}
-    return (verdict if consistency == STRICT else without_real_time(verdict)), facts
+def _check_transactions(records: Records, model: str, place: str) -> tuple[Verdict, Mapping[str, Any]]:
+    try:
+        level = level_named(records.header.get("consistency", STRICT))
+    except ValueError as error:
+        raise HistoryError(place, str(error)) from None
+    initial = frozen(records.header.get("initial"))
+    everything = find_anomalies(records.operations, APPEND if model == LIST_APPEND else WRITE, initial)
+    names = [one.name for one in everything.anomalies]
+    broken = ruled_out(names)
+    return at_level(level, everything), {
+        "serializable": SERIALIZABLE not in broken,
+        "strict_serializable": STRICT not in broken,
+        "satisfies": [name for name in LEVELS if name not in broken],
+        "rules_out": broken,
+        "anomaly_types": names,
+    }
 
 
 def _field(header: Mapping[str, Any], name: str, kind: type, place: str) -> Any:

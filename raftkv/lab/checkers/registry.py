@@ -4,13 +4,14 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
+from raftkv.lab.checkers.assumptions import describe_check
 from raftkv.lab.checkers.etcd.election import check_elections
 from raftkv.lab.checkers.etcd.lease import check_leases
 from raftkv.lab.checkers.etcd.lock import check_locks
 from raftkv.lab.checkers.etcd.watch import check_watches
 from raftkv.lab.checkers.event_checks import report_events
 from raftkv.lab.checkers.formats.objects import has_objects, read_objects
-from raftkv.lab.checkers.formats.records import BANK, COUNTER, LIST_APPEND, SET
+from raftkv.lab.checkers.formats.records import BANK, COUNTER, LIST_APPEND, RW_REGISTER, SET
 from raftkv.lab.checkers.formats.runs_jsonl import read_elections, read_leases, read_locks, read_watches
 from raftkv.lab.checkers.formats.sources import read_text
 from raftkv.lab.checkers.history import HistoryError
@@ -31,7 +32,7 @@ def _run_report(model: str, examined: Examined, counts: Counts, assumptions: Seq
     if not counts.checked and examined.verdict.validity is Validity.VALID:
         missing = "no watch received a response" if model == "watch" else "no operation succeeded"
         examined = examined._replace(verdict=Verdict(Validity.UNKNOWN, 0, f"{NOTHING_TO_CHECK}: {missing}"))
-    return Report(model, examined, counts, assumptions)
+    return Report(model, examined, counts, [describe_check(model), *assumptions])
 
 
 def _changes(changes: object) -> str:
@@ -85,6 +86,7 @@ _REPORTS: dict[str, Callable[[str, str, Given], Report]] = {
             MvccKv.name,
             Mutex.name,
             LIST_APPEND,
+            RW_REGISTER,
             BANK,
             SET,
             COUNTER,
@@ -134,7 +136,7 @@ MODELS: dict[str, Callable[[str, str, Given], Examined]] = {
 }
 """All models, in the order of the documentation. Each takes the text of a file, its name, and the options."""
 
-WITH_INITIAL = (CasRegister.name, KvAppend.name, COUNTER)
+WITH_INITIAL = (CasRegister.name, KvAppend.name, RW_REGISTER, COUNTER)
 """The models that begin with a value: the header's ``initial``."""
 
 

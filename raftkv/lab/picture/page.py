@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from math import inf
 
 from raftkv.lab.checkers.assumptions import is_observation
-from raftkv.lab.checkers.elle.list_append import CycleAnomaly
+from raftkv.lab.checkers.elle.check import CycleAnomaly
 from raftkv.lab.checkers.elle.transactions import describe_transaction
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.report import Report

@@ -60,7 +60,7 @@ class Timeline:
         """Give each process a row, and another after an indeterminate operation, whose bar never ends."""
         previous = None
         for one in self._operations:
-            if previous is None or previous.process != one.process or end_of(previous) > one.call:
+            if previous is None or str(previous.process) != str(one.process) or end_of(previous) > one.call:
                 self._rows.append(shortened(f"process {one.process}", 20))
             self._y[one], previous = len(self._rows) * ROW - BAR - 2, one
 

@@ -13,7 +13,7 @@ from random import Random
 from typing import Any
 
 from raftkv.errors import ConfigError, RaftKvError
-from raftkv.lab.checkers.elle.list_append import check_list_append
+from raftkv.lab.checkers.elle.check import check_list_append
 from raftkv.lab.checkers.formats.records import LIST_APPEND, write_records
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.workloads.messages import answers_of, clear, found_in, get, number_in, put, txn, unchanged

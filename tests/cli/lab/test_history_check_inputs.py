@@ -175,7 +175,8 @@ def test_the_report_counts_operations_and_states_assumptions(check, capsys):
     assert capsys.readouterr().out.splitlines()[1:] == [
         "  2 checked, 1 skipped, 1 indeterminate",
         "  assumed:",
-        "    each register should be linearizable",
+        "    each register should be linearizable: "
+        "every operation appears to take effect at one instant between its call and its response",
         "    a register starts without a value",
         "    a read of null means that there is no value",
         "    lines are in real-time order",

@@ -57,7 +57,7 @@ def test_every_linearization_point_lies_in_its_bar_and_after_the_previous_one():
 
 
 def test_a_cycle_has_a_box_and_a_reason_for_each_transaction():
-    svg = drawn(transactions(*WRITE_SKEW), "list-append").find(".//svg")
+    svg = drawn(transactions(*WRITE_SKEW), "list-append").find(".//svg[@aria-label='The cycle G2-item']")
     assert len(svg.findall("rect")) == 2
     assert sum("did not observe" in one.text for one in svg.findall("text")) == 2
 

@@ -54,7 +54,8 @@ def test_transactions_have_the_known_anomalies(known: dict[str, Any]) -> None:
     names = [one.name for one in found.verdict.anomalies]
     assert names == sorted(known["anomalies"] + known.get("also", []))
     assert (found.verdict.validity is Validity.VALID) == known["valid"]
-    assert found.facts == {"serializable": known["serializable"], "strict_serializable": known["valid"]}
+    assert found.facts["serializable"] == known["serializable"]
+    assert found.facts["strict_serializable"] == known["valid"]
     assert found.operations == known["operations"]
 
 

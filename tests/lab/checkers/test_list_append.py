@@ -7,7 +7,6 @@ from hypothesis import HealthCheck, assume, event, given, settings
 from hypothesis import strategies as st
 
 from raftkv.lab.checkers import HistoryError, Operation, Outcome, Validity, check_list_append
-from raftkv.lab.checkers.elle.list_append import is_serializable
 from tests.examples import scaled
 from tests.lab.checkers.lists import KEYS, changed_executions, executions, has_order, txns
 
@@ -92,7 +91,7 @@ def test_valid_and_invalid_histories_differ_in_one_transaction() -> None:
     [
         ("internal", ["0 0-9 x= x=1", "1 0-9 x+1"]),
         ("internal", ["0 0-9 x+1 x=2", "1 0-9 x+2"]),
-        ("internal", ["0 0-9 x=1 x+1"]),
+        ("future-read", ["0 0-9 x=1 x+1"]),
         ("incompatible-order", ["0 0-9 x+1 x+2", "1 0-9 x=2,1"]),
         ("incompatible-order", ["0 0-9 x+1 x+2", "1 0-9 x=2"]),
         ("G0", ["0 0-9 x+1 x+3", "1 0-9 x+2", "2 0-9 x=1,2,3"]),
@@ -175,7 +174,9 @@ def test_verdict_matches_brute_force(history: list[Operation]) -> None:
     wanted = has_order(history, strict=True)
     event(f"{wanted} {[one.name for one in verdict.anomalies]}")
     assert (verdict.validity is Validity.VALID) == wanted
-    assert is_serializable(verdict.anomalies) == has_order(history, strict=False)
+    assert (check_list_append(history, "serializable").validity is Validity.VALID) == has_order(
+        history, strict=False
+    )
 
 
 def read_again(history: list[Operation], key: str, elements: tuple[Any, ...]) -> list[Operation]:

@@ -153,4 +153,5 @@ def test_serializable_ignores_only_real_time(history, anomalies):
     report = report_text(text, "f", Given(header={"consistency": "serializable"}), "list-append")
     assert [one.name for one in report.examined.verdict.anomalies] == anomalies
     assert report.examined.verdict.validity is (Validity.INVALID if anomalies else Validity.VALID)
-    assert report.examined.facts == {"serializable": not anomalies, "strict_serializable": False}
+    assert report.examined.facts["serializable"] is (not anomalies)
+    assert report.examined.facts["strict_serializable"] is False

@@ -14,15 +14,22 @@ real-time order (suffix ``-realtime``).
 """
 
 from collections import deque
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from raftkv.lab.checkers.elle.dependencies import ON, PROCESS, REALTIME, RW, WR, WW, Edge, Graph
+from raftkv.lab.checkers.elle.levels import SUFFIXES
 
-LEVELS = (("", 0), ("-process", PROCESS), ("-realtime", PROCESS | REALTIME))
-_PLAIN = ("G0", "G1c", "G-single", "G-nonadjacent", "G2-item")
-MAX_SHORTENING_EDGES = 300_000
-"""Limit on the edges visited in search of a shorter cycle, after the first cycle is found."""
+_ORDERS = (0, PROCESS, PROCESS | REALTIME)
+_SEVERITY = {"G0": 0, "G1c": 1, "G-single": 2, "G-nonadjacent": 2, "G2-item": 3}
+"""A cycle with a lower number violates more isolation levels."""
+
+MAX_SEARCH_EDGES = 300_000
+MAX_SEARCH_EDGES_PER_NODE = 200
+"""Limits on the edges visited in a component in search of a shorter cycle, or of a G-single.
+
+Beyond them a longer cycle is shown, or a G-nonadjacent, which violates the same levels.
+"""
 
 Subgraph = Mapping[int, Sequence[Edge]]
 """A subgraph: some nodes and the edges between them."""
@@ -35,6 +42,7 @@ class Cycle(NamedTuple):
     """A named anomaly and its cycle of transactions. ``edges[i]`` leads from ``numbers[i]`` to the next."""
 
     name: str
+    severity: int
     numbers: list[int]
     edges: list[Edge]
 
@@ -42,22 +50,29 @@ class Cycle(NamedTuple):
 def find_cycles(graph: Graph) -> list[Cycle]:
     """Return the shortest cycle of the weakest anomaly in each component.
 
-    A component with a cycle of data dependencies alone is reported only for that. A component with a
-    ``-process`` cycle is also reported as ``-realtime`` if that gives a shorter cycle.
+    With each further order, a component is reported again if that violates a further isolation level. One
+    with a ``-process`` cycle is also reported as ``-realtime`` if that gives a shorter cycle.
     """
-    if not _nontrivial(strongly_connected([[edge.target for edge in edges] for edges in graph])):
-        return []
-    cycles: list[Cycle] = []
-    for suffix, order in LEVELS:
-        named = [cycle for cycle in cycles if cycle.name in _PLAIN]
-        for subgraph in _cyclic_parts(dict(enumerate(graph)), WW | WR | RW | order):
-            if any(cycle.numbers[0] in subgraph for cycle in named):
-                continue
-            found = _weakest(subgraph, suffix, order)
-            others = [cycle for cycle in cycles if cycle.numbers[0] in subgraph]
-            if all(len(found.numbers) < len(cycle.numbers) for cycle in others):
-                cycles.append(found)
-    return cycles
+    components = _nontrivial(strongly_connected([[edge.target for edge in edges] for edges in graph]))
+    cyclic = {node for component in components for node in component}
+    cycles: dict[int, list[Cycle]] = {}
+    for suffix, order in zip(SUFFIXES, _ORDERS, strict=True):
+        edges = {
+            node: [edge for edge in graph[node] if edge.target in cyclic and not edge.order & ~order]
+            for node in sorted(cyclic)
+        }
+        for subgraph in _cyclic_parts(edges, WW | WR | RW | order):
+            others = [cycle for node in subgraph for cycle in cycles.get(node, ())]
+            severity = min((cycle.severity for cycle in others), default=len(_SEVERITY))
+            may_shorten = all(cycle.name not in _SEVERITY for cycle in others)
+            for name, path in _weakest(subgraph, order, len(_SEVERITY) if may_shorten else severity):
+                found = _cycle(name + suffix, _SEVERITY[name], path)
+                if found.severity < severity or all(
+                    len(found.numbers) < len(cycle.numbers) for cycle in others
+                ):
+                    cycles.setdefault(found.numbers[0], []).append(found)
+                break
+    return [cycle for node in sorted(cycles) for cycle in cycles[node]]
 
 
 def strongly_connected(successors: Sequence[Sequence[int]]) -> list[list[int]]:
@@ -129,21 +144,23 @@ def _cyclic_parts(subgraph: Subgraph, kinds: int) -> list[Subgraph]:
     return parts
 
 
-def _weakest(subgraph: Subgraph, suffix: str, order: int) -> Cycle:
-    """Return the shortest cycle of the weakest anomaly of a component."""
+def _weakest(subgraph: Subgraph, order: int, below: int) -> Iterator[tuple[str, Path]]:
+    """Yield a component's anomalies with a severity under ``below``. Take only the first."""
     for name, kinds, first in (("G0", WW, WW), ("G1c", WW | WR, WR)):
-        for inner in _cyclic_parts(subgraph, kinds | order):
-            return _cycle(name + suffix, _shortest(inner, first, kinds | order))
-    path = _shortest(subgraph, RW, WW | WR | order, _ranks(subgraph))
-    if path:
-        return _cycle(f"G-single{suffix}", path)
-    for inner in _cyclic_parts(_without_adjacent_rw(subgraph), WW | WR | RW | order):
-        path = [
-            (source // 2, edge._replace(target=edge.target // 2))
-            for source, edge in _shortest(inner, RW, WW | WR | RW | order)
-        ]
-        return _cycle(f"G-nonadjacent{suffix}", path)
-    return _cycle(f"G2-item{suffix}", _shortest(subgraph, RW, WW | WR | RW | order))
+        if _SEVERITY[name] < below:
+            for inner in _cyclic_parts(subgraph, kinds | order):
+                yield name, _shortest(inner, first, kinds | order)
+    if _SEVERITY["G-single"] < below:
+        if path := _shortest(subgraph, RW, WW | WR | order, _ranks(subgraph)):
+            yield "G-single", path
+        for inner in _cyclic_parts(_without_adjacent_rw(subgraph), WW | WR | RW | order):
+            path = [
+                (source // 2, edge._replace(target=edge.target // 2))
+                for source, edge in _shortest(inner, RW, WW | WR | RW | order)
+            ]
+            yield "G-nonadjacent" if sum(edge.kind == RW for _, edge in path) > 1 else "G-single", path
+    if _SEVERITY["G2-item"] < below:
+        yield "G2-item", _shortest(subgraph, RW, WW | WR | RW | order)
 
 
 def _ranks(subgraph: Subgraph) -> dict[int, int]:
@@ -169,11 +186,12 @@ def _without_adjacent_rw(subgraph: Subgraph) -> Subgraph:
 def _shortest(subgraph: Subgraph, first: int, kinds: int, ranks: Mapping[int, int] | None = None) -> Path:
     """Return the shortest cycle of one ``first`` edge and further edges of ``kinds``, or an empty path.
 
-    Once a cycle is found, the search for a shorter one is bounded. ``ranks`` must not decrease along edges of
-    ``kinds``; it prunes nodes that cannot lie on the path.
+    The search is bounded, but always tries one edge. ``ranks`` must not decrease along edges of ``kinds``; it
+    prunes nodes that cannot lie on the path.
     """
     best: Path = []
     max_length, steps = len(subgraph) + 1, 0
+    max_steps = min(MAX_SEARCH_EDGES, MAX_SEARCH_EDGES_PER_NODE * len(subgraph))
     for node, edges in subgraph.items():
         for edge in edges:
             if edge.kind != first or (ranks is not None and ranks[edge.target] > ranks[node]):
@@ -183,7 +201,7 @@ def _shortest(subgraph: Subgraph, first: int, kinds: int, ranks: Mapping[int, in
             if path is not None:
                 best = [(node, edge), *path]
                 max_length = sum(step.kind != ON for _, step in best) - 1
-            if best and (max_length < 2 or steps > MAX_SHORTENING_EDGES):
+            if (best and max_length < 2) or steps > max_steps:
                 return best
     return best
 
@@ -230,7 +248,7 @@ def _path_to(predecessors: Mapping[int, tuple[int, Edge]], start: int, goal: int
     return path[::-1]
 
 
-def _cycle(name: str, path: Path) -> Cycle:
+def _cycle(name: str, severity: int, path: Path) -> Cycle:
     """Convert a closed path to a cycle without helper nodes.
 
     Process order is transitive, so consecutive process edges become one.
@@ -246,4 +264,4 @@ def _cycle(name: str, path: Path) -> Cycle:
         else:
             numbers.append(source)
             edges.append(edge)
-    return Cycle(name, numbers, edges)
+    return Cycle(name, severity, numbers, edges)

@@ -1,26 +1,27 @@
-"""Index of a history of transactions that append unique elements to lists and read whole lists.
+"""Index of a history of transactions, and the anomalies that need no order of the writes.
 
-An operation's input is ``("txn", (step, ...))``, with steps ``("append", key, element)`` and ``("r", key,
-None)``. The output of a successful one repeats the steps, with the result in each read: ``("r", key,
-(element, ...))``.
+An operation's input is ``("txn", (step, ...))``. On lists the steps are ``("append", key, element)`` and
+``("r", key, None)``; on registers they are ``("w", key, value)`` and the same read. The output of a
+successful one repeats the steps, with the result in each read: a tuple of elements, or a register's value.
 
-``collect`` indexes a history by key. It also finds reads that contradict earlier steps of their own
-transaction (the anomaly *internal*).
+The index treats a register as a list that keeps only its last element.
 """
 
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from raftkv.lab.checkers.history import HistoryError, Operation, Outcome
 from raftkv.lab.checkers.values import show, show_name
 from raftkv.lab.checkers.verdict import Anomaly
 
+APPEND, WRITE = "append", "write"
+
 Elements = tuple[Hashable, ...]
 Step = tuple[str, Hashable, Any]
 
 
 class Read(NamedTuple):
-    """A read of a key by transaction number ``reader``, which itself appended the last ``own`` elements."""
+    """A read of a key by transaction number ``reader``, which itself wrote the last ``own`` elements."""
 
     reader: int
     elements: Elements
@@ -30,34 +31,61 @@ class Read(NamedTuple):
 class Transactions(NamedTuple):
     """A history indexed by key. A transaction's number is its position in ``operations``, in call order."""
 
+    verb: str
+    """``APPEND`` for lists, ``WRITE`` for registers."""
     operations: list[Operation]
-    appends: list[dict[Hashable, list[Hashable]]]
-    """Transaction number -> key -> the elements that it appends, in order."""
+    writes: list[dict[Hashable, list[Hashable]]]
+    """Transaction number -> key -> the elements that it writes, in order."""
     writers: dict[Hashable, dict[Hashable, int]]
-    """Key -> element -> number of the transaction that appends it."""
+    """Key -> element -> number of the transaction that writes it."""
     reads: dict[Hashable, list[Read]]
-    internal: list[Anomaly]
+    anomalies: dict[str, Anomaly]
+    """The first anomaly of each name."""
+
+    def report(self, name: str, text: str, *numbers: int) -> None:
+        """Record an anomaly of these transactions, which the text calls T1, T2 and so on."""
+        if name not in self.anomalies:
+            self.anomalies[name] = anomaly(name, [text], [self.operations[one] for one in numbers])
+
+    def format(self, elements: Elements) -> str:
+        """Format the result of a read."""
+        if self.verb == APPEND:
+            return format_list(elements)
+        return show(elements[0]) if elements else "unwritten"
 
 
-def collect(history: Iterable[Operation]) -> Transactions:
-    """Index a history by key.
+def collect(history: Iterable[Operation], verb: str, initial: Hashable = None) -> Transactions:
+    """Index a history by key. ``initial`` is what a read of an unwritten register returns.
 
-    Raises ``HistoryError`` if two transactions that did not fail append one element.
+    Raises ``HistoryError`` if two writes that did not fail have one key and element.
     """
     operations = sorted(history, key=lambda operation: operation.call)
-    found = Transactions(operations, [], {}, {}, [])
+    found = Transactions(verb, operations, [], {}, {}, {})
+    updaters: dict[tuple[Hashable, Elements], int] = {}
     for number, operation in enumerate(operations):
-        appends: dict[Hashable, list[Hashable]] = {}
-        found.appends.append(appends)
-        if operation.outcome is Outcome.OK:
-            steps: Any = operation.output
-            _collect_answered(found, number, steps)
-        else:
-            steps = operation.input[1]
-        for name, key, element in steps:
-            if name == "append":
-                appends.setdefault(key, []).append(element)
+        writes: dict[Hashable, list[Hashable]] = {}
+        found.writes.append(writes)
+        for name, key, element in operation.input[1]:
+            if name != "r":
+                if verb == WRITE and element == initial:
+                    reason = f"it writes the initial value, {show(element)}; values must be unique"
+                    raise HistoryError(f"transaction called at {operation.call}", reason)
+                writes.setdefault(key, []).append(element)
                 _set_writer(found, number, key, element)
+        if operation.outcome is not Outcome.OK:
+            continue
+        steps: Any = operation.output
+        if verb == WRITE:
+            steps = [
+                (name, key, value if name != "r" else () if value == initial else (value,))
+                for name, key, value in steps
+            ]
+        for key, value in _collect_reads(found, number, steps):
+            if (other := updaters.setdefault((key, value), number)) != number:
+                text = f"T1 and T2 both read {show_name(key)} as {found.format(value)}, and both changed it"
+                found.report("lost-update", text, other, number)
+    for key in found.reads:
+        _check_writers(found, key)
     return found
 
 
@@ -68,39 +96,78 @@ def _set_writer(found: Transactions, number: int, key: Hashable, element: Hashab
     if element in elements and found.operations[elements[element]].outcome is not Outcome.FAIL:
         first = found.operations[elements[element]]
         place = f"transactions called at {first.call} and {found.operations[number].call}"
-        reason = f"both append {show(element)} to {show_name(key)}; elements must be unique"
+        reason = f"both {found.verb} {show(element)} to {show_name(key)}; elements must be unique"
         raise HistoryError(place, reason)
     elements[element] = number
 
 
-def _collect_answered(found: Transactions, number: int, steps: Sequence[Step]) -> None:
-    """Record a transaction's reads: each list once, unless a later read is inconsistent with it."""
+def _collect_reads(
+    found: Transactions, number: int, steps: Sequence[Step]
+) -> Iterator[tuple[Hashable, Elements]]:
+    """Record a transaction's reads, except those that its earlier steps predict.
+
+    Yields each key that it reads and then writes, with what it read.
+    """
     known: dict[Hashable, Elements] = {}
     own: dict[Hashable, Elements] = {}
+    unwritten = {key: set(elements) for key, elements in found.writes[number].items()}
     for name, key, value in steps:
-        if name == "append":
-            own[key] = (*own.get(key, ()), value)
+        if name != "r":
+            if key in known and key not in own:
+                yield key, known[key]
+            unwritten[key].discard(value)
+            own[key] = (*own.get(key, ()), value) if found.verb == APPEND else (value,)
             if key in known:
-                known[key] = (*known[key], value)
+                known[key] = (*known[key], value) if found.verb == APPEND else (value,)
             continue
-        appended = own.get(key, ())
-        fits = value[len(value) - len(appended) :] == appended if appended else True
-        if key in known:
-            fits = fits and value == known[key]
-        if not fits:
-            found.internal.append(_internal(found, number, (key, value), known.get(key), appended))
-        if key not in known or not fits:
-            found.reads.setdefault(key, []).append(Read(number, value, len(appended) if fits else 0))
+        if known.get(key) == value:
+            continue
+        written = own.get(key, ())
+        has_own = not written or value[-len(written) :] == written
+        if key in known or not has_own:
+            wanted = found.format(known.get(key, written))
+            if key not in known and found.verb == APPEND:
+                wanted = f"a list that ends in {wanted}"
+            text = f"T1 read {show_name(key)} as {found.format(value)}"
+            found.report("internal", f"{text}, but by its own steps it had to be {wanted}", number)
+        if unwritten.get(key) and not unwritten[key].isdisjoint(value):
+            early = show(next(one for one in value if one in unwritten[key]))
+            text = f"T1 read its own {found.verb} of {early} to {show_name(key)} before making it"
+            found.report("future-read", text, number)
+        found.reads.setdefault(key, []).append(Read(number, value, len(written) if has_own else 0))
         known[key] = value
 
 
-def _internal(
-    found: Transactions, number: int, read: tuple[Hashable, Elements], known: Elements | None, own: Elements
-) -> Anomaly:
-    key, value = read
-    wanted = f"{format_list(known)}" if known is not None else f"a list that ends in {format_list(own)}"
-    text = f"T1 read {show_name(key)} as {format_list(value)}, but by its own steps it had to be {wanted}"
-    return anomaly("internal", [text], [found.operations[number]])
+def _check_writers(found: Transactions, key: Hashable) -> None:
+    """Report reads of what no transaction wrote, what a failed one wrote (G1a), or a part of one (G1b)."""
+    writers, name = found.writers.get(key, {}), show_name(key)
+    seen: set[Hashable] = set()
+    for reader, elements, own in found.reads[key]:
+        for element in () if seen.issuperset(elements) else (one for one in elements if one not in seen):
+            seen.add(element)
+            if element not in writers:
+                done = "appended" if found.verb == APPEND else "wrote"
+                text = f"T1 observed {show(element)} in {name}, which no transaction {done}"
+                found.report("garbage-read", text, reader)
+            elif found.operations[writers[element]].outcome is Outcome.FAIL:
+                text = f"T2 observed T1's {found.verb} of {show(element)} to {name}, but T1 failed"
+                found.report("G1a", text, writers[element], reader)
+        if len(elements) > own and (writer := writers.get(elements[-own - 1], reader)) != reader:
+            last, final = elements[-own - 1], found.writes[writer][key][-1]
+            if last != final:
+                text = f"T2 observed T1's {found.verb} of {show(last)} to {name}"
+                found.report("G1b", f"{text}, but not its {found.verb} of {show(final)}", writer, reader)
+
+
+def participants(found: Transactions) -> list[bool]:
+    """Return for each transaction whether it took effect: it succeeded, or is indeterminate and was read."""
+    took_part = [operation.outcome is Outcome.OK for operation in found.operations]
+    for key, reads in found.reads.items():
+        seen = set().union(*(read.elements for read in reads))
+        for element, writer in found.writers.get(key, {}).items():
+            if element in seen and found.operations[writer].outcome is Outcome.UNKNOWN:
+                took_part[writer] = True
+    return took_part
 
 
 def anomaly(name: str, sentences: Sequence[str], operations: Sequence[Operation]) -> Anomaly:
@@ -114,15 +181,19 @@ def describe_transaction(operation: Operation) -> str:
     answered = operation.outcome is Outcome.OK
     steps: Any = operation.output if answered else operation.input[1]
     words = ", ".join(
-        f"append {show(value)} to {show_name(key)}"
-        if name == "append"
-        else f"read {show_name(key)}{' ' + format_list(value) if answered else ''}"
+        f"{APPEND if name == APPEND else WRITE} {show(value)} to {show_name(key)}"
+        if name != "r"
+        else f"read {show_name(key)}{' ' + _format_result(value) if answered else ''}"
         for name, key, value in steps
     )
     end = f"answered at {operation.returned}" if answered else "never answered"
     if operation.outcome is Outcome.FAIL:
         end = "failed"
     return f"process {operation.process}: {words}; called at {operation.call}, {end}"
+
+
+def _format_result(value: Any) -> str:
+    return format_list(value) if isinstance(value, tuple) else show(value)
 
 
 _MAX_SHOWN_ELEMENTS = 8

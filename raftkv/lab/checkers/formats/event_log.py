@@ -133,7 +133,7 @@ def _objects(log: EventLog, text: str, model: str) -> Iterator[tuple[str, Any]]:
 def _collect(log: EventLog, objects: Iterable[tuple[str, Any]], *, mvcc: bool) -> list[_Extra]:
     """Add the client events to the log, and return the fields of each that no model reads."""
     known = _MVCC_FIELDS if mvcc else _COMMON_FIELDS
-    processes = _Processes()
+    processes = _Processes(log.header.get("process_stride"))
     indexes = []
     extras: list[_Extra] = []
     for place, found in objects:
@@ -174,7 +174,9 @@ def _word(value: Any) -> Any:
 class _Processes:
     """Gives named clients a number, and recognizes the processes that are not clients."""
 
-    def __init__(self) -> None:
+    def __init__(self, stride: Any) -> None:
+        """With a ``stride``, the processes N, N + stride and so on belong to one client, shown as cN."""
+        self._stride = stride if type(stride) is int and stride > 0 else 0
         self._named: dict[str, NamedProcess] = {}
 
     def identify(self, process: Any, kind: Any, place: str) -> int | None:
@@ -184,7 +186,10 @@ class _Processes:
         if kind not in TYPES or process is None:
             raise HistoryError(place, "an event needs a process and a type of invoke, ok, fail or info")
         if type(process) is int:
-            return process
+            if not self._stride or process < 0:
+                return process
+            generation, client = divmod(process, self._stride)
+            return NamedProcess(((client + 1) << 64) + generation, f"c{client}")
         if not isinstance(process, str):
             raise HistoryError(place, f"a process is an integer or a name, not {show(process)}")
         if process not in self._named:

@@ -139,25 +139,32 @@ def _string_write(event: ClientEvent) -> Request:
     return (event.f, frozen(event.key), _string(_value(event.value)))
 
 
-def _txn(event: ClientEvent) -> Request:
-    return ("txn", tuple(_step(step, completed=False) for step in sequence(_value(event.value))))
+def _transaction(model: str, write: str, read: Callable[[Any], Any], expected: str) -> _Shape:
+    """Return the shape of a transaction whose steps are ``write``, and reads whose result ``read`` takes."""
 
+    def step_of(step: Any, *, completed: bool) -> Request:
+        name, key, *rest = sequence(step)
+        name = name.removeprefix(":").lower()
+        if name not in (write, "r"):
+            raise ShapeError(f"there is no step {show(name)}; {model} has {write} and r")
+        if name == "r" and not completed and not rest:
+            return ("r", frozen(key), None)
+        if len(rest) != 1:
+            raise ShapeError(f"the step {show(step)} needs a key and a value; a read may return null")
+        if name == write:
+            return (write, frozen(key), frozen(rest[0]))
+        return ("r", frozen(key), read(rest[0]) if completed else None)
 
-def _txn_result(request: Request, value: Any) -> Request:
-    steps = tuple(_step(step, completed=True) for step in sequence(_value(value)))
-    if tuple((name, key, one if name == "append" else None) for name, key, one in steps) != request[1]:
-        raise ShapeError(f"the steps {show(value)} are not those of the invocation, {show(request[1])}")
-    return steps
+    def request(event: ClientEvent) -> Request:
+        return ("txn", tuple(step_of(step, completed=False) for step in sequence(_value(event.value))))
 
+    def result(asked: Request, value: Any) -> Request:
+        steps = tuple(step_of(step, completed=True) for step in sequence(_value(value)))
+        if tuple((name, key, None if name == "r" else one) for name, key, one in steps) != asked[1]:
+            raise ShapeError(f"the steps {show(value)} are not those of the invocation, {show(asked[1])}")
+        return steps
 
-def _step(step: Any, *, completed: bool) -> Request:
-    name, key, value = sequence(step)
-    name = name.removeprefix(":").lower()
-    if name == "append":
-        return ("append", frozen(key), frozen(value))
-    if name != "r":
-        raise ShapeError(f"there is no step {show(name)}; list-append has append and r")
-    return ("r", frozen(key), (() if value is None else _elements(value)) if completed else None)
+    return _Shape(f"a list of steps {expected}", request, result)
 
 
 def _elements(value: Any) -> Any:
@@ -184,7 +191,13 @@ def _lock_result(_request: Request, value: Any) -> None:
 
 
 _LOCK = _Shape("no value", lambda event: (event.f, frozen(event.key)), _lock_result)
-_TXN = _Shape('a list of steps ["append", key, element] and ["r", key, list]', _txn, _txn_result)
+_LISTS = _transaction(
+    "list-append",
+    "append",
+    lambda value: () if value is None else _elements(value),
+    '["append", key, element] and ["r", key, list]',
+)
+_REGISTERS = _transaction("rw-register", "w", frozen, '["w", key, value] and ["r", key, value]')
 _ELEMENT = _Shape("an element", lambda event: ("add", frozen(_value(event.value))))
 _SHAPES: dict[str, dict[str | None, _Shape]] = {
     "cas-register": {
@@ -212,7 +225,8 @@ _SHAPES: dict[str, dict[str | None, _Shape]] = {
             lambda _request, value: _any_value(value),
         )
     },
-    "list-append": {"txn": _TXN, None: _TXN},
+    "list-append": {"txn": _LISTS, None: _LISTS},
+    "rw-register": {"txn": _REGISTERS, None: _REGISTERS},
     "bank": {
         "read": _Shape("a map from accounts to balances", _read, _optional(_balances)),
         "transfer": _Shape("a map with from, to and amount", _transfer),

@@ -85,12 +85,12 @@ def _check_unique(operations: Sequence[Operation], keys: Sequence[Any], places: 
             continue
         request = operation.input
         for name, on, element in request[1] if request[0] == "txn" else [(request[0], key, request[-1])]:
-            if name in ("add", "append"):
+            if name in ("add", "append", "w"):
                 if (on, element) in first:
                     line = first[on, element].rpartition(":")[2]
-                    raise HistoryError(
-                        place, f"{show(element)} is added in line {line} too; elements must be unique"
-                    )
+                    done, what = ("written", "a key's values") if name == "w" else ("added", "elements")
+                    reason = f"{show(element)} is {done} in line {line} too; {what} must be unique"
+                    raise HistoryError(place, reason)
                 first[on, element] = place
 
 

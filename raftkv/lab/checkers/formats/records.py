@@ -1,4 +1,4 @@
-"""Reader and writer for list-append, bank, set and counter histories.
+"""Reader and writer for list-append, rw-register, bank, set and counter histories.
 
 A history is JSON (lines or one array of objects, with or without a ``history/1`` header), EDN, or Jepsen's
 log. An event has ``process``, ``type`` (invoke, ok, fail or info), ``f`` and ``value``.
@@ -6,6 +6,7 @@ log. An event has ``process``, ``type`` (invoke, ok, fail or info), ``f`` and ``
 ============  ====================================================================================
 list-append   ``value`` is a list of ``["append", k, v]`` and ``["r", k, null]``; an ok has the
               lists that were read. ``f`` is ``txn`` or absent
+rw-register   the same with ``["w", k, v]``; an ok has the values that were read
 bank          ``transfer`` of ``{"from": a, "to": b, "amount": n}``; ``read`` gives ``{a: balance, ...}``
 set           ``add`` of an element; ``read`` gives a list
 counter       ``add`` of a number; ``read`` gives a number
@@ -25,6 +26,9 @@ from raftkv.lab.checkers.formats.reader import read_operations
 from raftkv.lab.checkers.history import Operation
 
 LIST_APPEND, BANK, SET, COUNTER = "list-append", "bank", "set", "counter"
+RW_REGISTER = "rw-register"
+TRANSACTIONAL = (LIST_APPEND, RW_REGISTER)
+"""The models that have isolation levels."""
 
 
 class Records(NamedTuple):

@@ -14,7 +14,7 @@ def check_value_shapes(
     model: str, operations: Sequence[Operation], invocations: Sequence[ClientEvent]
 ) -> None:
     """Raise ``HistoryError`` if the values carry a key or a version that the model would take for data."""
-    if model not in ("cas-register", "set", "list-append"):
+    if model not in ("cas-register", "set", "list-append", "rw-register"):
         return
     written = {value for one in operations for value in _written(one)}
     if not written:
@@ -25,7 +25,7 @@ def check_value_shapes(
             if one.outcome is Outcome.OK and one.output is not None:
                 yield from ((event.place, value) for value in _read(one, model))
 
-    verb = "returns" if model == "cas-register" else "has the element"
+    verb = "returns" if model.endswith("register") else "has the element"
     if all(isinstance(value, tuple) for value in written):
         longest = max(map(len, written))
         _check_reads(reads(), lambda value: not isinstance(value, tuple), verb, "lists or maps")
@@ -74,14 +74,16 @@ def _check_read_arguments(invocations: Sequence[ClientEvent], written: set[Any])
 
 def _written(operation: Operation) -> list[Any]:
     if operation.input[0] == "txn":
-        return [value for name, _, value in operation.input[1] if name == "append"]
+        return [value for name, _, value in operation.input[1] if name != "r"]
     return [] if operation.input[0] == "read" else [operation.input[-1]]
 
 
 def _read(operation: Operation, model: str) -> Iterator[Any]:
     output: Any = operation.output
     if operation.input[0] == "txn":
-        yield from (one for name, _, elements in output if name == "r" for one in elements)
+        for name, _, value in output:
+            if name == "r" and value is not None:
+                yield from value if model == "list-append" else [value]
     elif operation.input[0] == "read":
         yield from output if model == "set" else [output]
 

@@ -16,7 +16,7 @@ from raftkv.lab.chaos.systems.custom.adapter import Adapter
 from raftkv.lab.chaos.systems.custom.cluster import CustomCluster
 from raftkv.lab.chaos.systems.custom.workload import CustomWorkload, NodePort
 from raftkv.lab.chaos.systems.etcd import change_log
-from raftkv.lab.checkers.elle.list_append import SERIALIZABLE, STRICT
+from raftkv.lab.checkers.elle.levels import SERIALIZABLE, STRICT
 from raftkv.lab.model_loader import model_named
 
 CLIENTS_PER_NODE = 2

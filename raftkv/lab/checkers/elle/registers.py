@@ -1,0 +1,132 @@
+"""Dependencies between transactions that write unique values to registers: Elle's rw-register.
+
+A read names the write that it observed, but not the earlier ones. A *version* is the last value that a
+transaction writes to a key. Version a is known to precede version b if:
+
+- a is the initial state;
+- one transaction reads a and then writes b;
+- a transaction that ends with a is read by one that starts with b, on any key;
+- a client ends a transaction with a, and its next one on that key starts with b (process order);
+- a transaction that has a returns before one that has b is called (real-time order).
+
+These rules hold from snapshot isolation upwards, so they yield only RW edges, which the weaker levels ignore.
+Every cycle is a real anomaly, but the rules do not find all: that problem is NP-complete (Papadimitriou
+1979).
+"""
+
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Hashable, Iterator, Sequence
+from math import inf
+
+from raftkv.lab.checkers.elle.dependencies import PROCESS, REALTIME, RW, WR, Edge, Graph, Targets
+from raftkv.lab.checkers.elle.transactions import Transactions
+from raftkv.lab.checkers.history import Outcome
+from raftkv.lab.checkers.values import show
+
+_INITIAL = -1
+"""Stands for the initial version. Every other version of a key is named by its writer's number."""
+
+
+class RegisterOrder:
+    """What is known of the order of each register's versions."""
+
+    def __init__(self, found: Transactions, took_part: Sequence[bool]) -> None:
+        self._found = found
+        self._sources: list[dict[int, None]] = [{} for _ in found.operations]
+        self._readers: dict[Hashable, dict[int, list[int]]] = defaultdict(lambda: defaultdict(list))
+        self._first: list[dict[Hashable, int]] = [{} for _ in found.operations]
+        """Transaction -> key -> the version that it reads, or else writes."""
+        self._last: list[dict[Hashable, int]] = [{} for _ in found.operations]
+        """Transaction -> key -> the version that it writes, or else reads."""
+        self._spans: dict[Hashable, dict[int, tuple[float, float]]] = defaultdict(dict)
+        """Key -> version -> the first return and the last call of the transactions that have it."""
+        self._observed: list[tuple[int, Edge]] = []
+        self._took_part = took_part
+        self._index_reads()
+        for number, writes in enumerate(found.writes):
+            for key in writes if took_part[number] else ():
+                self._add_use(number, key, number)
+
+    def _index_reads(self) -> None:
+        found = self._found
+        for key, reads in found.reads.items():
+            for reader, elements, _ in reads:
+                writer = found.writers.get(key, {}).get(elements[0]) if elements else _INITIAL
+                if writer is None or writer == reader or (elements and not self._took_part[writer]):
+                    continue
+                if elements:
+                    self._observed.append((writer, Edge(reader, WR, key, (elements[0], None))))
+                    self._sources[reader][writer] = None
+                if not elements or elements[0] == self._value(key, writer):
+                    self._readers[key][writer].append(reader)
+                    self._add_use(reader, key, writer)
+
+    def _add_use(self, number: int, key: Hashable, version: int) -> None:
+        self._first[number].setdefault(key, version)
+        self._last[number][key] = version
+        if version != _INITIAL:
+            _, call, returned, _, _, outcome = self._found.operations[number]
+            end = returned if outcome is Outcome.OK and returned is not None else inf
+            first_return, last_call = self._spans[key].get(version, (inf, -inf))
+            self._spans[key][version] = min(first_return, end), max(last_call, call)
+
+    def _value(self, key: Hashable, version: int) -> Hashable:
+        return None if version == _INITIAL else self._found.writes[version][key][-1]
+
+    def add_edges(self, graph: Graph) -> None:
+        """Add the WR edges, and an RW edge from each read to the writers of the later versions."""
+        for writer, edge in self._observed:
+            graph[writer].append(edge)
+        later: dict[tuple[Hashable, int, int], dict[int, Hashable]] = defaultdict(dict)
+        for key, before, after, order in self._pairs():
+            if before not in (after, _INITIAL) and after != _INITIAL and before in self._readers[key]:
+                later[key, before, order][after] = self._value(key, after)
+        for (key, version, order), writers in later.items():
+            targets = Targets(graph, key, writers)
+            for reader in self._readers[key][version]:
+                targets.lead(reader, RW, self._value(key, version), order=order)
+        for key, spans in self._spans.items():
+            self._add_by_time(graph, key, spans)
+
+    def _pairs(self) -> Iterator[tuple[Hashable, int, int, int]]:
+        """Yield a key, two of its versions in their order, and the order of transactions that proves it."""
+        latest: dict[tuple[int, Hashable], int] = {}
+        for number, operation in enumerate(self._found.operations):
+            first = self._first[number]
+            for source in self._sources[number]:
+                last = self._last[source]
+                for key in min(first, last, key=len):
+                    if key in first and key in last:
+                        yield key, last[key], first[key], 0
+            for key, version in self._last[number].items():
+                yield key, first[key], version, 0
+                yield key, latest.get((operation.process, key), _INITIAL), first[key], PROCESS
+                if operation.outcome is Outcome.OK:
+                    latest[operation.process, key] = version
+
+    def _add_by_time(self, graph: Graph, key: Hashable, spans: dict[int, tuple[float, float]]) -> None:
+        """Add the RW edges from reads of the initial state, and those that real time proves."""
+        versions = sorted(spans, key=lambda version: spans[version][1])
+        last_calls = [spans[version][1] for version in versions]
+        targets = Targets(graph, key, {version: self._value(key, version) for version in versions})
+        for version, readers in self._readers[key].items():
+            start, order = 0, 0
+            if version != _INITIAL:
+                start, order = bisect_right(last_calls, spans[version][0]), REALTIME
+            for reader in readers:
+                targets.lead(reader, RW, self._value(key, version), order=order, start=start, skip=version)
+
+    def explain(self, edge: Edge) -> str:
+        """Return why the write that an RW edge leads to is later than the value that was read."""
+        if edge.kind != RW or edge.elements[0] is None:
+            return ""
+        before, after = map(show, edge.elements)
+        if edge.order == REALTIME:
+            spans, writers = self._spans[edge.key], self._found.writers[edge.key]
+            returned, called = spans[writers[edge.elements[0]]][0], spans[edge.target][1]
+            first = f"a transaction with {before} returned at {returned}"
+            return f", which is later: {first}, and one with {after} was called at {called}"
+        if edge.order == PROCESS:
+            return f", which is later: one client saw {before} and then {after}"
+        return f", which is later: a transaction with {after} read from one with {before}"
