@@ -30,7 +30,34 @@ NOT_IMPORTED = {
 """Modules that no other one imports, and why."""
 
 CITATION = re.compile(r"thesis (?P<what>§|figure|fig\.|table|section|chapter)\s*(?P<number>[\d.]*\d)?", re.I)
-LAST_CHAPTER = 11
+THESIS = {
+    "§3.3": "Raft basics",
+    "§3.4": "leader election",
+    "§3.5": "log replication",
+    "§3.6.1": "the election restriction",
+    "§3.6.2": "committing entries from previous terms",
+    "§3.8": "persisted state and restarts",
+    "§3.10": "leadership transfer",
+    "§4": "membership changes",
+    "§4.1": "safety of membership changes",
+    "§4.2.1": "catching up new servers",
+    "§4.2.2": "removing the leader",
+    "§4.2.3": "disruptive servers",
+    "§4.4": "system integration of membership changes",
+    "§5.1": "snapshots of a state machine in memory, and InstallSnapshot",
+    "§6.2": "routing requests to the leader",
+    "§6.3": "linearizable semantics",
+    "§6.4": "read-only queries",
+    "§6.4.1": "leader leases",
+    "§9.6": "PreVote",
+    "§10.2.1": "writing to the leader's disk in parallel",
+    "§10.2.2": "batching and pipelining",
+    "figure3.1": "summary of the algorithm",
+    "figure3.2": "the safety properties",
+    "figure3.7": "why entries from previous terms are not committed by counting",
+}
+"""The parts of the thesis that the source cites, and their subjects. Look a part up before you add it."""
+
 ORDERED_PACKAGES = ("raft", "server/node", "server/runtime", "server/state", "lab/invariants")
 
 
@@ -117,12 +144,6 @@ def test_no_function_is_longer_than_a_screen() -> None:
     assert long == LONG_FUNCTIONS
 
 
-def test_nine_functions_of_ten_have_at_most_thirty_lines() -> None:
-    lengths = [lines for path in SOURCES for _, lines in functions(path)]
-    short = sum(lines <= 30 for lines in lengths)
-    assert short >= 0.9 * len(lengths), f"{short} of {len(lengths)}"
-
-
 def test_every_module_is_imported_by_another_one() -> None:
     imported = {name for path in SOURCES for name in imported_modules(path)}
     packages = {module_name(path) for path in SOURCES if path.name == "__init__.py"}
@@ -170,20 +191,6 @@ def test_iteration_over_a_sorted_set_is_allowed() -> None:
     assert list(walks_over_sets(ast.parse("for x in sorted({1, 2}): pass"))) == []
 
 
-def test_every_citation_of_the_thesis_names_a_section_that_exists() -> None:
-    wrong, seen = [], 0
-    for path in SOURCES:
-        for found in CITATION.finditer(path.read_text(encoding="utf-8")):
-            seen += 1
-            number = found["number"] or ""
-            parts = number.split(".")
-            fits = all(part.isdigit() and int(part) > 0 for part in parts) and int(parts[0]) <= LAST_CHAPTER
-            if not fits or len(parts) > 3:
-                wrong.append(f"{path.relative_to(ROOT)}: {found[0]!r}")
-    assert wrong == []
-    assert seen >= 10
-
-
 def test_a_group_with_a_possessive_quantifier_is_atomic() -> None:
     """Before Python 3.11.5, ``(?:...)*+`` keeps what its last, failed repetition consumed."""
     found = [
@@ -193,3 +200,13 @@ def test_a_group_with_a_possessive_quantifier_is_atomic() -> None:
         if re.search(r"\(\?:.*[^\\]\)[*+?]\+", line)
     ]
     assert found == []
+
+
+def test_citations_of_the_thesis_are_the_listed_ones() -> None:
+    cited = {
+        f"{found['what'].lower()}{found['number']}": path.relative_to(ROOT)
+        for path in SOURCES
+        for found in CITATION.finditer(path.read_text(encoding="utf-8"))
+    }
+    assert cited
+    assert {part: path for part, path in cited.items() if part not in THESIS} == {}

@@ -2,7 +2,8 @@
 
 Three members run in this process, clients talk to one of them over sockets, and ``sys.setprofile`` counts
 every function call, including C functions. The bounds are a fifth above the measured counts. A change that
-costs more has to raise them.
+costs more has to raise them. The counts depend on the versions of Python and aiohttp, so only ``--long``
+checks them.
 """
 
 import asyncio
@@ -144,6 +145,7 @@ async def deferring_leader(leader: Server, monkeypatch: pytest.MonkeyPatch) -> S
     return leader
 
 
+@pytest.mark.long
 async def test_calls_per_put_with_a_single_client_are_bounded(
     deferring_leader: Server, report: Callable[[str], None]
 ) -> None:
@@ -163,7 +165,7 @@ async def test_sequential_put_is_fsynced_by_only_one_follower(
     assert PUTS <= sum(counters.batches for counters in followers) - before < 1.5 * PUTS
 
 
-async def test_concurrent_puts_are_batched(leader: Server, report: Callable[[str], None]) -> None:
+async def test_concurrent_puts_are_batched(leader: Server, report: Callable[[str], None], long: bool) -> None:
     await puts(leader, PUTS)
     batches = leader.node.wal.counters.batches
     with Calls() as calls:
@@ -171,10 +173,12 @@ async def test_concurrent_puts_are_batched(leader: Server, report: Callable[[str
     count = CLIENTS * ROUNDS
     batches = leader.node.wal.counters.batches - batches
     report(f"a put of {CLIENTS} clients: {calls.count / count:.0f} calls; {count} puts in {batches} batches")
-    assert calls.count / count < CONCURRENT_PUT
+    if long:
+        assert calls.count / count < CONCURRENT_PUT
     assert count / batches > CLIENTS / 4
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("path", "body", "bound"),
     [

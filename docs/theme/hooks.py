@@ -4,7 +4,7 @@
   another host.
 - A pattern in the navigation expands to the matching pages, sorted by name.
 - A pipe inside code in a table is escaped for GitHub; the backslash is removed here.
-- Links to source files work only in a checkout, so only their text is kept.
+- Links to files outside ``docs`` work only in a checkout, so only their text is kept.
 """
 
 import re
@@ -191,7 +191,9 @@ def on_config(config: Any) -> Any:
 
 def on_page_markdown(markdown: str, **_: Any) -> str:
     """Render diagrams, unescape pipes in tables, and remove links that leave the site."""
-    markdown = re.sub(r"\[([^]\n]+)\]\((?:\.\./)+(?:raftkv|tests)/[^)]+\)", r"\1", markdown)
+    markdown = re.sub(
+        r"\[([^]\n]+)\]\((?:\.\./)+(?:raftkv/|tests/|bench/|[A-Z]+\.md)[^)]*\)", r"\1", markdown
+    )
     markdown = re.sub(r"^```mermaid\n(.*?)^```$", lambda found: draw(found[1]), markdown, flags=re.M | re.S)
     return re.sub(r"^\|.*\|$", lambda row: re.sub(r"`[^`]+`", unescape, row[0]), markdown, flags=re.M)
 

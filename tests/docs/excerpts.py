@@ -19,8 +19,8 @@ EXCERPT = re.compile(
 )
 
 
-def excerpt(file: str, name: str, *, docstring: bool = True) -> tuple[int, str]:
-    """Return the line number and the text of a function or class. Raises KeyError if it does not exist."""
+def excerpt(file: str, name: str, *, docstring: bool = True) -> str:
+    """Return the text of a function or class. Raises KeyError if it does not exist."""
     source = (ROOT / file).read_text(encoding="utf-8")
     node: ast.AST = ast.parse(source)
     for part in name.split("."):
@@ -32,7 +32,7 @@ def excerpt(file: str, name: str, *, docstring: bool = True) -> tuple[int, str]:
         assert ast.get_docstring(node), f"{name} has no docstring to omit"
         first, end = node.body[0].lineno - 1, node.body[0].end_lineno
         lines[first:] = "\n".join(lines[end:]).lstrip("\n").splitlines()
-    return node.lineno, textwrap.dedent("\n".join(lines[node.lineno - 1 :]))
+    return textwrap.dedent("\n".join(lines[node.lineno - 1 :]))
 
 
 def filled(page: str) -> str:
@@ -40,8 +40,8 @@ def filled(page: str) -> str:
 
     def fill(found: re.Match[str]) -> str:
         comment, file, name, without_docstring = found.groups()
-        line, text = excerpt(file, name, docstring=not without_docstring)
-        return f"{comment}\n[`{file}`, line {line}](../../{file}#L{line})\n\n```py\n{text}\n```\n"
+        text = excerpt(file, name, docstring=not without_docstring)
+        return f"{comment}\n[`{file}`](../../{file})\n\n```py\n{text}\n```\n"
 
     return EXCERPT.sub(fill, page)
 

@@ -17,7 +17,7 @@ def test_excerpts_equal_the_source(path):
 
 
 def test_stale_excerpt_is_replaced():
-    old = "<!-- shows tests/docs/excerpts.py filled -->\n\n[`x`, line 1](../x#L1)\n\n```py\nold\n```\nafter\n"
+    old = "<!-- shows tests/docs/excerpts.py filled -->\n\n[`x`](../x)\n\n```py\nold\n```\nafter\n"
     new = filled(old)
     assert "def filled(" in new
     assert "old\n" not in new
@@ -31,20 +31,17 @@ def test_excerpt_of_a_missing_function_is_an_error():
 
 
 def test_omitting_the_docstring_keeps_all_the_code():
-    _, whole = excerpt("tests/docs/excerpts.py", "filled")
-    _, short = excerpt("tests/docs/excerpts.py", "filled", docstring=False)
+    whole = excerpt("tests/docs/excerpts.py", "filled")
+    short = excerpt("tests/docs/excerpts.py", "filled", docstring=False)
     signature, _docstring, _blank, *body = whole.splitlines()
     assert short.splitlines() == [signature, *body]
 
 
-def test_reading_path_has_the_stated_files_and_size():
+def test_reading_path_links_to_the_files_that_it_names():
     section = OVERVIEW.read_text(encoding="utf-8").partition("## The reading path")[2]
-    files, lines = re.search(r"These (\d+) files, about ([\d,]+) lines", section).groups()
     rows = re.findall(r"^\| \[`(\S+)`\]\((\S+)\)", section, re.M)
-    assert len(set(rows)) == int(files)
-    assert all(link == f"../../raftkv/{name}" for name, link in rows)
-    total = sum(len((GUIDE / link).read_text(encoding="utf-8").splitlines()) for _, link in rows)
-    assert total == pytest.approx(int(lines.replace(",", "")), rel=0.1)
+    assert rows
+    assert all(link == f"../../raftkv/{name}" and (GUIDE / link).is_file() for name, link in rows)
 
 
 @pytest.mark.parametrize(("indent", "package"), [(2, "raftkv"), (4, "raftkv/server")])

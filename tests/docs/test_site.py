@@ -23,7 +23,7 @@ ASKED = re.compile(r"<(?:script|link|img|iframe|source)\b[^>]*?(?:src|href)=[\"'
 def test_site_builds_without_warnings_or_external_resources(tmp_path: Path) -> None:
     site = tmp_path / "site"
     done = subprocess.run(
-        [sys.executable, "-m", "mkdocs", "build", "--strict", "--quiet", "--site-dir", str(site)],
+        [sys.executable, "-m", "mkdocs", "build", "--strict", "--site-dir", str(site)],
         cwd=ROOT,
         env=os.environ | {"NO_MKDOCS_2_WARNING": "1"},  # a notice about MkDocs itself
         capture_output=True,
@@ -31,7 +31,7 @@ def test_site_builds_without_warnings_or_external_resources(tmp_path: Path) -> N
         timeout=120,
         check=False,
     )
-    assert (done.returncode, done.stderr) == (0, ""), done.stderr
+    assert done.returncode == 0, done.stderr
     pages = {path: path.read_text(encoding="utf-8") for path in site.rglob("*.html")}
     sources = [path for path in (ROOT / "docs").rglob("*.md") if "theme" not in path.parts]
     assert len(pages) == len(sources) + 1  # plus the 404 page

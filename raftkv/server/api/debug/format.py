@@ -267,7 +267,7 @@ def event_rule(event: Event) -> str:
         case SnapshotTaken():
             return "Each member snapshots its committed state independently (thesis §5.1)."
         case SnapshotInstalled():
-            return "A follower that needs compacted entries receives the leader's snapshot (thesis §5.3)."
+            return "A follower that needs compacted entries receives the leader's snapshot (thesis §5.1)."
         case _:
             return ""
 

@@ -316,7 +316,7 @@ class SnapshotFetcher:
 
 
 def needs_file(status: Status, offer: InstallSnapshot) -> bool:
-    """Return whether the core would install the snapshot (§5.3); otherwise it replies without the file."""
+    """Return whether the core would install the snapshot (thesis §5.1), and so needs its file."""
     snapshot = offer.snapshot
     return (
         offer.term >= status.term

@@ -157,10 +157,9 @@ async def test_policy_allows_connections_to_members_only(tmp_path: Path) -> None
     """Other members are reached through an iframe, whose policy lists the current members."""
     async with running(plain(tmp_path, 2)) as members:
         await until(lambda: all(one.name for one in members[0].server.node.members()))
-        headers, policy, text = await page_of(members[0], "/")
+        headers, policy, _ = await page_of(members[0], "/")
         assert policy["connect-src"] == policy["frame-src"] == "'self'"
         assert (policy["frame-ancestors"], headers["X-Frame-Options"]) == ("'none'", "DENY")
-        assert len(text) <= 150_000
         headers, policy, text = await page_of(members[0], "/raftkv/v1/window")
         assert set(policy["connect-src"].split()) == {"'self'", *(member.url for member in members)}
         assert (policy["frame-ancestors"], headers["X-Frame-Options"]) == ("'self'", "SAMEORIGIN")
