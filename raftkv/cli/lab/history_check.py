@@ -28,10 +28,10 @@ from raftkv.lab.checkers.formats.records import TRANSACTIONAL
 from raftkv.lab.checkers.formats.sources import find_histories, read_text, to_text
 from raftkv.lab.checkers.history import NamedProcess
 from raftkv.lab.checkers.linearizability.custom import CUSTOM
+from raftkv.lab.checkers.picture import page
 from raftkv.lab.checkers.registry import WITH_INITIAL, named_model, report_text
-from raftkv.lab.checkers.report import Given, Report
+from raftkv.lab.checkers.report import CheckOptions, Report
 from raftkv.lab.checkers.values import show_name
-from raftkv.lab.picture import page
 from raftkv.server.runtime.gc import gc_suspended
 
 _WRITES = ("write", "put", "append", "acquire", "release")
@@ -97,7 +97,7 @@ def _check_outputs(arguments: argparse.Namespace, inputs: list[str]) -> None:
         in_use.add(str(path))
 
 
-def _given(arguments: argparse.Namespace, model: str, custom: Model | None) -> Given:
+def _given(arguments: argparse.Namespace, model: str, custom: Model | None) -> CheckOptions:
     header = {} if arguments.initial is None else {"initial": _initial(arguments.initial, model)}
     if arguments.consistency is not None:
         if model not in TRANSACTIONAL:
@@ -106,7 +106,7 @@ def _given(arguments: argparse.Namespace, model: str, custom: Model | None) -> G
             header["consistency"] = level_named(arguments.consistency).name
         except ValueError as error:
             raise ConfigError(f"--{error}") from None
-    return Given(
+    return CheckOptions(
         arguments.max_steps,
         header,
         ignore_null_reads=arguments.null_reads == "ignore",

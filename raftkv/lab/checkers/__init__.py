@@ -15,7 +15,6 @@ The modules in ``etcd`` start with the shapes of these operations and the anomal
 """
 
 from raftkv.lab.checkers.bank import check_bank
-from raftkv.lab.checkers.changes import Change
 from raftkv.lab.checkers.counter import check_counter
 from raftkv.lab.checkers.elle.check import check_list_append, check_rw_register
 from raftkv.lab.checkers.etcd.election import ElectionRun, check_elections
@@ -35,15 +34,18 @@ from raftkv.lab.checkers.formats.runs_jsonl import (
     write_locks,
     write_watches,
 )
-from raftkv.lab.checkers.history import HistoryError, Operation, Outcome
+from raftkv.lab.checkers.history import Change, HistoryError, Operation, Outcome
 from raftkv.lab.checkers.linearizability.check import MAX_STEPS, check
 from raftkv.lab.checkers.linearizability.custom import UNKNOWN
 from raftkv.lab.checkers.linearizability.models import REFUSED, CasRegister, KvAppend, Model, Mutex
 from raftkv.lab.checkers.linearizability.mvcc_kv import Kv, MvccKv
 from raftkv.lab.checkers.registry import MODELS, examine_file
-from raftkv.lab.checkers.report import Examined
+from raftkv.lab.checkers.report import CheckResult
 from raftkv.lab.checkers.sets import check_set, count_set
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
+
+Examined = CheckResult
+"""The released name."""
 
 __all__ = [
     "FORMAT",
@@ -54,6 +56,7 @@ __all__ = [
     "Anomaly",
     "CasRegister",
     "Change",
+    "CheckResult",
     "ElectionRun",
     "Examined",
     "HistoryError",

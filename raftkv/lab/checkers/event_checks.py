@@ -26,7 +26,7 @@ from raftkv.lab.checkers.history import HistoryError, Operation, Outcome
 from raftkv.lab.checkers.linearizability.check import MAX_STEPS, check
 from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.linearizability.models import Mutex
-from raftkv.lab.checkers.report import NOTHING_TO_CHECK, Examined, Given, Report, count_outcomes
+from raftkv.lab.checkers.report import NOTHING_TO_CHECK, CheckOptions, CheckResult, Report, count_outcomes
 from raftkv.lab.checkers.sets import check_set, count_set
 from raftkv.lab.checkers.values import frozen, show, show_name
 from raftkv.lab.checkers.verdict import Validity, Verdict, one_of_each
@@ -35,7 +35,7 @@ STEPS_PER_OPERATION = 50
 """Search steps that each operation adds to the default budget, so that length alone never spends it."""
 
 
-def report_events(text: str, name: str, given: Given, model: str) -> Report:
+def report_events(text: str, name: str, given: CheckOptions, model: str) -> Report:
     """Read and check the text of a file called ``name``. Raises ``HistoryError``."""
     log = read_events(text, model, name)
     log.check_times(given.order)
@@ -85,7 +85,7 @@ def _real_time_orders(log: EventLog, model: str, order: Order | None) -> tuple[l
     return [by_lines, read(None)], f"{clock} contradict the line order; both orders give this verdict"
 
 
-def _apply(records: Records, given: Given) -> Records:
+def _apply(records: Records, given: CheckOptions) -> Records:
     """Return the history as the options read it."""
 
     def skipped(operation: Operation) -> bool:
@@ -99,7 +99,7 @@ def _apply(records: Records, given: Given) -> Records:
     return Records(operations, {**records.header, **given.header}, records.keys)
 
 
-def _examine(records: Records, model: str, given: Given, name: str) -> Examined:
+def _examine(records: Records, model: str, given: CheckOptions, name: str) -> CheckResult:
     checked = _apply(records, given)
     verdict, facts = _check(checked, model, given, f"{name}:1")
     succeeded = [one for one in records.operations if one.outcome is Outcome.OK]
@@ -111,10 +111,12 @@ def _examine(records: Records, model: str, given: Given, name: str) -> Examined:
         missing = "read" if succeeded else "operation"
         verdict = Verdict(Validity.UNKNOWN, verdict.steps, f"{NOTHING_TO_CHECK}: no {missing} succeeded")
         facts = dict.fromkeys(facts)
-    return Examined(verdict, len(records.operations), facts)
+    return CheckResult(verdict, len(records.operations), facts)
 
 
-def _check(records: Records, model: str, given: Given, place: str) -> tuple[Verdict, Mapping[str, Any]]:
+def _check(
+    records: Records, model: str, given: CheckOptions, place: str
+) -> tuple[Verdict, Mapping[str, Any]]:
     """Return the verdict and the model's own facts. ``place`` is that of the header."""
     operations, header, _ = records
     if model in TRANSACTIONAL:
@@ -192,7 +194,7 @@ def _check_each(records: Records, check_one: Callable[[list[Operation]], Verdict
     return one_of_each(anomalies, steps)
 
 
-def _lenient_flags(readings: list[Records], model: str, given: Given, name: str) -> Iterator[str]:
+def _lenient_flags(readings: list[Records], model: str, given: CheckOptions, name: str) -> Iterator[str]:
     """Yield the fewest flags with which an invalid history is no longer invalid, if there are any."""
     flags: dict[str, dict[str, Any]] = {}
     operations, header, _ = readings[0]

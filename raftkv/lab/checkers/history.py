@@ -111,3 +111,14 @@ def pair_events(events: Iterable[Event]) -> list[Operation]:
             invoked = operations[number]
             operations[number] = Operation(process, invoked.call, time, invoked.input, output, Outcome(kind))
     return operations
+
+
+class Change(NamedTuple):
+    """One change of one key in the log that the system itself keeps. ``value`` is None for a deletion."""
+
+    revision: int
+    key: bytes
+    value: bytes | None
+    create_revision: int = 0
+    version: int = 0
+    lease: int = 0

@@ -18,17 +18,24 @@ from raftkv.lab.checkers.history import HistoryError
 from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.linearizability.models import CasRegister, KvAppend, Mutex
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
-from raftkv.lab.checkers.report import NOTHING_TO_CHECK, Counts, Examined, Given, Report, count_outcomes
+from raftkv.lab.checkers.report import (
+    NOTHING_TO_CHECK,
+    CheckOptions,
+    CheckResult,
+    Counts,
+    Report,
+    count_outcomes,
+)
 from raftkv.lab.checkers.values import show
 from raftkv.lab.checkers.verdict import Validity, Verdict
 
-NOTHING = Given()
+NOTHING = CheckOptions()
 """The default options."""
 
 _ONE_CLOCK = "the times of all processes are on one clock"
 
 
-def _run_report(model: str, examined: Examined, counts: Counts, assumptions: Sequence[str]) -> Report:
+def _run_report(model: str, examined: CheckResult, counts: Counts, assumptions: Sequence[str]) -> Report:
     if not counts.checked and examined.verdict.validity is Validity.VALID:
         missing = "no watch received a response" if model == "watch" else "no operation succeeded"
         examined = examined._replace(verdict=Verdict(Validity.UNKNOWN, 0, f"{NOTHING_TO_CHECK}: {missing}"))
@@ -41,15 +48,15 @@ def _changes(changes: object) -> str:
     return "the change log is complete and correct"
 
 
-def _report_watches(text: str, name: str, _given: Given) -> Report:
+def _report_watches(text: str, name: str, _given: CheckOptions) -> Report:
     run = read_watches(text, name)
     checked = sum(bool(one.replies) or one.final for one in run.streams)
     assumptions = [_changes(run.changes), "only a watch marked final has to reach the last revision"]
-    examined = Examined(check_watches(run), len(run.streams))
+    examined = CheckResult(check_watches(run), len(run.streams))
     return _run_report("watch", examined, Counts(checked, len(run.streams) - checked, 0), assumptions)
 
 
-def _report_leases(text: str, name: str, _given: Given) -> Report:
+def _report_leases(text: str, name: str, _given: CheckOptions) -> Report:
     run = read_leases(text, name)
     late = "late expiry is not checked, because the header has no quiet_from"
     if run.quiet_from is not None:
@@ -57,27 +64,27 @@ def _report_leases(text: str, name: str, _given: Given) -> Report:
     early = f"a lease expires at most {run.slack:g} s early"
     in_flight = f"an indeterminate keepalive arrives within {run.in_flight:g} s, or never"
     assumptions = [_ONE_CLOCK, _changes(run.changes), early, late, in_flight]
-    examined = Examined(check_leases(run), len(run.operations))
+    examined = CheckResult(check_leases(run), len(run.operations))
     return _run_report("lease", examined, count_outcomes(run.operations), assumptions)
 
 
-def _report_locks(text: str, name: str, _given: Given) -> Report:
+def _report_locks(text: str, name: str, _given: CheckOptions) -> Report:
     run = read_locks(text, name)
     fencing = "updates are fenced, so holders may overlap" if run.fenced else "holders must not overlap"
-    examined = Examined(check_locks(run), len(run.operations), {"fenced": run.fenced})
+    examined = CheckResult(check_locks(run), len(run.operations), {"fenced": run.fenced})
     assumptions = [_ONE_CLOCK, _changes(run.changes), fencing]
     return _run_report("lock", examined, count_outcomes(run.operations), assumptions)
 
 
-def _report_elections(text: str, name: str, _given: Given) -> Report:
+def _report_elections(text: str, name: str, _given: CheckOptions) -> Report:
     run = read_elections(text, name)
-    examined = Examined(check_elections(run), len(run.operations))
+    examined = CheckResult(check_elections(run), len(run.operations))
     return _run_report(
         "election", examined, count_outcomes(run.operations), [_ONE_CLOCK, _changes(run.changes)]
     )
 
 
-_REPORTS: dict[str, Callable[[str, str, Given], Report]] = {
+_REPORTS: dict[str, Callable[[str, str, CheckOptions], Report]] = {
     **{
         model: partial(report_events, model=model)
         for model in (
@@ -99,7 +106,7 @@ _REPORTS: dict[str, Callable[[str, str, Given], Report]] = {
 }
 
 
-def report_text(text: str, name: str, given: Given, model: str) -> Report:
+def report_text(text: str, name: str, given: CheckOptions, model: str) -> Report:
     """Check the text of a file called ``name``. Raises ``HistoryError`` if the model cannot read it."""
     try:
         if model == CUSTOM:
@@ -127,11 +134,11 @@ def named_model(text: str, name: str) -> str:
     return first["model"]
 
 
-def _examine(text: str, name: str, given: Given, *, model: str) -> Examined:
+def _examine(text: str, name: str, given: CheckOptions, *, model: str) -> CheckResult:
     return report_text(text, name, given, model).examined
 
 
-MODELS: dict[str, Callable[[str, str, Given], Examined]] = {
+MODELS: dict[str, Callable[[str, str, CheckOptions], CheckResult]] = {
     model: partial(_examine, model=model) for model in _REPORTS
 }
 """All models, in the order of the documentation. Each takes the text of a file, its name, and the options."""
@@ -140,7 +147,7 @@ WITH_INITIAL = (CasRegister.name, KvAppend.name, RW_REGISTER, COUNTER)
 """The models that begin with a value: the header's ``initial``."""
 
 
-def examine_file(path: Path, model: str, given: Given = NOTHING) -> Examined:
+def examine_file(path: Path, model: str, given: CheckOptions = NOTHING) -> CheckResult:
     """Read a file as a history of one of the ``MODELS``, and check it.
 
     Raises ``HistoryError``, with file and line, for malformed input, and ``OSError`` if the file cannot be

@@ -13,7 +13,7 @@ from raftkv.lab.checkers.verdict import Verdict
 NOTHING_TO_CHECK = "nothing to check"
 
 
-class Given(NamedTuple):
+class CheckOptions(NamedTuple):
     """Options for checking a file."""
 
     max_steps: int | None = None
@@ -29,7 +29,7 @@ class Given(NamedTuple):
     """The user's model, if the model's name is ``custom``."""
 
 
-class Examined(NamedTuple):
+class CheckResult(NamedTuple):
     """The verdict on a file.
 
     ``operations`` counts what the model checks: operations, transactions or watches. ``facts`` are the
@@ -53,7 +53,7 @@ class Report(NamedTuple):
     """A verdict with what it rests on. ``notes`` name gaps in the history, and flags that matter."""
 
     model: str
-    examined: Examined
+    examined: CheckResult
     counts: Counts
     assumptions: Sequence[str]
     notes: Sequence[str] = ()

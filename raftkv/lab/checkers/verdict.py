@@ -1,10 +1,10 @@
-"""The result of checking a history."""
+"""The result of checking a history, and the collection and wording of its anomalies."""
 
 from collections.abc import Iterable
 from enum import Enum
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from raftkv.lab.checkers.history import Operation
+from raftkv.lab.checkers.history import Operation, Outcome
 
 
 class Validity(Enum):
@@ -51,3 +51,53 @@ def one_of_each(anomalies: Iterable[Anomaly], steps: int) -> Verdict:
         return Verdict(Validity.VALID, steps)
     names = sorted(kept)
     return Verdict(Validity.INVALID, steps, ", ".join(names), anomalies=tuple(kept[name] for name in names))
+
+
+class Findings:
+    """The first anomaly of each name, and the number of occurrences."""
+
+    def __init__(self) -> None:
+        self._first: dict[str, Anomaly] = {}
+        self._counts: dict[str, int] = {}
+
+    def add(self, name: str, text: str, *operations: Operation) -> None:
+        """Record an anomaly."""
+        self._first.setdefault(name, Anomaly(name, text, operations))
+        self._counts[name] = self._counts.get(name, 0) + 1
+
+    def has(self, name: str) -> bool:
+        """Return whether an anomaly of this name was recorded."""
+        return name in self._first
+
+    def verdict(self, steps: int, note: str = "") -> Verdict:
+        """Return the verdict after ``steps`` steps. ``note`` is appended to the reason of an invalid one."""
+        if not self._first:
+            return Verdict(Validity.VALID, steps)
+        counted = (f"{name} ({count} times)" if count > 1 else name for name, count in self._counts.items())
+        reason = ", ".join(counted) + (f"; {note}" if note else "")
+        return Verdict(Validity.INVALID, steps, reason, anomalies=tuple(self._first.values()))
+
+
+def as_display(text: bytes | None) -> str:
+    """Format a key or value; None becomes "nothing"."""
+    return "nothing" if text is None else text.decode("utf-8", "backslashreplace")
+
+
+def describe(operation: Operation) -> str:
+    """Format an operation with its request, its response and its times."""
+    words = " ".join(map(_word, operation.input))
+    if operation.outcome is Outcome.UNKNOWN or operation.returned is None:
+        return f"{words}, called at {operation.call:.3f} and never answered"
+    span = f"from {operation.call:.3f} to {operation.returned:.3f}"
+    return f"{words} -> {_word(operation.output)}, {span}"
+
+
+def output_of(operation: Operation) -> Any:
+    """Return an operation's output, untyped, because its shape depends on the model."""
+    return operation.output
+
+
+def _word(value: Any) -> str:
+    if isinstance(value, tuple):
+        return "(" + ", ".join(map(_word, value)) + ")"
+    return as_display(value) if isinstance(value, bytes | None) else str(value)

@@ -5,8 +5,7 @@ from contextlib import AbstractAsyncContextManager
 from random import Random
 from typing import Any, NamedTuple, Protocol
 
-from raftkv.lab.checkers.changes import Change
-from raftkv.lab.checkers.history import Outcome
+from raftkv.lab.checkers.history import Change, Outcome
 from raftkv.lab.checkers.verdict import Verdict
 from raftkv.schema.election import LeaderRequest, LeaderResponse
 from raftkv.schema.watch import WatchCreateRequest, WatchResponse

@@ -7,7 +7,7 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from raftkv.cli.main import main
-from raftkv.lab.picture.page import MAX_BARS
+from raftkv.lab.checkers.picture.page import MAX_BARS
 from tests.cli.lab.test_history_check import INVALID, VALID
 from tests.lab.checkers.test_mutex_and_custom import STALE, WRITE_SKEW, sequential, transactions
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from raftkv.lab.checkers import MODELS, HistoryError, Outcome, Validity, Verdict, parse_history
-from raftkv.lab.checkers.registry import Given
+from raftkv.lab.checkers.registry import CheckOptions
 
 Told = tuple[str, str, Any]
 """Type, operation and value of an event."""
@@ -38,7 +38,7 @@ def read(key: int, value: Any) -> tuple[Told, Told]:
 
 
 def verdict(model: str, text: str) -> Verdict:
-    return MODELS[model](text, "f", Given()).verdict
+    return MODELS[model](text, "f", CheckOptions()).verdict
 
 
 @pytest.mark.parametrize("form", [as_json, as_edn, as_text])

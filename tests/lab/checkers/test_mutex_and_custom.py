@@ -10,7 +10,7 @@ from raftkv.errors import ConfigError
 from raftkv.lab.checkers import REFUSED, HistoryError, Mutex, Operation, Outcome, Validity, check
 from raftkv.lab.checkers.linearizability.custom import CustomModel
 from raftkv.lab.checkers.registry import report_text
-from raftkv.lab.checkers.report import Given
+from raftkv.lab.checkers.report import CheckOptions
 
 
 def sequential(*steps):
@@ -25,7 +25,7 @@ def sequential(*steps):
 
 
 def validity(text, model, **given):
-    return report_text(text, "f", Given(**given), model).examined.verdict.validity.value
+    return report_text(text, "f", CheckOptions(**given), model).examined.verdict.validity.value
 
 
 @pytest.mark.parametrize(
@@ -150,7 +150,7 @@ GARBAGE = ([["r", "g", [9]]],)
 def test_serializable_ignores_only_real_time(history, anomalies):
     text = transactions(*history)
     assert validity(text, "list-append") == "invalid"
-    report = report_text(text, "f", Given(header={"consistency": "serializable"}), "list-append")
+    report = report_text(text, "f", CheckOptions(header={"consistency": "serializable"}), "list-append")
     assert [one.name for one in report.examined.verdict.anomalies] == anomalies
     assert report.examined.verdict.validity is (Validity.INVALID if anomalies else Validity.VALID)
     assert report.examined.facts["serializable"] is (not anomalies)

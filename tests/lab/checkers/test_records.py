@@ -15,7 +15,7 @@ from raftkv.lab.checkers import (
     write_history,
     write_records,
 )
-from raftkv.lab.checkers.registry import Given
+from raftkv.lab.checkers.registry import CheckOptions
 from tests.lab.checkers.lists import txns
 
 LINES = """\
@@ -142,7 +142,7 @@ INVOKE = '{"process":1,"type":"invoke",'
 )
 def test_malformed_history_is_refused_with_file_and_line(model: str, text: str, message: str) -> None:
     with pytest.raises(HistoryError, match=message):
-        MODELS[model](text, "f", Given())
+        MODELS[model](text, "f", CheckOptions())
 
 
 @pytest.mark.parametrize(
@@ -168,7 +168,7 @@ def test_written_history_round_trips(model: str, header: dict[str, Any], operati
     read = parse_records("\n".join(lines), model)
     assert kinds(read.operations) == kinds(operations)
     assert read.header == {"format": "history/1", "model": model, **header}
-    assert MODELS[model]("\n".join(lines), "f", Given()).verdict.reason == ""
+    assert MODELS[model]("\n".join(lines), "f", CheckOptions()).verdict.reason == ""
 
 
 def test_completion_precedes_the_same_process_call_at_one_instant() -> None:

@@ -3,7 +3,7 @@
 from random import Random
 
 from raftkv.lab.checkers import Operation, Outcome, Validity
-from raftkv.lab.checkers.changes import Change
+from raftkv.lab.checkers.history import Change
 from raftkv.lab.checkers.linearizability.check import check
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.workloads.port import Truth

@@ -8,7 +8,7 @@ import pytest
 from raftkv.errors import ConfigError
 from raftkv.lab.checkers import MODELS, Validity
 from raftkv.lab.checkers.history import Outcome
-from raftkv.lab.checkers.registry import Given
+from raftkv.lab.checkers.registry import CheckOptions
 from raftkv.lab.workloads import NAMES, make
 from tests.lab.workloads.playing import play
 
@@ -30,7 +30,7 @@ def test_its_histories_are_read_and_found_valid(name: str) -> None:
     histories = played.workload.histories(played.truth)
     assert sorted(histories) == sorted(finding.model for finding in played.findings())
     for model, lines in histories.items():
-        examined = MODELS[model]("\n".join(lines) + "\n", model, Given())
+        examined = MODELS[model]("\n".join(lines) + "\n", model, CheckOptions())
         assert examined.verdict.validity is Validity.VALID, examined.verdict
         assert examined.operations > 0
 

@@ -5,10 +5,10 @@ from pathlib import Path
 from raftkv.lab.chaos.record import Record
 from raftkv.lab.chaos.report.run_dir import HISTORY
 from raftkv.lab.checkers.formats.sources import read_text
+from raftkv.lab.checkers.picture.page import evidence
+from raftkv.lab.checkers.picture.svg import tag
 from raftkv.lab.checkers.registry import MODELS, NOTHING, report_text
 from raftkv.lab.checkers.verdict import Validity
-from raftkv.lab.picture.page import evidence
-from raftkv.lab.picture.svg import tag
 
 
 def history_picture(directory: Path, record: Record) -> str:

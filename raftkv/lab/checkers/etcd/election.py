@@ -32,13 +32,11 @@ from collections.abc import Iterator, Sequence
 from itertools import accumulate, pairwise
 from typing import NamedTuple
 
-from raftkv.lab.checkers.changes import Change
 from raftkv.lab.checkers.etcd.queues import Queue, queues_of
 from raftkv.lab.checkers.etcd.revision_times import NEVER, Answered, RevisionTimes, returned
-from raftkv.lab.checkers.findings import Findings, as_display, describe, output_of
-from raftkv.lab.checkers.history import Operation, Outcome
-from raftkv.lab.checkers.shapes import Many, Maybe, Shapes
-from raftkv.lab.checkers.verdict import Verdict
+from raftkv.lab.checkers.history import Change, Operation, Outcome
+from raftkv.lab.checkers.values import Many, Maybe, Shapes
+from raftkv.lab.checkers.verdict import Findings, Verdict, as_display, describe, output_of
 
 LEADER = (bytes, int, int, bytes)
 

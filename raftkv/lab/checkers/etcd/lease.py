@@ -38,12 +38,10 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import accumulate, groupby, pairwise
 from typing import NamedTuple
 
-from raftkv.lab.checkers.changes import Change
 from raftkv.lab.checkers.etcd.revision_times import NEVER, Answered, RevisionTimes, returned
-from raftkv.lab.checkers.findings import Findings, as_display, describe, output_of
-from raftkv.lab.checkers.history import Operation, Outcome
-from raftkv.lab.checkers.shapes import Maybe, Shapes
-from raftkv.lab.checkers.verdict import Verdict
+from raftkv.lab.checkers.history import Change, Operation, Outcome
+from raftkv.lab.checkers.values import Maybe, Shapes
+from raftkv.lab.checkers.verdict import Findings, Verdict, as_display, describe, output_of
 
 LEASE_SHAPES: Shapes = {
     "grant": ((int, int), (int, int)),

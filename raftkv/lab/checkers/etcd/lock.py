@@ -40,13 +40,11 @@ from collections.abc import Sequence
 from itertools import accumulate
 from typing import NamedTuple
 
-from raftkv.lab.checkers.changes import Change
 from raftkv.lab.checkers.etcd.queues import Queue, queues_of
 from raftkv.lab.checkers.etcd.revision_times import NEVER, returned
-from raftkv.lab.checkers.findings import Findings, as_display, describe, output_of
-from raftkv.lab.checkers.history import Operation, Outcome
-from raftkv.lab.checkers.shapes import Shapes
-from raftkv.lab.checkers.verdict import Anomaly, Verdict
+from raftkv.lab.checkers.history import Change, Operation, Outcome
+from raftkv.lab.checkers.values import Shapes
+from raftkv.lab.checkers.verdict import Anomaly, Findings, Verdict, as_display, describe, output_of
 
 LOCK_SHAPES: Shapes = {
     "acquire": ((bytes,), (int, bytes, int)),

@@ -23,10 +23,8 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from raftkv.lab.checkers.changes import Change
-from raftkv.lab.checkers.findings import Findings, as_display
-from raftkv.lab.checkers.history import Operation
-from raftkv.lab.checkers.verdict import Verdict
+from raftkv.lab.checkers.history import Change, Operation
+from raftkv.lab.checkers.verdict import Findings, Verdict, as_display
 
 
 class WatchEvent(NamedTuple):

@@ -21,15 +21,13 @@ import json
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
-from raftkv.lab.checkers.changes import Change
 from raftkv.lab.checkers.etcd.election import ELECTION_SHAPES, ElectionRun
 from raftkv.lab.checkers.etcd.lease import LEASE_SHAPES, LeaseRun
 from raftkv.lab.checkers.etcd.lock import LOCK_SHAPES, LockRun
 from raftkv.lab.checkers.etcd.watch import WatchEvent, WatchReply, WatchRun, WatchStream
 from raftkv.lab.checkers.formats.history_jsonl import FORMAT, NEMESIS, check_header, json_object
-from raftkv.lab.checkers.history import HistoryError, Operation, Outcome
-from raftkv.lab.checkers.shapes import Shapes, fits
-from raftkv.lab.checkers.values import WRONG, ShapeError, boolean, cause, show, whole
+from raftkv.lab.checkers.history import Change, HistoryError, Operation, Outcome
+from raftkv.lab.checkers.values import WRONG, ShapeError, Shapes, boolean, cause, fits, show, whole
 
 
 def as_text(value: bytes | None) -> str | None:

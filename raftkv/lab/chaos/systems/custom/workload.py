@@ -16,7 +16,7 @@ from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.linearizability.models import Model
 from raftkv.lab.checkers.registry import report_text
-from raftkv.lab.checkers.report import Given, Report
+from raftkv.lab.checkers.report import CheckOptions, Report
 from raftkv.lab.checkers.verdict import Validity, Verdict
 from raftkv.lab.core_loader import in_words
 from raftkv.lab.workloads.port import Finding, Truth, Words
@@ -177,7 +177,7 @@ class CustomWorkload(Group[CustomClient]):
         findings = []
         for model, lines in self.histories().items():
             text = "\n".join(lines)
-            self.report = report_text(text, f"history-{model}.jsonl", Given(custom=self._model), model)
+            self.report = report_text(text, f"history-{model}.jsonl", CheckOptions(custom=self._model), model)
             verdict, count, _ = self.report.examined
             times = [json.loads(line)["time"] for line in lines[1:]]
             findings.append(Finding(model, with_times(verdict, times), count))

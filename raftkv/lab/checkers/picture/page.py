@@ -9,10 +9,10 @@ from raftkv.lab.checkers.assumptions import is_observation
 from raftkv.lab.checkers.elle.check import CycleAnomaly
 from raftkv.lab.checkers.elle.transactions import describe_transaction
 from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.picture.svg import BLUE, RED, box, figure, shortened, tag, text, width_of
+from raftkv.lab.checkers.picture.timeline import Timeline, end_of, label
 from raftkv.lab.checkers.report import Report
 from raftkv.lab.checkers.verdict import Anomaly, Validity
-from raftkv.lab.picture.svg import BLUE, RED, box, figure, shortened, tag, text, width_of
-from raftkv.lab.picture.timeline import Timeline, end_of, label
 
 MAX_BARS = 1000
 """Operations in one timeline. Of a longer history, those nearest to the violation are drawn."""

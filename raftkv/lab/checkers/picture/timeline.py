@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from math import inf
 
 from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.picture.svg import BLUE, GREY, RED, box, figure, shortened, tag, text, width_of
 from raftkv.lab.checkers.values import show, show_name
-from raftkv.lab.picture.svg import BLUE, GREY, RED, box, figure, shortened, tag, text, width_of
 
 ROW, BAR, STEP = 42, 22, 12
 """Pixels: the height of a row and of a bar, and the least distance between two events."""
