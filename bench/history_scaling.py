@@ -102,6 +102,26 @@ def transactions(count: int, *, stale: bool = False) -> Iterable[str]:
     return write_records(with_stale_read(history) if stale else history, "list-append")
 
 
+def register_transactions(count: int, *, snapshots: bool) -> Iterable[str]:
+    def steps(old: Any) -> Any:
+        return tuple(
+            ("w", key, value) if name == "append" else (name, key, value[-1] if value else None)
+            for name, key, value in old
+        )
+
+    history = [
+        one._replace(input=("txn", steps(one.input[1])), output=one.output and steps(one.output))
+        for one in make_transactions(count, snapshots=snapshots)
+    ]
+    level = "strong-snapshot-isolation" if snapshots else "strict-serializable"
+    return write_records(history, "rw-register", consistency=level)
+
+
+def snapshot_transactions(count: int) -> Iterable[str]:
+    history = make_transactions(count, snapshots=True)
+    return write_records(history, "list-append", consistency="strong-snapshot-isolation")
+
+
 def bank(count: int) -> Iterable[str]:
     def step(rng: random.Random, _number: int, held: dict[str, int]) -> tuple[Request, Any, Any]:
         source, target = rng.sample(sorted(held), 2)
@@ -208,6 +228,9 @@ CASES: dict[str, tuple[Callable[[int], Iterable[str]], str]] = {
     "mvcc-kv": (store, "valid"),
     "list-append": (transactions, "valid"),
     "list-append-stale": (partial(transactions, stale=True), "invalid"),
+    "list-append-snapshots": (snapshot_transactions, "valid"),
+    "rw-register": (partial(register_transactions, snapshots=False), "valid"),
+    "rw-register-snapshots": (partial(register_transactions, snapshots=True), "valid"),
     "bank": (bank, "valid"),
     "set": (elements, "valid"),
     "set-wiped": (partial(elements, wiped=True), "invalid"),
