@@ -29,7 +29,7 @@ _INITIAL = -1
 
 
 class RegisterOrder:
-    """What is known of the order of each register's versions."""
+    """The known part of the order of each register's versions."""
 
     def __init__(self, found: Transactions, took_part: Sequence[bool]) -> None:
         self._found = found
