@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 MOVED = {
     "raftkv.api": "raftkv.server.api",
     "raftkv.checkers": "raftkv.lab.checkers",
+    "raftkv.classroom.shrink": "raftkv.lab.rafttest.shrink",
     "raftkv.faults": "raftkv.lab.faults",
     "raftkv.faults.orders": "raftkv.lab.faults.spec",
     "raftkv.local": "raftkv.lab.cluster",

@@ -69,7 +69,7 @@ Cases
 
 Cases are separated by blank lines. Each starts with ``# NAME SECTION: sentence``, where SECTION is a section
 of the thesis; reports add the paper's. For an invariant of ``raftkv.lab.invariants.rules``, ``# NAME`` is
-enough. The commands for a core are those of ``raftkv.lab.rafttest.script``, plus ``settle``, which ends all
+enough. The commands for a core are those of ``raftkv.lab.rafttest.script``, where ``settle`` ends all
 faults. ``expect n2 ...`` requires its text to occur in the output since the previous ``expect``, or in n2's
 status. Any failure in a case is reported under the case's name::
 

@@ -8,8 +8,8 @@ from typing import Any
 from raftkv.classroom.core_stage import SETTLE, CoreStage, simpler
 from raftkv.classroom.script import Stage
 from raftkv.classroom.script_check import ScriptCheck
-from raftkv.classroom.shrink import Script
 from raftkv.lab.rafttest.schedules import BRISK, Kind, random_choices
+from raftkv.lab.rafttest.shrink import Script
 from raftkv.raft import make_core
 
 

@@ -1,7 +1,6 @@
 """Test cluster for exercises on the core: bare cores whose network and disks a script controls.
 
-It accepts the commands of ``raftkv.lab.rafttest.script`` and also ``settle``, which ends all faults and
-requires the cluster to elect a leader and make progress. Every invariant is checked after every step.
+It accepts the commands of ``raftkv.lab.rafttest.script``. Every invariant is checked after every step.
 """
 
 from collections.abc import Callable, Iterator
@@ -10,15 +9,13 @@ from pathlib import Path
 
 from raftkv.classroom.claims import CLAIMS, NO_EXCEPTION, PROGRESS, Claim, claim_of
 from raftkv.classroom.script import Broken
-from raftkv.classroom.shrink import Script
 from raftkv.lab.invariants.rules import Observer, RuleViolated
-from raftkv.lab.rafttest.cluster import CoreMaker, Impossible, parts_of
+from raftkv.lab.rafttest.cluster import CoreMaker, Impossible, NotLive, parts_of
 from raftkv.lab.rafttest.schedules import Schedule
+from raftkv.lab.rafttest.script import Setup
+from raftkv.lab.rafttest.shrink import Script
 
 SETTLE = "settle"
-
-HARNESS_DIRECTORY = Path(Schedule.settle.__code__.co_filename).parent
-"""An assertion that fails in the test harness, rather than in a core, means that the cluster is stuck."""
 
 ASSERTED = {
     ("core", "follow"): CLAIMS["one_leader_a_term"],
@@ -45,13 +42,13 @@ class CoreStage:
         observer: Callable[[], Observer] = Observer,
     ) -> None:
         """Build the cluster from the command ``cluster ...``. ``silent`` skips the output, for speed."""
-        words = begin.split()
+        setup = Setup.parse(begin)
         with as_claims():
             self.schedule = Schedule(
-                int(words[1]),
-                slow_disks="slow" in words,
+                setup.size,
+                slow_disks=setup.slow_disks,
                 make=make,
-                seed=int(words[words.index("chance") + 1]) if "chance" in words else None,
+                seed=setup.seed,
                 parts=parts_of(make),
                 silent=silent,
                 observer=observer,
@@ -60,7 +57,7 @@ class CoreStage:
     @property
     def lines(self) -> list[str]:
         """See ``Stage``."""
-        return self.schedule.story.lines
+        return self.schedule.lines
 
     def do(self, command: str) -> None:
         """See ``Stage``."""
@@ -75,7 +72,7 @@ class CoreStage:
 
     def status(self) -> list[str]:
         """Return one status line for each server."""
-        return self.schedule.story.run("status")
+        return self.schedule.run("status")
 
 
 @contextmanager
@@ -89,6 +86,8 @@ def as_claims() -> Iterator[None]:
         violation = error.violation
         detail = f"n{violation.node_id}: {violation.detail}"
         raise Broken(claim_of(violation.rule), detail) from None
+    except NotLive as error:
+        raise Broken(PROGRESS, str(error)) from error
     except AssertionError as error:
         raise Broken(_asserted(error), str(error)) from error
 
@@ -100,9 +99,7 @@ def _asserted(error: AssertionError) -> Claim:
     while trace.tb_next is not None:
         trace = trace.tb_next
     code = trace.tb_frame.f_code
-    if (found := ASSERTED.get((Path(code.co_filename).stem, code.co_name))) is not None:
-        return found
-    return PROGRESS if Path(code.co_filename).parent == HARNESS_DIRECTORY else NO_EXCEPTION
+    return ASSERTED.get((Path(code.co_filename).stem, code.co_name), NO_EXCEPTION)
 
 
 def simpler(command: str, script: Script) -> list[str]:
@@ -110,12 +107,11 @@ def simpler(command: str, script: Script) -> list[str]:
     verb, *words = command.split()
     match verb, len(words):
         case "cluster", _:
-            size, *options = words
-            plain = f"cluster {size}"
-            fewer = [f"cluster {count}" for count in range(2, int(size))]
-            return [*fewer, plain, f"{plain} slow disks"] if options else fewer
+            size = Setup.parse(command).size
+            fewer = [Setup(count) for count in range(2, size)]
+            return list(map(str, [*fewer, Setup(size), Setup(size, slow_disks=True)] if words[1:] else fewer))
         case "deliver", 0:
-            nodes = range(1, min(int(script[0].split()[1]), 3) + 1)
+            nodes = range(1, min(Setup.parse(script[0]).size, 3) + 1)
             return [f"deliver n{one}->n{other}" for one in nodes for other in nodes if one != other]
         case "deliver" | "drop" | "duplicate", 2:
             return [f"{verb} {words[0]}"]

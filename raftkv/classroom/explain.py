@@ -11,7 +11,7 @@ from raftkv.classroom.answer import NOT_RETURNED, CallTracer
 from raftkv.classroom.card import Card, CardStep, Line
 from raftkv.classroom.claims import CONTRACT, PURE
 from raftkv.classroom.script import CodeLine, Failure, Stage, play
-from raftkv.classroom.shrink import Script
+from raftkv.lab.rafttest.shrink import Script
 
 MakeStage = Callable[[str], Stage]
 

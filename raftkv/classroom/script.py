@@ -14,8 +14,8 @@ from typing import NamedTuple, NoReturn, Protocol
 
 from raftkv.classroom.answer import CallTracer, Endless, described, no_endless_call, place_of
 from raftkv.classroom.claims import NO_BREAKPOINT, NO_EXCEPTION, RETURNS, RIGHT_TYPE, WRITTEN, Claim
-from raftkv.classroom.shrink import Script
 from raftkv.lab.rafttest.cluster import Impossible
+from raftkv.lab.rafttest.shrink import Script
 
 EXPECT = "expect "
 

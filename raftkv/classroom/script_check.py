@@ -30,7 +30,7 @@ from raftkv.classroom.claims import (
 from raftkv.classroom.exercise import Effort, Lesson
 from raftkv.classroom.explain import card_of
 from raftkv.classroom.script import Broken, Failure, Stage, play, wrong_type
-from raftkv.classroom.shrink import MAX_TRIES, Script, shrink
+from raftkv.lab.rafttest.shrink import MAX_TRIES, Script, shrink
 
 SHRINK_TRIES = {RETURNS: 6, PROGRESS: 40}
 """Reduced number of shrinking attempts for the properties whose failing runs are slow."""

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftkv.lab.rafttest.cluster import Group
+from raftkv.lab.rafttest.cluster import CoreCluster
 from raftkv.raft import Change, ChangeKind, make_core
 from raftkv.raft.messages import AppendEntriesReply
 from tests.raft.single import Single, of
@@ -18,7 +18,7 @@ def test_commit_update_gets_no_reply_but_a_probe_does() -> None:
 
 @pytest.mark.parametrize(("size", "removed"), [(3, 2), (3, 3), (4, 4), (5, 2)])
 def test_leader_drops_a_removed_peer_that_knows_of_its_removal(size: int, removed: int) -> None:
-    group = Group(size)
+    group = CoreCluster(size)
     group.timeout(1)
     group.stabilize()
     group.change(1, Change(ChangeKind.REMOVE, removed))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftkv.lab.rafttest.cluster import ELECTION_TICKS, Group
+from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreCluster
 from raftkv.raft import PeerEvent, Role, make_core
 from raftkv.raft.messages import PreVoteReply, RequestPreVote
 from tests.raft.single import Single, of
@@ -62,7 +62,7 @@ def test_lease_promise_holds_when_the_leader_is_gone() -> None:
 
 
 def test_wrong_hint_does_not_disrupt_the_cluster() -> None:
-    group = Group(3)
+    group = CoreCluster(3)
     group.timeout(1)
     group.stabilize()
     term = group.members[1].status.term
@@ -84,7 +84,7 @@ def test_voter_of_a_new_cluster_campaigns_soon_after_connecting(term: int) -> No
 
 
 def test_single_voter_campaigns_on_its_first_tick() -> None:
-    group = Group(1)
+    group = CoreCluster(1)
     group.tick(1, 1)
     assert group.leaders() == [1]
 

@@ -12,7 +12,7 @@ import pytest
 
 from raftkv.errors import ProposalDropped
 from raftkv.lab.invariants.rules import RuleViolated
-from raftkv.lab.rafttest.cluster import CoreMaker, Group
+from raftkv.lab.rafttest.cluster import CoreCluster, CoreMaker
 from raftkv.raft import make_core
 from raftkv.raft.core import Raft
 from tests.raft.mutants import R5, R7
@@ -30,7 +30,7 @@ class Clocks:
 
     def __init__(self, slowness: float, seed: int, make: CoreMaker = make_core) -> None:
         self.rng = Random(seed)
-        self.group = Group(3, make=make, rng=Random(seed), lease_reads=True)
+        self.group = CoreCluster(3, make=make, rng=Random(seed), lease_reads=True)
         self.period = {SLOW: slowness} | dict.fromkeys(OTHERS, 1.0)
         self.due = {node: self.rng.random() for node in self.period}
         self.now = 0.0

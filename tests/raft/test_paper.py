@@ -12,7 +12,7 @@ from random import Random
 import pytest
 
 from raftkv.errors import NoLeader, TooManyRequests
-from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreMaker, Group
+from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreCluster, CoreMaker
 from raftkv.raft import Configuration, Entry, EntryKind, HardState, Message, Part, PeerEvent, Role
 from raftkv.raft.membership import encode_configuration
 from raftkv.raft.messages import (
@@ -1170,7 +1170,7 @@ def test_fast_backup_needs_one_message_per_term(
     make: CoreMaker, leader: tuple[int, ...], follower: tuple[int, ...], most: int
 ) -> None:
     """§3.5 (end): the follower's hint lets the leader skip all conflicting entries of a term at once."""
-    group = Group(3, make=make)
+    group = CoreCluster(3, make=make)
     group.set_log(1, leader, HardState(7))
     group.set_log(2, follower, HardState(7))
     group.set_log(3, leader, HardState(7))
@@ -1190,7 +1190,7 @@ def test_fast_backup_needs_one_message_per_term(
 
 def test_a_lost_append_is_sent_again(make: CoreMaker) -> None:
     """§3.5: if packets are lost, the leader retries AppendEntries until all followers store them."""
-    group = Group(3, make=make)
+    group = CoreCluster(3, make=make)
     group.timeout(1)
     group.stabilize()
     for round_ in range(5):

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreMaker, Group
+from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreCluster, CoreMaker
 from raftkv.raft import Configuration, Entry, EntryKind, HardState, Message, Part, PeerEvent, Role, Snapshot
 from raftkv.raft.membership import encode_configuration
 from raftkv.raft.messages import AppendEntries, AppendEntriesReply, Heartbeat, InstallSnapshot
@@ -316,7 +316,7 @@ def test_append_inside_the_snapshot_is_answered_with_the_commit_index(make: Core
 
 def test_a_new_server_is_brought_up_to_date_by_a_snapshot(make: CoreMaker) -> None:
     """§5.1: a new server, or one that missed a compaction, gets the snapshot and then entries."""
-    group = Group(3, make=make)
+    group = CoreCluster(3, make=make)
     group.timeout(1)
     group.stabilize()
     group.crash(3)

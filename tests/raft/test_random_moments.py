@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreMaker, Group, parts_of
+from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreCluster, CoreMaker, parts_of
 from raftkv.raft import Change, ChangeKind, Part
 from raftkv.raft.core import PEER_WAIT_TIMEOUTS
 from tests.raft.mutants import M6, M8, S4
@@ -22,7 +22,7 @@ class Moments:
     def __init__(self, seed: int, make: CoreMaker) -> None:
         self.rng = Random(seed)
         self.size = self.rng.randrange(3, 6)
-        self.group = Group(self.size, make=make, rng=Random(seed))
+        self.group = CoreCluster(self.size, make=make, rng=Random(seed))
         self.group.timeout(1)
         self.group.stabilize()
         self.write()

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from raftkv.lab.invariants.rules import RuleViolated
 from raftkv.lab.rafttest.cluster import CoreMaker, parts_of
 from raftkv.lab.rafttest.schedules import KINDS, Choice, Schedule, play, play_around, random_choices
-from raftkv.lab.rafttest.script import Story
+from raftkv.lab.rafttest.script import Interpreter
 from raftkv.raft import Part
 from tests.raft.mutants import E1, R2, TermOfOldAnswers
 
@@ -82,12 +82,11 @@ def test_failure_is_shrunk_to_a_short_reproducing_script() -> None:
     lines = [line for note in broken.value.__notes__ for line in note.splitlines()]
     begin = next(number for number, line in enumerate(lines) if line.startswith("cluster "))
     commands = lines[begin:]
-    done = [command for command in commands if not command.startswith("tick ")]  # ticks come from settle()
-    assert len(done) <= 12, "the script was not shrunk"
-    replay = Story(E1)
+    assert len(commands) <= 12, "the script was not shrunk"
+    replay = Interpreter(E1)
     with pytest.raises(RuleViolated) as again:
         for command in commands:
-            replay.tell(command)
+            replay.run_or_refuse(command)
     assert again.value.violation == broken.value.violation
 
 
@@ -131,10 +130,10 @@ def test_partly_isolated_member_does_not_disrupt_the_others(
 @pytest.mark.slow
 def test_script_of_a_failing_schedule_reproduces_the_violation(mutant: CoreMaker) -> None:
     schedule, broken = first_failure(mutant)
-    replay = Story(mutant)
+    replay = Interpreter(mutant)
     with pytest.raises(RuleViolated) as again:
         for command in schedule.commands:
-            replay.tell(command)
+            replay.run_or_refuse(command)
     assert again.value.violation == broken
 
 

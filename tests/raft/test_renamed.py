@@ -2,13 +2,13 @@
 
 import pytest
 
-from raftkv.lab.rafttest.script import Story
+from raftkv.lab.rafttest.script import Interpreter
 from raftkv.raft._renamed import RENAMED_METHODS
 from raftkv.raft.core import Raft
 
 
 def tick_a_leader_once(core_class):
-    story = Story(core_class)
+    story = Interpreter(core_class)
     for command in ("cluster 3", "timeout n1", "stabilize", "tick n1 1"):
         story.run(command)
 

@@ -1,10 +1,10 @@
 """A test cluster of bare cores, whose network, disks and clocks advance only on command.
 
-``Group`` is the host of every core and follows the contract exactly. It sends ``Ready.messages`` immediately,
-sends ``Write.after`` once the Write is durable, and applies committed entries in order. A Write becomes
-durable when ``persist`` is called, or immediately with ``instant_disks``; a crash loses the others. Each link
-has a queue in which messages wait until they are delivered, dropped or duplicated. A snapshot's file is
-modelled as the list of entries that it covers, and arrives with its InstallSnapshot.
+``CoreCluster`` is the host of every core and follows the contract exactly. It sends ``Ready.messages``
+immediately, sends ``Write.after`` once the Write is durable, and applies committed entries in order. A Write
+becomes durable when ``persist`` is called, or immediately with ``instant_disks``; a crash loses the others.
+Each link has a queue in which messages wait until they are delivered, dropped or duplicated. A snapshot's
+file is modelled as the list of entries that it covers, and arrives with its InstallSnapshot.
 
 The invariants of ``raftkv.lab.invariants`` are checked after every step. Any core works that implements
 ``raftkv.raft.Consensus`` and is constructed like ``make_core``.
@@ -61,13 +61,16 @@ from raftkv.raft import (
     decode_configuration,
     make_core,
 )
-from raftkv.raft.messages import RequestPreVote, RequestVote, TimeoutNow
+from raftkv.raft.messages import AppendEntries, RequestPreVote, RequestVote, TimeoutNow
 from raftkv.trace import Emit, LeaderChanged
 
 ELECTION_TICKS = 10
 
 MAX_READY = 1000
 """Maximum number of Readys after one call. A core that returns more fails the test as an endless loop."""
+
+MAX_IN_FLIGHT = 2000
+"""A round of delivery that adds more messages than this to those in flight counts as a flood."""
 
 Link = tuple[int, int]
 Narrate = Callable[[str], None]
@@ -103,6 +106,10 @@ def parts_of(make: CoreMaker) -> frozenset[Part]:
 
 class Impossible(AssertionError):
     """A command cannot be executed in this state, for example because its member is down."""
+
+
+class NotLive(AssertionError):
+    """The cluster makes no progress although nothing prevents it."""
 
 
 class LongestTimeouts(Random):
@@ -210,7 +217,7 @@ def figure_log(terms: Sequence[int], voters: Sequence[int]) -> list[Entry]:
 
 
 class Tracer:
-    """Hooks for observing a ``Group``, for example to draw a timeline. They do nothing unless overridden."""
+    """Hooks for observing a cluster, for example to draw a timeline. They do nothing unless overridden."""
 
     def stepped(self, step: Step) -> None:
         """Observe a call of a core and its effects, before the invariants are checked."""
@@ -235,7 +242,7 @@ NO_TRACER = Tracer()
 """The default hooks, which do nothing."""
 
 
-class Group:
+class CoreCluster:
     """A Raft group of members 1 to ``size``, their links, and an observer that checks every step."""
 
     def __init__(
@@ -248,8 +255,10 @@ class Group:
         narrate: Narrate | None = None,
         lease_reads: bool = False,
         observer: Callable[[], Observer] = Observer,
+        parts: frozenset[Part] | None = None,
     ) -> None:
         self.make = make
+        self.parts = parts_of(make) if parts is None else parts
         self.lease_reads = lease_reads
         self.files: dict[Snapshot, tuple[Entry, ...]] = {}
         self.rng = rng or LongestTimeouts()
@@ -263,6 +272,12 @@ class Group:
         self.cut: set[Link] = set()
         self.held: dict[str, Message] = {}
         self.members = Members()
+        self.now = 0
+        """The number of heartbeat intervals that have passed for all members together."""
+        self.clocks: dict[int, int] = {}
+        """The last of those intervals for which each member has had its tick."""
+        self.paused: set[int] = set()
+        self._limits: dict[str, int] = {}
         for node in self.voters:
             self.members[node] = Member(node, SimulatedDisk(HardState(1, 0, 1), figure_log([1], self.voters)))
         self._last_context = 0
@@ -300,6 +315,7 @@ class Group:
         for write in list(member.writes)[:kept]:
             member.disk.store(write)
         member.writes.clear()
+        self.paused.discard(node)
         member.core = member.making = None
         self.observer.ledger.crashed(node, kept=kept)
         self.tracer.crashed(node)
@@ -314,6 +330,7 @@ class Group:
         disk, entries = member.disk, tuple(member.disk.entries)
         member.applied = list(self.files[disk.snapshot]) if disk.snapshot is not None else []
         member.reads.clear()
+        self.clocks[node] = self.now
         options: dict[str, Any] = {"lease_reads": True} if self.lease_reads else {}
         if disk.snapshot is not None:
             options["snapshot"] = disk.snapshot
@@ -326,7 +343,19 @@ class Group:
             emit=lambda event: self._emit(node, event),
             **options,
         )
+        self._set_limits(member.core)
         self._run_step(node, None, Started(disk.hard_state, entries, disk.snapshot), lambda: None)
+
+    def limit(self, attribute: str, value: int) -> None:
+        """Set an attribute of every core that has it, now and at each restart."""
+        self._limits[attribute] = value
+        for node in self.running():
+            self._set_limits(self.members[node].running)
+
+    def _set_limits(self, core: Consensus) -> None:
+        for attribute, value in self._limits.items():
+            if hasattr(core, attribute):
+                setattr(core, attribute, value)
 
     def _emit(self, node: int, event: trace.Event) -> None:
         self.tracer.happened(node, event)
@@ -339,9 +368,51 @@ class Group:
         """Return the members that are up."""
         return [node for node, member in self.members.items() if member.core is not None]
 
+    def awake(self) -> list[int]:
+        """Return the members that are up and not paused."""
+        return [node for node in self.running() if node not in self.paused]
+
+    def down(self) -> list[int]:
+        """Return the members that are down and have not been removed."""
+        return [node for node, member in self.members.items() if member.core is None and not member.removed]
+
     def leaders(self) -> list[int]:
         """Return the members that believe they are the leader."""
         return [node for node in self.running() if self.members[node].status.role is Role.LEADER]
+
+    # ---------------------------------------------------------------- clocks that advance together
+
+    def pass_interval(self, *, in_turn: bool = False) -> None:
+        """Tick every member that is neither paused nor a tick ahead. ``in_turn`` stabilizes after each."""
+        self.now += 1
+        for node in self.awake():
+            if self.clocks[node] < self.now and self.members[node].core is not None:
+                self.clocks[node] = self.now
+                self.tick(node)
+                if in_turn:
+                    self.stabilize()
+
+    def tick_ahead(self, node: int) -> None:
+        """Give a member the tick of the next interval early."""
+        if self.clocks.get(node, 0) > self.now:
+            raise Impossible(f"{name(node)} is already ahead")
+        self.tick(node)
+        self.clocks[node] = self.now + 1
+
+    def pause(self, node: int) -> None:
+        """Stop a member's clock until ``resume``."""
+        if node not in self.awake():
+            raise Impossible(f"{name(node)} is down or paused")
+        self.paused.add(node)
+
+    def resume(self, node: int) -> None:
+        """Give a paused member one tick that reports the pause."""
+        if node not in self.paused:
+            raise Impossible(f"{name(node)} is not paused")
+        self.paused.remove(node)
+        intervals, self.clocks[node] = 1 + self.now - self.clocks[node], self.now + 1
+        if intervals:
+            self.wake(node, intervals)
 
     # ---------------------------------------------------------------- calls of the core
 
@@ -358,7 +429,7 @@ class Group:
     def timeout(self, node: int) -> None:
         """Tick ``node`` until its election timer fires."""
         if not self.tick_until_timeout(node):
-            raise AssertionError(f"{name(node)} does not stand for election")
+            raise NotLive(f"{name(node)} does not stand for election")
 
     def tick_until_timeout(self, node: int) -> bool:
         """Tick ``node`` for at most four election timeouts. Return whether it started an election."""
@@ -425,9 +496,18 @@ class Group:
         """Give ``node`` a transport hint about ``peer``."""
         self._call(node, Reported(peer, event), lambda: self.members[node].running.report(peer, event))
 
+    def report_lost_snapshots(self) -> None:
+        """Report every snapshot that a leader waits for as failed. Call it when nothing is in flight."""
+        for node in self.leaders():
+            for peer, progress in self.members[node].status.peers.items():
+                if progress.state == "snapshot":
+                    self.report(node, peer, PeerEvent.SNAPSHOT_FAILED)
+
     def persist(self, node: int, count: int | None = None) -> None:
         """Make the oldest ``count`` Writes of ``node`` (default: all) durable, in one acknowledgement."""
         member = self.members[node]
+        if count is not None and count > len(member.writes):
+            raise Impossible(f"{name(node)} has fewer writes in flight")
         done = [member.writes.popleft() for _ in range(len(member.writes) if count is None else count)]
         if not done:
             return
@@ -494,6 +574,19 @@ class Group:
         queue.append(queue[position])
         self.tracer.sent(queue[position])
 
+    def inject(self, message: Message) -> None:
+        """Deliver a message that no member sent."""
+        self.tracer.sent(message)
+        self._arrive(message)
+
+    def shorten(self, position: int, message: AppendEntries, count: int) -> AppendEntries:
+        """Replace the message at ``position`` on its link by one with its first ``count`` entries."""
+        shorter = message._replace(entries=message.entries[:count])
+        self.tracer.lost(message, "shortened")
+        self.tracer.sent(shorter)
+        self.links[message.source, message.target][position] = shorter
+        return shorter
+
     def _take(self, source: int, target: int, position: int) -> Message:
         queue = self.links[source, target]
         if position >= len(queue):
@@ -526,9 +619,13 @@ class Group:
 
     def deliver_round(self) -> None:
         """Deliver every message now in flight, link by link. Replies wait for the next round."""
-        for link, count in [(link, len(queue)) for link, queue in self.links.items()]:
+        counts = {link: len(queue) for link, queue in self.links.items()}
+        for link, count in counts.items():
             for _ in range(count):
                 self.deliver(*link)
+        before = sum(counts.values())
+        if sum(map(len, self.links.values())) > before + MAX_IN_FLIGHT:
+            raise NotLive("the members flood each other with messages")
 
     def stabilize(self, rounds: int = 1000) -> None:
         """Persist and deliver until nothing is in flight. No time passes."""
@@ -538,7 +635,7 @@ class Group:
             if not self.busy_links():
                 return
             self.deliver_round()
-        raise AssertionError("the members never stop sending messages, although no time passes")
+        raise NotLive("the members never stop sending messages, although no time passes")
 
     # ---------------------------------------------------------------- one step
 
@@ -591,7 +688,8 @@ class Group:
         effects: list[Ready] = []
         while (ready := member.running.ready()) is not None:
             effects.append(ready)
-            assert len(effects) < MAX_READY, f"ready() of {name(member.node_id)} never returns None"
+            if len(effects) >= MAX_READY:
+                raise NotLive(f"ready() of {name(member.node_id)} never returns None")
             if ready.write is not None:
                 member.writes.append(ready.write)
             member.applied += ready.committed
@@ -622,3 +720,6 @@ class Group:
                 self.tracer.lost(message, "the link is cut")
             else:
                 self.links[link].append(message)
+
+
+Group = CoreCluster

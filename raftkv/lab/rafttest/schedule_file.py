@@ -1,4 +1,4 @@
-"""Schedule files: the text form of a core-only schedule, one command of ``playback`` per line."""
+"""Schedule files: the text form of a core-only schedule, one command of ``script`` per line."""
 
 import re
 from collections.abc import Iterable, Sequence

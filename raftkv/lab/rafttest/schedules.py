@@ -12,11 +12,10 @@ from random import Random
 from typing import NamedTuple
 
 from raftkv.lab.invariants.rules import Observer
-from raftkv.lab.rafttest.cluster import CoreMaker, Group, Link
+from raftkv.lab.rafttest.cluster import CoreMaker, Link
 from raftkv.lab.rafttest.describe import name
-from raftkv.lab.rafttest.script import Story
-from raftkv.raft import Configuration, EntryKind, Part, make_core
-from raftkv.raft.quorum import is_majority
+from raftkv.lab.rafttest.script import Interpreter, Setup, member
+from raftkv.raft import Configuration, Part, make_core
 
 
 class Choice(NamedTuple):
@@ -27,7 +26,7 @@ class Choice(NamedTuple):
     detail: int
 
 
-class Schedule:
+class Schedule(Interpreter):
     """Executes choices on a new cluster. ``commands`` is the script so far.
 
     ``seed`` seeds the election timeouts (None: always the longest). ``kinds`` are the possible actions. With
@@ -48,28 +47,31 @@ class Schedule:
         silent: bool = True,
         observer: Callable[[], Observer] = Observer,
     ) -> None:
-        self.story = Story(make, silent=silent, observer=observer)
+        super().__init__(make, silent=silent, observer=observer, parts=parts)
+        self.story = self  # the released way to the interpreter
         self.kinds = kinds or KINDS
         self.commands: list[str] = []
         self.proposed = 0
         self.lease_reads = lease_reads
         self.parts = parts
-        self.clocks: dict[int, int] = {}
-        self.now = 0
-        self.paused: set[int] = set()
-        lease = " lease reads" if lease_reads else ""
-        chance = "" if seed is None else f" chance {seed}"
-        self.do(f"cluster {size}{' slow disks' if slow_disks else ''}{lease}{chance}")
+        self.do(str(Setup(size, slow_disks, lease_reads, seed)))
 
     @property
-    def group(self) -> Group:
-        """The test cluster."""
-        return self.story.group
+    def now(self) -> int:
+        return self.group.now
+
+    @property
+    def clocks(self) -> dict[int, int]:
+        return self.group.clocks
+
+    @property
+    def paused(self) -> set[int]:
+        return self.group.paused
 
     def do(self, command: str) -> None:
         """Execute a command and add it to the script."""
         self.commands.append(command)
-        self.story.tell(command)
+        self.run_or_refuse(command)
 
     def choose(self, choice: Choice) -> None:
         """Execute the action that ``choice`` selects, or nothing if it is not possible now."""
@@ -79,7 +81,7 @@ class Schedule:
 
     def awake(self) -> list[int]:
         """Return the members that are up and not paused."""
-        return [node for node in self.group.running() if node not in self.paused]
+        return self.group.awake()
 
     def running(self, who: int) -> str | None:
         """Return the name of one of the members that are up and not paused."""
@@ -93,142 +95,23 @@ class Schedule:
 
     def down(self) -> list[int]:
         """Return the members that are down and have not been removed."""
-        members = self.group.members.items()
-        return [node for node, member in members if member.core is None and not member.removed]
+        return self.group.down()
 
     def pass_interval(self) -> None:
         """Tick every member that is neither paused nor a tick ahead."""
-        self.now += 1
-        for node in self.awake():
-            if self.clocks.get(node, 0) < self.now:
-                self.clocks[node] = self.now
-                self.do(f"tick {name(node)} 1")
+        self.do("pass 1")
 
     def settle(self) -> None:
         """End all faults and check liveness: the cluster elects one leader and commits new entries."""
-        self.do("heal")
-        for node in sorted(self.paused):
-            self.do(f"wake {name(node)} {1 + self.now - self.clocks.get(node, 0)}")
-        self.paused.clear()
-        for node in self.down():
-            self.do(f"restart {name(node)}")
-        for _ in range(60):
-            self._start_added_members()
-            for _ in range(5):
-                self.pass_interval()
-            self.do("stabilize")
-            self._report_lost_snapshots()
-            if self._is_stable():
-                break
-        self._check_progress()
+        self.do("settle")
 
     def settle_around(self, detail: int) -> None:
-        """Heal all links but those of one dispensable member, and check that the rest keep a stable leader.
-
-        ``detail`` selects the member, and which of its links stay cut in which direction.
-        """
-        self.do("heal")
-        for node in self.down():
-            self.do(f"restart {name(node)}")
-        self._start_added_members()
-        spare = [node for node in self.group.running() if self._can_do_without(node)]
-        if not spare:
-            return
-        isolated = spare[detail % len(spare)]
-        for node in self.group.members:
-            cut_to, cut_from = ((1, 0), (0, 1), (detail + node & 1, detail + node & 2))[detail % 3]
-            if node != isolated and cut_to:
-                self.do(f"cut {name(node)}->{name(isolated)}")
-            if node != isolated and cut_from:
-                self.do(f"cut {name(isolated)}->{name(node)}")
-        self._run_without_faults(200)
-        before = self._terms_and_commit()
-        for node in self.group.leaders():
-            self.do(f"propose {name(node)} last")
-        self._run_without_faults(60)
-        after = self._terms_and_commit()
-        assert after[0] == before[0], (
-            f"the term went from {before[0]} to {after[0]} while only {name(isolated)} was cut off"
-        )
-        assert after[1] > before[1], f"nothing was committed while only {name(isolated)} was cut off"
-
-    def _can_do_without(self, isolated: int) -> bool:
-        """Return whether the other members form a majority in every configuration that is in use."""
-        configurations = [self.configuration(node) for node in self.group.running()]
-        return all(
-            is_majority(voters, [voter for voter in voters if voter != isolated])
-            for voters, *_ in configurations
-            if voters
-        )
-
-    def _run_without_faults(self, intervals: int) -> None:
-        for _ in range(intervals):
-            self.pass_interval()
-            self.do("stabilize")
-            self._start_added_members()
-
-    def _terms_and_commit(self) -> tuple[int, int]:
-        statuses = [self.group.members[node].status for node in self.group.running()]
-        return max(one.term for one in statuses), max(one.commit_index for one in statuses)
-
-    def _start_added_members(self) -> None:
-        """Start the members that were added to the configuration but never started."""
-        named = {one for node in self.group.running() for one in self.configuration(node).members}
-        for node in sorted(named - self.group.members.keys()):
-            self.do(f"start {name(node)}")
-
-    def _report_lost_snapshots(self) -> None:
-        """Report awaited snapshots as failed. Nothing is in flight, so they were lost."""
-        for node in self.group.leaders():
-            for peer, progress in self.group.members[node].status.peers.items():
-                if progress.state == "snapshot":
-                    self.do(f"failed {name(node)} {name(peer)}")
-
-    def _is_stable(self) -> bool:
-        leaders = self.group.leaders()
-        if len(leaders) != 1:
-            return False
-        status = self.group.members[leaders[0]].status
-        if status.transferee or any(peer.state == "snapshot" for peer in status.peers.values()):
-            return False
-        return status.configuration_index <= status.commit_index and leaders[0] in status.configuration.voters
+        """Check that the cluster keeps a stable leader while one member, chosen by ``detail``, is cut off."""
+        self.do(f"settle around {detail}")
 
     def configuration(self, node: int) -> Configuration:
         """Return a member's active configuration."""
         return self.group.members[node].status.configuration
-
-    def _check_progress(self) -> None:
-        for _ in range(2):
-            self.pass_interval()
-            self.do("stabilize")
-        leaders = self.group.leaders()
-        who = " and ".join(map(name, leaders)) or "nobody"
-        assert len(leaders) == 1, f"expected one leader after all faults ended, but {who} led"
-        leader = leaders[0]
-        takes_forwarded = Part.FORWARDING in self.parts
-        proposers = self.configuration(leader).members if takes_forwarded else (leader,)
-        for node in proposers:
-            self.do(f"propose {name(node)} last{node}")
-            self.do("stabilize")
-            self.do(f"read {name(node)}")
-            self.pass_interval()
-            self.do("stabilize")
-        self._check_equal(leader, proposers)
-
-    def _check_equal(self, leader: int, proposers: Sequence[int]) -> None:
-        """Check that all members applied the same entries, ending with the final proposals."""
-        members = {node: self.group.members[node] for node in self.configuration(leader).members}
-        applied = members[leader].applied
-        fresh = [entry.data for entry in applied[-len(proposers) :] if entry.kind == EntryKind.COMMAND]
-        assert fresh == [b"last%d" % node for node in proposers], f"the last entries are {fresh}"
-        for node, member in members.items():
-            assert member.applied == applied, f"{name(node)} and {name(leader)} applied different entries"
-        if Part.READ_INDEX in self.parts:
-            for position, node in enumerate(proposers, 1):
-                reads, index = members[node].reads, len(applied) - len(proposers) + position
-                assert reads and reads[-1].index >= index, (
-                    f"the last read of {name(node)} is missing or stale"
-                )
 
     def as_story(self) -> str:
         """Return the schedule as a script."""
@@ -274,6 +157,12 @@ def duplicate(schedule: Schedule, who: int, detail: int) -> str | None:
     return _on_link("duplicate", schedule, who, detail)
 
 
+def shorten(schedule: Schedule, who: int, detail: int) -> str | None:
+    """An AppendEntries loses its last entry, as if the batch were smaller."""
+    link = _link(schedule, who)
+    return f"shorten {link}" if link else None
+
+
 def persist(schedule: Schedule, who: int, detail: int) -> str | None:
     """Some, or all, of a member's writes become durable."""
     nodes = [node for node in schedule.awake() if schedule.group.members[node].writes]
@@ -285,30 +174,19 @@ def persist(schedule: Schedule, who: int, detail: int) -> str | None:
 
 
 def tick(schedule: Schedule, who: int, detail: int) -> str | None:
-    """One member's clock advances, usually by little."""
-    if schedule.lease_reads:
-        return _tick_in_step(schedule, who, detail)
+    """One member's clock advances, usually by little. With lease reads all do, or one is a tick ahead."""
     node = schedule.running(who)
-    return f"tick {node} {(1, 1, 2, 10)[detail % 4]}" if node else None
-
-
-def _tick_in_step(schedule: Schedule, who: int, detail: int) -> str | None:
-    nodes = [node for node in schedule.awake() if schedule.clocks.get(node, 0) <= schedule.now]
-    if nodes and detail % 2:  # one clock is ahead of the others
-        node = nodes[who % len(nodes)]
-        schedule.clocks[node] = schedule.now + 1
-        return f"tick {name(node)} 1"
-    for _ in range((1, 2, 4)[detail % 3]):
-        schedule.pass_interval()
-    return None
+    if not schedule.lease_reads:
+        return f"tick {node} {(1, 1, 2, 10)[detail % 4]}" if node else None
+    if node and detail % 2:
+        return f"ahead {node}" if schedule.clocks[member(node)] <= schedule.now else None
+    return f"pass {(1, 2, 4)[detail % 3]}"
 
 
 def timeout(schedule: Schedule, who: int, detail: int) -> str | None:
-    """The election timer of a follower or candidate fires."""
+    """The election timer of a follower or candidate fires. With lease reads, up to a timeout passes."""
     if schedule.lease_reads:
-        for _ in range(10):
-            schedule.pass_interval()
-        return None
+        return f"pass {4 + detail % 7}"
     led = schedule.group.leaders()
     nodes = [node for node in schedule.group.running() if node not in led and _is_voter(schedule, node)]
     return f"timeout {name(nodes[who % len(nodes)])}" if nodes else None
@@ -350,19 +228,14 @@ def crash_or_restart(schedule: Schedule, who: int, detail: int) -> str | None:
         return None
     node = sorted(nodes)[who % len(nodes)]
     if schedule.group.members[node].core is None:
-        return _restart(schedule, node)
+        return f"restart {name(node)}"
     return f"crash {name(node)} keeping {detail % (len(schedule.group.members[node].writes) + 1)}"
 
 
 def restart_at_once(schedule: Schedule, who: int, detail: int) -> str | None:
     """A member that is down restarts."""
     down = schedule.down()
-    return _restart(schedule, down[who % len(down)]) if down else None
-
-
-def _restart(schedule: Schedule, node: int) -> str:
-    schedule.clocks[node] = schedule.now
-    return f"restart {name(node)}"
+    return f"restart {name(down[who % len(down)])}" if down else None
 
 
 def partition_or_heal(schedule: Schedule, who: int, detail: int) -> str | None:
@@ -455,15 +328,9 @@ def pause_or_wake(schedule: Schedule, who: int, detail: int) -> str | None:
     if not schedule.lease_reads:
         return None
     if schedule.paused:
-        node = min(schedule.paused)
-        schedule.paused.discard(node)
-        intervals = 1 + schedule.now - schedule.clocks.get(node, 0)
-        schedule.clocks[node] = schedule.now + 1
-        return f"wake {name(node)} {intervals}"
-    nodes = schedule.awake()
-    if nodes:
-        schedule.paused.add(nodes[who % len(nodes)])
-    return None
+        return f"resume {name(min(schedule.paused))}"
+    node = schedule.running(who)
+    return f"pause {node}" if node else None
 
 
 def _links(schedule: Schedule) -> list[Link]:

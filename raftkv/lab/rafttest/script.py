@@ -14,12 +14,17 @@ their complete output. The commands are:
 ==================================  ========================================================================
 cluster 3 [slow disks] [chance 7]   create three members; with slow disks, each write waits for ``persist``
 cluster 3 lease reads               create three members that use lease reads
+limit append-entries 1              lower the entries in one AppendEntries (or ``append-bytes``, its bytes)
 start n4                            start a new member with an empty disk; ``change`` adds it to the cluster
-set n1 1 1 4 [term 6 vote n2]       restart n1 with a log whose entries have these terms
+set n1 1 1 4 [term 6 vote n2]       restart n1 with a log whose entries have these terms (2*70: seventy 2s)
 tick n1 [n2 ...] 10                 advance their clocks by ten heartbeat intervals (also ``tick all 10``)
+pass 3                              advance all clocks together by three heartbeat intervals
+ahead n1                            give n1 the tick of the next ``pass`` early
+pause n1, resume n1                 leave n1 out of ``pass``; it then gets one tick that reports the pause
 wake n1 20                          resume n1 after a pause of twenty intervals, with one tick
 timeout n1                          tick n1 until its election timer fires
 stand n1                            make n1 start an election immediately, without PreVote
+campaign n1                         the same for any core: time passes at n1, and its pre-votes are granted
 propose n1 x                        propose the command x at n1 (``x*1000`` is one command of 1000 bytes)
 read n1                             request a linearizable read at n1
 change n1 add-learner n4            propose a membership change (also add-voter, promote, remove, update)
@@ -36,11 +41,16 @@ batch n1                            deliver all messages to n1, which handles th
 drop n1->n2 [2|all], drop n1        drop such messages, or all messages from and to n1
 duplicate n1->n2 [2]                append a copy of such a message to the link
 hold m1 n1->n2 [2], release m1      take such a message off its link, and deliver it at any later time
+shorten n1->n2                      remove the last entry from the oldest AppendEntries that has one
+inject n1->n2 MESSAGE               deliver a message that n1 did not send; see ``parse_message``
 crash n1 [keeping 1]                crash n1; one of its writes in flight reaches the disk
 restart n1                          start n1 from the state on its disk
 partition n1 | n2 n3, cut n1->n2    make links drop all messages, including those in flight
 heal                                restore all links
 stabilize                           persist and deliver until nothing is in flight
+sync n1 [up to 3]                   tick n1 and deliver until nothing changes; no entry after 3 arrives
+settle [without hints]              end all faults; the cluster must elect a leader, commit and serve reads
+settle around 4                     the same, but a dispensable member, chosen by 4, stays partly cut off
 status, log n1, members n1          print every member's state, or the log or configuration of n1
 messages, peers n1                  print what is in flight, or a leader's matchIndex and nextIndex
 quietly COMMAND                     run a command without output
@@ -50,13 +60,16 @@ The election timeout ranges from 10 to 19 ticks. It is always 19, so that the sc
 times out first, unless ``chance 7`` selects a random generator with that seed.
 """
 
+import re
 from collections.abc import Callable
 from functools import partial
 from random import Random
+from typing import NamedTuple
 
 from raftkv.errors import ProposalDropped
 from raftkv.lab.invariants.rules import Observer
-from raftkv.lab.rafttest.cluster import CoreMaker, Group, Link
+from raftkv.lab.rafttest import liveness
+from raftkv.lab.rafttest.cluster import CoreCluster, CoreMaker, Impossible, Link
 from raftkv.lab.rafttest.describe import (
     describe_configuration,
     describe_entry,
@@ -65,7 +78,11 @@ from raftkv.lab.rafttest.describe import (
     describe_write,
     name,
 )
-from raftkv.raft import Change, ChangeKind, HardState, PeerEvent, make_core
+from raftkv.raft import Change, ChangeKind, Entry, EntryKind, HardState, Message, Part, PeerEvent, make_core
+from raftkv.raft.messages import AppendEntries, AppendEntriesReply, RequestVote, RequestVoteReply
+
+ATTRIBUTES = {"append-entries": "max_append_entries", "append-bytes": "max_append_bytes"}
+"""The limits that ``limit`` can lower, and their attributes in a core."""
 
 
 def member(word: str) -> int:
@@ -79,8 +96,58 @@ def link(word: str) -> Link:
     return member(source), member(target)
 
 
-class Story:
-    """Interpreter that executes commands on one test cluster and collects their output."""
+def parse_message(source: int, target: int, kind: str, text: str) -> Message:
+    """Parse the message of an ``inject`` command. The brackets hold the terms of the entries.
+
+    ::
+
+        AppendEntries term 3, after 2:2 [3 3], commit 1
+        AppendEntriesReply term 3, holds up to 2            (or: refused 2)
+        RequestVote term 3, last 2:2
+        RequestVoteReply term 3, granted                    (or: refused)
+    """
+    term, *numbers = map(int, re.findall(r"\d+", text))
+    match kind, numbers:
+        case "RequestVote", [index, last_term]:
+            return RequestVote(source, target, term, index, last_term, transfer=True)
+        case "RequestVoteReply", []:
+            return RequestVoteReply(source, target, term, "granted" in text)
+        case "AppendEntriesReply", [index]:
+            return AppendEntriesReply(source, target, term, "holds" in text, index, 0, 0)
+        case "AppendEntries", [previous, previous_term, *terms, commit]:
+            entries = tuple(  # the same entries as `set` makes
+                Entry(one, index, EntryKind.COMMAND, b"%d.%d" % (index, one))
+                for index, one in enumerate(terms, previous + 1)
+            )
+            return AppendEntries(source, target, term, previous, previous_term, entries, commit)
+    raise ValueError(f"cannot inject {kind} {text}")
+
+
+class Setup(NamedTuple):
+    """The ``cluster`` command that starts a script. Without a seed, election timeouts are the longest."""
+
+    size: int
+    slow_disks: bool = False
+    lease_reads: bool = False
+    seed: int | None = None
+
+    @classmethod
+    def parse(cls, command: str) -> "Setup":
+        words = command.split()
+        seed = int(words[words.index("chance") + 1]) if "chance" in words else None
+        return cls(int(words[1]), "slow" in words, "lease" in words, seed)
+
+    def __str__(self) -> str:
+        chance = "" if self.seed is None else f" chance {self.seed}"
+        options = " slow disks" * self.slow_disks + " lease reads" * self.lease_reads
+        return f"cluster {self.size}{options}{chance}"
+
+
+class Interpreter:
+    """Executes commands on one test cluster and collects their output.
+
+    ``parts`` are the features that the cores have; by default those that ``make`` declares.
+    """
 
     def __init__(
         self,
@@ -88,20 +155,31 @@ class Story:
         *,
         silent: bool = False,
         observer: Callable[[], Observer] = Observer,
+        parts: frozenset[Part] | None = None,
     ) -> None:
-        self._make, self._observer = make, observer
+        self._make, self._observer, self._parts = make, observer, parts
         self._narrate = None if silent else self._print
         self.lines: list[str] = []
         """The output of the last command, even if it raised an error."""
-        self.group = Group(0)
-        self._commands: dict[str, Callable[[list[str]], None]] = {
+        self.group = CoreCluster(0)
+        self.verbs = self._verbs()
+        """The handler of each command, which receives the words after the verb. A dialect may add to it."""
+
+    def _verbs(self) -> dict[str, Callable[[list[str]], object]]:
+        return {
             "cluster": self._cluster,
+            "limit": lambda words: self.group.limit(ATTRIBUTES[words[0]], int(words[1])),
             "set": self._set,
             "start": lambda words: self.group.start(member(words[0])),
             "tick": self._tick,
+            "pass": self._pass,
+            "ahead": lambda words: self.group.tick_ahead(member(words[0])),
+            "pause": lambda words: self.group.pause(member(words[0])),
+            "resume": lambda words: self.group.resume(member(words[0])),
             "wake": lambda words: self.group.wake(member(words[0]), int(words[1])),
             "timeout": lambda words: self.group.timeout(member(words[0])),
             "stand": lambda words: self.group.stand(member(words[0])),
+            "campaign": lambda words: liveness.campaign(self.group, member(words[0])),
             "propose": self._propose,
             "read": self._read,
             "unreachable": lambda words: self._report(words, PeerEvent.UNREACHABLE),
@@ -119,12 +197,16 @@ class Story:
             "duplicate": lambda words: self._on_link(words, self.group.duplicate),
             "hold": lambda words: self._on_link(words[1:], partial(self.group.hold, words[0])),
             "release": lambda words: self.group.release(words[0]),
+            "shorten": self._shorten,
+            "inject": self._inject,
             "crash": lambda words: self.group.crash(member(words[0]), *map(int, words[2:])),
             "restart": lambda words: self.group.restart(member(words[0])),
             "partition": self._partition,
             "cut": lambda words: self.group.cut_link(*link(words[0])),
             "heal": lambda words: self.group.heal(),
             "stabilize": lambda words: self.group.stabilize(),
+            "sync": self._sync,
+            "settle": self._settle,
             "status": self._status,
             "log": self._log,
             "members": self._members,
@@ -137,10 +219,10 @@ class Story:
         """Execute one command and return its output."""
         self.lines.clear()
         verb, *words = command.split()
-        self._commands[verb](words)
+        self.verbs[verb](words)
         return list(self.lines)
 
-    def tell(self, command: str) -> list[str]:
+    def run_or_refuse(self, command: str) -> list[str]:
         """Like ``run``, but report a refused proposal or read as output instead of raising."""
         try:
             return self.run(command)
@@ -148,25 +230,29 @@ class Story:
             self.lines[:] = [f"refused: {error}"]
             return list(self.lines)
 
+    tell = run_or_refuse  # the released name
+
     def _print(self, line: str) -> None:
         self.lines.append(line)
 
     def _cluster(self, words: list[str]) -> None:
-        chance = Random(int(words[words.index("chance") + 1])) if "chance" in words else None
-        self.group = Group(
-            int(words[0]),
+        setup = Setup.parse(" ".join(["cluster", *words]))
+        self.group = CoreCluster(
+            setup.size,
             make=self._make,
-            rng=chance,
-            instant_disks="slow" not in words,
+            rng=None if setup.seed is None else Random(setup.seed),
+            instant_disks=not setup.slow_disks,
             narrate=self._narrate,
-            lease_reads="lease" in words,
+            lease_reads=setup.lease_reads,
             observer=self._observer,
+            parts=self._parts,
         )
         self.lines.clear()
 
     def _set(self, words: list[str]) -> None:
         row, _, state = " ".join(words[1:]).partition(" term ")
-        terms = [int(term) for term in row.split()]
+        runs = [word.partition("*") for word in row.split()]
+        terms = [int(term) for term, _, count in runs for _ in range(int(count or 1))]
         term, _, vote = state.partition(" vote ")
         hard_state = HardState(int(term), member(vote or "nobody"), 1) if state else None
         self.group.set_log(member(words[0]), terms, hard_state)
@@ -177,6 +263,10 @@ class Story:
         for _ in range(int(words[-1])):
             for node in nodes:
                 self.group.tick(node)
+
+    def _pass(self, words: list[str]) -> None:
+        for _ in range(int(words[0])):
+            self.group.pass_interval()
 
     def _propose(self, words: list[str]) -> None:
         data, _, repeat = words[1].partition("*")
@@ -225,6 +315,26 @@ class Story:
         else:
             act(source, target, int(words[1]) - 1 if words[1:] else 0)
 
+    def _shorten(self, words: list[str]) -> None:
+        for position, message in enumerate(self.group.links[link(words[0])]):
+            if isinstance(message, AppendEntries) and message.entries:
+                shorter = self.group.shorten(position, message, len(message.entries) - 1)
+                self._print(f"now in flight: {describe_message(shorter)}")
+                return
+        raise Impossible("no entries are in flight on this link")
+
+    def _inject(self, words: list[str]) -> None:
+        self.group.inject(parse_message(*link(words[0]), words[1], " ".join(words[2:])))
+
+    def _sync(self, words: list[str]) -> None:
+        liveness.sync(self.group, member(words[0]), int(words[-1]) if words[1:] else None, self.lines)
+
+    def _settle(self, words: list[str]) -> None:
+        if words[:1] == ["around"]:
+            liveness.settle_around(self.group, int(words[1]))
+        else:
+            liveness.settle(self.group, hints=not words)
+
     def _partition(self, words: list[str]) -> None:
         self.group.partition(
             *([member(word) for word in side.split()] for side in " ".join(words).split("|"))
@@ -258,14 +368,17 @@ class Story:
         self.lines.clear()
 
 
+Story = Interpreter  # the released name
+
+
 def perform(text: str, make: CoreMaker = make_core) -> str:
     """Run the script ``text`` and return it with the actual output of each block."""
-    story = Story(make)
-    return "\n\n".join(_perform_block(story, block) for block in text.strip().split("\n\n")) + "\n"
+    interpreter = Interpreter(make)
+    return "\n\n".join(_perform_block(interpreter, block) for block in text.strip().split("\n\n")) + "\n"
 
 
-def _perform_block(story: Story, block: str) -> str:
+def _perform_block(interpreter: Interpreter, block: str) -> str:
     lines = block.partition("\n----")[0].splitlines()
     commands = [line for line in lines if not line.startswith("#")]
-    output = [line for command in commands for line in story.tell(command)]
+    output = [line for command in commands for line in interpreter.run_or_refuse(command)]
     return "\n".join([*lines, "----", *output] if output else lines)

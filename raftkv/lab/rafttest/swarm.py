@@ -17,6 +17,7 @@ from raftkv.lab.rafttest.cluster import ELECTION_TICKS
 from raftkv.lab.rafttest.describe import name
 from raftkv.lab.rafttest.playback import LIMITS, Playback
 from raftkv.lab.rafttest.schedules import MAX_MEMBERS, Choice, Kind, Schedule, weighted
+from raftkv.lab.rafttest.script import Setup
 from raftkv.raft import Part
 
 SIZES = (3, 3, 3, 3, 3, 3, 5, 5, 5, 5, 4, 4, 2, 1)
@@ -41,9 +42,8 @@ ENDINGS = {"settle": 82, "settle without hints": 15, "settle around {}": 3}
 def first_command(random: Random, size: int = 0) -> str:
     """Return the ``cluster`` command of a schedule. ``size``, unless 0, is its number of members."""
     drawn = random.choice(SIZES)
-    disks = " slow disks" if random.random() < 0.6 else ""
-    lease = " lease reads" if random.random() < LEASE_SHARE else ""
-    return f"cluster {size or drawn}{disks}{lease} chance {random.randrange(1000)}"
+    slow_disks, lease_reads = random.random() < 0.6, random.random() < LEASE_SHARE
+    return str(Setup(size or drawn, slow_disks, lease_reads, random.randrange(1000)))
 
 
 def play_random(playback: Playback, random: Random) -> None:
@@ -63,19 +63,6 @@ def play_random(playback: Playback, random: Random) -> None:
 
 
 # ---------------------------------------------------------------- time
-
-
-def tick(schedule: Schedule, who: int, detail: int) -> str | None:
-    """One member's clock advances; with lease reads, all clocks do, or one is a tick ahead."""
-    if not schedule.lease_reads:
-        return schedules.tick(schedule, who, detail)
-    node = schedule.running(who)
-    return f"ahead {node}" if node and detail % 2 else f"pass {(1, 2, 4)[detail % 3]}"
-
-
-def timeout(schedule: Schedule, who: int, detail: int) -> str | None:
-    """An election timer fires; with lease reads, up to an election timeout passes."""
-    return f"pass {4 + detail % 7}" if schedule.lease_reads else schedules.timeout(schedule, who, detail)
 
 
 def pause_or_resume(schedule: Schedule, who: int, detail: int) -> str | None:
@@ -370,7 +357,7 @@ ESSENTIAL: dict[Kind, int] = {
     depose: 2,
     replicate: 8,
     write: 4,
-    tick: 2,
+    schedules.tick: 2,
 }
 """The actions of every schedule, with their weights."""
 
@@ -383,7 +370,7 @@ OPTIONAL: tuple[dict[Kind, int], ...] = (
     {release: 5},
     {schedules.propose: 3},
     {schedules.read: 5, pause_or_resume: 2},
-    {timeout: 2, schedules.stand: 1},
+    {schedules.timeout: 2, schedules.stand: 1},
     {schedules.crash_or_restart: 1, schedules.restart_at_once: 2},
     {bounce: 2},
     {schedules.partition_or_heal: 1},

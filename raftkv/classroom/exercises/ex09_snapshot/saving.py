@@ -12,8 +12,8 @@ from raftkv.classroom.claims import CLAIMS, Claim
 from raftkv.classroom.exercises.ex09_snapshot.disk import Disk, PowerFailure, SnapshotsWithoutOrder
 from raftkv.classroom.script import Broken, Stage
 from raftkv.classroom.script_check import ScriptCheck
-from raftkv.classroom.shrink import Script
 from raftkv.lab.rafttest.cluster import Impossible
+from raftkv.lab.rafttest.shrink import Script
 
 BEGIN = "disk"
 NAME = "snapshot"

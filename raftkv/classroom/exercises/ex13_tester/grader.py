@@ -33,8 +33,8 @@ from raftkv.classroom.exercises.ex13_tester.scenarios import (
 from raftkv.classroom.exercises.ex13_tester.survivors import hidden_survivors, known_survivors
 from raftkv.classroom.grading.codec import LENGTH_BYTES, framed
 from raftkv.classroom.script import Broken, Failure, Found, OnCommand, Stage, play
-from raftkv.classroom.shrink import Script
 from raftkv.lab.mutants.mutant import Mutant, installed
+from raftkv.lab.rafttest.shrink import Script
 
 BATCH_OBSERVATIONS = 100
 """Number of observations sent to the sandbox in one message."""

@@ -16,10 +16,10 @@ from raftkv.classroom.exercises.ex13_tester.boxed import SECTION, place_of_rule
 from raftkv.classroom.explain import with_cause
 from raftkv.classroom.script import EXPECT, UNEXPECTED, Failure, Stage, play
 from raftkv.classroom.script_check import LONG_FACTOR
-from raftkv.classroom.shrink import Script
 from raftkv.lab.invariants.rules import Observer, Rule
 from raftkv.lab.rafttest import schedules
 from raftkv.lab.rafttest.cluster import CoreMaker, Impossible
+from raftkv.lab.rafttest.shrink import Script
 from raftkv.raft import make_core
 
 NO_FALSE_ALARM = Claim(

@@ -11,10 +11,10 @@ from raftkv.classroom.claims import LOADS
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.core_stage import CoreStage
 from raftkv.classroom.exercises.ex14_cluster.engine import Server
-from raftkv.classroom.exercises.ex14_cluster.stage import WholeCoreStage, shorten
-from raftkv.classroom.shrink import Script
+from raftkv.classroom.exercises.ex14_cluster.stage import WholeCoreStage
 from raftkv.lab.core_adapter import CONTRACT_PAGE, NEEDS_PARTS, accepted_options, missing_methods
 from raftkv.lab.rafttest import schedules
+from raftkv.lab.rafttest.shrink import Script
 from raftkv.raft import Part
 
 
@@ -31,7 +31,7 @@ class WholeCore(CoreRules):
                 schedules.deliver_later_one: 6,
                 schedules.duplicate: 4,
                 schedules.drop: 4,
-                shorten: 4,
+                schedules.shorten: 4,
                 schedules.persist: 14,
                 schedules.propose: 10,
                 schedules.read: 4,

@@ -13,9 +13,10 @@ from functools import partial
 from itertools import groupby
 from random import Random
 
-from raftkv.lab.ddmin import ddmin
-from raftkv.lab.rafttest.cluster import CoreMaker
-from raftkv.lab.rafttest.playback import NotLive, Playback
+from raftkv.lab.rafttest.cluster import CoreMaker, NotLive
+from raftkv.lab.rafttest.playback import Playback
+from raftkv.lab.rafttest.script import Setup
+from raftkv.lab.rafttest.shrink import Script, shrink
 from raftkv.lab.rafttest.swarm import first_command, play_random
 from raftkv.lab.sim.run import Result
 from raftkv.lab.sim.search.shrink import LimitReached, Limits
@@ -116,7 +117,7 @@ def shrink_schedule(
     """
     best, begun, attempts = ShrunkSchedule(tuple(commands), result), time.perf_counter(), 0
 
-    def attempt(candidate: tuple[str, ...], _size: int = 1) -> tuple[str, ...] | None:
+    def attempt(candidate: Script) -> Script | None:
         nonlocal attempts
         if best.runs >= limits.runs or time.perf_counter() - begun >= limits.seconds:
             raise LimitReached
@@ -130,16 +131,20 @@ def shrink_schedule(
         return best.commands
 
     with suppress(LimitReached):
-        ddmin(best.commands, attempt, keep=1)
-        for feature in (" slow disks", " lease reads"):
-            if feature in best.commands[0] and attempt(
-                (best.commands[0].replace(feature, ""), *best.commands[1:])
-            ):
-                ddmin(best.commands, attempt, keep=1)
+        shrink(best.commands, attempt, _plainer_cluster, tries=BATCH * limits.runs)
         attempt(_with_merged_passes(best.commands))
         best.complete = True
     best.seconds = time.perf_counter() - begun
     return best
+
+
+def _plainer_cluster(command: str, _script: Script) -> list[str]:
+    """Return a ``cluster`` command without its slow disks or lease reads, as replacements to try."""
+    if not command.startswith("cluster "):
+        return []
+    setup = Setup.parse(command)
+    plainer = setup._replace(slow_disks=False), setup._replace(lease_reads=False)
+    return [str(one) for one in plainer if one != setup]
 
 
 def _with_merged_passes(commands: Sequence[str]) -> tuple[str, ...]:

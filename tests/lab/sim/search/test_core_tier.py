@@ -13,8 +13,9 @@ from raftkv.cli.parser import build_parser
 from raftkv.errors import ConfigError
 from raftkv.lab.mutants.catalogue import mutant_named
 from raftkv.lab.mutants.mutant import installed
-from raftkv.lab.rafttest.playback import ATTRIBUTES, LIMITS
+from raftkv.lab.rafttest.playback import LIMITS
 from raftkv.lab.rafttest.schedule_file import format_schedule, is_schedule_file, parse_schedule, read_schedule
+from raftkv.lab.rafttest.script import ATTRIBUTES
 from raftkv.lab.sim.search.campaign import Job, run_seed
 from raftkv.lab.sim.search.core_tier import LIVENESS, run_batch, run_commands
 from raftkv.lab.sim.world import limits

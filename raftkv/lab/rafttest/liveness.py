@@ -1,0 +1,239 @@
+"""The commands of a script that wait for an outcome: ``campaign``, ``sync`` and ``settle``.
+
+A core chooses its batch size, when it sends, and how it backs up after a refusal. These commands depend on
+none of that: they tick and deliver until the outcome shows in the members' status, or raise ``NotLive``.
+"""
+
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+
+from raftkv.errors import ProposalDropped
+from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreCluster, LongestTimeouts, NotLive
+from raftkv.lab.rafttest.describe import name
+from raftkv.raft import Part, Role
+from raftkv.raft.messages import AppendEntries, PreVoteReply, RequestPreVote
+from raftkv.raft.quorum import is_majority
+
+MAX_TICKS = 300
+"""Ticks after which a cluster that has not reached an outcome counts as stuck."""
+
+STABLE_TICKS = ELECTION_TICKS // 2
+"""Ticks for which all members must agree before ``settle`` proposes anything."""
+
+MAX_SYNC_TICKS = 1000
+"""Ticks after which ``sync`` ends although the members still change."""
+
+ROUNDS_PER_TICK = 4
+"""Rounds of delivery after each tick of ``sync``."""
+
+
+def campaign(cluster: CoreCluster, node: int) -> None:
+    """Start an election at a member of any core. Give up if it starts none, as a witness does."""
+    one = cluster.members[node]
+    term = one.status.term
+    if Part.TRANSFER in cluster.parts:
+        cluster.stand(node)
+    for _ in range(4 * ELECTION_TICKS):
+        if one.status.role is Role.LEADER or one.status.term > term:
+            return
+        cluster.tick(node)
+        for peer in cluster.voters:  # a pre-vote changes no state, so it can be granted for the peer
+            queue = cluster.links.get((node, peer))
+            if queue and isinstance(asked := queue[-1], RequestPreVote):
+                cluster.drop(node, peer, len(queue) - 1)
+                cluster.inject(PreVoteReply(peer, node, asked.term, granted=True))
+
+
+def sync(cluster: CoreCluster, leader: int, last_index: int | None, output: list[str]) -> None:
+    """Tick a leader and deliver until no new state appears for an election timeout.
+
+    No entry after ``last_index`` arrives. What idle ticks add to ``output`` is removed.
+    """
+    seen, idle = set[tuple[object, ...]](), 0
+    for _ in range(MAX_SYNC_TICKS):
+        shown = len(output)
+        cluster.tick(leader)
+        for _ in range(ROUNDS_PER_TICK):
+            if last_index is not None:
+                _withhold_entries_after(cluster, last_index)
+            for node in cluster.running():
+                while cluster.members[node].writes:
+                    cluster.persist(node)
+            cluster.deliver_round()
+        state = tuple(_state_of(cluster, node) for node in cluster.running())
+        idle = idle + 1 if state in seen else 0
+        seen.add(state)
+        if idle:
+            del output[shown:]
+        if idle == ELECTION_TICKS:
+            return
+
+
+def _state_of(cluster: CoreCluster, node: int) -> tuple[object, ...]:
+    status = cluster.members[node].status
+    last = status.log.last_index
+    peers = tuple(peer[:2] for peer in status.peers.values())
+    return status.role, status.term, status.commit_index, last, status.log.term(last), peers
+
+
+def _withhold_entries_after(cluster: CoreCluster, last_index: int) -> None:
+    for queue in cluster.links.values():
+        for position, message in enumerate(list(queue)):
+            if isinstance(message, AppendEntries):
+                count = max(0, last_index - message.prev_index)
+                if count < len(message.entries):
+                    cluster.shorten(position, message, count)
+
+
+def settle(cluster: CoreCluster, *, hints: bool = True) -> None:
+    """End all faults. The members must agree on a leader and its log, commit proposals and serve reads.
+
+    With ``hints``, leaders are told which of their snapshots were lost.
+    """
+    _end_faults(cluster)
+    wait = partial(_wait, cluster, hints=hints)
+    wait(partial(_disagreement, cluster), STABLE_TICKS)
+    (leader,) = cluster.leaders()
+    members = _members(cluster, leader)
+    _read(cluster, leader, wait)  # before anything is proposed, because new entries can hide a stall
+    for node in members if Part.FORWARDING in cluster.parts else (leader,):
+        data, start = b"last%d" % node, len(cluster.members[node].applied)
+        with suppress(ProposalDropped):  # the wait reports it
+            cluster.propose(node, data)
+        wait(partial(_unapplied, cluster, members, node, data, start))
+        _read(cluster, node, wait)
+    for node in members:
+        if cluster.members[node].applied != cluster.members[leader].applied:
+            raise NotLive(f"{name(node)} and {name(leader)} applied different entries")
+
+
+def settle_around(cluster: CoreCluster, detail: int) -> None:
+    """End all faults but the cut links of one dispensable member. The others must keep a stable leader.
+
+    ``detail`` selects the member, and which of its links stay cut in which direction.
+    """
+    _end_faults(cluster)
+    _start_added_members(cluster)
+    spare = [node for node in cluster.running() if _can_do_without(cluster, node)]
+    if not spare:
+        return
+    isolated = spare[detail % len(spare)]
+    for node in cluster.members:
+        cut_to, cut_from = ((1, 0), (0, 1), (detail + node & 1, detail + node & 2))[detail % 3]
+        if node != isolated and cut_to:
+            cluster.cut_link(node, isolated)
+        if node != isolated and cut_from:
+            cluster.cut_link(isolated, node)
+    term, commit = _term_and_commit_after(cluster, 200)
+    for node in cluster.leaders():
+        with suppress(ProposalDropped):
+            cluster.propose(node, b"last")
+    later_term, later_commit = _term_and_commit_after(cluster, 60)
+    if later_term != term:
+        raise NotLive(f"the term went from {term} to {later_term} while only {name(isolated)} was cut off")
+    if later_commit <= commit:
+        raise NotLive(f"nothing was committed while only {name(isolated)} was cut off")
+
+
+def _end_faults(cluster: CoreCluster) -> None:
+    cluster.heal()
+    for node in sorted(cluster.paused):
+        cluster.resume(node)
+    for node in cluster.down():
+        cluster.restart(node)
+
+
+def _wait(cluster: CoreCluster, problem: Callable[[], str], ticks: int = 0, *, hints: bool) -> None:
+    """Let time pass until ``problem`` has returned "" for ``ticks`` ticks in a row."""
+    held, last = 0, ""
+    for _ in range(MAX_TICKS):
+        cluster.stabilize()
+        last, held = (found, 0) if (found := problem()) else (last, held + 1)
+        if held > ticks:
+            return
+        _start_added_members(cluster)
+        if hints:
+            cluster.report_lost_snapshots()
+        # Equal timeouts that expire at the same moment would split every vote.
+        cluster.pass_interval(in_turn=isinstance(cluster.rng, LongestTimeouts))
+    raise NotLive(f"{MAX_TICKS} ticks after the last fault {last}")
+
+
+def _members(cluster: CoreCluster, node: int) -> tuple[int, ...]:
+    """Return the members of the cluster as ``node`` sees them."""
+    if Part.MEMBERSHIP not in cluster.parts:
+        return cluster.voters
+    return tuple(cluster.members[node].status.configuration.members)
+
+
+def _start_added_members(cluster: CoreCluster) -> None:
+    named = {one for node in cluster.running() for one in _members(cluster, node)}
+    for node in sorted(named - cluster.members.keys()):
+        cluster.start(node)
+
+
+def _disagreement(cluster: CoreCluster) -> str:
+    """Say why the members have not all applied the log of one stable leader, or return ""."""
+    leaders = cluster.leaders()
+    if len(leaders) != 1:
+        return f"{' and '.join(map(name, leaders))} all lead" if leaders else "there is no leader"
+    leader, who = cluster.members[leaders[0]].status, f"leader {name(leaders[0])}"
+    if Part.TRANSFER in cluster.parts and leader.transferee:
+        return f"{who} is still transferring its leadership"
+    if Part.MEMBERSHIP in cluster.parts and leaders[0] not in leader.configuration.voters:
+        return f"{who} is not a voter"
+    running, last = cluster.running(), leader.log.last_index
+    for node in _members(cluster, leaders[0]):
+        if node not in running:
+            return f"{name(node)} is a member, but does not run"
+        status, applied = cluster.members[node].status, len(cluster.members[node].applied)
+        if (status.term, status.leader) != (leader.term, leaders[0]):
+            return f"{name(node)} does not follow {who}"
+        if applied != last:
+            return f"{name(node)} has applied {applied} of the {last} entries of {who}"
+    if waiting := [node for node, peer in leader.peers.items() if peer.state == "snapshot"]:
+        return f"{who} still waits for {name(waiting[0])} to install a snapshot"
+    return ""
+
+
+def _unapplied(cluster: CoreCluster, members: tuple[int, ...], proposer: int, data: bytes, start: int) -> str:
+    for node in members:
+        if all(entry.data != data for entry in cluster.members[node].applied[start:]):
+            return f"{name(node)} has not applied a command that was proposed at {name(proposer)}"
+    return ""
+
+
+def _read(cluster: CoreCluster, node: int, wait: Callable[[Callable[[], str]], None]) -> None:
+    """Require a member to serve a read that sees everything it has applied."""
+    if Part.READ_INDEX not in cluster.parts:
+        return
+    one = cluster.members[node]
+    applied = len(one.applied)
+    try:
+        context = cluster.read(node)
+    except ProposalDropped as error:
+        raise NotLive(f"{name(node)} refuses a read after the last fault: {error}") from None
+
+    def problem() -> str:
+        indexes = [read.index for read in one.reads if read.context == context]
+        if indexes and indexes[0] < applied:
+            raise NotLive(f"a read at {name(node)} got index {indexes[0]} after it had applied {applied}")
+        return "" if indexes else f"a read at {name(node)} is not answered"
+
+    wait(problem)
+
+
+def _can_do_without(cluster: CoreCluster, isolated: int) -> bool:
+    """Return whether the other members form a majority in every configuration that is in use."""
+    in_use = [cluster.members[node].status.configuration.voters for node in cluster.running()]
+    return all(is_majority(voters, [one for one in voters if one != isolated]) for voters in in_use if voters)
+
+
+def _term_and_commit_after(cluster: CoreCluster, intervals: int) -> tuple[int, int]:
+    for _ in range(intervals):
+        cluster.pass_interval()
+        cluster.stabilize()
+        _start_added_members(cluster)
+    statuses = [cluster.members[node].status for node in cluster.running()]
+    return max(one.term for one in statuses), max(one.commit_index for one in statuses)
