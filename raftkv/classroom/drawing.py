@@ -36,7 +36,7 @@ def drawings(lesson: Lesson, answer: Answer, card: Card) -> tuple[Document, ...]
     failure |= {"source": cite(card.claim.section), "detail": card.detail, "place": card.place}
     document = yours.document("your code", [], failure)
     member = re.match(r"n\d+(?=: )", card.detail)
-    failure |= yours.timeline.locate(member[0], card.detail) if member else _first_difference(document, own)
+    failure |= yours.locate(member[0], card.detail) if member else _first_difference(document, own)
     return document, own
 
 

@@ -1,48 +1,52 @@
-"""The simulated clients: the workload that a scenario needs, and its connection to a member."""
+"""The simulated clients: they run a scenario's operations through its workload."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager
 from random import Random
 from typing import Any
 
+from raftkv.errors import ConfigError, RaftKvError
+from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.sim.api.generate import API_WORKLOADS
 from raftkv.lab.sim.api.workload import ApiWorkload
-from raftkv.lab.sim.scenario import DEFAULT_WORKLOAD, Scenario
+from raftkv.lab.sim.scenario import DEFAULT_WORKLOAD, Operation, Scenario, member_number
 from raftkv.lab.sim.world.members import Member
 from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads import make
 from raftkv.lab.workloads.kv import KvWorkload
 from raftkv.lab.workloads.lease import MAX_TTL_SECONDS
-from raftkv.lab.workloads.port import Workload
+from raftkv.lab.workloads.outcomes import WrongAnswer
+from raftkv.lab.workloads.port import Client, Workload
 from raftkv.schema.election import LeaderRequest, LeaderResponse
 from raftkv.schema.watch import WatchCreateRequest, WatchResponse
+
+CLIENT_TIMEOUTS_SECONDS = (3.0, 3.0, 12.0)
+"""Request timeouts in seconds, assigned to clients in rotation.
+
+The long one lets some clients wait for the member's own response.
+"""
+
+PROBES = ("c901", "c902")
+"""The two clients that check at the end that members serve: one writes, the other reads."""
+
+RETRY_SECONDS = 0.05
+"""Seconds between two attempts to write a workload's initial data."""
 
 PROBE_KEY = "alive"
 """The key that the final probes write when the workload is not ``kv``."""
 
 
-def workload_of(scenario: Scenario) -> Workload:
+def workload_of(world: World) -> Workload:
     """Return the workload that runs the scenario's operations. Raises ConfigError."""
-    operations = scenario.operations
-    clients = len({one.client for one in operations})
+    scenario = world.scenario
+    if scenario.workload in API_WORKLOADS:
+        return ApiWorkload(scenario.workload, world)
+    clients = len({one.client for one in scenario.operations})
     if scenario.workload != DEFAULT_WORKLOAD:
         return make(scenario.workload, clients=clients, random=Random(scenario.seed))
-    keys = sorted({word for one in operations for word in one.words if word[0] == "k"})
+    keys = sorted({word for one in scenario.operations for word in one.words if word[0] == "k"})
     return KvWorkload(clients, keys=keys, alone=True)
-
-
-def workload_in(world: World) -> Workload:
-    """Like ``workload_of``, including the workloads that need the world's committed log."""
-    name = world.scenario.workload
-    return ApiWorkload(name, world) if name in API_WORKLOADS else workload_of(world.scenario)
-
-
-def probes_of(workload: Workload) -> Workload:
-    """Return the workload of the probe clients, which check at the end that every member serves."""
-    if workload.name in (DEFAULT_WORKLOAD, *API_WORKLOADS):
-        return workload
-    return KvWorkload(2, probe=PROBE_KEY, prefix="")
 
 
 def lease_slack_seconds(scenario: Scenario) -> float:
@@ -89,3 +93,120 @@ class SimPort:
         """Open a stream of an election's leaders."""
         self.requests += 1
         return self._world.watch(self.member, request)
+
+
+class Clients:
+    """The clients of one run. ``probes`` is the workload of those that check that healed members serve."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self.workload = self.probes = workload_of(world)
+        if self.workload.name not in (DEFAULT_WORKLOAD, *API_WORKLOADS):
+            self.probes = KvWorkload(2, probe=PROBE_KEY, prefix="")
+        self.operations = self.completed = 0
+        self.unanswered_at = 0.0
+        """The start time of the latest request whose outcome is unknown."""
+        self.sessions: dict[str, Client] = {}
+        self.prepared: asyncio.Task[bool] | None = None
+        self.serving: Callable[[], list[Member]] | None = None
+        """After healing, returns the members that get requests."""
+
+    async def client(self, name: str, operations: list[Operation]) -> None:
+        """Run one client's operations in order, none before its scheduled time.
+
+        After healing, only operations for the members in ``serving`` are sent. A removed member may be
+        running but unresponsive, and every request to it would wait for the full timeout.
+        """
+        loop = self._world.loop
+        if self.prepared is not None and not await asyncio.shield(self.prepared):
+            return
+        session = self.new_session(name)
+        for operation in operations:
+            await asyncio.sleep(max(0.0, operation.at - loop.now))
+            if not self._is_too_late(operation):
+                await self.request(session, operation)
+
+    async def prepare(self) -> bool:
+        """Write the workload's initial data, trying the members in turn.
+
+        Returns False if no member is left to try.
+        """
+        turn = 0
+        while members := self._usable_members():
+            port = SimPort(self._world, members[turn % len(members)])
+            try:
+                async with asyncio.timeout(CLIENT_TIMEOUTS_SECONDS[0]):
+                    await self.workload.prepare(port)
+            except (RaftKvError, TimeoutError):
+                await asyncio.sleep(RETRY_SECONDS)
+                turn += 1
+            else:
+                return True
+        return False
+
+    def _usable_members(self) -> list[Member]:
+        if self.serving is None:
+            return list(self._world.members.values())
+        return self.serving()
+
+    def _is_too_late(self, operation: Operation) -> bool:
+        """Return whether to skip an operation: after healing, overdue ones and those for unhealed members."""
+        if self._world.healed_at is None or self.serving is None:
+            return False
+        return operation.at < self._world.healed_at or operation.via not in [
+            one.name for one in self.serving()
+        ]
+
+    def new_session(self, name: str) -> Client:
+        """Create a workload client."""
+        workload = self.probes if name in PROBES else self.workload
+        session = self.sessions[name] = workload.client(int(name[1:]))
+        return session
+
+    async def request(self, session: Client, operation: Operation, timeout_seconds: float = 0.0) -> bool:
+        """Run one operation and return whether it succeeded. A timeout of 0 selects the client's own."""
+        member = self._world.members.get(member_number(operation.via))
+        if member is None:
+            return False
+        timeout_seconds = (
+            timeout_seconds
+            or CLIENT_TIMEOUTS_SECONDS[int(operation.client[1:]) % len(CLIENT_TIMEOUTS_SECONDS)]
+        )
+        loop, events, port = self._world.loop, self._world.events, SimPort(self._world, member)
+        begun = loop.now
+        self.operations += 1
+        events.requested(operation)
+        try:
+            async with asyncio.timeout(timeout_seconds):
+                outcome = await session.run(operation.words, port)
+        except WrongAnswer as error:
+            session.give_up(operation.words, begun)
+            self._world.fail("wrong answer", f"{operation.via}: {error}")
+            events.responded(operation, "wrong", None)
+            return False
+        except TimeoutError:
+            session.give_up(operation.words, begun)
+            self.unanswered_at = max(self.unanswered_at, begun)
+            self._world.note(f"{operation.client} gave up")
+            events.responded(operation, Outcome.UNKNOWN.value, None)
+            return False
+        except ConfigError as error:
+            raise self._world.scenario.error_at(operation, str(error)) from None
+        except (ValueError, IndexError):
+            if port.requests or operation not in self._world.scenario.lines:
+                raise
+            cause = f"an argument of {' '.join(operation.words)!r} is missing or not a number"
+            raise self._world.scenario.error_at(operation, cause) from None
+        except asyncio.CancelledError:
+            session.give_up(operation.words, begun)  # the run is ending; keep the operation for the checkers
+            raise
+        self._world.note(f"{operation.client} {operation.words} {outcome.value}")
+        if outcome is Outcome.UNKNOWN:
+            self.unanswered_at = max(self.unanswered_at, begun)
+        if port.requests:
+            self.completed += outcome is not Outcome.UNKNOWN
+        else:
+            self.operations -= 1  # no request was sent, e.g. to release a lock that is not held
+        answer = session.answer() if outcome is Outcome.OK else None
+        events.responded(operation, outcome.value, answer)
+        return outcome is Outcome.OK

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, TypeVar
 
-from raftkv.errors import RaftKvError
+from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.sim.checks import damaged_copies, final
 from raftkv.lab.sim.checks.availability import Availability
@@ -21,17 +21,16 @@ from raftkv.lab.sim.checks.coverage import Coverage
 from raftkv.lab.sim.checks.durability import DurabilityCheck
 from raftkv.lab.sim.checks.steps import StepChecks
 from raftkv.lab.sim.checks.steps.duties import check_records
-from raftkv.lab.sim.clients import lease_slack_seconds
+from raftkv.lab.sim.clients import PROBES, Clients, lease_slack_seconds
 from raftkv.lab.sim.faults import healing
-from raftkv.lab.sim.faults.driver import PROBES, Driver
+from raftkv.lab.sim.faults.driver import Driver, check_fault
+from raftkv.lab.sim.faults.operator_requests import Operator
 from raftkv.lab.sim.scenario import OFF, SAFETY_END, Operation, Scenario, member_name, member_number
 from raftkv.lab.sim.world import limits
-from raftkv.lab.sim.world.disk import SimDisk
 from raftkv.lab.sim.world.endless import interrupting_endless_loops
-from raftkv.lab.sim.world.loop import OWNER, Deadlock, Incarnation, Livelock, SimLoop, close_tasks
+from raftkv.lab.sim.world.loop import OWNER, Deadlock, Livelock, SimLoop
 from raftkv.lab.sim.world.members import CoreFactory, Member
-from raftkv.lab.sim.world.tracer import NO_TRACER, Tracer
-from raftkv.lab.sim.world.world import CheckFailed, EventListener, World, describe_error
+from raftkv.lab.sim.world.world import CheckFailed, World, describe_error
 from raftkv.lab.workloads.port import Finding, Truth
 from raftkv.raft import Part, Role, make_core
 from raftkv.text.values import plain
@@ -103,13 +102,13 @@ class Result:
 def run_scenario(
     scenario: Scenario,
     make: CoreFactory = make_core,
-    listener: EventListener | None = None,
-    tracer: Tracer = NO_TRACER,
+    on_world: Callable[[World], object] = lambda world: None,
     *,
     safety_only: bool = False,
 ) -> Result:
     """Run a scenario in this thread. Raises ConfigError if it is invalid.
 
+    ``on_world`` is called before any member starts, and may subscribe to the world's events.
     ``safety_only`` stops before healing, which saves time when looking for a failure in the safety phase.
     """
     begun = time.perf_counter()
@@ -117,7 +116,7 @@ def run_scenario(
     gc.disable()  # finalizers must not run at points that differ between runs
     try:
         with limits.applied(scenario.options):
-            result = _play(scenario, make, listener, tracer, safety_only=safety_only)
+            result = _play(scenario, make, on_world, safety_only=safety_only)
     finally:
         if collecting:
             gc.collect(0)  # all of the run's objects are still in the youngest generation
@@ -127,21 +126,14 @@ def run_scenario(
 
 
 def _play(
-    scenario: Scenario,
-    make: CoreFactory,
-    listener: EventListener | None,
-    tracer: Tracer,
-    *,
-    safety_only: bool,
+    scenario: Scenario, make: CoreFactory, on_world: Callable[[World], object], *, safety_only: bool
 ) -> Result:
     loop = SimLoop()
     try:
-        run = _Run(scenario, loop, make, tracer)
+        run = _Run(World(scenario, loop, make), make, on_world)
     except BaseException:
         loop.close()
         raise
-    if listener is not None:
-        run.world.listeners.append(listener)
     try:
         asyncio.set_event_loop(loop)
         with interrupting_endless_loops(lambda: loop.now if OWNER.get() else None):
@@ -149,37 +141,33 @@ def _play(
     except (Deadlock, Livelock) as error:  # raised by the loop itself, outside any task
         run.fail("progress", str(error), loop.now)
     finally:
-        run.shut_down()
+        run.world.close()
         asyncio.set_event_loop(None)
         loop.close()
     return run.result
 
 
 class _Run:
-    def __init__(self, scenario: Scenario, loop: SimLoop, make: CoreFactory, tracer: Tracer) -> None:
-        self.scenario = scenario
-        self.loop = loop
-        self.world = World(scenario, loop, make, tracer)
-        tracer.attach(self.world)
-        self.driver = Driver(self.world)
-        self.workload = self.driver.workload
-        self.driver.check(scenario.faults)
+    def __init__(self, world: World, make: CoreFactory, on_world: Callable[[World], object]) -> None:
+        self.world, self.loop, self.scenario = world, world.loop, (scenario := world.scenario)
+        on_world(world)
+        self.clients, self.driver = Clients(world), Driver(world)
+        self.workload = self.clients.workload
+        for fault in scenario.faults:
+            try:
+                check_fault(fault)
+            except ConfigError as error:
+                raise scenario.error_at(fault, str(error)) from None
         if scenario.heal is not None and scenario.heal.at < MIN_HEAL_SECONDS:
             cause = f"heal at {scenario.heal.at:g}: members need {MIN_HEAL_SECONDS:g} s to start"
             raise scenario.error_at("heal", cause)
-        self.coverage = Coverage(self.world)
-        parts = getattr(make, "parts", frozenset(Part))
-        self.availability = Availability(self.world, parts, self.coverage.healthy_quorum)
-        self.driver.operator.on_refusal = self.coverage.operator_refused
-        self.durability = DurabilityCheck(self.world)
-        self.steps = StepChecks(self.world)
-        self.snapshots = final.SnapshotRecorder(self._disk_of)
-        self.world.listeners.append(self.snapshots.take)
+        self.coverage = Coverage(world)
+        Availability(world, getattr(make, "parts", frozenset(Part)))
+        DurabilityCheck(world)
+        StepChecks(world)
+        self.snapshots = final.SnapshotRecorder(world)
         self.result = Result(scenario.seed)
         self._healed: list[Member] = []
-
-    def _disk_of(self, name: str) -> SimDisk:
-        return self.world.members[member_number(name)].disk
 
     @property
     def healed_voters(self) -> list[Member]:
@@ -213,8 +201,8 @@ class _Run:
     def fail(self, check: str, detail: str, at: float) -> None:
         """Record a failed check as the run's result."""
         self.result.check, self.result.detail, self.result.failed_at = check, detail, at
-        self.result.early = self.driver.healed_at is None
-        self.world.tracer.stop()
+        self.result.early = self.world.healed_at is None
+        self.world.events.failed()
         self._finish_result()
 
     async def _safety_phase(self) -> None:
@@ -223,10 +211,10 @@ class _Run:
         clients: dict[str, list[Operation]] = {}
         for operation in self.scenario.operations:
             clients.setdefault(operation.client, []).append(operation)
-        if self.driver.probes is not self.workload:
-            self.driver.prepared = asyncio.create_task(self.driver.prepare())
+        if self.clients.probes is not self.workload:
+            self.clients.prepared = asyncio.create_task(self.clients.prepare())
         tasks = [
-            asyncio.create_task(self.driver.client(name, todo)) for name, todo in sorted(clients.items())
+            asyncio.create_task(self.clients.client(name, todo)) for name, todo in sorted(clients.items())
         ]
         end = self.scenario.heal.at if self.scenario.heal is not None else SAFETY_END
         for fault in self.scenario.faults:
@@ -245,7 +233,7 @@ class _Run:
 
     def _raise_if_failed(self) -> None:
         if not self.world.failures:
-            self.driver.operator.check_log()
+            self.driver.get(Operator).check_log()
         if self.world.failures:
             raise self.world.failures[0]
         for owner, context in self.loop.failures:
@@ -266,21 +254,21 @@ class _Run:
         """Heal a majority and abandon the other members. Return False if no majority can be healed."""
         world = self.world
         world.note("heal")
-        self.driver.healed_at = self.loop.now
+        self.world.healed_at = self.loop.now
         if self.scenario.beyond_repair:
             await healing.start_all(world)
             self._raise_if_failed()
         self._healed = healing.choose_healed(world, self.scenario, self.driver.pending_voter_sets())
         has_majority = healing.has_majority(world, self.scenario, self._healed)
-        world.tracer.healed(self.loop.now, [member.name for member in self._healed])
+        world.events.healed(self._healed)
         healing.heal(world, self._healed, self.scenario.heal.others if self.scenario.heal else OFF)
         return has_majority
 
     async def _minority_phase(self) -> None:
         """Send requests to members that lack a majority. They may fail to respond, but must not be wrong."""
-        self.coverage.no_majority()
+        self.world.hit("too few sound disks")
         self.result.note = f"too few disks are intact to serve: {healing.describe_gone(self.world)}"
-        self.driver.serving = list  # skip the remaining operations, which would all time out
+        self.clients.serving = list  # skip the remaining operations, which would all time out
         await self._with_timeout("clients", asyncio.gather(*self._tasks))
         for member in self._healed:
             for client, words in self._last_requests(member.number):
@@ -292,7 +280,7 @@ class _Run:
     async def _liveness_phase(self) -> None:
         """Check that the healed members elect a leader, serve all clients, converge and stay stable."""
         deadline = self.loop.now + LIVENESS_SECONDS
-        self.driver.serving = lambda: self.healed_voters
+        self.clients.serving = lambda: self.healed_voters
         while not self._agrees():
             self._raise_if_failed()
             if self.loop.now > deadline:
@@ -300,7 +288,7 @@ class _Run:
             await asyncio.sleep(POLL_SECONDS)
         await self._await_clients()
         await self._with_timeout("requests", self._probe())
-        if self.driver.probes is not self.workload:
+        if self.clients.probes is not self.workload:
             try:
                 await self._with_timeout("last words", self._run_final_operations(), FINAL_OPERATIONS_SECONDS)
             except CheckFailed as never_ended:
@@ -328,7 +316,7 @@ class _Run:
         settled_at, clients = self.loop.now + LIVENESS_SECONDS / 2, asyncio.gather(*self._tasks)
 
         def check_progress() -> None:
-            if self.driver.unanswered_at >= settled_at:
+            if self.clients.unanswered_at >= settled_at:
                 clients.cancel()
             elif not clients.done():
                 self.loop.call_later(LIVENESS_SECONDS, check_progress)
@@ -378,11 +366,11 @@ class _Run:
                     await asyncio.sleep(POLL_SECONDS)
 
     def _last_requests(self, number: int) -> Iterator[tuple[str, tuple[str, ...]]]:
-        yield from zip(PROBES, self.driver.probes.last_words(number), strict=True)
+        yield from zip(PROBES, self.clients.probes.last_words(number), strict=True)
 
     async def _run_final_operations(self) -> None:
         """Run every client's final operations against the healed members."""
-        clients = [name for name in self.driver.sessions if name not in PROBES]
+        clients = [name for name in self.clients.sessions if name not in PROBES]
         await asyncio.gather(*map(self._end_client, clients))
 
     async def _end_client(self, client: str) -> None:
@@ -399,9 +387,9 @@ class _Run:
     async def _request(
         self, client: str, member: Member, words: tuple[str, ...], timeout_seconds: float = 0.0
     ) -> bool:
-        session = self.driver.sessions.get(client) or self.driver.new_session(client)
+        session = self.clients.sessions.get(client) or self.clients.new_session(client)
         operation = Operation(self.loop.now, client, member.name, words)
-        return await self.driver.request(session, operation, timeout_seconds)
+        return await self.clients.request(session, operation, timeout_seconds)
 
     def _agrees(self) -> bool:
         """Return whether exactly one healed member is leader and the others follow it."""
@@ -466,8 +454,8 @@ class _Run:
         """Check the clients' histories. Without a majority, a history may be too empty for a verdict."""
         known = truth._replace(slack=lease_slack_seconds(self.scenario))
         found = self.workload.check(known)
-        if self.driver.probes is not self.workload:
-            found += self.driver.probes.check(known)
+        if self.clients.probes is not self.workload:
+            found += self.clients.probes.check(known)
         silent = bool(self.result.note)
         return [one for one in found if not (silent and one.verdict.validity is Validity.UNKNOWN)]
 
@@ -500,29 +488,16 @@ class _Run:
 
     def _finish_result(self) -> None:
         for member in self.world.members.values():
-            self.coverage.check_disk(member)
             self.coverage.check_final_state(member)
         self.driver.stop_counting()
         result = self.result
-        result.operations = self.driver.operations
-        result.completed = self.driver.completed
+        result.operations = self.clients.operations
+        result.completed = self.clients.completed
         result.digest = self.world.digest
         result.simulated = self.loop.now
         result.safety_seconds = self.driver.safety_seconds
         result.fault_seconds = self.driver.fault_seconds
         result.marks = dict(sorted(self.world.marks.items()))
         result.messages = dict(sorted(self.world.network.counts.items()))
-        result.coverage = dict(sorted(self.coverage.counts.items()))
+        result.coverage = dict(sorted(self.world.coverage.items()))
         result.check_seconds["rules"] = self.world.observer.seconds
-
-    def shut_down(self) -> None:
-        """Stop all members and close all tasks, so that their ``finally`` blocks have no effect."""
-        for member in self.world.members.values():
-            member.disk.crash()
-            if member.running is not None:
-                self.loop.end(member.running.incarnation)
-                self.world.stopped_incarnations.append(member.running.incarnation)
-        clients = Incarnation("clients")  # tasks that were still running when a check failed
-        clients.tasks.update(dict.fromkeys(asyncio.all_tasks(self.loop)))
-        for incarnation in (*self.world.stopped_incarnations, clients):
-            close_tasks(incarnation)

@@ -53,6 +53,10 @@ _CLIENT = re.compile(r"c[1-9][0-9]*")
 _MEMBER = re.compile(r"n[1-9][0-9]*")
 
 
+Link = tuple[int, int]
+"""A directed link: (source, target)."""
+
+
 class Fault(NamedTuple):
     """One fault.
 
@@ -63,6 +67,11 @@ class Fault(NamedTuple):
     kind: str
     words: tuple[str, ...] = ()
     seconds: float = 0.0
+
+    @property
+    def text(self) -> str:
+        """A description like the fault's line in a scenario, without the time."""
+        return " ".join((self.kind, *self.words)) + (f" for {self.seconds:g} s" if self.seconds else "")
 
 
 class Operation(NamedTuple):
@@ -164,7 +173,7 @@ def member_number(name: str) -> int:
     return int(name[1:])
 
 
-def parse_links(words: tuple[str, ...]) -> list[tuple[int, int]]:
+def parse_links(words: tuple[str, ...]) -> list[Link]:
     """Parse links such as ``n1>n2 n2>n1``. Raises ConfigError."""
     links = []
     for word in words:

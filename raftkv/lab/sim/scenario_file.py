@@ -1,7 +1,6 @@
 """Reads scenario files, and validates them before the run starts."""
 
-import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -9,24 +8,16 @@ from random import Random
 
 from raftkv.errors import ConfigError
 from raftkv.lab.sim.api.generate import API_WORKLOADS
-from raftkv.lab.sim.faults import damage
-from raftkv.lab.sim.faults.driver import EXTENSIONS, KILL, ROLES
-from raftkv.lab.sim.faults.kinds import MEMBER, Argument, one_of
-from raftkv.lab.sim.faults.triggers import effect_of, with_members
+from raftkv.lab.sim.faults.driver import check_fault
+from raftkv.lab.sim.faults.triggers import strangers_in
 from raftkv.lab.sim.scenario import (
-    Fault,
     Scenario,
     member_number,
-    parse_conditions,
-    parse_delay,
-    parse_links,
     parse_scenario,
-    parse_seconds,
 )
-from raftkv.lab.sim.world import io_faults
 from raftkv.lab.sim.world.limits import LIMITS
 from raftkv.lab.sim.world.members import SWITCHES
-from raftkv.lab.sim.world.world import OPTIONS, OUTCOMES
+from raftkv.lab.sim.world.world import OPTIONS
 from raftkv.lab.workloads import make
 from raftkv.text import TextError, decode
 from raftkv.text.durations import whole_duration
@@ -41,47 +32,6 @@ _SWITCH_VALUES = {
     **dict.fromkeys(("true", "yes", "on", "1"), "true"),
     **dict.fromkeys(("false", "no", "off", "0"), "false"),
 }
-
-
-def _factor(word: str) -> None:
-    try:
-        valid = 0 <= float(word) < math.inf
-    except ValueError:
-        valid = False
-    if not valid:
-        raise ConfigError(f"{word!r} is not a factor such as 1.5")
-
-
-_DIRECTION = one_of(("out", "in", "both", "one"))
-_FILE = one_of(("wal", "snapshot"))
-_DISK_CALL = (
-    MEMBER,
-    one_of((*io_faults.CALLS, io_faults.ANY)),
-    one_of((*io_faults.FILES, io_faults.ANY)),
-    ("SKIP", io_faults.parse_skip),
-)
-_ARGUMENTS: dict[str, Sequence[Argument]] = {
-    **dict.fromkeys(("kill", "start", "pause", "full-disk", "disk-error"), (MEMBER,)),
-    **dict.fromkeys(("transfer", "snapshot", "add", "promote"), (MEMBER,)),
-    **dict.fromkeys(("slow-disk", "drift"), (MEMBER, ("FACTOR", _factor))),
-    "crash": (MEMBER, one_of(OUTCOMES)),
-    "leader-crash": (one_of(OUTCOMES),),
-    "shutdown": (MEMBER,),
-    "restart": (MEMBER, one_of([*OUTCOMES, KILL])),
-    "isolate": (MEMBER, _DIRECTION),
-    "leader-cut": (_DIRECTION,),
-    "coups": (one_of(("out", "in", "both")), ("DURATION", parse_delay)),
-    "weather": (("1ms..30ms", str),),
-    "io-error": (*_DISK_CALL, one_of(io_faults.ERRORS)),
-    "crash-at": (*_DISK_CALL, one_of((*OUTCOMES, io_faults.KILL))),
-    "rot": (MEMBER, _FILE),
-    "damage": (MEMBER, _FILE, one_of(damage.DAMAGE_KINDS)),
-    "jump": (MEMBER, ("DURATION", parse_seconds)),
-    **dict.fromkeys(("wipe", "copy-disk", "rollback"), (MEMBER,)),
-    **dict.fromkeys(("remove", "hung-disk"), (MEMBER,)),
-    **{name: kind.arguments for name, kind in EXTENSIONS.items()},
-}
-"""The required arguments of each kind of fault."""
 
 
 def read_scenario(path: Path) -> Scenario:
@@ -102,10 +52,13 @@ def read_scenario(path: Path) -> Scenario:
             make(scenario.workload, clients=1, random=Random(0))
     for fault in scenario.faults:
         with _at(scenario, fault):
-            _check_fault(with_members(effect_of(fault), dict.fromkeys(ROLES, "n1")))
+            check_fault(fault)
     with _at(scenario, "heal"):
         for name in scenario.heal.core if scenario.heal else ():
             member_number(name)
+    for item, name in strangers_in(scenario):
+        cause = f"{name} is not a member: the scenario has 'nodes {scenario.nodes}', and no line adds {name}"
+        raise scenario.error_at(item, cause)
     options = {}
     for name, value in scenario.options.items():
         with _at(scenario, f"option {name}"):
@@ -119,24 +72,6 @@ def _at(scenario: Scenario, item: object) -> Iterator[None]:
         yield
     except ConfigError as error:
         raise scenario.error_at(item, str(error)) from None
-
-
-def _check_fault(fault: Fault) -> None:
-    arguments = _ARGUMENTS.get(fault.kind, ())
-    surplus = fault.kind == "damage" and len(fault.words) > len(arguments)
-    if len(fault.words) < len(arguments) or surplus:
-        usage = " ".join(["at TIME", fault.kind, *(name for name, _ in arguments)])
-        raise ConfigError(f"wrong number of arguments; use '{usage}'")
-    for word, (_, check) in zip(fault.words, arguments, strict=False):
-        check(word)
-    if fault.kind in EXTENSIONS and (check_all := EXTENSIONS[fault.kind].check):
-        check_all(fault.words)
-    elif fault.kind == "cut":
-        parse_links(fault.words)
-    elif fault.kind == "weather":
-        parse_conditions(fault.words)
-    elif fault.kind == "drift" and not float(fault.words[1]):
-        raise ConfigError("the factor of a drift must be above 0")
 
 
 def _option_value(name: str, value: str) -> str:

@@ -23,8 +23,8 @@ def every_fault_that_is_drawn_is_fired() -> None:
     """Check the fault counters of a run. It has no clients, which would make it ten times slower."""
     scenario = generate_scenario(1, replace(profile_named("default"), kinds=SOME))
     result = run_scenario(replace(scenario, operations=()))
-    fired = {name: count for name, count in result.marks.items() if name.startswith("fault ")}
-    assert fired == Counter(f"fault {fault.kind}" for fault in scenario.faults)
+    fired = {name: count for name, count in result.marks.items() if name.startswith("drawn ")}
+    assert fired == Counter(f"drawn {fault.kind}" for fault in scenario.faults)
 
 
 def test_fault_kind_that_is_never_generated_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:

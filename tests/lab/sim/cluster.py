@@ -3,9 +3,10 @@
 import asyncio
 from collections.abc import Callable
 
+from raftkv.lab.sim.clients import Clients
 from raftkv.lab.sim.faults.driver import Driver
 from raftkv.lab.sim.scenario import Operation, Scenario, parse_scenario
-from raftkv.lab.sim.world.loop import SimLoop, close_tasks
+from raftkv.lab.sim.world.loop import SimLoop
 from raftkv.lab.sim.world.members import Member
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import Role
@@ -18,19 +19,13 @@ class SimCluster:
         self.loop = SimLoop()
         asyncio.set_event_loop(self.loop)
         self.world = World(scenario or Scenario(), self.loop)
-        self.driver = Driver(self.world)
-        self.workload = self.driver.workload
+        self.clients, self.driver = Clients(self.world), Driver(self.world)
+        self.workload = self.clients.workload
         for member in list(self.world.members.values()):
             self.world.start(member)
 
     def close(self) -> None:
-        for member in self.world.members.values():
-            member.disk.crash()
-            if member.running is not None:
-                self.loop.end(member.running.incarnation)
-                self.world.stopped_incarnations.append(member.running.incarnation)
-        for incarnation in self.world.stopped_incarnations:
-            close_tasks(incarnation)
+        self.world.close()
         asyncio.set_event_loop(None)
         self.loop.close()
 
@@ -46,9 +41,9 @@ class SimCluster:
                 self.ask(operation)
 
     def ask(self, operation: Operation) -> bool:
-        sessions = self.driver.sessions
-        session = sessions.get(operation.client) or self.driver.new_session(operation.client)
-        return self.loop.run_until_complete(self.driver.request(session, operation))
+        sessions = self.clients.sessions
+        session = sessions.get(operation.client) or self.clients.new_session(operation.client)
+        return self.loop.run_until_complete(self.clients.request(session, operation))
 
     def wait_for(self, condition: Callable[[], object], seconds: float = 10.0) -> None:
         deadline = self.loop.now + seconds

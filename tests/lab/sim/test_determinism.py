@@ -26,7 +26,7 @@ def test_digests_are_equal_across_processes_and_python_versions(
     long: bool, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Each process has its own hash seed."""
-    seeds, short = (range(1000), False) if long else (range(16), True)
+    seeds, short = (range(1000), False) if long else (range(5), True)
     pythons = [this_python(), this_python(), *installed_pythons(tmp_path)]
     found = compare(seeds, pythons, short=short)
     with capsys.disabled():

@@ -2,7 +2,6 @@
 
 import asyncio
 import gc
-from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
@@ -17,7 +16,6 @@ from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Fault, Heal, Operation, Scenario, parse_scenario
 from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 from raftkv.lab.sim.world.disk import SimFile
-from raftkv.lab.sim.world.tracer import TimedObserver, Tracer
 from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads.kv_messages import filled
 from raftkv.raft import ReadState, Snapshot
@@ -135,20 +133,17 @@ def test_a_stale_read_fails_linearizability(monkeypatch: pytest.MonkeyPatch) -> 
         def read_index(self, context: int) -> None:
             self._read_states.append(ReadState(context, 1))
 
-    class Lenient(Tracer):
-        def observer(self, clock: Callable[[], float]) -> TimedObserver:
-            observer = TimedObserver()
-            observer.rules = ()
-            return observer
+    def lenient(world) -> None:
+        world.observer.rules = ()
 
     cut = Fault(1.5, "cut", ("n1>n3", "n2>n3", "n3>n1", "n3>n2"), 4.0)
     write, read = ("n1", ("put", "k1", "a")), ("n3", ("get", "k1"))
     operations = (Operation(1.6, "c1", *write), Operation(5.0, "c2", *read))
     scenario = replace(CALM, faults=(cut,), operations=operations, heal=Heal(6.0, CALM.members))
     assert run_scenario(scenario, ServesAtOnce).check == "rule read_is_fresh"
-    assert run_scenario(scenario, ServesAtOnce, tracer=Lenient()).check == "read state"
+    assert run_scenario(scenario, ServesAtOnce, lenient).check == "read state"
     monkeypatch.setattr("raftkv.lab.sim.run.StepChecks", lambda world: None)
-    assert failed(run_scenario(scenario, ServesAtOnce, tracer=Lenient()), "linearizability")
+    assert failed(run_scenario(scenario, ServesAtOnce, lenient), "linearizability")
 
 
 def test_acknowledged_write_missing_from_the_log_fails_durability(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -202,7 +197,7 @@ def test_a_log_that_is_never_compacted_fails_the_bounds(monkeypatch: pytest.Monk
 
 def test_an_error_in_a_callback_fails_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
     def broken(self: Driver) -> None:
-        self._world.loop.call_soon(int, "no number")
+        self.world.loop.call_soon(int, "no number")
 
     monkeypatch.setattr(Driver, "stop_counting", broken)
     result = run_scenario(CALM)

@@ -47,8 +47,9 @@ def test_scenario_is_read_in_any_case_encoding_and_line_ending(encoding, end, tm
 
 
 @pytest.mark.parametrize("profile", PROFILES)
-def test_generated_scenarios_are_valid_files(profile, tmp_path):
-    for seed in range(5):
+@pytest.mark.parametrize("seeds", [range(1), pytest.param(range(1, 10), marks=pytest.mark.long)])
+def test_generated_scenarios_are_valid_files(profile, seeds, tmp_path):
+    for seed in seeds:
         scenario = Job(profile, 3).scenario(seed)
         (tmp_path / "s").write_text(format_scenario(scenario))
         assert read_scenario(tmp_path / "s") == scenario
@@ -67,10 +68,19 @@ def test_generated_scenarios_are_valid_files(profile, tmp_path):
         ("at 0.1 explode n1", "unknown fault 'explode'"),
         ("at 0.1 crash n1", "use 'at TIME crash MEMBER nothing|all|"),
         ("at 0.1 crash n1 badly", "'badly' is not one of nothing, all"),
-        ("at 0.1 kill n9", "n9 is not a member yet"),
+        ("at 0.1 kill n9", "n9 is not a member: the scenario has 'nodes 3', and no line adds n9"),
+        ("at 0.1 kill n4\nat 0.2 add n4", "n4 is not a member yet"),
+        ("at 0.1 cut n1>n9 for 1", "n9 is not a member"),
+        ("at 0.1 hold n9>* for 1", "n9 is not a member"),
+        ("at 0.1 c1 via n9 get k1", "n9 is not a member"),
+        ("at 0.1 when elected on n9 kill it", "n9 is not a member"),
+        ("at 0.1 member n9 remove n1", "n9 is not a member"),
+        ("heal at 1 with n1 n2 n9", "n9 is not a member"),
         ("at 0.1 kill n1 for", "is not a time"),
         ("at 0.1 slow-disk n1 very", "'very' is not a factor"),
         ("at 0.1 cut n1-n2", "use the form 'n1>n2'"),
+        ("at 0.1 leader-cut oen for 1", "'oen' is not one of out, in, both, one"),
+        ("at 0.1 coups one 10ms for 1", "'one' is not one of out, in, both"),
         ("at 0.1 weather rain", "such as '1ms..30ms'"),
         ("at 0.1 c1 via n1 fly k1", "unknown operation 'fly k1'"),
         ("at 0.1 c1 via n1 past", "is missing or not a number"),

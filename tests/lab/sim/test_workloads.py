@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from raftkv.lab.sim.checks.final import snapshot_digest
-from raftkv.lab.sim.clients import lease_slack_seconds, workload_of
+from raftkv.lab.sim.clients import lease_slack_seconds
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Fault, Heal, Operation, Scenario, format_scenario, parse_scenario
 from raftkv.lab.sim.search import shrink
@@ -72,7 +72,6 @@ def test_workload_round_trips_through_the_scenario_text(name: str) -> None:
     assert scenario.workload == name
     assert parse_scenario(format_scenario(scenario)) == scenario
     assert ("workload" in format_scenario(scenario)) is (name != "kv")
-    assert workload_of(scenario).name == name
 
 
 @pytest.mark.parametrize(("workload", "check"), [("unfenced", "overlap"), ("lock", "")])

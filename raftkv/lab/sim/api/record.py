@@ -12,6 +12,7 @@ from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.sim.api.content import Content, content_of
 from raftkv.lab.sim.scenario import SAFETY_END
 from raftkv.lab.sim.world.calls import Call, Duplex
+from raftkv.lab.sim.world.events import on
 from raftkv.lab.sim.world.members import Member, Startup
 from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads.outcomes import is_definite
@@ -94,7 +95,7 @@ class Record:
         self._leader = (0, 0, 0)
         self._leaks: dict[int, tuple[str, float]] = {}
         self.slow_until = 0.0
-        world.on_start.append(self._on_start)
+        on(world.events, "recovered", self._on_start)
 
     def _on_start(self, member: Member, _: Startup) -> None:
         if member.node is not None:

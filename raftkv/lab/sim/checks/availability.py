@@ -8,7 +8,7 @@ requests to a member that keeps up have a deadline.
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from dataclasses import dataclass
 from math import inf
 from typing import Any, NamedTuple
@@ -17,6 +17,7 @@ from raftkv.errors import NodeStopped, NoLeader, NoSpace, NotLeader, TooManyRequ
 from raftkv.lab.sim.checks.health import Health
 from raftkv.lab.sim.scenario import Fault, member_name
 from raftkv.lab.sim.world.calls import Call
+from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.members import NOT_HEALED, Member
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import NO_NODE, Message, Part, Role, Status
@@ -118,15 +119,11 @@ class _Leadership:
     counted: bool = False
 
 
-class Availability:
-    """The availability checks of one run.
+class Availability(Listener):
+    """The availability checks of one run."""
 
-    ``on_window`` is called once for each leader that is established while one of its members is faulty.
-    """
-
-    def __init__(self, world: World, parts: Collection[Part], on_window: Callable[[], None]) -> None:
+    def __init__(self, world: World, parts: Collection[Part]) -> None:
         self._world = world
-        self._on_window = on_window
         self._health = Health(world)
         self._timeout = self._health.timeout
         self._leadership: _Leadership | None = None
@@ -140,32 +137,29 @@ class Availability:
         self._idle_rejections = 0
         self._may_drop_writes = any(name in world.scenario.options for name in DROPPING_LIMITS)
         if all(part in parts for part in REQUIRED_PARTS):
-            world.on_request.append(self._on_request)
-            world.on_fault.append(self._on_fault)
-            world.network.on_send.append(self._on_send)
-            world.network.on_arrival.append(self._on_arrival)
+            world.subscribe(self)
             world.loop.call_world_at(SAMPLE_SECONDS, self._sample)
 
     # ---------------------------------------------------------------- observing
 
-    def _on_request(self, member: Member, message: Any, task: "asyncio.Task[Any]") -> None:
-        message = message.request if isinstance(message, Call) else message
+    def serving(self, member: Member, request: Any, task: "asyncio.Task[Any]") -> None:
+        message = request.request if isinstance(request, Call) else request
         if type(message) in WAITS and (node := member.node) is not None:
             alone = not node.waiting and member.running is not None and len(member.running.requests) == 1
             alone = alone and node.status().log.last_index == node.applied_index
             self._requests[task] = _Request(member, node, type(message), self._world.loop.now, alone)
 
-    def _on_fault(self, fault: Fault) -> None:
+    def injected(self, fault: Fault) -> None:
         if fault.kind in ("transfer", "move-leader"):
             self._transfer_requested = self._world.loop.now
 
-    def _on_send(self, message: Message) -> None:
+    def sent(self, message: Message) -> None:
         if type(message) is PreVoteReply and message.granted:
             self._pre_voted.setdefault(message.term, self._world.loop.now)
         elif type(message) is TimeoutNow:
             self._timeout_now.setdefault(message.term, self._world.loop.now)
 
-    def _on_arrival(self, message: Message) -> None:
+    def arrived(self, message: Message) -> None:
         self._heard[message.source, message.target] = self._world.loop.now
 
     def _sample(self) -> None:
@@ -212,7 +206,7 @@ class Availability:
             followers = self._followers(leadership, now - SETTLE_TIMEOUTS * self._timeout)
             if followers and any(self._health.pair_since(number, one) >= now for one in members):
                 leadership.counted = True
-                self._on_window()
+                self._world.hit("healthy quorum during a fault")
 
     def _followers(self, leadership: _Leadership, since: float) -> list[int]:
         """Return the leader and its healthy followers, if they have been a quorum since ``since``."""

@@ -5,39 +5,14 @@ hit. Marks are derived from members' events, their messages and the world's stat
 do not affect the run.
 """
 
-from collections import Counter
-from collections.abc import Callable
+from collections.abc import Sequence
 
-from raftkv.lab.sim.scenario import member_number
+from raftkv import trace
+from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.members import NOT_HEALED, Member
 from raftkv.lab.sim.world.world import World
-from raftkv.raft import Message
-from raftkv.raft.messages import (
-    AppendEntries,
-    AppendEntriesReply,
-    ForwardProposals,
-    HeartbeatReply,
-    ReadIndex,
-    RemovedNotice,
-    RequestVote,
-    RequestVoteReply,
-    TimeoutNow,
-)
+from raftkv.raft import Message, messages
 from raftkv.server.node.transport import Introduction
-from raftkv.trace import (
-    DiskStalled,
-    Event,
-    LeaderChanged,
-    LogTruncated,
-    PeerLostEntries,
-    RoleChanged,
-    SnapshotDamaged,
-    SnapshotFailed,
-    SnapshotInstalled,
-    SnapshotOffered,
-    TornTailCut,
-    VoteCast,
-)
 
 MARKS: dict[str, str] = {
     "two leaders at once": "a member became leader while the leader of an older term had not stepped down",
@@ -87,60 +62,38 @@ MARKS: dict[str, str] = {
 }
 """The description of each coverage mark, by name. The names are keys in the ``--json`` output."""
 
+_MARK_OF_EVENT: dict[type, str] = {
+    trace.SnapshotFailed: "snapshot given up",
+    trace.PeerLostEntries: "lost entries replicated again",
+    trace.DiskStalled: "stalled leader handed over",
+    trace.TornTailCut: "torn tail cut",
+}
 
-class Coverage:
-    """Counts the coverage marks that one run hits."""
+
+class Coverage(Listener):
+    """Counts the marks that show in the events of one run. Other code calls ``World.hit`` for the rest."""
 
     def __init__(self, world: World) -> None:
-        self.counts: Counter[str] = Counter()
-        self._world = world
-        self._candidates: dict[int, str] = {}
-        self._has_led: dict[str, bool] = {}  # leaders since their start: was the log truncated since?
-        self._offered: dict[str, int] = {}
-        self._ever_led: set[str] = set()
-        self._installed: dict[str, int] = {}  # the index of each member's last installed snapshot
-        self._log_ends: dict[str, tuple[int, int]] = {}  # last index and term at the latest offer
-        self._led_by: dict[str, int] = {}
-        self._asked: dict[int, None] = {}
-        self._forwarded: dict[bytes, None] = {}
-        self._on_event: dict[type, Callable[[str, Event], None]] = {
-            RoleChanged: self._role_changed,
-            LeaderChanged: self._leader_changed,
-            VoteCast: self._vote_cast,
-            LogTruncated: self._truncated,
-            SnapshotOffered: self._snapshot_offered,
-            SnapshotInstalled: self._snapshot_installed,
-            SnapshotFailed: lambda name, event: self._hit("snapshot given up"),
-            SnapshotDamaged: self._damaged,
-            PeerLostEntries: lambda name, event: self._hit("lost entries replicated again"),
-            DiskStalled: lambda name, event: self._hit("stalled leader handed over"),
-            TornTailCut: lambda name, event: self._hit("torn tail cut"),
-        }
-        self._on_send: dict[type, Callable[[Message], None]] = {
-            AppendEntriesReply: self._append_answered,
-            ForwardProposals: self._proposals_forwarded,
-            ReadIndex: self._index_asked,
-            RemovedNotice: lambda message: self._hit("removed member told"),
-            TimeoutNow: self._handed_over,
-        }
-        world.listeners.append(self._handle_event)
-        world.on_down.append(self.went_down)
-        world.network.on_send.append(self._sent)
-        world.network.on_arrival.append(self._arrived)
-        world.network.on_late_arrival.append(self._arrived_late)
+        self._world, self._ledger, self._hit = world, world.observer.ledger, world.hit
+        self._candidates: dict[int, int] = {}  # by term
+        self._has_led: dict[int, bool] = {}  # leaders since their start: was the log truncated since?
+        self._ever_led: set[int] = set()
+        self._offered: dict[int, int] = {}  # the sender of each member's pending snapshot
+        self._installed: dict[int, int] = {}  # the index of each member's last installed snapshot
+        self._log_ends: dict[int, tuple[int, int]] = {}  # last index and term at the latest offer
+        self._led_by: dict[int, int] = {}
+        self._requests: set[int | bytes] = set()  # the read contexts and the commands that were forwarded
+        world.subscribe(self)
 
-    def went_down(self, member: Member) -> None:
-        """Count the marks that apply when a member stops."""
-        self._has_led.pop(member.name, None)
+    def going_down(self, member: Member) -> None:
+        self._has_led.pop(member.number, None)
         if any(inode.pending for inode in member.disk.names.values()):
             self._hit("unsynced bytes at stake")
-        if self._offered.pop(member.name, 0):
+        if self._offered.pop(member.number, 0):
             self._hit("crash during an install")
-        self.check_disk(member)
 
-    def check_disk(self, member: Member) -> None:
-        """Count the marks that show in a member's disk operations."""
-        if any(step.startswith("remove ") and step.endswith(".wal") for step in member.disk.steps):
+    def disk_called(self, member: Member, action: str, path: str) -> None:
+        if action == "remove" and path.endswith(".wal"):
             self._hit("segment released")
 
     def check_final_state(self, member: Member) -> None:
@@ -152,156 +105,107 @@ class Coverage:
         elif member.corrupted and member.gone not in ("", NOT_HEALED):
             self._hit("damaged disk refused")
 
-    def healthy_quorum(self) -> None:
-        """Count that a leader became established although a member was faulty."""
-        self._hit("healthy quorum during a fault")
+    def happened(self, node: int, event: trace.Event) -> None:
+        match event:
+            case trace.RoleChanged(role="candidate") if self._candidates.setdefault(event.term, node) != node:
+                self._hit("rivals in one term")
+            case trace.RoleChanged(role="leader"):
+                self._elected(node)
+            case trace.LeaderChanged() if event.leader:
+                self._led_by[node] = event.leader
+            case trace.VoteCast(granted=False, pre_vote=False):
+                self._hit("vote refused")
+            case trace.LogTruncated():
+                self._truncated(node, event.index)
+            case trace.SnapshotOffered():
+                self._snapshot_offered(node, event.source)
+            case trace.SnapshotInstalled():
+                self._snapshot_installed(node, event.snapshot_index)
+            case trace.SnapshotDamaged() if event.fallback_index:
+                is_older = event.fallback_index > 0
+                self._hit("fallback to an older snapshot" if is_older else "damaged snapshot made anew")
+            case _ if type(event) in _MARK_OF_EVENT:
+                self._hit(_MARK_OF_EVENT[type(event)])
 
-    def operator_refused(self) -> None:
-        """Count that an operator's request was refused."""
-        self._hit("operator request refused")
-
-    def no_majority(self) -> None:
-        """Count that the members able to start are not a majority."""
-        self._hit("too few sound disks")
-
-    def _hit(self, mark: str) -> None:
-        assert mark in MARKS, f"unknown coverage mark {mark!r}"
-        self.counts[mark] += 1
-
-    def _handle_event(self, now: float, name: str, event: Event) -> None:
-        if (handler := self._on_event.get(type(event))) is not None:
-            handler(name, event)
-
-    def _sent(self, message: Message) -> None:
-        if (handler := self._on_send.get(type(message))) is not None:
-            handler(message)
-
-    # ---------------------------------------------------------------- leaders and logs
-
-    def _role_changed(self, name: str, event: Event) -> None:
-        assert isinstance(event, RoleChanged), f"wrong handler for {event}"
-        if event.role == "candidate" and self._candidates.setdefault(event.term, name) != name:
-            self._hit("rivals in one term")
-        if event.role != "leader":
-            return
-        if self._has_led.get(name):
+    def _elected(self, node: int) -> None:
+        if self._has_led.get(node):
             self._hit("former leader leads again")
-        self._has_led[name] = False
-        if name in self._ever_led:
+        if node in self._ever_led:
             self._hit("leader elected again")
-        self._ever_led.add(name)
-        for member in self._world.members.values():
-            record = self._world.observer.ledger.members.get(member.number)
-            if member.name == name or member.running is None or record is None or not record.leads:
-                continue
-            self._hit("two leaders at once")
-            if member.running.incarnation.paused:
-                self._hit("paused leader replaced")
+        self._has_led[node] = False
+        self._ever_led.add(node)
+        for number, record in self._ledger.members.items():
+            if number != node and record.leads and (running := self._world.members[number].running):
+                self._hit("two leaders at once")
+                if running.incarnation.paused:
+                    self._hit("paused leader replaced")
 
-    def _leader_changed(self, name: str, event: Event) -> None:
-        assert isinstance(event, LeaderChanged), f"wrong handler for {event}"
-        if event.leader:
-            self._led_by[name] = event.leader
-
-    def _vote_cast(self, name: str, event: Event) -> None:
-        assert isinstance(event, VoteCast), f"wrong handler for {event}"
-        if not event.granted and not event.pre_vote:
-            self._hit("vote refused")
-
-    def _truncated(self, name: str, event: Event) -> None:
-        assert isinstance(event, LogTruncated), f"wrong handler for {event}"
+    def _truncated(self, node: int, index: int) -> None:
         self._hit("entries replaced")
-        if name in self._has_led:
-            self._has_led[name] = True
-        record = self._world.observer.ledger.members[member_number(name)]
-        if any(since >= event.index for since, _ in record.configurations):
+        if node in self._has_led:
+            self._has_led[node] = True
+        if any(since >= index for since, _ in self._ledger.members[node].configurations):
             self._hit("configuration rolled back")
 
-    def _append_answered(self, message: Message) -> None:
-        assert isinstance(message, AppendEntriesReply), f"wrong handler for {message}"
-        if not message.success:
-            self._hit("follower told to back up")
-
-    def _handed_over(self, message: Message) -> None:
-        if self._world.network.is_partitioned:
-            self._hit("leader transfer during partition")
-
-    # ---------------------------------------------------------------- snapshots and disks
-
-    def _snapshot_offered(self, name: str, event: Event) -> None:
-        assert isinstance(event, SnapshotOffered), f"wrong handler for {event}"
-        self._offered[name] = event.source
-        if (node := self._world.members[member_number(name)].node) is not None:
+    def _snapshot_offered(self, number: int, source: int) -> None:
+        self._offered[number] = source
+        if (node := self._world.members[number].node) is not None:
             log = node.status().log
-            self._log_ends[name] = log.last_index, log.term(log.last_index) or 0
+            self._log_ends[number] = log.last_index, log.term(log.last_index) or 0
 
-    def _snapshot_installed(self, name: str, event: Event) -> None:
-        assert isinstance(event, SnapshotInstalled), f"wrong handler for {event}"
+    def _snapshot_installed(self, node: int, snapshot_index: int) -> None:
         self._hit("snapshot installed")
-        self._replaced_log(name, event.snapshot_index)
-        source = self._offered.pop(name, 0)
-        if source and self._led_by.get(name, source) != source:
-            self._hit("snapshot installed while the leader changed")
-
-    def _replaced_log(self, name: str, snapshot_index: int) -> None:
-        index, term = self._log_ends.pop(name, (0, 0))
-        committed = self._world.observer.ledger.committed
+        index, term = self._log_ends.pop(node, (0, 0))
         if index > snapshot_index:
             self._hit("snapshot replaced a longer log")
-        if index > snapshot_index or any(
-            entry.term != term for entry in committed[max(0, index - 1) : index]
-        ):
+        committed = self._ledger.committed[max(0, index - 1) : index]
+        if index > snapshot_index or any(entry.term != term for entry in committed):
             self._hit("snapshot replaced a conflicting log")
-        if self._installed.get(name) == index:
+        if self._installed.get(node) == index:
             self._hit("two snapshots in a row")
-        self._installed[name] = snapshot_index
+        self._installed[node] = snapshot_index
+        source = self._offered.pop(node, 0)
+        if source and self._led_by.get(node, source) != source:
+            self._hit("snapshot installed while the leader changed")
 
-    def _damaged(self, name: str, event: Event) -> None:
-        assert isinstance(event, SnapshotDamaged), f"wrong handler for {event}"
-        if event.fallback_index > 0:
-            self._hit("fallback to an older snapshot")
-        elif event.fallback_index < 0:
-            self._hit("damaged snapshot made anew")
+    def sent(self, message: Message) -> None:
+        match message:
+            case messages.AppendEntriesReply(success=False):
+                self._hit("follower told to back up")
+            case messages.ForwardProposals():
+                self._hit_if_repeated("proposal forwarded and repeated", message.commands)
+            case messages.ReadIndex():
+                self._hit_if_repeated("read index asked again", message.contexts)
+            case messages.RemovedNotice():
+                self._hit("removed member told")
+            case messages.TimeoutNow() if self._world.network.is_partitioned:
+                self._hit("leader transfer during partition")
 
-    def _arrived(self, message: Message) -> None:
-        """Detect a vote from a member whose earlier writes are still waiting for disk space."""
-        if not isinstance(message, RequestVote | RequestVoteReply):
-            return
-        member = self._world.members[message.source]
-        if member.node is None or member.disk.capacity is None:
-            return
-        known = self._world.observer.ledger.members[member.number].hard_state
-        if member.node.wal.hard_state.term > known.term:
-            self._hit("vote went ahead of entries on a full disk")
+    def _hit_if_repeated(self, mark: str, requests: Sequence[int | bytes]) -> None:
+        if not self._requests.isdisjoint(requests):
+            self._hit(mark)
+        self._requests.update(requests)
 
-    # ---------------------------------------------------------------- old messages
+    def arrived(self, message: Message) -> None:
+        if isinstance(message, messages.RequestVote | messages.RequestVoteReply):
+            member = self._world.members[message.source]
+            if member.node is None or member.disk.capacity is None:
+                return
+            if member.node.wal.hard_state.term > self._ledger.members[member.number].hard_state.term:
+                self._hit("vote went ahead of entries on a full disk")
 
-    def _arrived_late(self, message: Message, addressee: Introduction) -> None:
+    def released(self, message: Message, addressee: Introduction) -> None:
         if (node := self._world.members[message.target].node) is None:
             return
-        status, leaders = node.status(), self._world.observer.ledger.leaders
+        status = node.status()
         if addressee != node.handshake.introduction:
             self._hit("old message after a restart")
         if message.source in self._world.removed():
             self._hit("old message from a removed member")
-        if isinstance(message, AppendEntries) and message.prev_index < status.log.first_index - 1:
+        if isinstance(message, messages.AppendEntries) and message.prev_index < status.log.first_index - 1:
             self._hit("old entries behind a snapshot")
         if message.term < status.term:
             self._hit("old message of an earlier term")
-            is_reply = isinstance(message, AppendEntriesReply | HeartbeatReply)
-            if is_reply and status.leader == message.target == leaders.get(message.term):
+            is_reply = isinstance(message, messages.AppendEntriesReply | messages.HeartbeatReply)
+            if is_reply and status.leader == message.target == self._ledger.leaders.get(message.term):
                 self._hit("old reply to a new leadership")
-
-    # ---------------------------------------------------------------- requests
-
-    def _index_asked(self, message: Message) -> None:
-        assert isinstance(message, ReadIndex), f"wrong handler for {message}"
-        if any(context in self._asked for context in message.contexts):
-            self._hit("read index asked again")
-        self._asked.update(dict.fromkeys(message.contexts))
-
-    def _proposals_forwarded(self, message: Message) -> None:
-        assert isinstance(message, ForwardProposals), f"wrong handler for {message}"
-        if any(command in self._forwarded for command in message.commands):
-            self._hit("proposal forwarded and repeated")
-        self._forwarded.update(dict.fromkeys(message.commands))

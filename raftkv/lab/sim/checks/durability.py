@@ -9,6 +9,7 @@ core only learns later that the vote is durable.
 from collections.abc import Callable
 
 from raftkv.lab.invariants.ledger import vote_in
+from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import Message
 from raftkv.raft.messages import (
@@ -28,7 +29,7 @@ PRE_VOTE_MESSAGES = (RequestPreVote, PreVoteReply)
 """Pre-vote messages carry a term that nobody has entered yet, so they promise nothing (thesis §9.6)."""
 
 
-class DurabilityCheck:
+class DurabilityCheck(Listener):
     """Compares every outgoing message of a run with its sender's WAL."""
 
     def __init__(self, world: World) -> None:
@@ -38,9 +39,9 @@ class DurabilityCheck:
             RequestVoteReply: self._vote,
             AppendEntriesReply: _acknowledgement,
         }
-        world.network.on_send.append(self.on_send)
+        world.subscribe(self)
 
-    def on_send(self, message: Message) -> None:
+    def sent(self, message: Message) -> None:
         """Fail the run if the message's term, vote or acknowledged index is not in the sender's WAL."""
         node, kind = self._world.members[message.source].node, type(message)
         if node is None or kind in PRE_VOTE_MESSAGES:

@@ -18,9 +18,10 @@ from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.invariants.partial_log import PartialLog
-from raftkv.lab.sim.world.disk import SimDisk
+from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.limits import default_sizes
 from raftkv.lab.sim.world.members import CLUSTER_ID, SNAPSHOTS
+from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads.port import Change, Finding, Truth
 from raftkv.lab.workloads.record import operation_text
 from raftkv.raft import Configuration, Entry, EntryKind, Snapshot, decode_configuration
@@ -145,18 +146,20 @@ def snapshot_digest(meta: SnapshotMeta | None, blocks: Iterable[tuple[str, int, 
     return hashed.digest()
 
 
-class SnapshotRecorder:
+class SnapshotRecorder(Listener):
     """Records the digest of every snapshot that a member writes, for comparison with the replayed log."""
 
-    def __init__(self, disk_of: Callable[[str], SimDisk]) -> None:
-        self._disk_of = disk_of
+    def __init__(self, world: World) -> None:
+        self._members = world.members
+        world.subscribe(self)
         self.taken: dict[int, dict[str, bytes]] = {}
 
-    def take(self, _now: float, name: str, event: Event) -> None:
+    def happened(self, node: int, event: Event) -> None:
         """Record the digest of the file announced by a ``SnapshotTaken`` event."""
         if not isinstance(event, SnapshotTaken):
             return
-        disk, start = self._disk_of(name), f"{SNAPSHOTS}/{event.snapshot_index:016x}-"
+        disk, name = self._members[node].disk, self._members[node].name
+        start = f"{SNAPSHOTS}/{event.snapshot_index:016x}-"
         for path in sorted(disk.names):
             if path.startswith(start) and path.endswith(".snap"):
                 self.taken.setdefault(event.snapshot_index, {})[name] = _file_digest(

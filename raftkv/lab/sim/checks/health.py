@@ -1,34 +1,21 @@
 """Tracks since when each member and each link has been free of faults, and finds healthy quorums.
 
-Health is derived from the world's state, never from a member's opinion, and errs on the side of "unhealthy":
-a fault kind that is not listed here disturbs the whole cluster for as long as it lasts.
+Health is derived from the world's state, never from a member's opinion. A fault disturbs only the
+members and links at which it shows, unless its kind is declared with ``disturbs_all``.
 """
 
 from collections.abc import Iterable, Iterator
 from itertools import combinations
 from math import inf
 
-from raftkv.lab.sim.scenario import Fault
+from raftkv.lab.sim.faults.driver import KINDS
+from raftkv.lab.sim.scenario import Fault, Link
+from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.members import Member, Process
-from raftkv.lab.sim.world.tracer import Link
 from raftkv.lab.sim.world.world import World
+from raftkv.raft import Message
 from raftkv.raft.quorum import is_majority
 from raftkv.server.config import Config
-
-VISIBLE_FAULTS = frozenset(
-    {
-        *("crash", "kill", "start", "leader-crash", "pause", "leader-freeze"),
-        *("when", "restart", "shutdown", "backup", "isolate", "duplicate", "io-error", "crash-at"),
-        *("cut", "leader-cut", "coups", "weather"),
-        *("slow-disk", "full-disk", "hung-disk", "disk-error", "rot", "damage"),
-        *("wipe", "copy-disk", "rollback", "drift", "jump"),
-        *("transfer", "snapshot", "add", "promote", "remove", "member", "move-leader", "compact-future"),
-    }
-)
-"""The fault kinds whose whole effect shows in the state that ``Health.update`` examines."""
-
-INSTANT_FAULTS = frozenset({"release"})
-"""Of the other kinds, those that are over immediately. The rest last for ever unless they have a duration."""
 
 MAX_DELAY_TIMEOUTS = 0.1
 """The longest message delay and fsync, in election timeouts, that count as healthy."""
@@ -40,7 +27,7 @@ MAX_CLIQUE_MEMBERS = 9
 """With more healthy members than this, only all of them together are considered as a quorum."""
 
 
-class Health:
+class Health(Listener):
     """The health of one world. Call ``update`` regularly; it is also called after every fault.
 
     ``timeout`` is the election timeout in seconds. Each time kept here is the latest at which something may
@@ -54,24 +41,34 @@ class Health:
         self._members: dict[int, float] = {}
         self._links: dict[Link, float] = {}
         self._network = 0.0
-        self._unknown_fault = 0.0
+        self._everything = 0.0
         self._processes: dict[int, tuple[Process | None, float]] = {}  # with the clock's offset
         self._ongoing: set[object] = set()  # the members and links that were faulty at the last update
-        self._lost = 0
-        self._failed_calls = 0
         self._voter_sets: set[tuple[int, ...]] = set()
         self.reconfigured_at = 0.0
         """The time of the latest change of any member's voter set."""
-        world.on_fault.append(self._on_fault)
-        world.network.on_cut.append(self._on_cut)
+        world.subscribe(self)
 
-    def _on_fault(self, fault: Fault) -> None:
-        if fault.kind not in VISIBLE_FAULTS:
-            seconds = 0.0 if fault.kind in INSTANT_FAULTS else fault.seconds or inf
-            self._unknown_fault = max(self._unknown_fault, self._world.loop.now + seconds)
+    def injected(self, fault: Fault) -> None:
+        if KINDS[fault.kind].disturbs_all:
+            self._everything = max(self._everything, self._world.loop.now + fault.seconds)
         self.update()
 
-    def _on_cut(self, link: Link) -> None:
+    def lost(self, message: Message, why: str) -> None:
+        if why in ("lost", "held"):  # the other reasons show in the state of the link or of its target
+            self._links[message.source, message.target] = self._world.loop.now
+
+    def call_held(self, link: Link, seconds: float) -> None:
+        for number in link:
+            self._disturb(number, seconds)
+
+    def disk_struck(self, member: Member) -> None:
+        self._disturb(member.number, 0.0)
+
+    def _disturb(self, number: int, seconds: float) -> None:
+        self._members[number] = max(self._members.get(number, 0.0), self._world.loop.now + seconds)
+
+    def link_cut(self, link: Link) -> None:
         self._links[link] = self._world.loop.now
         self._ongoing.add(link)
 
@@ -80,17 +77,11 @@ class Health:
         world, now = self._world, self._world.loop.now
         before, self._ongoing = self._ongoing, set()
         network = world.network
-        self._network = max(self._network, network.stalled_until)
         if network.conditions.longest > MAX_DELAY_TIMEOUTS * self.timeout:
             self._ongoing.add(network)
             self._network = max(self._network, now + network.conditions.longest)
-        if network in before or network.counts["lost"] != self._lost:
-            self._lost, self._network = network.counts["lost"], max(self._network, now)
-        if world.marks["DiskCallStruck"] != self._failed_calls:
-            self._failed_calls, self._unknown_fault = (
-                world.marks["DiskCallStruck"],
-                max(self._unknown_fault, now),
-            )
+        if network in before:
+            self._network = max(self._network, now)
         for link in self._links:
             if link in before:
                 self._links[link] = now
@@ -110,7 +101,7 @@ class Health:
             elif number in before or known[0] is not process[0] or known[1] != process[1]:
                 lasting = 0.0
             if lasting is not None:
-                self._members[number] = max(self._members.get(number, 0.0), now + lasting)
+                self._disturb(number, lasting)
             if member.node is not None and (voters := member.node.status().configuration.voters):
                 voter_sets.add(voters)
         if voter_sets != self._voter_sets:
@@ -132,7 +123,7 @@ class Health:
 
     def member_since(self, number: int) -> float:
         """Return the time since which a member has been running with a good disk and clock."""
-        return max(self._members.get(number, inf), self._unknown_fault)
+        return max(self._members.get(number, inf), self._everything)
 
     def pair_since(self, one: int, other: int) -> float:
         """Return the time since which two members, and the links between them, have been healthy."""

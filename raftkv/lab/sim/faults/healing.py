@@ -8,9 +8,8 @@ import asyncio
 from collections.abc import Sequence
 
 from raftkv.lab.sim.faults.leader_churn import links_between
-from raftkv.lab.sim.scenario import OFF, RELIABLE, Scenario
+from raftkv.lab.sim.scenario import OFF, RELIABLE, Link, Scenario
 from raftkv.lab.sim.world.members import NOT_HEALED, Member
-from raftkv.lab.sim.world.tracer import Link
 from raftkv.lab.sim.world.world import CheckFailed, World
 from raftkv.raft.quorum import is_majority
 from raftkv.text.values import plain
@@ -120,7 +119,7 @@ def _repair(world: World, member: Member) -> None:
     member.io_faults.clear()
     if member.running is not None and member.running.incarnation.paused:
         world.loop.resume(member.running.incarnation)
-        world.tracer.resumed(world.loop.now, member.name)
+        world.events.resumed(member)
     world.start(member)
 
 

@@ -6,12 +6,11 @@ followers ("companions") may be isolated together with the leader and receive it
 reconnected a few leaders later, by which time that leader may have led again.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from random import Random
 
-from raftkv.errors import ConfigError
-from raftkv.lab.sim.world.network import SimNetwork
-from raftkv.lab.sim.world.tracer import Link
+from raftkv.lab.sim.scenario import Link
+from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.world import World
 from raftkv.trace import Event, RoleChanged
 
@@ -19,18 +18,12 @@ MAX_COMPANION_ROUNDS = 4
 """The maximum number of later leaders for which companions stay isolated."""
 
 
-class LeaderChurn:
+class LeaderChurn(Listener):
     """Isolates each new leader within ``max_delay`` seconds, until ``stop`` or the healing."""
 
-    def __init__(self, world: World, direction: str, max_delay: float, is_healed: Callable[[], bool]) -> None:
-        """Start listening for elections.
-
-        ``direction`` is ``out`` (the leader's messages are lost), ``in`` (messages to it are lost) or
-        ``both``. Any other value raises ConfigError here, before the first election.
-        """
-        links_between((), (), direction)
-        self._world = world
-        self._is_healed = is_healed
+    def __init__(self, world: World, direction: str, max_delay: float) -> None:
+        self.has_isolated = False
+        self._world, self._network = world, world.network
         self._direction = direction
         self._max_delay = max_delay
         self._random = Random(f"{world.random.random()}:coups")
@@ -38,27 +31,23 @@ class LeaderChurn:
         self._back_later: list[Link] = []
         self._rounds_left = 0  # leaders until `_back_later` is reconnected
         self._is_stopped = False
-        world.listeners.append(self._on_event)
+        world.subscribe(self)
 
     def stop(self) -> None:
         """Reconnect all isolated members and stop."""
         self._is_stopped = True
-        self._world.listeners.remove(self._on_event)
         self._network.restore_links(self._back_next + self._back_later)
 
-    @property
-    def _network(self) -> SimNetwork:
-        return self._world.network
-
-    def _on_event(self, _now: float, name: str, event: Event) -> None:
-        if isinstance(event, RoleChanged) and event.role == "leader":
+    def happened(self, node: int, event: Event) -> None:
+        if isinstance(event, RoleChanged) and event.role == "leader" and not self._is_stopped:
             self._world.loop.call_world_at(
-                self._world.loop.now + self._random.random() * self._max_delay, self._isolate, int(name[1:])
+                self._world.loop.now + self._random.random() * self._max_delay, self._isolate, node
             )
 
     def _isolate(self, leader: int) -> None:
-        if self._is_stopped or self._is_healed():
+        if self._is_stopped or self._world.healed_at is not None:
             return
+        self.has_isolated = True
         companions = [] if self._back_later else self._companions(leader)
         outside = [other for other in self._world.members if other not in (leader, *companions)]
         back, self._back_next = self._back_next, self._cut([leader], outside)
@@ -89,14 +78,7 @@ class LeaderChurn:
 
 
 def links_between(group: Sequence[int], others: Sequence[int], direction: str) -> list[Link]:
-    """Return the links between two groups: ``out`` of the first, ``in`` to it, or ``both``.
-
-    Raises ConfigError.
-    """
+    """Return the links between two groups: ``out`` of the first, ``in`` to it, or ``both``."""
     outward = [(one, other) for one in group for other in others]
     inward = [(other, one) for one in group for other in others]
-    links = {"out": outward, "in": inward, "both": outward + inward}
-    if direction not in links:
-        choices = f"{', '.join(links)} or, for isolate and leader-cut, one"
-        raise ConfigError(f"unknown direction {direction!r}; use {choices}")
-    return links[direction]
+    return {"out": outward, "in": inward, "both": outward + inward}[direction]

@@ -12,36 +12,40 @@ from collections.abc import Iterable
 from functools import partial
 
 from raftkv.lab.invariants.ledger import DiskState
+from raftkv.lab.sim.faults.driver import MEMBER, Driver, Effect, fault_kind, per_run
+from raftkv.lab.sim.scenario import Fault
 from raftkv.lab.sim.world.disk import Outcome, SimDisk
+from raftkv.lab.sim.world.events import on
 from raftkv.lab.sim.world.members import Member
-from raftkv.lab.sim.world.world import World
-from raftkv.raft import EntryKind, Message
+from raftkv.raft import EntryKind, Message, Part
 from raftkv.raft.quorum import is_majority
 from raftkv.server.state.commands import storage_record_in
 
 CHECK = "wiped member accepted"
 
 
+@per_run
 class LostData:
     """Wipes and rolls back the disks of one run, and checks that a wiped member stays shut out."""
 
-    def __init__(self, world: World) -> None:
-        self._world = world
-        self._ledger = world.observer.ledger
+    def __init__(self, driver: Driver) -> None:
+        self._world = driver.world
+        self._ledger = driver.world.observer.ledger
         self._copies: dict[int, tuple[SimDisk, DiskState]] = {}
         self._wiped: Member | None = None
         self._with_record: list[int] = []  # the members at the time of the wipe
 
-    def wipe(self, member: Member) -> None:
-        """Replace the disk of a member that is down by an empty one."""
+    def wipe(self, member: Member) -> bool:
+        """Replace the disk of a member that is down by an empty one. Return False if it may not be."""
         if member.running is not None or self._wiped is not None:
-            return
+            return False
         if self._world.scenario.nodes == 1 or not self._is_recorded(member):
-            return
+            return False
         self._world.replace_disk(member)
         member.wiped, self._wiped = True, member
         self._with_record = list(self._world.members)
-        self._world.network.on_arrival.append(self._check_shut_out)
+        on(self._world.events, "arrived", self._check_shut_out)
+        return True
 
     def _is_recorded(self, member: Member) -> bool:
         """Whether every member has the committed record of this member's storage id on its disk."""
@@ -74,10 +78,10 @@ class LostData:
         if record is not None and not (member.corrupted or member.wiped):
             self._copies[member.number] = member.disk.power_loss(Outcome.ALL), record.disk_state()
 
-    def roll_back(self, member: Member, further: Iterable[tuple[int, ...]]) -> None:
+    def roll_back(self, member: Member, further: Iterable[tuple[int, ...]]) -> bool:
         """Restore a stopped follower's disk from its last copy. ``further`` lists in-flight voter sets."""
         if member.running is not None or member.corrupted or self._wiped or member.number not in self._copies:
-            return
+            return False
         disk, earlier = self._copies.pop(member.number)
         now = self._ledger.members[member.number].disk_state()
         ballots = _ballots(earlier) | _ballots(now)
@@ -89,11 +93,14 @@ class LostData:
         ]
         voter_sets = [*self._world.voter_sets(self._world.members), *further]
         is_follower = len(ballots) == 1 and now.hard_state.vote != member.number
-        if is_follower and all(is_majority(voters, holders) for voters in voter_sets):
-            disk.capacity = None
-            self._world.replace_disk(member, disk)
-            self._ledger.rolled_back(member.number, earlier)
-            self._world.network.on_arrival.append(partial(self._note_restart, member, member.starts))
+        if not (is_follower and all(is_majority(voters, holders) for voters in voter_sets)):
+            return False
+        disk.capacity = None
+        self._world.replace_disk(member, disk)
+        self._ledger.rolled_back(member.number, earlier)
+        member.rolled_back = True
+        on(self._world.events, "arrived", partial(self._note_restart, member, member.starts))
+        return True
 
     def _note_restart(self, member: Member, starts: int, message: Message) -> None:
         """Inform the invariant observer when a message sent after the rollback arrives."""
@@ -113,3 +120,20 @@ def _ballots(disk: DiskState) -> set[tuple[int, int]]:
     """Return each (term, vote) that may be on a disk."""
     states = [disk.hard_state, *(write.hard_state for write in disk.pending if write.hard_state is not None)]
     return {(state.term, state.vote) for state in states}
+
+
+@fault_kind("wipe", MEMBER)
+def _wipe(driver: Driver, fault: Fault) -> Effect:
+    member = driver.member_of(fault)
+    return driver.may_lose(member) and driver.get(LostData).wipe(member)
+
+
+@fault_kind("copy-disk", MEMBER, part=Part.PEER_RESTARTS, is_counted=False)
+def _copy_disk(driver: Driver, fault: Fault) -> Effect:
+    driver.get(LostData).copy(driver.member_of(fault))
+    return True
+
+
+@fault_kind("rollback", MEMBER, part=Part.PEER_RESTARTS)
+def _rollback(driver: Driver, fault: Fault) -> Effect:
+    return driver.get(LostData).roll_back(driver.member_of(fault), driver.pending_voter_sets())

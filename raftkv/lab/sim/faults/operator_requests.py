@@ -8,14 +8,14 @@ log entry can be recognized.
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, Protocol, cast
+from typing import Any, cast
 
 from raftkv import errors
-from raftkv.lab.sim.faults.kinds import MEMBER, FaultKind, Injector, one_of
+from raftkv.lab.sim.faults.driver import MEMBER, Driver, Effect, fault_kind, one_of, per_run
 from raftkv.lab.sim.faults.member_list import MemberList, change_in
 from raftkv.lab.sim.scenario import Fault, member_number
 from raftkv.lab.sim.world.members import Member, peer_url
-from raftkv.lab.sim.world.world import MAX_LEARNERS, World
+from raftkv.lab.sim.world.world import MAX_LEARNERS
 from raftkv.raft import ChangeKind, Entry, EntryKind, Part, Role
 from raftkv.schema import cluster
 from raftkv.schema.kv import CompactionRequest
@@ -28,6 +28,8 @@ from raftkv.server.state.membership import MemberChange, MemberChangeKind, Membe
 
 UNSAFE = "unsafe request accepted"
 WRONG_REFUSAL = "wrong refusal"
+REFUSED = "operator request refused"
+"""The coverage mark."""
 
 CHANGES = {
     "add-learner": (ChangeKind.ADD_LEARNER, MemberChangeKind.ADD),
@@ -74,49 +76,48 @@ class _Request:
     entries: list[int] = field(default_factory=list)
 
 
+@per_run
 class Operator:
-    """Sends and checks the operator requests of one run, and checks every committed configuration entry.
+    """Sends and checks the operator requests of one run, and checks every committed configuration entry."""
 
-    ``may_change(kind, member)`` says whether the simulator can still heal a majority after such a change.
-    """
-
-    def __init__(self, world: World, may_change: Callable[[ChangeKind, int], bool]) -> None:
-        self._world = world
-        self._may_change = may_change
+    def __init__(self, driver: Driver) -> None:
+        self._world = driver.world
+        self._may_change = driver.may_change
+        driver.pending_changes.append(lambda: self.pending)
         self._requests: dict[tuple[str, ...], _Request] = {}  # by tag
         self._undecided: list[_Request] = []
         self._lists: list[MemberList] = []  # after each committed configuration entry
         self._list_at: dict[int, MemberList] = {}
-        self.on_refusal: Callable[[], None] = lambda: None
 
     @property
     def pending(self) -> list[tuple[ChangeKind, int]]:
         """The requested changes of the voters that may still take effect."""
         return [(one.kind, one.target.id) for one in self._undecided if not one.entries]
 
-    def inject(self, fault: Fault) -> None:
-        """Send the request of a scenario line, unless its member is down."""
+    def inject(self, fault: Fault) -> bool:
+        """Send the request of a scenario line, unless its member is down. Return whether it was sent."""
         member = self._world.members.get(member_number(fault.words[0]))
         if member is None or (node := member.node) is None:
-            return
+            return False
         if fault.kind == "member":
-            self._request_change(member, node, fault.words)
-        elif fault.kind == "move-leader":
+            return self._request_change(member, node, fault.words)
+        if fault.kind == "move-leader":
             self._run(member, lambda: self._move_leader(member, node, member_number(fault.words[1])))
         else:
             self._run(member, lambda: self._compact_future(member, node))
+        return True
 
     def _run(self, member: Member, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
         self._world.run_in(member, work, "operator")
 
     # ---------------------------------------------------------------- membership
 
-    def _request_change(self, member: Member, node: Node, words: tuple[str, ...]) -> None:
+    def _request_change(self, member: Member, node: Node, words: tuple[str, ...]) -> bool:
         (kind, change), number = CHANGES[words[1]], member_number(words[2])
         self.check_log()
         changes_voters = kind not in (ChangeKind.ADD_LEARNER, ChangeKind.UPDATE)
         if changes_voters and (len(self.pending) >= MAX_PENDING or not self._may_change(kind, number)):
-            return
+            return False
         if change is MemberChangeKind.ADD and number not in self._world.members:
             self._world.start(self._world.add_member(number))
         has_url = change in (MemberChangeKind.ADD, MemberChangeKind.UPDATE)
@@ -128,6 +129,7 @@ class Operator:
         if changes_voters:
             self._undecided.append(request)
         self._run(member, lambda: self._change(request, node))
+        return True
 
     async def _change(self, request: _Request, node: Node) -> None:
         async def change_members(kind: ChangeKind, member: MemberInfo) -> list[MemberInfo]:
@@ -182,7 +184,7 @@ class Operator:
             self._world.fail(WRONG_REFUSAL, f"{request.member.name}: {detail}")
 
     def _refused(self, request: _Request, error: errors.RaftKvError, max_learners: int) -> None:
-        self.on_refusal()
+        self._world.hit(REFUSED)
         self.check_log()
         request.refusal = error
         self._decided(request)
@@ -263,7 +265,7 @@ class Operator:
         """Return a reason if a learner's log is too short even now, and has never lost committed entries."""
         world = self._world
         member, record = world.members.get(number), world.observer.ledger.members.get(number)
-        if member is None or member.wiped or member.corrupted or world.marks["fault rollback"]:
+        if member is None or member.wiped or member.corrupted or member.rolled_back:
             return []
         held = max(len(record.log), len(record.disk)) if record is not None else 0
         is_lagging = held < CAUGHT_UP_FRACTION * last_index
@@ -281,7 +283,7 @@ class Operator:
         try:
             await MaintenanceService(node).move_leader(MoveLeaderRequest(targetID=target))
         except (errors.NotLeader, errors.BadTransferee) as error:
-            self.on_refusal()
+            self._world.hit(REFUSED)
             if not objection or node.status().transferee != before.transferee:
                 cause = "started it all the same" if objection else "is the leader, and the target a voter"
                 self._world.fail(WRONG_REFUSAL, f"{member.name} refused {what} ({error}), but {cause}")
@@ -299,7 +301,7 @@ class Operator:
         try:
             await KvService(node).compact(CompactionRequest(revision=FUTURE_REVISION))
         except errors.FutureRevision:
-            self.on_refusal()
+            self._world.hit(REFUSED)
             if node.machine.store.compact_revision > node.machine.store.revision:
                 self._world.fail(WRONG_REFUSAL, f"{member.name} refused {what}, but carried it out")
         else:
@@ -334,23 +336,21 @@ async def _call(service: ClusterService, request: _Request) -> list[cluster.Memb
             ).members
 
 
-class _HasOperator(Protocol):
-    operator: Operator
-
-
-def _inject(driver: Injector, fault: Fault) -> None:
-    cast("_HasOperator", driver).operator.inject(fault)
-
-
 def _check_member_words(words: tuple[str, ...]) -> None:
     if len(words) > 4:
         raise errors.ConfigError("use: at TIME member VIA CHANGE MEMBER [MEMBER_WHOSE_URL_TO_USE]")
     member_number(words[-1])
 
 
-OPERATOR_FAULTS = {
-    "member": FaultKind(_inject, (MEMBER, one_of(CHANGES), MEMBER), Part.MEMBERSHIP, _check_member_words),
-    "move-leader": FaultKind(_inject, (MEMBER, MEMBER), Part.TRANSFER),
-    "compact-future": FaultKind(_inject, (MEMBER,)),
-}
-"""The scenario commands of this module."""
+@fault_kind(
+    "member",
+    *(MEMBER, one_of(CHANGES), MEMBER),
+    check=_check_member_words,
+    part=Part.MEMBERSHIP,
+    strangers_from=2,
+    adds=lambda words: words[2] if words[1].startswith("add") else "",
+)
+@fault_kind("move-leader", MEMBER, MEMBER, part=Part.TRANSFER, strangers_from=1)
+@fault_kind("compact-future", MEMBER)
+def _request(driver: Driver, fault: Fault) -> Effect:
+    return driver.get(Operator).inject(fault)

@@ -8,11 +8,11 @@ from functools import partial
 from typing import NamedTuple
 
 from raftkv import trace
-from raftkv.lab.sim.scenario import member_number
+from raftkv.lab.sim.scenario import Link
 from raftkv.lab.sim.world.disk import WRITE_CALLS
+from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.held_messages import CHUNK
 from raftkv.lab.sim.world.members import SNAPSHOTS, Member
-from raftkv.lab.sim.world.tracer import Link
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import NO_NODE, Entry, EntryKind, Message, messages
 from raftkv.server.node.node import Node
@@ -71,7 +71,7 @@ Publish = Callable[[str, int, int], None]
 """Receives an event's name, its member and its peer (or NO_NODE). May be called inside a member's step."""
 
 
-class EventDetector:
+class EventDetector(Listener):
     """Observes one world and publishes its events."""
 
     def __init__(self, world: World, publish: Publish) -> None:
@@ -80,12 +80,10 @@ class EventDetector:
         self._leading: dict[int, bool] = {}  # of each member that has ever led
         self._last_change = (1, 1)  # term and index of the newest membership change that was sent
         self._uncommitted: Entry | None = None  # that change, until it is committed
-        world.listeners.append(self._on_event)
-        world.on_down.append(self._on_down)
-        world.on_disk_call.append(self._on_disk_call)
-        world.network.on_send.append(self._on_send)
-        world.network.on_request.append(self._on_request)
-        world.network.on_attach.append(lambda member: publish("started", member, NO_NODE))
+        world.subscribe(self)
+
+    def attached(self, node: int) -> None:
+        self._publish("started", node, NO_NODE)
 
     def poll_leases(self, is_wanted: Callable[[], bool]) -> None:
         """Publish ``lease-expiring`` for as long as ``is_wanted()``."""
@@ -102,23 +100,22 @@ class EventDetector:
         if any(0 < node.lessor.seconds_left(one) <= LEASE_POLL_SECONDS for one in node.machine.leases.ids()):
             self._publish("lease-expiring", node.member_id, NO_NODE)
 
-    def _on_event(self, _now: float, name: str, event: trace.Event) -> None:
-        member = member_number(name)
+    def happened(self, node: int, event: trace.Event) -> None:
         match event:
             case trace.RoleChanged():
-                self._on_role(member, event.role)
-            case trace.LeaderChanged() if event.leader not in (NO_NODE, member):
-                self._publish("following", member, event.leader)
+                self._on_role(node, event.role)
+            case trace.LeaderChanged() if event.leader not in (NO_NODE, node):
+                self._publish("following", node, event.leader)
             case trace.VoteCast(granted=True, pre_vote=False):
-                self._publish("voted", member, event.candidate)
+                self._publish("voted", node, event.candidate)
             case trace.LogTruncated():
-                self._publish("truncated", member, NO_NODE)
+                self._publish("truncated", node, NO_NODE)
             case trace.SnapshotTaken():
-                self._publish("compacted", member, NO_NODE)
+                self._publish("compacted", node, NO_NODE)
             case trace.SnapshotOffered():
-                self._publish("offered", member, event.source)
+                self._publish("offered", node, event.source)
             case trace.SnapshotInstalled():
-                self._publish("installed", member, event.source)
+                self._publish("installed", node, event.source)
             case _:
                 pass
 
@@ -134,12 +131,12 @@ class EventDetector:
         if role == "candidate":
             self._publish("campaigning", member, NO_NODE)
 
-    def _on_down(self, member: Member) -> None:
+    def going_down(self, member: Member) -> None:
         if member.number in self._leading:
             self._leading[member.number] = False
         self._publish("stopped", member.number, NO_NODE)
 
-    def _on_disk_call(self, member: Member, action: str, path: str) -> None:
+    def disk_called(self, member: Member, action: str, path: str) -> None:
         if action in WRITE_CALLS:
             self._publish("writing", member.number, NO_NODE)
             if action.startswith("sync"):
@@ -147,10 +144,10 @@ class EventDetector:
             if path.startswith(SNAPSHOTS):
                 self._publish("snapshotting", member.number, NO_NODE)
 
-    def _on_request(self, link: Link, kind: str) -> None:
+    def calling(self, link: Link, kind: str) -> None:
         self._publish("fetching" if kind == CHUNK else "calling", *link)
 
-    def _on_send(self, message: Message) -> None:
+    def sent(self, message: Message) -> None:
         event = _SENT.get(type(message))
         if type(message) is messages.AppendEntriesReply:
             event = "acknowledged" if message.success else "rejected"

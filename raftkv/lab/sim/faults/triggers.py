@@ -14,16 +14,27 @@ A trigger is an ordinary ``Fault`` of kind ``when``, whose duration is that of t
 """
 
 import math
-from collections.abc import Callable, Mapping
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from raftkv.errors import ConfigError
-from raftkv.lab.sim.faults.kinds import Injector
+from raftkv.lab.sim.faults.driver import (
+    KINDS,
+    WHEN,
+    Driver,
+    Effect,
+    NotAMemberYet,
+    check_fault,
+    fault_kind,
+    members_in,
+    per_run,
+    with_members,
+)
 from raftkv.lab.sim.faults.trigger_events import EVENTS, EventDetector
-from raftkv.lab.sim.scenario import Fault, member_name, member_number, parse_seconds
-
-WHEN = "when"
+from raftkv.lab.sim.scenario import Fault, Scenario, member_name, member_number, parse_seconds
 
 USAGE = "at TIME when EVENT [on MEMBER] [within DURATION] [skip N] [times N] [after DURATION] FAULT ..."
 
@@ -104,15 +115,16 @@ def effect_of(fault: Fault) -> Fault:
     return with_members(fault, names)
 
 
-def members_in(fault: Fault) -> list[str]:
-    """Return the words of a fault that may name members: its arguments, with links split into their ends."""
-    return [name for word in fault.words for name in word.split(">")]
-
-
-def with_members(fault: Fault, names: Mapping[str, str]) -> Fault:
-    """Replace placeholders for members in a fault's arguments, including those in links."""
-    words = (">".join(names.get(name, name) for name in word.split(">")) for word in fault.words)
-    return fault._replace(words=tuple(words))
+def strangers_in(scenario: Scenario) -> Iterator[tuple[object, str]]:
+    """Yield each item of a scenario that names a member which is neither initial nor added, and that name."""
+    effects = [(fault, effect_of(fault)) for fault in scenario.faults]
+    known = {*scenario.members, *(adds(one.words) for _, one in effects if (adds := KINDS[one.kind].adds))}
+    names: list[tuple[object, str]] = [(one, one.via) for one in scenario.operations]
+    names += [("heal", name) for name in (scenario.heal.core if scenario.heal else ())]
+    for fault, effect in effects:
+        exempt = len(effect.words) - len(effect.words[: KINDS[effect.kind].strangers_from])
+        names += [(fault, name) for name in members_in(fault.words[: len(fault.words) - exempt])]
+    return ((item, name) for item, name in names if name not in known and re.fullmatch(r"n\d+", name))
 
 
 @dataclass(slots=True)
@@ -122,26 +134,24 @@ class _Armed:
     seen: int = 0
 
 
+@per_run
 class Triggers:
     """The armed triggers of one run. None fires after healing."""
 
-    def __init__(self, driver: Injector, inject: Callable[[Fault], None]) -> None:
+    def __init__(self, driver: Driver) -> None:
         self._driver = driver
         self._world = driver.world
-        self._inject = inject
         self._armed: dict[str, list[_Armed]] = {}
         self._is_polling = False
         self._detector = EventDetector(self._world, self._on_event)
 
-    def arm(self, fault: Fault) -> None:
-        """Start waiting for the event of a ``when`` fault."""
-        self._arm(parse_trigger(fault))
-
-    def _arm(self, trigger: Trigger) -> None:
+    def arm(self, trigger: Trigger) -> Effect:
+        """Start waiting for a trigger's event. The result says whether it has fired."""
         armed = _Armed(trigger, self._world.loop.now + trigger.within)
         self._armed.setdefault(trigger.event, []).append(armed)
         if trigger.event == "lease-expiring" and not self._is_polling:
             self._detector.poll_leases(self._keep_polling)
+        return lambda: armed.seen > trigger.skip
 
     def _keep_polling(self) -> bool:
         self._is_polling = bool(self._waiting_for("lease-expiring"))
@@ -149,7 +159,7 @@ class Triggers:
 
     def _waiting_for(self, event: str) -> list[_Armed]:
         """Drop the triggers of an event that have expired or are used up, and return the others."""
-        now = self._world.loop.now if self._driver.healed_at is None else math.inf
+        now = self._world.loop.now if self._world.healed_at is None else math.inf
         self._armed[event] = waiting = [
             one
             for one in self._armed[event]
@@ -174,11 +184,17 @@ class Triggers:
                 loop.call_world_at(loop.now + trigger.after, self._fire, trigger, names)
 
     def _fire(self, trigger: Trigger, names: Mapping[str, str]) -> None:
-        if self._driver.healed_at is not None:
+        if self._world.healed_at is not None:
             return
         self._world.marks[f"trigger {trigger.event}"] += 1
         if trigger.fault.kind == WHEN:
             inner = parse_trigger(trigger.fault)
-            self._arm(inner._replace(on=names.get(inner.on, inner.on)))
+            self.arm(inner._replace(on=names.get(inner.on, inner.on)))
         else:
-            self._inject(with_members(trigger.fault, names)._replace(at=self._world.loop.now))
+            with suppress(NotAMemberYet):  # the event may come before the member has been added
+                self._driver.inject(with_members(trigger.fault, names)._replace(at=self._world.loop.now))
+
+
+@fault_kind(WHEN, check=lambda words: check_fault(effect_of(Fault(0.0, WHEN, words))))
+def _when(driver: Driver, fault: Fault) -> Effect:
+    return driver.get(Triggers).arm(parse_trigger(fault))

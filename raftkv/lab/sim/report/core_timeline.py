@@ -48,6 +48,6 @@ def record_schedule(commands: Sequence[str], make: CoreMaker, target: str) -> Do
             "source": violation.rule.citation,
             "detail": violation.detail,
         }
-        failure |= timeline.timeline.locate(member_name(violation.node_id), violation.detail)
+        failure |= timeline.locate(member_name(violation.node_id), violation.detail)
     title = f"raftkv core-only schedule, {'seed ' * target.isdecimal()}{target}"
     return timeline.document(title, [], None if result.passed else failure) | {"checked": True}

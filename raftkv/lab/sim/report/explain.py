@@ -14,7 +14,6 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.core_loader import LIBRARIES
 from raftkv.lab.invariants.ledger import Received, Started, Step
 from raftkv.lab.invariants.rules import RuleViolated
-from raftkv.lab.rafttest.cluster import Tracer as ScheduleTracer
 from raftkv.lab.rafttest.playback import Playback
 from raftkv.lab.sim.report.divergence import APPLIED, STARTED, StateProbe, replayed
 from raftkv.lab.sim.report.failure_trace import Call, FailureTrace
@@ -32,7 +31,6 @@ from raftkv.raft import Entry, EntryKind, make_core
 from raftkv.schema.kv import RangeRequest
 from raftkv.server.state.commands import decode_command
 from raftkv.text.values import plain
-from raftkv.trace import Event
 
 MAX_VALUE_CHARS = 200
 """A message, request or response is truncated to this many characters."""
@@ -69,7 +67,7 @@ def explain(scenario: Scenario, result: Result, make: CoreFactory = make_core) -
     again, as with a core that is not deterministic.
     """
     trace = FailureTrace(StateProbe() if result.at_end else None)
-    if run_scenario(scenario, make, tracer=trace).check != result.check:
+    if run_scenario(scenario, make, trace.follow).check != result.check:
         return []
     if result.at_end:
         with limits.applied(scenario.options):  # some limits are part of the state machine
@@ -80,18 +78,21 @@ def explain(scenario: Scenario, result: Result, make: CoreFactory = make_core) -
         cause = _stuck(trace, result)
     else:
         cause = _failed_step(trace, result)
-    return _lines(cause, trace.history, "{:.3f} s")
+    return _lines(cause, trace, "{:.3f} s")
 
 
 def explain_schedule(commands: Sequence[str], result: Result, make: CoreFactory = make_core) -> list[str]:
     """Like ``explain``, for the commands of a failed core-only schedule. Times are command numbers."""
-    tracer, errors = _ScheduleTracer(), []
+    now, errors = 1, []
+    history = History(lambda: now)
 
     def play(playback: Playback) -> None:
-        playback.group.tracer = tracer
+        nonlocal now
+        playback.group.tracer = history
         for number, member in playback.group.members.items():
-            tracer.stepped(Step(number, None, Started(member.disk.hard_state, ()), member.status, (), ()))
-        for tracer.now, command in enumerate(commands[1:], start=2):
+            history.stepped(Step(number, None, Started(member.disk.hard_state, ()), member.status, (), ()))
+        for command in commands[1:]:
+            now += 1
             try:
                 playback.do(command)
             except Exception as error:
@@ -100,7 +101,7 @@ def explain_schedule(commands: Sequence[str], result: Result, make: CoreFactory 
 
     if run_schedule(commands[0], play, make)[0].check != result.check or not errors:
         return []
-    steps, members, index = tracer.history.steps, _members_in(result.detail), _INDEX.search(result.detail)
+    steps, members, index = history.steps, _members_in(result.detail), _INDEX.search(result.detail)
     if isinstance(errors[0], RuleViolated):
         lines = _describe_step(_last_call(steps))
         members += _senders(steps[-1])
@@ -111,28 +112,8 @@ def explain_schedule(commands: Sequence[str], result: Result, make: CoreFactory 
             f"n{number} is {describe_role(step.after)}, with last index {last}"
             for number, (_, step, _, last) in latest.items()
         ]
-    cause = Cause(
-        tracer.now, [f"the command: {commands[-1]}", *lines], members, int(index[1]) if index else 0
-    )
-    return _lines(cause, tracer.history, "step {:g}")
-
-
-class _ScheduleTracer(ScheduleTracer):
-    def __init__(self) -> None:
-        self.history = History()
-        self.now = 1
-
-    def stepped(self, step: Step) -> None:
-        """See ``Tracer``."""
-        self.history.stepped(self.now, step)
-
-    def happened(self, node: int, event: Event) -> None:
-        """See ``Tracer``."""
-        self.history.happened(self.now, member_name(node), event)
-
-    def crashed(self, node: int) -> None:
-        """See ``Tracer``."""
-        self.history.note(self.now, "stop", member_name(node), "crashed")
+    cause = Cause(now, [f"the command: {commands[-1]}", *lines], members, int(index[1]) if index else 0)
+    return _lines(cause, history, "step {:g}")
 
 
 def _lines(cause: Cause, history: History, time_format: str) -> list[str]:
@@ -173,7 +154,7 @@ def _failed_step(trace: FailureTrace, result: Result) -> Cause:
         for error in trace.errors
         if check_of(error) == result.check or (str(error) and str(error) in result.detail)
     ]
-    steps = [one for one in trace.history.steps if not members or member_name(one.step.node_id) == members[0]]
+    steps = [one for one in trace.steps if not members or member_name(one.step.node_id) == members[0]]
     if result.check == "disruption":
         steps = [one for one in steps if one.step.before and one.step.before.leader != one.step.after.leader]
     lines = []
@@ -258,7 +239,7 @@ def _stuck(trace: FailureTrace, result: Result) -> Cause:
     lines = [f"{name} {state}" for name, state in trace.states.items()]
     moves = [
         one
-        for one in trace.history.steps
+        for one in trace.steps
         if member_name(one.step.node_id) == members[0]
         and (before := one.step.before) is not None
         and (before.role, before.term, before.commit_index)
@@ -279,7 +260,7 @@ def _diverged(trace: FailureTrace, scenario: Scenario, make: CoreFactory) -> Cau
         return None
     if found[0].how == APPLIED:
         probe = StateProbe(range(found[0].previous, found[0].applied + 1))
-        run_scenario(scenario, make, tracer=FailureTrace(probe))
+        run_scenario(scenario, make, FailureTrace(probe).follow)
         found = probe.first_wrong(ledger) or found
     sample, sections = found
     lines = [
@@ -296,9 +277,7 @@ def _diverged(trace: FailureTrace, scenario: Scenario, make: CoreFactory) -> Cau
         source = "its own snapshot at a restart" if sample.how == STARTED else "a snapshot from the leader"
         lines.append(f"it had just loaded {source}, so the snapshot was written or loaded wrongly")
         taken = f"took a snapshot at {sample.applied} "
-        members += [
-            one.member for one in trace.history.notes if one.text.startswith(taken) and sample.how != STARTED
-        ]
+        members += [one.member for one in trace.notes if one.text.startswith(taken) and sample.how != STARTED]
     return Cause(sample.at, lines, members)
 
 
@@ -326,7 +305,7 @@ def _applied_twice(trace: FailureTrace) -> Cause | None:
                 f"a request that n{request_id.member} resubmitted was not deduplicated; it is in:",
                 *(f"  {_describe_entry(one)}" for one in (earlier, entry)),
             ]
-            at = next(one.at for one in trace.history.steps if one.step.after.commit_index >= entry.index)
+            at = next(one.at for one in trace.steps if one.step.after.commit_index >= entry.index)
             return Cause(at, lines, [member_name(request_id.member)], entry.index)
     return None
 

@@ -1,24 +1,20 @@
 """The detailed record of a failing run, from which ``report`` explains the failure.
 
-A run is deterministic, so a failing one is simply repeated with this tracer, and passing runs cost nothing.
+A run is deterministic, so a failing one is simply repeated with this listener, and passing runs cost nothing.
 """
 
 import asyncio
-from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
 from raftkv.lab.invariants.ledger import Step
-from raftkv.lab.invariants.rules import RuleViolated
+from raftkv.lab.invariants.rules import Violation
 from raftkv.lab.sim.report.divergence import StateProbe
 from raftkv.lab.sim.report.history import History, describe_configuration, describe_role
-from raftkv.lab.sim.world.members import Member
-from raftkv.lab.sim.world.tracer import TimedObserver, Tracer
+from raftkv.lab.sim.scenario import Fault, Operation
+from raftkv.lab.sim.world.members import Member, Startup
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import Role, Status
-from raftkv.trace import (
-    Event,
-)
 
 MAX_FAULT_CHARS = 90
 
@@ -49,104 +45,71 @@ class ClientOperation:
     outcome: str = ""
 
 
-class _Observer(TimedObserver):
-    def __init__(self, trace: "FailureTrace") -> None:
-        super().__init__()
-        self._trace = trace
-
-    def observe(self, step: Step) -> None:
-        """Record the step, and stop the recording if it violates an invariant."""
-        self._trace.stepped(step)
-        try:
-            super().observe(step)
-        except RuleViolated:
-            self._trace.stop()
-            raise
-
-
-class FailureTrace(Tracer):
+class FailureTrace(History):
     """Records a run until its first failure. ``probe``, if given, samples the members' state machines."""
 
     world: World
 
     def __init__(self, probe: StateProbe | None = None) -> None:
+        super().__init__(lambda: self.world.loop.now)
         self.probe = probe
-        self.history = History()
         self.calls: list[Call] = []
         self.operations: list[ClientOperation] = []
+        self._open: dict[int, ClientOperation] = {}  # by the id of the operation
         self.errors: list[BaseException] = []
         self.states: dict[str, str] = {}
         """A description of each member at the failure."""
 
-    def observer(self, clock: Callable[[], float]) -> TimedObserver:
-        """See ``Tracer``."""
-        return _Observer(self)
-
-    def attach(self, world: World) -> None:
-        """See ``Tracer``."""
+    def follow(self, world: World) -> None:
+        """Record the events of a world."""
         self.world = world
-        world.on_request.append(self._on_request)
+        world.subscribe(self)
 
-    def stop(self) -> None:
-        """See ``Tracer``."""
-        if not self.history.stopped:
-            self.history.stopped = True
+    def failed(self) -> None:
+        if not self.stopped:
+            self.stopped = True
             for member in self.world.members.values():
                 if self.probe is not None:
                     self.probe.finish(self.world.loop, member)
             self.states = {one.name: _describe_member(self.world, one) for one in self.world.members.values()}
         self.errors += [one["exception"] for _, one in self.world.loop.failures if "exception" in one]
 
-    def stepped(self, step: Step) -> None:
-        """Record a step of a core, unless a check has failed before it."""
-        world = self.world
-        if world.failures and not self.history.stopped:
-            self.stop()
-        self.history.stepped(world.loop.now, step)
-        if self.probe is not None and step.before is None:
-            member = world.members[step.node_id]  # its node is created just after its core
-            world.loop.call_soon(self.probe.watch, world.loop, member, context=world.loop.world)
+    def violated(self, step: Step, violation: Violation) -> None:
+        self.failed()
 
-    def happened(self, now: float, name: str, event: Event) -> None:
-        """See ``Tracer``."""
-        self.history.happened(now, name, event)
+    def recovered(self, member: Member, startup: Startup) -> None:
+        if self.probe is not None:
+            self.probe.watch(self.world.loop, member)
 
-    def crashed(self, now: float, name: str, outcome: str) -> None:
-        """See ``Tracer``."""
+    def crashed(self, node: int, outcome: str = "") -> None:
         how = f"lost power (unsynced data kept: {outcome})" if outcome else "was killed"
-        record = self.world.observer.ledger.members.get(int(name[1:]))
-        if record is not None:
+        if (record := self.world.observer.ledger.members.get(node)) is not None:
             vote = f"a vote for n{record.hard_state.vote}" if record.hard_state.vote else "no vote"
             how += f"; it had synced term {record.hard_state.term}, {vote} and {len(record.disk)} entries"
-        self.history.note(now, "stop", name, how)
+        self.note("stop", f"n{node}", how)
 
-    def ended(self, now: float, name: str, reasons: list[BaseException]) -> None:
-        """See ``Tracer``."""
-        self.errors += reasons
-        self.history.note(now, "exit", name, f"stopped: {reasons[0] if reasons else 'no error'}")
+    def exited(self, member: Member, errors: list[BaseException]) -> None:
+        self.errors += errors
+        self.note("exit", member.name, f"stopped: {errors[0] if errors else 'no error'}")
 
-    def fault(self, now: float, kind: str, words: tuple[str, ...], seconds: float) -> None:
-        """See ``Tracer``."""
-        if kind not in ("start", "kill", "crash", "snapshot", "when"):  # their effects are noted
-            text = " ".join((kind, *words))[:MAX_FAULT_CHARS] + (f" for {seconds:g} s" if seconds else "")
-            self.history.note(now, "fault", "", f"fault: {text}", seconds)
+    def injected(self, fault: Fault) -> None:
+        if fault.kind not in ("start", "kill", "crash", "snapshot", "when"):  # their effects are noted
+            self.note("fault", "", f"fault: {fault.text:.{MAX_FAULT_CHARS}}", fault.seconds)
 
-    def healed(self, now: float, core: list[str]) -> None:
-        """See ``Tracer``."""
-        self.history.note(now, "heal", "", f"all faults of {', '.join(core)} ended")
+    def healed(self, members: list[Member]) -> None:
+        self.note("heal", "", f"all faults of {', '.join(member.name for member in members)} ended")
 
-    def requested(self, now: float, client: str, via: str, words: tuple[str, ...]) -> int:
-        """See ``Tracer``."""
-        self.operations.append(ClientOperation(now, client, via, words))
-        return len(self.operations) - 1
+    def requested(self, operation: Operation) -> None:
+        self.operations.append(ClientOperation(self.world.loop.now, *operation[1:]))
+        self._open[id(operation)] = self.operations[-1]
 
-    def responded(self, now: float, number: int, outcome: str, answer: object) -> None:
-        """See ``Tracer``."""
-        self.operations[number].ended, self.operations[number].outcome = now, outcome
+    def responded(self, operation: Operation, outcome: str, answer: object) -> None:
+        found = self._open.pop(id(operation))
+        found.ended, found.outcome = self.world.loop.now, outcome
 
-    def _on_request(self, member: Member, message: Any, task: "asyncio.Task[Any]") -> None:
+    def serving(self, member: Member, request: Any, task: "asyncio.Task[Any]") -> None:
         world, node = self.world, member.node
-        message = getattr(message, "request", message)  # the API workloads wrap their requests
+        message = getattr(request, "request", request)  # the API workloads wrap their requests
         call = Call(world.loop.now, member.name, message, len(world.observer.ledger.committed))
         self.calls.append(call)
 

@@ -1,6 +1,7 @@
 """Timeline of a run: records what happens as a ``raftkv.viewer`` document and writes it as a web page."""
 
 import re
+from collections import defaultdict
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
@@ -20,13 +21,13 @@ from raftkv.lab.invariants.ledger import (
     Ticked,
     TransferAsked,
 )
-from raftkv.lab.invariants.rules import RuleViolated, Violation
+from raftkv.lab.invariants.rules import Violation
 from raftkv.lab.sim.report.headline import headline
 from raftkv.lab.sim.run import Result, run_scenario
-from raftkv.lab.sim.scenario import Scenario, member_name
-from raftkv.lab.sim.world.members import CoreFactory
-from raftkv.lab.sim.world.tracer import Link, TimedObserver, Tracer
-from raftkv.lab.sim.world.world import describe_error
+from raftkv.lab.sim.scenario import Fault, Link, Operation, Scenario, member_name
+from raftkv.lab.sim.world.events import Listener
+from raftkv.lab.sim.world.members import CoreFactory, Member
+from raftkv.lab.sim.world.world import World, describe_error
 from raftkv.raft import Entry, Message, Status, make_core
 from raftkv.server.api.debug.format import (
     MessageWeights,
@@ -42,9 +43,8 @@ from raftkv.viewer import FORMAT, Document, render
 CORE_EVENTS = RoleChanged | LeaderChanged | VoteCast | LogTruncated
 """Events that a core emits during a call. They are shown as part of that call's step."""
 
-FAULTS_WITH_OWN_HOOK = ("crash", "kill", "start", "pause", "cut")
-"""Faults that reach the timeline through their own ``Tracer`` methods."""
-
+FAULTS_WITH_OWN_EVENT = ("crash", "kill", "start", "pause")
+"""Faults that the timeline shows by their effect alone."""
 
 MAX_PENDING_MESSAGES = 1000
 """Delivered messages remembered until the core steps them. Older ones are assumed to have been dropped."""
@@ -87,183 +87,158 @@ def write_page(scenario: Scenario, path: Path, make: CoreFactory = make_core) ->
 def record_timeline(scenario: Scenario, make: CoreFactory = make_core) -> tuple[Result, Document]:
     """Run a scenario and return its result and its ``raftkv.viewer`` document."""
     timeline = Timeline()
-    result = run_scenario(scenario, make, tracer=timeline)
-    return result, timeline.document(scenario, result)
+    result = run_scenario(scenario, make, timeline.follow)
+    failure = (
+        timeline.failure(result) | {"headline": headline(result.check, result.detail)}
+        if result.check
+        else None
+    )
+    title = f"raftkv simulation, seed {scenario.seed}"
+    return result, timeline.drawn(title, _facts(scenario, result), result.simulated, failure)
 
 
-class _Observer(TimedObserver):
-    """Invariant observer that adds every step to the timeline before checking it."""
-
-    def __init__(self, timeline: "Timeline", clock: Callable[[], float]) -> None:
-        super().__init__()
-        self._timeline = timeline
-        self._clock = clock
-
-    def observe(self, step: Step) -> None:
-        """Record the step, check it, and record any violation."""
-        self._timeline.stepped(self._clock(), step)
-        try:
-            super().observe(step)
-        except RuleViolated as broken:
-            self._timeline.violated(self._clock(), step, broken.violation)
-            raise
-
-
-class Timeline(Tracer):
-    """Tracer that builds a ``raftkv.viewer`` document. ``row_of`` formats a log entry."""
+class Timeline(Listener):
+    """Builds a ``raftkv.viewer`` document. ``row_of`` formats a log entry, and ``clock`` times the events."""
 
     def __init__(self, row_of: Callable[[Entry], list[Any]] = _ROW_OF) -> None:
+        self.clock: Callable[[], float] = float
         self._row_of = row_of
         self._lanes: dict[str, Swimlane] = {}
         self._entries: dict[Entry, int] = {}
         self._steps: list[dict[str, Any]] = []
         self._messages: list[dict[str, Any]] = []
-        self._in_flight: dict[int, Message] = {}
+        self._in_flight: defaultdict[Message, list[tuple[Message, int]]] = defaultdict(list)
         self._spans: list[dict[str, Any]] = []
         self._cuts: list[dict[str, Any]] = []
         self._open_cuts: dict[Link, dict[str, Any]] = {}
         self._operations: list[dict[str, Any]] = []
+        self._open_operations: dict[int, dict[str, Any]] = {}  # by the id of the operation
         self._violations: list[tuple[int, Violation]] = []
         self._stops: list[int] = []
         self._weights = MessageWeights()
 
+    def follow(self, world: World) -> None:
+        """Record the events of a world."""
+        self.clock = lambda: world.loop.now
+        world.subscribe(self)
+
+    def _now(self) -> float:
+        return _rounded(self.clock())
+
     # ---------------------------------------------------------------- members
 
-    def observer(self, clock: Callable[[], float]) -> TimedObserver:
-        """Return an invariant observer that also records each step here."""
-        return _Observer(self, clock)
-
-    def stepped(self, now: float, step: Step) -> None:
-        """Record one step of a core."""
+    def stepped(self, step: Step) -> None:
         lane = self._lane(member_name(step.node_id))
         found = lane.document_step(step, lambda entry: self._entries.setdefault(entry, len(self._entries)))
         if found is not None:
-            self._steps.append({"t": _rounded(now), **found})
+            self._steps.append({"t": self._now(), **found})
 
-    def violated(self, now: float, step: Step, violation: Violation) -> None:
-        """Record an invariant violation as an extra step after the one that caused it."""
+    def violated(self, step: Step, violation: Violation) -> None:
         last = self._steps[-1]
-        self._add(now, member_name(step.node_id), f"violates an invariant: {violation.detail}", weight=2)
+        self._add(member_name(step.node_id), f"violates an invariant: {violation.detail}")
         broken = self._steps[-1]
         if "message" in last and (last["t"], last["lane"]) == (broken["t"], broken["lane"]):
             broken["message"] = last["message"]
         self._violations.append((len(self._steps) - 1, violation))
 
-    def happened(self, now: float, name: str, event: Event) -> None:
-        """Record an event, as its own step or as part of the core's next one."""
+    def happened(self, node: int, event: Event) -> None:
         text = describe(event, member_name)
         if isinstance(event, CORE_EVENTS):
-            self._lane(name).event_texts.append(text)
+            self._lane(member_name(node)).event_texts.append(text)
         else:
-            self._add(now, name, text, weight=event_weight(event))
+            self._add(member_name(node), text, weight=event_weight(event))
 
-    def started(self, now: float, name: str) -> None:
-        """Record that a member started."""
-        self._add(now, name, "starts", weight=2, state="up", role="")
+    def starting(self, member: Member) -> None:
+        self._add(member.name, "starts", state="up", role="")
 
-    def crashed(self, now: float, name: str, outcome: str) -> None:
-        """Record that a member crashed."""
-        self._add(now, name, CRASHES[outcome], weight=2, state="down")
-        self._lane(name).ended()
+    def crashed(self, node: int, outcome: str = "") -> None:
+        self._add(member_name(node), CRASHES[outcome], state="down")
+        self._lane(member_name(node)).ended()
 
-    def ended(self, now: float, name: str, reasons: list[BaseException]) -> None:
-        """Record that a member stopped with an error."""
-        why = "; ".join(describe_error(one, located=False) for one in reasons) or "no error"
-        self._add(now, name, f"stops: {shortened(why, 500)}", weight=2, state="down")
-        self._lane(name).ended()
-        self._stops.append(len(self._steps) - 1)
+    def exited(self, member: Member, errors: list[BaseException]) -> None:
+        why = "; ".join(describe_error(one, located=False) for one in errors) or "no error"
+        self._stops.append(self._add(member.name, f"stops: {shortened(why, 500)}", state="down"))
+        self._lane(member.name).ended()
 
-    def paused(self, now: float, name: str) -> None:
-        """Record that a member was paused."""
-        self._add(now, name, "is paused", weight=2, state="paused")
+    def paused(self, member: Member) -> None:
+        self._add(member.name, "is paused", state="paused")
 
-    def resumed(self, now: float, name: str) -> None:
-        """Record that a member was resumed, if it was paused."""
-        if self._lane(name).known.get("state") == "paused":
-            self._add(now, name, "resumes", weight=2, state="up")
+    def resumed(self, member: Member) -> None:
+        if self._lane(member.name).known.get("state") == "paused":
+            self._add(member.name, "resumes", state="up")
 
     # ---------------------------------------------------------------- the network
 
-    def sent(self, now: float, message: Message) -> int:
-        """Record a sent message and return its number."""
-        number = len(self._messages)
-        self._in_flight[number] = message
+    def sent(self, message: Message) -> None:
+        self._in_flight[message].append((message, len(self._messages)))
         found = {
             "from": self._lane(member_name(message.source)).number,
             "to": self._lane(member_name(message.target)).number,
             "kind": type(message).__name__,
             "text": message_text(message),
-            "sent": _rounded(now),
+            "sent": self._now(),
         }
         if (weight := self._weights.of(message)) != 1:
             found["weight"] = weight
         self._messages.append(found)
-        return number
 
-    def arrived(self, now: float, number: int) -> None:
-        """Record a message's arrival."""
-        self._messages[number]["arrived"] = _rounded(now)
-        message = self._in_flight.pop(number)
+    def duplicated(self, message: Message) -> None:
+        self.sent(message)
+
+    def released(self, message: Message, addressee: object) -> None:
+        self.sent(message)
+
+    def arrived(self, message: Message) -> None:
+        number = self._landed(message)
+        self._messages[number]["arrived"] = self._now()
         self._lane(member_name(message.target)).arrived(message, number)
 
-    def lost(self, now: float, number: int, why: str) -> None:
-        """Record a message's loss."""
-        self._messages[number] |= {"lost": _rounded(now), "why": why}
-        del self._in_flight[number]
+    def lost(self, message: Message, why: str) -> None:
+        self._messages[self._landed(message)] |= {"lost": self._now(), "why": why}
 
-    def cut(self, now: float, link: Link) -> None:
-        """Record the start of a cut."""
-        source, target = (self._lane(member_name(one)).number for one in link)
-        self._open_cuts[link] = {"from": source, "to": target, "begin": _rounded(now), "end": None}
-        self._cuts.append(self._open_cuts[link])
+    def _landed(self, message: Message) -> int:
+        """Return the number of a message in flight, or else of the oldest equal one, and forget it."""
+        equal = self._in_flight[message]
+        return equal.pop(next((place for place, one in enumerate(equal) if one[0] is message), 0))[1]
 
-    def link_restored(self, now: float, link: Link) -> None:
-        """Record the end of a cut."""
-        self._open_cuts.pop(link)["end"] = _rounded(now)
+    def link_cut(self, link: Link) -> None:
+        if link not in self._open_cuts:
+            source, target = (self._lane(member_name(one)).number for one in link)
+            self._open_cuts[link] = {"from": source, "to": target, "begin": self._now(), "end": None}
+            self._cuts.append(self._open_cuts[link])
+
+    def link_restored(self, link: Link) -> None:
+        self._open_cuts.pop(link)["end"] = self._now()
 
     # ---------------------------------------------------------------- faults and clients
 
-    def fault(self, now: float, kind: str, words: tuple[str, ...], seconds: float) -> None:
-        """Record a fault, with a time span if it has a duration."""
-        if kind in FAULTS_WITH_OWN_HOOK:
-            if kind == "cut":
-                self._add(now, "", fault_text(kind, words, seconds), weight=2)
+    def injected(self, fault: Fault) -> None:
+        if fault.kind in FAULTS_WITH_OWN_EVENT:
             return
-        text = fault_text(kind, words, seconds)
-        name = words[0] if words and words[0] in self._lanes else ""
-        self._add(now, name, text, weight=2)
-        if seconds:
-            span = {"lane": self._number(name), "kind": kind, "text": text}
-            self._spans.append({**span, "begin": _rounded(now), "end": _rounded(now + seconds)})
+        name = fault.words[0] if fault.words and fault.words[0] in self._lanes else ""
+        self._add(name, fault.text)
+        if fault.seconds and fault.kind != "cut":
+            span = {"lane": self._number(name), "kind": fault.kind, "text": fault.text}
+            self._spans.append({**span, "begin": self._now(), "end": _rounded(self.clock() + fault.seconds)})
 
-    def healed(self, now: float, core: list[str]) -> None:
-        """Record the healing, which ends all fault spans."""
-        text = f"{' '.join(core)} are healed" if core else "no member can be healed"
-        self._add(now, "", text, weight=2)
+    def healed(self, members: list[Member]) -> None:
+        names = " ".join(member.name for member in members)
+        self._add("", f"{names} are healed" if members else "no member can be healed")
         for span in self._spans:
-            span["end"] = min(span["end"], _rounded(now))
+            span["end"] = min(span["end"], self._now())
 
-    def requested(self, now: float, client: str, via: str, words: tuple[str, ...]) -> int:
-        """Record a client's request and return its number."""
+    def requested(self, operation: Operation) -> None:
+        _, client, via, words = operation
         found = {"client": client, "lane": self._lane(via).number, "text": " ".join(words)}
-        found |= {"begin": _rounded(now), "end": None, "outcome": "", "answer": ""}
+        found |= {"begin": self._now(), "end": None, "outcome": "", "answer": ""}
         self._operations.append(found)
-        return len(self._operations) - 1
+        self._open_operations[id(operation)] = found
 
-    def responded(self, now: float, number: int, outcome: str, answer: object) -> None:
-        """Record a request's outcome."""
-        found = {"end": _rounded(now), "outcome": outcome, "answer": answer_text(answer)}
-        self._operations[number] |= found
+    def responded(self, operation: Operation, outcome: str, answer: object) -> None:
+        found = {"end": self._now(), "outcome": outcome, "answer": answer_text(answer)}
+        self._open_operations.pop(id(operation)).update(found)
 
     # ---------------------------------------------------------------- the document
-
-    def document(self, scenario: Scenario, result: Result) -> Document:
-        """Return the document of a finished run."""
-        failure = self._failure(result) if result.check else None
-        if failure is not None:
-            failure["headline"] = headline(result.check, result.detail)
-        title = f"raftkv simulation, seed {scenario.seed}"
-        return self.drawn(title, _facts(scenario, result), result.simulated, failure)
 
     def drawn(
         self, title: str, facts: list[list[str]], seconds: float, failure: dict[str, Any] | None
@@ -287,7 +262,7 @@ class Timeline(Tracer):
             "failure": failure,
         }
 
-    def _failure(self, result: Result) -> dict[str, Any]:
+    def failure(self, result: Result) -> dict[str, Any]:
         """Describe the failure and locate it: at a violation, at a member's stop, or at the end."""
         found = {"check": result.check, "rule": "", "source": "", "detail": result.detail}
         for step, violation in self._violations:
@@ -298,8 +273,7 @@ class Timeline(Tracer):
         for step in self._stops:
             if result.detail.startswith(f"{list(self._lanes)[self._steps[step]['lane']]}: "):
                 return {"step": step, **found}
-        self._add(result.simulated, "", f"{result.check}: {shortened(result.detail, 500)}", weight=2)
-        return {"step": len(self._steps) - 1, **found}
+        return {"step": self._add("", f"{result.check}: {shortened(result.detail, 500)}"), **found}
 
     def locate(self, member: str, detail: str) -> dict[str, int]:
         """Return a failure's ``lane`` and ``index``, given a violation's member and detail."""
@@ -308,17 +282,13 @@ class Timeline(Tracer):
         index = LOG_INDEX.search(detail)
         return {"lane": self._lane(member).number, **({"index": int(index[1])} if index else {})}
 
-    def noted(self, now: float, name: str, text: str) -> int:
-        """Add a note to a member's lane, or to none if ``name`` is "". Return its step number."""
-        self._add(now, name, text, weight=2)
-        return len(self._steps) - 1
-
-    def _add(self, now: float, name: str, text: str, *, weight: int, **values: str) -> None:
-        step: dict[str, Any] = {"t": _rounded(now), "lane": self._number(name), "text": text}
-        step["weight"] = weight
+    def _add(self, name: str, text: str, *, weight: int = 2, **values: str) -> int:
+        """Add a step to a member's lane, or to none if ``name`` is "". Return its number."""
+        step: dict[str, Any] = {"t": self._now(), "lane": self._number(name), "text": text, "weight": weight}
         if values and (changed := self._lane(name).set(**values)):
             step["set"] = changed
         self._steps.append(step)
+        return len(self._steps) - 1
 
     def _number(self, name: str) -> int | None:
         return self._lane(name).number if name else None
@@ -472,7 +442,7 @@ def event_text(step: Step) -> str:
             return "time passes"
 
 
-# ---------------------------------------------------------------- descriptions of responses and faults
+# ---------------------------------------------------------------- descriptions of responses
 
 
 def answer_text(answer: object) -> str:
@@ -496,9 +466,3 @@ def _result(result: object) -> str:
         case int(deleted):
             return f"{deleted} deleted"
     return ""
-
-
-def fault_text(kind: str, words: tuple[str, ...], seconds: float) -> str:
-    """Describe a fault like its scenario line, without the time."""
-    lasting = f" for {seconds:g} s" if seconds else ""
-    return f"{kind} {' '.join(words)}".strip() + lasting

@@ -17,8 +17,8 @@ from typing import Any, NamedTuple
 from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.core_loader import core_named
 from raftkv.lab.sim.checks.coverage import MARKS
-from raftkv.lab.sim.faults.driver import EXTENSIONS
-from raftkv.lab.sim.faults.triggers import effect_of
+from raftkv.lab.sim.faults.driver import KINDS
+from raftkv.lab.sim.faults.triggers import effect_of, strangers_in
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import OFF, Scenario
 from raftkv.lab.sim.search.core_tier import run_batch
@@ -29,48 +29,7 @@ from raftkv.lab.sim.search.tiers import DEFAULT, Plan, Tier, plan_of
 from raftkv.lab.sim.world.world import describe_error
 from raftkv.raft import Part
 
-FAULT_PREFIX = "fault "
-"""Prefix of the fault counters in ``Result.marks``."""
-
-RECOVERY = "start"
-"""The one scenario command that ends a fault; it is not counted as a fault."""
-
-FAULTS = (
-    *PARTITIONS.values(),
-    "cut",
-    "leader-cut",
-    "coups",
-    "crash",
-    "leader-crash",
-    "restart",
-    "shutdown",
-    "backup",
-    "isolate",
-    "when",
-    "kill",
-    "pause",
-    "leader-freeze",
-    "weather",
-    "slow-disk",
-    "full-disk",
-    "hung-disk",
-    "disk-error",
-    "io-error",
-    "crash-at",
-    "wipe",
-    "copy-disk",
-    "rollback",
-    "rot",
-    "damage",
-    "drift",
-    "jump",
-    "transfer",
-    "snapshot",
-    "add",
-    "promote",
-    "remove",
-    *EXTENSIONS,
-)
+FAULTS = (*PARTITIONS.values(), *(name for name, kind in KINDS.items() if kind.is_counted))
 """Every fault kind that a campaign counts.
 
 Partitions are counted by shape. ``cut`` counts the remaining cuts: those that make a member lag, or
@@ -82,23 +41,12 @@ class WorkersLost(RaftKvError):
     """The worker processes of a campaign died."""
 
 
-REQUIRED_PART = {
-    "snapshot": Part.SNAPSHOTS,
-    "transfer": Part.TRANSFER,
-    "add": Part.MEMBERSHIP,
-    "promote": Part.MEMBERSHIP,
-    "remove": Part.MEMBERSHIP,
-    "hung-disk": Part.TRANSFER,
-    "copy-disk": Part.PEER_RESTARTS,
-    "rollback": Part.PEER_RESTARTS,
-    **{name: kind.part for name, kind in EXTENSIONS.items() if kind.part},
-}
-"""The optional part of a core that each fault needs. A core that lacks the part is spared the fault."""
-
 PARTIAL_LINKS = frozenset({Part.PRE_VOTE, Part.CHECK_QUORUM})
 """The parts that keep a member which can only send, or only receive, from disrupting the others."""
 
-OPTIONAL_PARTS = frozenset(REQUIRED_PART.values()) | PARTIAL_LINKS | {Part.LEASE_READS}
+OPTIONAL_PARTS = (
+    frozenset(kind.part for kind in KINDS.values() if kind.part) | PARTIAL_LINKS | {Part.LEASE_READS}
+)
 
 DASK_CONNECT_SECONDS = 10
 """Timeout for connecting to a Dask scheduler."""
@@ -148,15 +96,15 @@ class Job(NamedTuple):
 
 def _without(scenario: Scenario, missing: frozenset[Part]) -> Scenario:
     """Return the scenario without anything that needs one of the ``missing`` parts."""
-    faults = tuple(
-        fault for fault in scenario.faults if REQUIRED_PART.get(effect_of(fault).kind) not in missing
-    )
+    faults = tuple(fault for fault in scenario.faults if KINDS[effect_of(fault).kind].part not in missing)
     never = {"snapshot-count": NEVER} if Part.SNAPSHOTS in missing else {}
     heal = scenario.heal._replace(others=OFF) if scenario.heal and missing & PARTIAL_LINKS else scenario.heal
     options = {**scenario.options, **never}
     if Part.LEASE_READS in missing:
         options.pop("lease-reads", None)  # a member refuses to start with it
-    return replace(scenario, faults=faults, heal=heal, options=options)
+    spared = replace(scenario, faults=faults, heal=heal, options=options)
+    orphans = {item for item, _ in strangers_in(spared)}  # they concern members that are no longer added
+    return replace(spared, faults=tuple(fault for fault in faults if fault not in orphans))
 
 
 def run_seed(job: Job, seed: int) -> Result:
@@ -249,7 +197,7 @@ class Totals:
     """Totals over the results of a campaign.
 
     All times are in seconds. ``elapsed`` is wall-clock time. ``fault_seconds`` is the part of
-    ``safety_seconds`` during which a fault was active.
+    ``safety_seconds`` during which a fault was active. Of the ``drawn`` faults, ``faults`` had an effect.
     """
 
     seeds: int = 0
@@ -262,6 +210,7 @@ class Totals:
     run_seconds: float = 0.0
     elapsed: float = 0.0
     faults: Counter[str] = field(default_factory=Counter)
+    drawn: Counter[str] = field(default_factory=Counter)
     events: Counter[str] = field(default_factory=Counter)
     messages: Counter[str] = field(default_factory=Counter)
     coverage: Counter[str] = field(default_factory=Counter)
@@ -284,11 +233,9 @@ class Totals:
         self.fault_seconds += result.fault_seconds
         self.run_seconds += result.seconds
         for name, count in result.marks.items():
-            if name.startswith(FAULT_PREFIX):
-                if (kind := name.removeprefix(FAULT_PREFIX)) != RECOVERY:
-                    self.faults[kind] += count
-            else:
-                self.events[name] += count
+            prefix, _, kind = name.partition(" ")
+            counter = {"fault": self.faults, "drawn": self.drawn}.get(prefix, self.events)
+            counter[name if counter is self.events else kind] += count
         self.messages.update(result.messages)
         self.coverage.update(result.coverage)
         for check, seconds in result.check_seconds.items():
@@ -306,7 +253,7 @@ class Totals:
 
     @property
     def never_fired(self) -> list[str]:
-        """The fault kinds that no run injected."""
+        """The fault kinds that had no effect in any run."""
         return [kind for kind in FAULTS if not self.faults[kind]]
 
     @property

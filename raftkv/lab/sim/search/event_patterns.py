@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from random import Random
 
+from raftkv.lab.sim.faults.driver import WHEN
 from raftkv.lab.sim.faults.trigger_events import EVENTS
-from raftkv.lab.sim.faults.triggers import WHEN
 from raftkv.lab.sim.scenario import SAFETY_END, Fault
 from raftkv.lab.sim.world.held_messages import KINDS
 

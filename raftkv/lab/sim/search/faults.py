@@ -7,7 +7,7 @@ To generate a new kind of fault, add a function to ``PATTERNS`` and its probabil
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from random import Random
 
-from raftkv.lab.sim.faults.backups import FORMATS
+from raftkv.lab.sim.faults.admin import FORMATS
 from raftkv.lab.sim.faults.damage import DAMAGE_KINDS
 from raftkv.lab.sim.scenario import SAFETY_END, Fault
 from raftkv.lab.sim.search.event_patterns import EVENT_PATTERNS

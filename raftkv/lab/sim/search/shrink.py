@@ -18,6 +18,7 @@ from raftkv.errors import ConfigError
 from raftkv.lab.ddmin import ddmin
 from raftkv.lab.sim.api.generate import API_WORKLOADS
 from raftkv.lab.sim.api.text import simpler_requests
+from raftkv.lab.sim.faults.triggers import strangers_in
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import (
     DEFAULT_DISK_SPEED,
@@ -206,7 +207,7 @@ class _Search:
 
     def _fails(self, candidate: Scenario) -> bool:
         text = format_scenario(candidate)
-        if text in self._tried:
+        if text in self._tried or (any(strangers_in(candidate)) and not any(strangers_in(self.best))):
             return False
         if self.runs >= self._limits.runs or self.spent > self._limits.seconds:
             raise LimitReached

@@ -140,6 +140,8 @@ class SimDisk:
         """Whether an error has been raised that the member will stop for, possibly only at its next write."""
         self.failed_calls: set[str] = set()
         """The kinds of call for which an error was injected, including those that found the disk full."""
+        self.refusals = 0
+        """The number of calls that found the disk full."""
         self.intercept: Callable[[str, str], Failure | None] | None = None
         self.names: dict[str, Inode] = {}
         self.durable_names: dict[str, Inode] = {}
@@ -342,6 +344,7 @@ class SimDisk:
         """Raise NoSpace unless ``size`` more bytes fit."""
         if self.capacity is not None and size > 0 and self._used() + size > self.capacity:
             self.failed_calls.add("write")
+            self.refusals += 1
             raise NoSpace("no room on the simulated disk")
 
     def _used(self) -> int:

@@ -13,12 +13,13 @@ Three things never happen, because the transport rules them out and the node rel
 - The reply to an RPC or to a chunk request reaches only the call that is waiting for it.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from random import Random
 from typing import NamedTuple
 
 from raftkv.errors import ConfigError
-from raftkv.lab.sim.world.tracer import Link
+from raftkv.lab.sim.scenario import Link
 from raftkv.raft import messages
 
 MESSAGE_KINDS: dict[type, str] = {
@@ -84,6 +85,7 @@ class HeldMessages:
         self.copying: list[Selection] = []
         self._held: dict[tuple[Link, str, int], list[_Held]] = {}
         self._count = 0
+        self._counts: Counter[tuple[Link, str]] = Counter()
 
     def holds(self, link: Link, kind: str) -> bool:
         """Return whether such a message is to be held back."""
@@ -96,13 +98,18 @@ class HeldMessages:
     def keep(self, link: Link, kind: str, term: int, deliver: Callable[[], None]) -> None:
         """Keep a message; releasing it calls ``deliver``."""
         self._count += 1
+        self._counts[link, kind] += 1
         group = self._held.setdefault((link, kind, term), [])
         group.append(_Held(self._count, deliver))
         if len(group) > 2 * KEPT_AT_EACH_END:
             del group[KEPT_AT_EACH_END]
 
-    def release(self, selection: Selection, share: float, random: Random, targets: Sequence[int]) -> None:
-        """Deliver each selected message to one of ``targets`` with probability ``share``, oldest first."""
+    def count(self, selection: Selection) -> int:
+        """Return how many of the selected messages have been kept so far."""
+        return sum(count for key, count in self._counts.items() if selection.matches(*key))
+
+    def release(self, selection: Selection, share: float, random: Random, targets: Sequence[int]) -> bool:
+        """Deliver each selected message to ``targets`` with probability ``share``. Return whether any was."""
         released: list[_Held] = []
         for (link, kind, _), group in self._held.items():
             if link[1] in targets and selection.matches(link, kind):
@@ -111,6 +118,7 @@ class HeldMessages:
                 released += chosen
         for one in sorted(released):
             one.deliver()
+        return bool(released)
 
     def clear(self) -> None:
         """Stop collecting, and discard all held messages."""

@@ -12,6 +12,7 @@ an installation or a cleanup. It stays armed across restarts, until it strikes o
 A member that such a fault stops is restarted after ``RESTART_SECONDS``, as a service manager would do.
 """
 
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from raftkv.errors import ConfigError, NoSpace, StorageError
@@ -46,7 +47,7 @@ ERRORS = {
 """The ways in which a call can fail: the error's type and text, and how much of the call takes effect."""
 
 KILL = "kill"
-"""The outcome of a ``crash-at`` that ends only the process."""
+"""In place of the outcome of a power loss: only the process ends."""
 
 
 def file_kind(path: str) -> str:
@@ -102,11 +103,12 @@ class IoFaults:
     def __init__(self) -> None:
         self._armed: list[_Armed] = []
 
-    def arm(self, words: tuple[str, ...], seconds: float) -> None:
-        """Arm an ``io-error`` or a ``crash-at``, given its arguments after the member and its duration."""
+    def arm(self, words: tuple[str, ...], seconds: float) -> Callable[[], bool]:
+        """Arm a fault, given its arguments after the member. The result says whether it has struck."""
         call, file, skip, outcome = words[:4]
         seconds = seconds if outcome in ERRORS else 0.0
-        self._armed.append(_Armed(CALLS.get(call, call), file, parse_skip(skip), outcome, seconds))
+        self._armed.append(armed := _Armed(CALLS.get(call, call), file, parse_skip(skip), outcome, seconds))
+        return lambda: armed.until is not None
 
     def clear(self) -> None:
         """Cancel all faults."""

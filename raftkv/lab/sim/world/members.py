@@ -15,7 +15,7 @@ from raftkv.lab.sim.world.io_faults import IoFaults
 from raftkv.lab.sim.world.limits import limits_in
 from raftkv.lab.sim.world.loop import Incarnation
 from raftkv.lab.sim.world.services import Services
-from raftkv.raft import Consensus, Entry, HardState, Snapshot, bootstrap_entry, make_core
+from raftkv.raft import Consensus, Entry, HardState, Snapshot, bootstrap_entry
 from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
 from raftkv.server.config import Config
 from raftkv.server.node.background import standard_tasks
@@ -94,8 +94,6 @@ class Sizes(NamedTuple):
             node.ready_loop.slice_keys, node.ready_loop.slice_pause = 1, SLICE_PAUSE_SECONDS
 
 
-DEFAULT_SIZES = Sizes()
-
 CoreFactory = Callable[..., Consensus]
 """A function that creates a core, like ``raftkv.raft.make_core``."""
 
@@ -119,8 +117,8 @@ class Process:
 class Member:
     """A member: its disk, which survives restarts, and its process, if it is running.
 
-    ``gone`` is the reason why it cannot be restarted, or "". ``wiped`` means that its disk was replaced with
-    an empty one. No fsync returns before the loop's time reaches ``hung_until``.
+    ``gone`` is the reason why it cannot be restarted, or "". ``wiped`` and ``rolled_back`` mean that its disk
+    was replaced with an empty or an older one. No fsync returns before ``hung_until``; ``syncs`` counts them.
     """
 
     number: int
@@ -130,10 +128,12 @@ class Member:
     gone: str = ""
     corrupted: bool = False
     wiped: bool = False
+    rolled_back: bool = False
     hung_until: float = 0.0
     drift: float = 1.0
     offset: float = 0.0
     slowness: float = 1.0
+    syncs: int = 0
     io_faults: IoFaults = field(default_factory=IoFaults)
 
     @property
@@ -162,15 +162,17 @@ class MemberFactory:
         config: Callable[[str], Config],
         founders: tuple[int, ...],
         observer: Observer,
-        make: CoreFactory = make_core,
-        sizes: Sizes = DEFAULT_SIZES,
+        on_start: Callable[[Member, Startup], None],
+        *,
+        make: CoreFactory,
+        sizes: Sizes,
     ) -> None:
         self._config = config
         self._sizes = sizes
         self._founders = founders
         self._observer = observer
         self._make = make
-        self.on_start: list[Callable[[Member, Startup], None]] = []
+        self._on_start = on_start
 
     async def run_member(
         self, member: Member, running: Process, transport: Transport, seed: str, emit: Emit
@@ -218,8 +220,7 @@ class MemberFactory:
             )
             self._sizes.set_node(running.node, restored)
             running.services = Services(running.node)
-            for listener in self.on_start:
-                listener(member, startup)
+            self._on_start(member, startup)
             await running.node.run()
 
     async def _open_log(self, member: Member, disk: SimDisk) -> tuple[Wal, Recovered]:

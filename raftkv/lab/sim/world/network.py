@@ -15,10 +15,10 @@ from random import Random
 from typing import TypeVar
 
 from raftkv.errors import PeerUnavailable, RaftKvError, SnapshotGone
-from raftkv.lab.sim.scenario import RELIABLE
+from raftkv.lab.sim.scenario import RELIABLE, Link
+from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.held_messages import CHUNK, MESSAGE_KINDS, RPC, HeldMessages
 from raftkv.lab.sim.world.loop import SimLoop
-from raftkv.lab.sim.world.tracer import NO_TRACER, Link, Tracer
 from raftkv.raft import Message, PeerEvent
 from raftkv.server.node.transport import Connection, Introduction, Receiver, SnapshotChunk
 from raftkv.server.peer.codec import decode_message, encode_message
@@ -50,29 +50,18 @@ class SimNetwork:
         loop: SimLoop,
         random: Random,
         on_frame: Callable[[int, int, bytes], None],
-        tracer: Tracer = NO_TRACER,
     ) -> None:
         """Create the network. ``on_frame(source, target, frame)`` is called for every delivered frame."""
         self.conditions = RELIABLE
         self.serve: Serve = _nobody_serves
         self.answer: Answer = _nobody_answers
         self.counts: Counter[str] = Counter()
-        self.on_send: list[Callable[[Message], None]] = []
-        self.on_arrival: list[Callable[[Message], None]] = []
-        self.on_cut: list[Callable[[Link], None]] = []
-        self.on_late_arrival: list[Callable[[Message, Introduction], None]] = []
-        """Called before a released message arrives, with the process of its target that it was sent to."""
-        self.on_request: list[Callable[[Link, str], None]] = []
-        """Called when an RPC or a chunk request is sent, with its kind."""
-        self.on_attach: list[Callable[[int], None]] = []
+        self.events = Listener()
         self.held = HeldMessages()
-        self.stalled_until = 0.0
-        """The time until which a call may be waiting for a held request or reply."""
         self._late_requests: list[asyncio.Task[None]] = []  # the loop keeps only weak references
         self._loop = loop
         self._random = random
         self._on_frame = on_frame
-        self._tracer = tracer
         self._receivers: dict[int, Receiver] = {}
         self._introductions: dict[int, Introduction] = {}  # of each member's latest start
         self._streams: dict[Link, Introduction] = {}  # the one that opened each link's current stream
@@ -89,8 +78,7 @@ class SimNetwork:
         self._receivers[member] = receiver
         self._introductions[member] = receiver.handshake.introduction
         self._streams = {link: sender for link, sender in self._streams.items() if link[1] != member}
-        for listener in self.on_attach:
-            listener(member)
+        self.events.attached(member)
 
     def detach(self, member: int) -> None:
         """Disconnect a stopped member. Peers that can reach its host soon get "connection refused"."""
@@ -111,27 +99,28 @@ class SimNetwork:
         """Send a message. The network conditions decide whether and when it arrives."""
         link = (source, message.target)
         self.counts["sent"] += 1
-        for listener in self.on_send:
-            listener(message)
+        self.events.sent(message)
         if message.target not in self._peers.get(source, ()) and not self._may_answer(link):
             self.counts["to no peer"] += 1
+            self.events.lost(message, "not a peer")
             return
         if (self.held.holding or self.held.copying) and self._hold(link, message):
             return
         if self.is_cut(link) or message.target not in self._receivers:
-            self._tracer.lost(self._loop.now, self._tracer.sent(self._loop.now, message), "unreachable")
+            self.events.lost(message, "unreachable")
             self._lose(link)
             return
         conditions, random = self.conditions, self._random
         if conditions.loss and random.random() < conditions.loss:
             self.counts["lost"] += 1
-            self._tracer.lost(self._loop.now, self._tracer.sent(self._loop.now, message), "lost")
+            self.events.lost(message, "lost")
             return
         frame = encode_message(message)
-        self._transmit(link, frame, self._tracer.sent(self._loop.now, message))
+        self._transmit(link, frame, message)
         if conditions.duplication and random.random() < conditions.duplication:
             self.counts["doubled"] += 1
-            self._transmit(link, frame, self._tracer.sent(self._loop.now, message))
+            self.events.duplicated(message)
+            self._transmit(link, frame, message)
 
     @property
     def is_partitioned(self) -> bool:
@@ -178,8 +167,7 @@ class SimNetwork:
 
     async def _exchange(self, link: Link, kind: str, serve: Callable[[], Awaitable[T]]) -> T:
         """Carry a request to the link's target, which runs ``serve``, and carry the reply back."""
-        for listener in self.on_request:
-            listener(link, kind)
+        self.events.calling(link, kind)
         await self._request_passes(link)
         late: asyncio.Future[T]
         if self.held.holds(link, kind):
@@ -208,20 +196,14 @@ class SimNetwork:
     def cut(self, links: Iterable[Link]) -> None:
         """Cut links. Cuts are counted: a link cut twice must be restored twice."""
         for link in links:
-            if link not in self._cut:
-                self._tracer.cut(self._loop.now, link)
             self._cut[link] = self._cut.get(link, 0) + 1
-            for listener in self.on_cut:
-                listener(link)
+            self.events.link_cut(link)
 
     def cut_permanently(self, links: Iterable[Link]) -> None:
         """Cut links permanently."""
         for link in links:
-            if not self.is_cut(link):
-                self._tracer.cut(self._loop.now, link)
             self._cut_permanently[link] = None
-            for listener in self.on_cut:
-                listener(link)
+            self.events.link_cut(link)
 
     def restore_links(self, links: Iterable[Link]) -> None:
         """Undo one ``cut`` of each link."""
@@ -242,7 +224,7 @@ class SimNetwork:
 
     def _link_restored(self, link: Link) -> None:
         if not self.is_cut(link):
-            self._tracer.link_restored(self._loop.now, link)
+            self.events.link_restored(link)
             self._connect(link)
 
     # ---------------------------------------------------------------- held messages
@@ -258,7 +240,7 @@ class SimNetwork:
             self.held.keep(link, kind, message.term, partial(self._arrive_late, message, *ends))
         if is_held:
             self.counts["held"] += 1
-            self._tracer.lost(self._loop.now, self._tracer.sent(self._loop.now, message), "held")
+            self.events.lost(message, "held")
         return is_held
 
     def _arrive_late(self, message: Message, sender: Introduction, addressee: Introduction) -> None:
@@ -269,15 +251,14 @@ class SimNetwork:
         if self._open_stream(link, sender):
             self.counts["released"] += 1
             self._last_arrival[link] = max(self._loop.now, self._last_arrival.get(link, 0.0))
-            for listener in self.on_late_arrival:
-                listener(message, addressee)
-            self._deliver(link, encode_message(message), self._tracer.sent(self._loop.now, message))
+            self.events.released(message, addressee)
+            self._deliver(link, encode_message(message), message)
 
     async def _await_release(
         self, link: Link, kind: str, deliver: Callable[[], None], reply: "asyncio.Future[T]"
     ) -> T:
         self.counts["held"] += 1
-        self.stalled_until = self._loop.now + STALL_SECONDS
+        self.events.call_held(link, STALL_SECONDS)
         self.held.keep(link, kind, 0, deliver)
         try:
             async with asyncio.timeout(STALL_SECONDS):
@@ -297,7 +278,7 @@ class SimNetwork:
 
     # ---------------------------------------------------------------- delivery
 
-    def _transmit(self, link: Link, frame: bytes, number: int) -> None:
+    def _transmit(self, link: Link, frame: bytes, message: Message) -> None:
         conditions = self.conditions
         delay = conditions.shortest
         if conditions.longest > conditions.shortest:
@@ -306,7 +287,7 @@ class SimNetwork:
         if not conditions.reordering:
             arrival = max(arrival, self._last_arrival.get(link, 0.0))
         self._last_arrival[link] = arrival
-        self._loop.call_world_at(arrival, self._arrive, link, frame, number, self._introductions[link[0]])
+        self._loop.call_world_at(arrival, self._arrive, link, frame, message, self._introductions[link[0]])
 
     def _open_stream(self, link: Link, sender: Introduction) -> bool:
         """Perform the handshake if needed, and return whether the link accepts this sender."""
@@ -328,25 +309,22 @@ class SimNetwork:
         receiver.stream_opened(source, sender)
         return True
 
-    def _arrive(self, link: Link, frame: bytes, number: int, sender: Introduction) -> None:
+    def _arrive(self, link: Link, frame: bytes, message: Message, sender: Introduction) -> None:
         receiver = self._receivers.get(link[1])
         if receiver is None or self.is_cut(link):
-            self._tracer.lost(self._loop.now, number, "member is down" if receiver is None else "unreachable")
+            self.events.lost(message, "member is down" if receiver is None else "unreachable")
             self._lose(link)
             return
         if not self._open_stream(link, sender):
-            self._tracer.lost(self._loop.now, number, "handshake failed")
+            self.events.lost(message, "handshake failed")
             return
-        self._deliver(link, frame, number)
+        self._deliver(link, frame, message)
 
-    def _deliver(self, link: Link, frame: bytes, number: int) -> None:
-        self._tracer.arrived(self._loop.now, number)
+    def _deliver(self, link: Link, frame: bytes, message: Message) -> None:
         self.counts["arrived"] += 1
         self._on_frame(*link, frame)
-        message = decode_message(frame)
-        for listener in self.on_arrival:
-            listener(message)
-        self._receivers[link[1]].receive(message)
+        self.events.arrived(message)
+        self._receivers[link[1]].receive(decode_message(frame))
 
     def _lose(self, link: Link) -> None:
         """Drop a message, and notify its sender once per outage."""

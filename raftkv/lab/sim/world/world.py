@@ -5,6 +5,7 @@ their messages say.
 """
 
 import asyncio
+import time
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from contextlib import aclosing, asynccontextmanager
@@ -27,13 +28,15 @@ from raftkv.errors import (
     StorageError,
 )
 from raftkv.lab.core_loader import in_words
-from raftkv.lab.invariants.rules import RuleViolated
-from raftkv.lab.sim.scenario import Fault, Scenario
+from raftkv.lab.invariants.ledger import Step
+from raftkv.lab.invariants.rules import Observer, RuleViolated
+from raftkv.lab.sim.scenario import Scenario
 from raftkv.lab.sim.world.disk import WRITE_CALLS, Effect, Failure, Outcome, SimDisk
 from raftkv.lab.sim.world.endless import EndlessLoop
+from raftkv.lab.sim.world.events import Listener, subscribe
 from raftkv.lab.sim.world.io_faults import ERRORS, KILL, RESTART_SECONDS
 from raftkv.lab.sim.world.limits import LIMITS, flags_of
-from raftkv.lab.sim.world.loop import Incarnation, SimLoop
+from raftkv.lab.sim.world.loop import Incarnation, SimLoop, close_tasks
 from raftkv.lab.sim.world.members import (
     LOG,
     SWITCHES,
@@ -42,13 +45,13 @@ from raftkv.lab.sim.world.members import (
     MemberFactory,
     Process,
     Sizes,
+    Startup,
     is_expected,
     leaf_errors,
     peer_url,
 )
 from raftkv.lab.sim.world.network import SimNetwork, SimTransport
 from raftkv.lab.sim.world.services import BLOCKING_REQUESTS, Stream, Streamed
-from raftkv.lab.sim.world.tracer import NO_TRACER, Tracer
 from raftkv.lab.workloads.outcomes import NotSent
 from raftkv.raft import make_core
 from raftkv.server.config import Config
@@ -113,44 +116,51 @@ class CheckFailed(Exception):
         self.detail = detail
 
 
-EventListener = Callable[[float, str, Event], None]
-"""A callback for members' events, called with the time, the member's name and the event."""
+class _Invariants(Observer):
+    """Publishes each step of a core, and checks the invariants. That has taken ``seconds`` so far."""
+
+    def __init__(self, events: Listener) -> None:
+        super().__init__()
+        self.seconds = 0.0
+        self._events = events
+
+    def observe(self, step: Step) -> None:
+        self._events.stepped(step)
+        begun = time.perf_counter()
+        try:
+            super().observe(step)
+        except RuleViolated as error:
+            self._events.violated(step, error.violation)
+            raise
+        self.seconds += time.perf_counter() - begun
 
 
 class World:
-    """The state of one run. Create it outside any incarnation."""
+    """The state of one run. Create it outside any incarnation. ``events`` publishes what happens in it."""
 
-    def __init__(
-        self,
-        scenario: Scenario,
-        loop: SimLoop,
-        make: CoreFactory = make_core,
-        tracer: Tracer = NO_TRACER,
-    ) -> None:
+    def __init__(self, scenario: Scenario, loop: SimLoop, make: CoreFactory = make_core) -> None:
         self.scenario = scenario
         self.loop = loop
-        self.tracer = tracer
-        self.network = SimNetwork(loop, Random(f"{scenario.seed}:delays"), self._on_frame, tracer)
+        self.network = SimNetwork(loop, Random(f"{scenario.seed}:delays"), self._on_frame)
+        self.events = self.network.events
         self.network.conditions = scenario.network
         self.network.serve = self._serve_snapshot
         self.network.answer = self._answer
-        self.observer = tracer.observer(lambda: loop.now)
+        self.observer = _Invariants(self.events)
         self.members: dict[int, Member] = {}
         self.marks: Counter[str] = Counter()
+        self.coverage: Counter[str] = Counter()
         self.failures: list[CheckFailed] = []
         self.stopped_incarnations: list[Incarnation] = []
-        self.listeners: list[EventListener] = []
-        self.on_down: list[Callable[[Member], None]] = []
-        self.on_fault: list[Callable[[Fault], None]] = []
-        self.on_request: list[Callable[[Member, Any, asyncio.Task[Any]], None]] = []
-        self.on_disk_call: list[Callable[[Member, str, str], None]] = []
+        self.healed_at: float | None = None
         self._digest = blake2b(digest_size=16)
         self.random = Random(f"{scenario.seed}:world")
         self._disk_random = Random(f"{scenario.seed}:disks")
         founders = tuple(range(1, scenario.nodes + 1))
         sizes = Sizes.of(scenario.options)
-        self._factory = MemberFactory(self._config, founders, self.observer, make, sizes)
-        self.on_start = self._factory.on_start
+        self._factory = MemberFactory(
+            self._config, founders, self.observer, self._recovered, make=make, sizes=sizes
+        )
         for number in founders:
             self.add_member(number)
 
@@ -159,13 +169,22 @@ class World:
         """A hash of everything that has happened so far, in hex. Equal digests mean identical runs."""
         return self._digest.hexdigest()
 
+    def subscribe(self, listener: Listener) -> None:
+        """Pass all later events to ``listener``."""
+        subscribe(self.events, listener)
+
     def note(self, text: str) -> None:
         """Add a line of text and the current time to the digest."""
         self._digest.update(f"{self.loop.now:.9f} {text}\n".encode())
 
+    def hit(self, mark: str) -> None:
+        """Count that the run has reached a coverage mark; see ``checks/coverage.py``."""
+        self.coverage[mark] += 1
+
     def fail(self, check: str, detail: str) -> None:
         """Record a failed check."""
         self.failures.append(CheckFailed(check, detail, self.loop.now))
+        self.events.failed()
 
     # ---------------------------------------------------------------- members
 
@@ -186,7 +205,7 @@ class World:
         transport = SimTransport(member.number, self.network)
         seed = f"{self.scenario.seed}:{member.name}:{member.starts}"
         self.note(f"start {member.name}")
-        self.tracer.started(self.loop.now, member.name)
+        self.events.starting(member)
 
         def emit(event: Event) -> None:
             self._on_event(member, event)
@@ -203,8 +222,8 @@ class World:
         if member.running is None:
             return
         self.note(f"crash {member.name} {outcome}")
-        self._going_down(member)
-        self.tracer.crashed(self.loop.now, member.name, outcome)
+        self.events.going_down(member)
+        self.events.crashed(member.number, outcome)
         disk = member.disk
         disk.crash()
         self._stop(member)
@@ -214,11 +233,11 @@ class World:
             member.disk = disk.kill()
         self._set_disk(member)
 
-    def shut_down(self, member: Member) -> None:
-        """Stop a member in an orderly way, as the server does on SIGTERM, and then start it again."""
+    def shut_down(self, member: Member) -> bool:
+        """Stop a member as the server does on SIGTERM, and start it again. Return False if it cannot."""
         running, node = member.running, member.node
         if running is None or node is None or running.is_stopping or member.corrupted:
-            return
+            return False
         running.is_stopping = running.is_supervised = True
 
         async def stop() -> None:
@@ -227,16 +246,17 @@ class World:
             running.task.cancel()
 
         self.run_in(member, stop, "shutdown")
+        return True
 
     def replace_disk(self, member: Member, disk: SimDisk | None = None) -> None:
         """Replace a stopped member's disk, by default with an empty one."""
         assert member.running is None, f"{member.name} is running"
         member.disk = disk or SimDisk(self._disk_random.getrandbits(32))
         self._set_disk(member)
+        self.events.disk_replaced(member)
 
-    def _going_down(self, member: Member) -> None:
-        for listener in self.on_down:
-            listener(member)
+    def _recovered(self, member: Member, startup: Startup) -> None:
+        self.events.recovered(member, startup)
 
     def _stop(self, member: Member) -> None:
         running, member.running = member.running, None
@@ -258,7 +278,7 @@ class World:
         error = task.exception() if not task.cancelled() else None
         found = leaf_errors(error) if error is not None else []
         self.note(f"end {member.name} {[type(one).__name__ for one in found]}")
-        self.tracer.ended(self.loop.now, member.name, found)
+        self.events.exited(member, found)
         failed = member.disk.failed_calls
         # A member cannot tell a snapshot that is unreadable for now from a corrupt one.
         corruption = [
@@ -278,7 +298,7 @@ class World:
                 self.fail(
                     "refused start", f"{member.name} was rejected although its disk was not wiped: {one}"
                 )
-        self._going_down(member)
+        self.events.going_down(member)
         self._stop(member)
         # Only the process has exited, so its unsynced writes survive.
         member.disk = member.disk.kill()
@@ -303,6 +323,7 @@ class World:
             return None
         self.note(f"{member.name} {call} {path} {outcome}")
         self.marks["DiskCallStruck"] += 1
+        self.events.disk_struck(member)
         if outcome not in ERRORS:
             self.loop.call_world_at(self.loop.now, self._crash_and_restart, member, running, outcome)
             return Failure(None, Effect.NONE)
@@ -321,14 +342,11 @@ class World:
         disk, random, speed = member.disk, self._disk_random, self.scenario.disk
         span = speed.longest - speed.shortest
 
-        def on_call(action: str, path: str) -> None:
-            for listener in self.on_disk_call:
-                listener(member, action, path)
-
-        disk.on_call = on_call
+        disk.on_call = lambda action, path: self.events.disk_called(member, action, path)
 
         def delay(action: str) -> float:
             if action in ("sync", "sync directory"):
+                member.syncs += 1
                 hung = max(0.0, member.hung_until - self.loop.now)
                 return hung + (speed.shortest + random.random() * span) * member.slowness
             return speed.shortest * WRITE_LATENCY_RATIO if action in WRITE_CALLS else 0.0
@@ -354,6 +372,18 @@ class World:
             experimental_watch_progress_notify_interval=PROGRESS_NOTIFY_INTERVAL,
             **settings,
         )
+
+    def close(self) -> None:
+        """Stop all members and close all tasks, so that their ``finally`` blocks have no effect."""
+        for member in self.members.values():
+            member.disk.crash()
+            if member.running is not None:
+                self.loop.end(member.running.incarnation)
+                self.stopped_incarnations.append(member.running.incarnation)
+        clients = Incarnation("clients")  # tasks that were still running when a check failed
+        clients.tasks.update(dict.fromkeys(asyncio.all_tasks(self.loop)))
+        for incarnation in (*self.stopped_incarnations, clients):
+            close_tasks(incarnation)
 
     def voters(self) -> tuple[int, ...]:
         """Return the voters of the latest committed configuration."""
@@ -405,8 +435,7 @@ class World:
             self.loop.call_world_at(self.loop.now + CLIENT_LATENCY_SECONDS, _complete, task, error, answer)
 
         task = self._spawn(running, running.services.serve(message), answer, back)
-        for listener in self.on_request:
-            listener(member, message, task)
+        self.events.serving(member, message, task)
         if isinstance(message, BLOCKING_REQUESTS):
 
             def gone(answer: "asyncio.Future[Any]") -> None:
@@ -533,9 +562,7 @@ class World:
     def _on_event(self, member: Member, event: Event) -> None:
         self.note(f"{member.name} {event!r}")
         self.marks[type(event).__name__] += 1
-        self.tracer.happened(self.loop.now, member.name, event)
-        for listener in self.listeners:
-            listener(self.loop.now, member.name, event)
+        self.events.happened(member.number, event)
 
 
 def check_of(error: BaseException) -> str:

@@ -117,9 +117,21 @@ def test_short_cut_between_two_updates_counts(cluster: SimCluster):
     assert quorums_since(health, now) == [(1, 3), (2, 3)]
 
 
-def test_unknown_fault_disturbs_everything_while_it_lasts(cluster: SimCluster):
+def test_fault_that_disturbs_all_does_so_while_it_lasts(cluster: SimCluster):
     health, now = Health(cluster.world), cluster.loop.now
-    for listener in cluster.world.on_fault:
-        listener(Fault(now, "earthquake", (), 2.0))
+    cluster.world.events.injected(Fault(now, "release", (), 2.0))
     assert quorums_since(health, now + 1) == []
     assert quorums_since(health, now + 2)
+
+
+@pytest.mark.parametrize("line", ["hold n3>* for 1", "hold *>n3 for 1", "io-error n3 write segment 0 enospc"])
+def test_fault_of_one_member_leaves_the_others_healthy(cluster: SimCluster, line):
+    cluster.play("transfer n1")
+    cluster.run(1)
+    health, now = Health(cluster.world), cluster.loop.now
+    health.update()
+    cluster.run(0.1)
+    cluster.play(line, "c1 via n1 put k1 v1")
+    cluster.run(0.5)
+    found = quorums_since(health, now)
+    assert (1, 2) in found and (1, 2, 3) not in found

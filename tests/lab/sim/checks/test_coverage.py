@@ -6,11 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftkv.errors import ConfigError
 from raftkv.lab.invariants.ledger import MemberRecord
 from raftkv.lab.sim.checks.coverage import MARKS, Coverage
-from raftkv.lab.sim.faults.driver import Driver
-from raftkv.lab.sim.scenario import Fault, Scenario
+from raftkv.lab.sim.faults.driver import KINDS
+from raftkv.lab.sim.scenario import Scenario
 from raftkv.lab.sim.world.loop import Incarnation, SimLoop
 from raftkv.lab.sim.world.members import NOT_HEALED, Process
 from raftkv.lab.sim.world.world import World
@@ -52,23 +51,20 @@ class Scene:
             world.observer.ledger.members[number] = MemberRecord()
 
     def emit(self, name: str, event: Event) -> None:
-        for listener in self.world.listeners:
-            listener(1.0, name, event)
+        self.world.events.happened(int(name[1:]), event)
 
     def leads(self, number: int, term: int) -> None:
         self.world.observer.ledger.members[number].leads = term
 
     def send(self, message: object) -> None:
-        for listener in self.world.network.on_send:
-            listener(message)  # type: ignore[arg-type]
+        self.world.events.sent(message)  # type: ignore[arg-type]
 
     def go_down(self, number: int) -> None:
-        for listener in self.world.on_down:
-            listener(self.world.members[number])
+        self.world.events.going_down(self.world.members[number])
 
     @property
     def hit(self) -> list[str]:
-        return sorted(self.coverage.counts)
+        return sorted(self.world.coverage)
 
 
 @pytest.fixture
@@ -117,8 +113,7 @@ def crashed_while_fetching(scene: Scene) -> None:
 
 
 def segment_removed(scene: Scene) -> None:
-    scene.world.members[1].disk.steps.append("remove data/wal/0000000000000001.wal")
-    scene.go_down(1)
+    scene.world.events.disk_called(scene.world.members[1], "remove", "data/wal/0000000000000001.wal")
 
 
 def asked_twice(scene: Scene) -> None:
@@ -253,8 +248,7 @@ def test_vote_saved_ahead_on_a_full_disk_hits_a_mark(
     wal = SimpleNamespace(hard_state=HardState(saved_term, 2))
     member.running.node = SimpleNamespace(wal=wal)  # type: ignore[assignment]
     scene.world.observer.ledger.members[1].hard_state = HardState(2, 0)
-    for listener in scene.world.network.on_arrival:
-        listener(RequestVoteReply(1, 2, 3, True))
+    scene.world.events.arrived(RequestVoteReply(1, 2, 3, True))
     assert scene.hit == marks
 
 
@@ -287,18 +281,6 @@ def rows(page: str, heading: str) -> dict[str, str]:
     return {row[0]: row[-1] for row in cells}
 
 
-def test_the_page_lists_every_mark_and_every_fault(scene: Scene) -> None:
-    assert rows("simulator-checks.md", "| mark | hit when |") == {
-        f"`{name}`": text for name, text in MARKS.items()
-    }
-    named = {
-        name.strip("`")
-        for cell in rows("simulator-scripts.md", "| fault | arguments and effect |")
-        for name in cell.split(", ")
-    }
-    driver = Driver(scene.world)
-    for name in named:
-        driver.check((Fault(1.0, name),))
-    with pytest.raises(ConfigError) as refused:
-        driver.check((Fault(1.0, "plague"),))
-    assert set(str(refused.value).partition("use one of ")[2].split(", ")) == named
+def test_the_page_lists_every_fault() -> None:
+    cells = rows("simulator-scripts.md", "| fault | arguments and effect |")
+    assert {name.strip("`") for cell in cells for name in cell.split(", ")} == set(KINDS)

@@ -41,7 +41,7 @@ def test_message_may_claim_only_what_is_on_disk(cluster: SimCluster, number: int
     assert node is not None
     message, is_true = CLAIMS[number]
     durability = DurabilityCheck(cluster.world)
-    durability.on_send(message(*node.wal.hard_state[:2], node.wal.last_index))
+    durability.sent(message(*node.wal.hard_state[:2], node.wal.last_index))
     assert [one.check for one in cluster.world.failures] == ([] if is_true else [CHECK])
 
 

@@ -6,6 +6,7 @@ from raftkv.lab.sim.checks import damaged_copies
 from raftkv.lab.sim.checks.steps import storms
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import parse_scenario
+from raftkv.lab.sim.world.events import on
 from raftkv.raft.core import Raft
 from raftkv.server.compaction_policy import Periodic
 from raftkv.server.node.loop import ReadyLoop
@@ -157,6 +158,10 @@ def test_message_storm_is_ended(monkeypatch):
 def test_leader_hands_over_before_it_shuts_down():
     events = []
     scenario = parse_scenario(script(*STEADY, "at 3 shutdown leader", end=4))
-    result = run_scenario(scenario, listener=lambda at, name, event: events.append((at, event)))
+
+    def listen(world):
+        on(world.events, "happened", lambda node, event: events.append((world.loop.now, event)))
+
+    result = run_scenario(scenario, on_world=listen)
     assert result.passed, f"{result.check}: {result.detail}"
     assert any(3 < at < 3.1 and getattr(event, "leader", 0) for at, event in events)

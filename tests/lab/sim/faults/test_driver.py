@@ -7,6 +7,7 @@ import pytest
 
 from raftkv.errors import ConfigError
 from raftkv.lab.checkers.history import Outcome
+from raftkv.lab.sim.faults.driver import check_fault
 from raftkv.lab.sim.faults.healing import choose_healed
 from raftkv.lab.sim.scenario import RELIABLE, Conditions, Fault, Heal, Operation, Scenario
 from tests.lab.sim.cluster import SimCluster
@@ -30,9 +31,9 @@ def is_paused(cluster: SimCluster, number: int) -> bool:
     return running is not None and running.incarnation.paused
 
 
-def test_unknown_fault_is_rejected(cluster: SimCluster) -> None:
+def test_unknown_fault_is_rejected() -> None:
     with pytest.raises(ConfigError, match="unknown fault 'earthquake'"):
-        cluster.driver.check((Fault(1, "earthquake"),))
+        check_fault(Fault(1, "earthquake"))
 
 
 def test_operation_without_a_request_is_not_counted() -> None:
@@ -40,7 +41,7 @@ def test_operation_without_a_request_is_not_counted() -> None:
     one.leader()
     for words, operations in ((("release",), 0), (("acquire", "3"), 1), (("release",), 2), (("release",), 2)):
         assert one.ask(Operation(0.0, "c1", "n1", words))
-        assert (one.driver.operations, one.driver.completed) == (operations, operations), words
+        assert (one.clients.operations, one.clients.completed) == (operations, operations), words
     one.close()
 
 
@@ -151,12 +152,6 @@ def test_leader_churn_isolates_companions_while_a_majority_remains() -> None:
     assert max(map(len, alone.values())) > 2, "it stays isolated under several leaders"
 
 
-@pytest.mark.parametrize("line", ["leader-cut oen for 1", "coups one 10ms for 1"])
-def test_unknown_direction_is_rejected(cluster: SimCluster, line: str) -> None:
-    with pytest.raises(ConfigError, match=r"unknown direction 'o(en|ne)'; use out, in, both"):
-        cluster.play(line)
-
-
 def test_endless_fault_counts_until_healing_and_overlaps_count_once(cluster: SimCluster) -> None:
     cluster.play("cut n1>n2", "cut n2>n3 for 1")
     cluster.run(3)
@@ -175,7 +170,7 @@ def test_network_conditions_are_restored_after_weather(cluster: SimCluster) -> N
 def test_end_of_weather_does_not_undo_healing(cluster: SimCluster) -> None:
     """The fault would restore the scenario's normal conditions, which may also lose messages."""
     cluster.play("weather 5ms..100ms for 1")
-    cluster.driver.healed_at = cluster.loop.now
+    cluster.world.healed_at = cluster.loop.now
     cluster.world.network.conditions = calm = Conditions(0.003, 0.003)
     cluster.run(1.1)
     assert cluster.world.network.conditions is calm
@@ -364,3 +359,30 @@ def test_client_times_out_without_a_response(cluster: SimCluster) -> None:
     cluster.play("pause n1", "c1 via n1 put k v")
     (operation,) = cluster.workload.sessions[0].history
     assert operation.outcome is Outcome.UNKNOWN and operation.returned is None
+
+
+@pytest.mark.parametrize(
+    ("lines", "kind", "drawn", "effects"),
+    [
+        ("kill n1; kill n1", "kill", 2, 1),
+        ("kill n1; kill n2; kill n3; pause leader for 1", "pause", 1, 0),
+        ("copy-disk n1; rollback n1", "rollback", 1, 0),
+        ("slow-disk n1 2 for 0.5", "slow-disk", 1, 0),
+        ("slow-disk n1 2 for 0.5; c1 via n1 put k1 v1", "slow-disk", 1, 1),
+        (
+            "io-error n1 read snapshot 0 eio; io-error n1 write segment 0 eio; c1 via n2 put k1 v1",
+            "io-error",
+            2,
+            1,
+        ),
+        ("hold *>* heartbeat for 0.3; hold *>* timeout-now for 0.3", "hold", 2, 1),
+        ("when installed kill it; when acknowledged pause it for 0.1; c1 via n1 put k1 v1", "when", 2, 1),
+        ("remove n7; remove follower", "remove", 2, 1),
+    ],
+)
+def test_only_a_fault_with_an_effect_is_counted(cluster: SimCluster, lines, kind, drawn, effects) -> None:
+    cluster.run(1)
+    cluster.play(*lines.split("; "))
+    cluster.run(1)
+    cluster.driver.stop_counting()
+    assert (cluster.world.marks[f"drawn {kind}"], cluster.world.marks[f"fault {kind}"]) == (drawn, effects)

@@ -64,7 +64,7 @@ def test_unhealed_running_member_is_isolated_permanently(
     cluster: SimCluster, others: str, cut: set[tuple[int, int]]
 ) -> None:
     """The end of an earlier cut does not reconnect it, and the others keep a stable leader."""
-    cluster.wait_for(cluster.driver._leader)
+    cluster.wait_for(cluster.driver.leader)
     cluster.play("cut n1>n3 n3>n1 n2>n3 n3>n2 for 2")
     heal(cluster.world, [cluster.member(1), cluster.member(2)], others)
     cluster.run(5)

@@ -8,6 +8,7 @@ import pytest
 from raftkv.errors import RaftKvError
 from raftkv.lab.sim.faults.lost_data import CHECK
 from raftkv.lab.sim.scenario import DiskSpeed, Scenario
+from raftkv.lab.sim.world.events import on
 from raftkv.raft.core import Raft
 from raftkv.schema.kv import PutRequest, RangeRequest
 from raftkv.schema.lease import LeaseGrantRequest
@@ -23,7 +24,7 @@ class Cluster(SimCluster):
     def __init__(self, scenario=None):
         super().__init__(scenario)
         self.events = []
-        self.world.listeners.append(lambda _now, _name, event: self.events.append(event))
+        on(self.world.events, "happened", lambda _node, event: self.events.append(event))
         self.first_leader = self.leader()
         self.followers = [number for number in self.world.members if number != self.first_leader]
         self.run(1)

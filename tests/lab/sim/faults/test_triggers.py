@@ -11,6 +11,7 @@ from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import FORMAT, format_scenario, parse_scenario
 from raftkv.lab.sim.scenario_file import read_scenario
 from raftkv.lab.sim.search.shrink import shrink
+from raftkv.lab.sim.world.events import on
 from raftkv.raft.membership import ConfigurationHistory
 from tests.lab.sim.cluster import SimCluster
 
@@ -29,7 +30,7 @@ def cluster():
     one.play("transfer n1")
     one.run(0.5)
     one.injected = []
-    one.world.on_fault.append(lambda fault: fault.kind == "when" or one.injected.append(fault))
+    on(one.world.events, "injected", lambda fault: fault.kind == "when" or one.injected.append(fault))
     yield one
     one.close()
 
@@ -82,7 +83,7 @@ def test_crash_at_a_vote_comes_before_its_fsync(cluster):
 
 def test_crash_at_an_fsync_finds_unsynced_data(cluster):
     unsynced = []
-    cluster.world.on_down.append(lambda member: unsynced.append(member.disk.is_writing))
+    on(cluster.world.events, "going_down", lambda member: unsynced.append(member.disk.is_writing))
     cluster.play("when syncing on n2 restart it torn for 1", "c1 via n1 put k v")
     cluster.run(0.5)
     assert unsynced == [True]
@@ -91,7 +92,7 @@ def test_crash_at_an_fsync_finds_unsynced_data(cluster):
 def test_trigger_does_not_fire_after_healing(cluster):
     cluster.play("when elected after 1 kill it", "when deposed skip 1 kill it")
     hand_over(cluster, 2)
-    cluster.driver.healed_at = cluster.world.loop.now
+    cluster.world.healed_at = cluster.world.loop.now
     hand_over(cluster, 3, 1)
     assert {fault.kind for fault in cluster.injected} == {"transfer"}
 

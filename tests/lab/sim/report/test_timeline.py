@@ -412,5 +412,5 @@ def test_stop_discards_pending_messages_and_events(member: Member) -> None:
 def test_violation_is_located_in_a_log(detail: str, where: dict[str, int]) -> None:
     timeline = Timeline()
     for name in ("n1", "n2"):
-        timeline.started(0.0, name)
+        timeline.crashed(int(name[1:]))
     assert timeline.locate("n1", detail) == where

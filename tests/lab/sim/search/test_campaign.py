@@ -12,13 +12,10 @@ from distributed import LocalCluster
 from raftkv.errors import ConfigError
 from raftkv.lab.core_loader import core_named, in_words
 from raftkv.lab.sim.checks.coverage import MARKS
-from raftkv.lab.sim.faults.driver import Driver
 from raftkv.lab.sim.run import Result
-from raftkv.lab.sim.scenario import Scenario
 from raftkv.lab.sim.search import campaign
 from raftkv.lab.sim.search.campaign import (
     FAULTS,
-    RECOVERY,
     InlineExecutor,
     Job,
     Totals,
@@ -27,9 +24,6 @@ from raftkv.lab.sim.search.campaign import (
     local_executor,
     run_seeds,
 )
-from raftkv.lab.sim.search.partitions import PARTITIONS
-from raftkv.lab.sim.world.loop import SimLoop
-from raftkv.lab.sim.world.world import World
 
 BROKEN = "tests.raft.overrides:AnswersAtOnce"
 FAST = Job("calm", core=BROKEN)
@@ -148,7 +142,7 @@ def test_totals_are_sums() -> None:
             simulated=20.0,
             safety_seconds=10.0,
             fault_seconds=5.0,
-            marks={"fault crash": 2, "fault start": 2, "VoteCast": 3},
+            marks={"fault crash": 2, "drawn wipe": 2, "VoteCast": 3},
             messages={"sent": 7},
             coverage={"torn tail cut": 1},
             check_seconds={"rules": 0.5},
@@ -172,12 +166,8 @@ def test_totals_are_sums() -> None:
 
 
 def test_fault_kinds_that_never_fired_are_listed() -> None:
-    """``FAULTS`` covers every scenario fault and every partition shape."""
-    driver = Driver(World(Scenario(), loop := SimLoop()))
-    assert {*FAULTS} == {*driver._handlers, *PARTITIONS.values()} - {RECOVERY}
-    loop.close()
     totals = Totals()
-    totals.add(Result(1, marks={"fault ring": 1, "fault crash": 2, "fault start": 2}))
+    totals.add(Result(1, marks={"fault ring": 1, "fault crash": 2, "drawn wipe": 2}))
     assert totals.never_fired == [kind for kind in FAULTS if kind not in ("ring", "crash")]
 
 
@@ -220,7 +210,7 @@ def test_core_is_spared_faults_that_it_does_not_support() -> None:
     whole, job = Job(), Job(core="raftkv.classroom.exercises.ex14_cluster.solution:MyRaft")
     drawn = [{fault.kind for seed in range(9) for fault in one.scenario(seed).faults} for one in (whole, job)]
     assert {"snapshot", "transfer"} <= drawn[0]
-    assert drawn[1] == drawn[0] - campaign.REQUIRED_PART.keys()
+    assert drawn[1] == drawn[0] - {name for name, kind in campaign.KINDS.items() if kind.part}
     result = campaign.run_seed(job, 3)
     assert result.passed, result.detail
 

@@ -10,7 +10,7 @@ import pytest
 
 from raftkv.errors import ConfigError
 from raftkv.lab.sim.faults.damage import DAMAGE_KINDS
-from raftkv.lab.sim.faults.driver import Driver
+from raftkv.lab.sim.faults.driver import Driver, check_fault
 from raftkv.lab.sim.scenario import OFF, OTHERS, SAFETY_END, Scenario, format_scenario, parse_scenario
 from raftkv.lab.sim.search.generate import DEFAULT_KINDS, READS, generate_scenario, profile_named
 from raftkv.lab.sim.search.partitions import PARTITIONS
@@ -25,8 +25,17 @@ QUIET = replace(DEFAULT, pause_seconds=60.0)
 
 @cache
 def generated() -> list[Scenario]:
-    """Return 200 scenarios, cached because generating them is slow."""
-    return [generate_scenario(seed, DEFAULT, nodes) for seed in range(100) for nodes in (3, 5)]
+    """Return 200 scenarios. They have few operations, which are slow to generate."""
+    return [
+        generate_scenario(seed, replace(DEFAULT, pause_seconds=0.5), nodes)
+        for seed in range(100)
+        for nodes in (3, 5)
+    ]
+
+
+@cache
+def under_load() -> list[Scenario]:
+    return [generate_scenario(seed, DEFAULT) for seed in range(16)]
 
 
 def kinds_of(scenario: Scenario) -> frozenset[str]:
@@ -38,13 +47,12 @@ def test_same_seed_gives_the_same_scenario_and_other_seeds_differ() -> None:
     assert len({format_scenario(scenario) for scenario in generated()}) == len(generated())
 
 
-def test_every_scenario_round_trips_through_text(long: bool) -> None:
-    driver = Driver(World(Scenario(), loop := SimLoop()))
-    for scenario in generated():
-        driver.check(scenario.faults)
-    for scenario in generated() if long else generated()[:40]:
+@pytest.mark.parametrize("count", [3, pytest.param(200, marks=pytest.mark.long)])
+def test_scenarios_round_trip_through_text(count: int) -> None:
+    for scenario in (generate_scenario(seed, DEFAULT, 3 + seed % 2 * 2) for seed in range(count)):
+        for fault in scenario.faults:
+            check_fault(fault)
         assert parse_scenario(format_scenario(scenario)) == scenario
-    loop.close()
 
 
 def test_each_seed_enables_its_own_subset_of_fault_kinds() -> None:
@@ -79,7 +87,7 @@ def test_each_partition_is_counted_once_by_its_shape() -> None:
     for fault in scenarios[0].faults:
         driver.inject(fault)
     begun = [kind for fault, kind in scenarios[0].partitions.items() if kind and fault in scenarios[0].faults]
-    assert driver._world.marks == Counter(f"fault {kind}" for kind in begun)
+    assert driver.world.marks == Counter(f"{how} {kind}" for kind in begun for how in ("drawn", "fault"))
     loop.close()
 
 
@@ -142,11 +150,11 @@ def test_events_are_sorted_and_operations_are_numerous() -> None:
     for scenario in generated():
         assert list(scenario.faults) == sorted(scenario.faults, key=lambda fault: fault.at)
         assert list(scenario.operations) == sorted(scenario.operations, key=lambda one: one.at)
-    assert mean(len(scenario.operations) for scenario in generated()) > 1250
+    assert mean(len(scenario.operations) for scenario in under_load()) > 1250
 
 
 def test_clients_come_in_bursts_in_some_runs() -> None:
-    moments = [len({one.at for one in scenario.operations}) for scenario in generated()]
+    moments = [len({one.at for one in scenario.operations}) for scenario in under_load()]
     assert min(moments) < 60 and max(moments) > 1000
 
 

@@ -8,6 +8,7 @@ from raftkv.errors import PeerUnavailable
 from raftkv.lab.sim.checks.coverage import MARKS
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import FORMAT, parse_scenario
+from raftkv.lab.sim.world.events import on
 from raftkv.lab.sim.world.held_messages import KEPT_AT_EACH_END, MESSAGE_KINDS
 from raftkv.raft import Message
 from raftkv.raft.core import Raft
@@ -25,7 +26,7 @@ def cluster():
     one.play("transfer n1")
     one.run(0.5)
     one.late = []
-    one.world.network.on_late_arrival.append(lambda message, _: one.late.append(message))
+    on(one.world.events, "released", lambda message, _: one.late.append(message))
     yield one
     one.close()
 

@@ -17,11 +17,12 @@ from raftkv.lab.sim.checks.steps.recovery import RecoveryCheck
 from raftkv.lab.sim.checks.steps.reference import Reference
 from raftkv.lab.sim.checks.steps.storms import StormCheck
 from raftkv.lab.sim.checks.steps.watch import WatchCheck
+from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.members import Member, Startup
 from raftkv.lab.sim.world.world import World
 
 
-class StepChecks:
+class StepChecks(Listener):
     """Attaches all step checks to every member that starts in a world."""
 
     def __init__(self, world: World) -> None:
@@ -30,9 +31,9 @@ class StepChecks:
         self._history = ApplyHistory()
         self._recovery = RecoveryCheck(world)
         self._read_contexts: dict[int, set[int]] = {}
-        world.on_start.append(self._attach)
+        world.subscribe(self)
 
-    def _attach(self, member: Member, startup: Startup) -> None:
+    def recovered(self, member: Member, startup: Startup) -> None:
         probe = Probe(self._world, member)
         if member.wiped:
             RefusalCheck(probe)

@@ -14,6 +14,7 @@ from typing import Any
 from raftkv.errors import NoSpace
 from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.sim.checks.steps.probe import Probe
+from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.members import SNAPSHOTS, Member, Startup
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import Write
@@ -37,25 +38,23 @@ class _Stored:
     given: int = 0  # the highest commit index that the WAL recovered or saved with a Write
 
 
-class RecoveryCheck:
+class RecoveryCheck(Listener):
     """Follows every member's WAL across its restarts."""
 
     def __init__(self, world: World) -> None:
         self._stored: dict[int, _Stored] = {}
         self._world = world
         self._directories: set[tuple[int, str]] = set()  # by member; a simulated disk needs none
-        intercept(world, "replace_disk", self._replace_disk)
-        world.on_disk_call.append(self._on_disk_call)
+        world.subscribe(self)
 
-    def _on_disk_call(self, member: Member, action: str, path: str) -> None:
+    def disk_called(self, member: Member, action: str, path: str) -> None:
         if action == "make folder":
             self._directories.add((member.number, path))
         elif action == "create" and (member.number, path.rpartition("/")[0]) not in self._directories:
             self._world.fail(FILES, f"{member.name} creates {path} in a directory that it has not made")
 
-    def _replace_disk(self, replace: Callable[..., None], member: Member, *disk: Any) -> None:
+    def disk_replaced(self, member: Member) -> None:
         self._stored.pop(member.number, None)
-        replace(member, *disk)
 
     def attach(self, probe: Probe, startup: Startup) -> None:
         """Check what a member has just recovered, and follow its WAL and its files from now on."""

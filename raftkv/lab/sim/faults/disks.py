@@ -1,0 +1,113 @@
+"""Faults of a member's disk: slowness, errors and corruption. See ``lost_data`` for replaced disks."""
+
+from math import inf
+
+from raftkv.errors import ConfigError, StorageError
+from raftkv.lab.sim.faults.damage import DAMAGE_KINDS, damage, rot
+from raftkv.lab.sim.faults.driver import (
+    FACTOR,
+    MEMBER,
+    Driver,
+    Effect,
+    fault_kind,
+    one_of,
+)
+from raftkv.lab.sim.scenario import (
+    SAFETY_END,
+    Fault,
+)
+from raftkv.lab.sim.world import io_faults
+from raftkv.lab.sim.world.io_faults import KILL
+from raftkv.lab.sim.world.members import LOG, SNAPSHOTS, Member
+from raftkv.lab.sim.world.world import OUTCOMES
+from raftkv.raft import Part
+from raftkv.server.storage.snapshots import snapshot_name
+
+_FILE = one_of(("wal", "snapshot"))
+_CALL = (
+    MEMBER,
+    one_of((*io_faults.CALLS, io_faults.ANY)),
+    one_of((*io_faults.FILES, io_faults.ANY)),
+    ("SKIP", io_faults.parse_skip),
+)
+
+
+@fault_kind("slow-disk", MEMBER, FACTOR)
+def _slow_disk(driver: Driver, fault: Fault) -> Effect:
+    member = driver.member_of(fault)
+    member.slowness, syncs = float(fault.words[1]), member.syncs
+    driver.schedule_end(fault, lambda: setattr(member, "slowness", 1.0))
+    return lambda: member.syncs > syncs
+
+
+@fault_kind("hung-disk", MEMBER, part=Part.TRANSFER)
+def _hung_disk(driver: Driver, fault: Fault) -> Effect:
+    """Block every fsync of a member until the fault or the safety phase ends."""
+    member, heal = driver.member_of(fault), driver.world.scenario.heal
+    end, syncs = driver.world.loop.now + fault.seconds if fault.seconds else inf, member.syncs
+    member.hung_until = min(end, SAFETY_END if heal is None else heal.at)
+    driver.schedule_end(fault)
+    return lambda: member.syncs > syncs
+
+
+@fault_kind("full-disk", MEMBER)
+def _full_disk(driver: Driver, fault: Fault) -> Effect:
+    member = driver.member_of(fault)
+    disk, refusals = member.disk, member.disk.refusals
+    disk.fill()
+    driver.schedule_end(fault, lambda: member.disk.empty())  # noqa: PLW0108 - a crash replaces the disk object
+    return lambda: disk.refusals > refusals or (member.disk is not disk and member.disk.refusals > 0)
+
+
+@fault_kind("disk-error", MEMBER)
+def _disk_error(driver: Driver, fault: Fault) -> Effect:
+    if (member := driver.member_of(fault)).running is None:
+        return False
+    driver.began(member.number)  # it stops at its next fsync
+    disk = member.disk
+    disk.fail_next("sync", StorageError(f"{LOG}: sync failed: Input/output error"))
+    return lambda: "sync" in disk.failed_calls
+
+
+@fault_kind("io-error", *_CALL, one_of(io_faults.ERRORS))
+@fault_kind("crash-at", *_CALL, one_of((*OUTCOMES, KILL)))
+def _strike_call(driver: Driver, fault: Fault) -> Effect:
+    return driver.member_of(fault).io_faults.arm(fault.words[1:], fault.seconds)
+
+
+@fault_kind("rot", MEMBER, _FILE)
+def _rot(driver: Driver, fault: Fault) -> Effect:
+    """Flip a bit on a stopped member, in its newest snapshot or well before the end of its WAL."""
+    member = driver.member_of(fault)
+    if member.running is not None or not _may_damage(driver, member):
+        return False
+    return _damaged(driver, member, fault, rot(member.disk, fault.words[1], driver.world.random))
+
+
+def _check_damage(words: tuple[str, ...]) -> None:
+    if len(words) > 3:
+        raise ConfigError("wrong number of arguments; use 'at TIME damage MEMBER FILE KIND'")
+
+
+@fault_kind("damage", MEMBER, _FILE, one_of(DAMAGE_KINDS), check=_check_damage)
+def _damage(driver: Driver, fault: Fault) -> Effect:
+    """Corrupt a file of a stopped member, or the snapshot that a running member would send to peers."""
+    member, (where, how), only = driver.member_of(fault), fault.words[1:], ""
+    if member.running is not None:
+        if where == "wal" or member.node is None or (snapshot := member.node.status().snapshot) is None:
+            return False
+        only = f"{SNAPSHOTS}/{snapshot_name(snapshot)}"
+    if not _may_damage(driver, member):
+        return False
+    return _damaged(driver, member, fault, damage(member.disk, where, how, driver.world.random, only))
+
+
+def _may_damage(driver: Driver, member: Member) -> bool:
+    return driver.world.scenario.beyond_repair or driver.may_lose(member)
+
+
+def _damaged(driver: Driver, member: Member, fault: Fault, hit: str) -> bool:
+    if hit:
+        member.corrupted = True
+        driver.world.note(f"{fault.kind} {hit}")
+    return bool(hit)

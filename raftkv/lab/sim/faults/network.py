@@ -1,0 +1,143 @@
+"""Faults of the network: cuts, bad conditions, and messages that are held (``world/held_messages.py``)."""
+
+from collections.abc import Callable, Sequence
+from random import Random
+
+from raftkv.errors import ConfigError
+from raftkv.lab.sim.faults.driver import (
+    MEMBER,
+    Argument,
+    Driver,
+    Effect,
+    fault_kind,
+    one_of,
+)
+from raftkv.lab.sim.faults.leader_churn import LeaderChurn, links_between
+from raftkv.lab.sim.scenario import (
+    Fault,
+    Link,
+    member_number,
+    parse_conditions,
+    parse_delay,
+    parse_links,
+    parse_percent,
+)
+from raftkv.lab.sim.world.held_messages import ANY, KINDS, MESSAGE_KINDS, Selection, parse_kinds
+from raftkv.lab.sim.world.members import Member
+
+_DUPLICABLE = tuple(MESSAGE_KINDS.values())
+_DIRECTION = one_of(("out", "in", "both", "one"))
+
+
+@fault_kind("cut", check=parse_links)
+def _cut(driver: Driver, fault: Fault) -> Effect:
+    return _cut_for(driver, fault, parse_links(fault.words))
+
+
+@fault_kind("isolate", MEMBER, _DIRECTION)
+def _isolate(driver: Driver, fault: Fault) -> Effect:
+    return _cut_for(driver, fault, _links_of(driver, driver.member_of(fault), fault.words[1]))
+
+
+@fault_kind("leader-cut", _DIRECTION)
+def _leader_cut(driver: Driver, fault: Fault) -> Effect:
+    leader = driver.leader()
+    return leader is not None and _cut_for(driver, fault, _links_of(driver, leader, fault.words[0]))
+
+
+def _links_of(driver: Driver, member: Member, direction: str) -> list[Link]:
+    """Return a member's outgoing links (``out``), its incoming links (``in``) or ``both``.
+
+    ``one`` selects those to a single voter, as in the *chained* scenario of the Omni-Paxos paper.
+    """
+    others = [other for other in driver.world.members if other != member.number]
+    if direction == "one":
+        voters = [other for other in others if other in driver.world.voters()]
+        others, direction = driver.world.random.sample(voters, min(1, len(voters))), "both"
+    return links_between([member.number], others, direction)
+
+
+def _cut_for(driver: Driver, fault: Fault, links: list[Link]) -> bool:
+    driver.world.network.cut(links)
+    driver.schedule_end(fault, lambda: driver.world.network.restore_links(links))
+    return bool(links)
+
+
+@fault_kind("coups", one_of(("out", "in", "both")), ("DURATION", parse_delay))
+def _leader_churn(driver: Driver, fault: Fault) -> Effect:
+    churn = LeaderChurn(driver.world, fault.words[0], parse_delay(fault.words[1]))
+    driver.schedule_end(fault, churn.stop)
+    return lambda: churn.has_isolated
+
+
+@fault_kind("weather", ("1ms..30ms", str), check=parse_conditions)
+def _weather(driver: Driver, fault: Fault) -> Effect:
+    world = driver.world
+    world.network.conditions, sent = parse_conditions(fault.words), world.network.counts["sent"]
+
+    def calm() -> None:
+        if world.healed_at is None:  # after healing, the network stays reliable
+            world.network.conditions = world.scenario.network
+
+    driver.schedule_end(fault, calm)
+    return lambda: world.network.counts["sent"] > sent
+
+
+def _parse_link(word: str) -> Link:
+    source, arrow, target = word.partition(">")
+    if not arrow:
+        raise ConfigError(f"{word!r} is not a link; use n1>n2, with * for every member")
+    first, second = (ANY if name == "*" else member_number(name) for name in (source, target))
+    return first, second
+
+
+def _parse_selection(words: Sequence[str], known: Sequence[str] = KINDS) -> Selection:
+    return Selection(_parse_link(words[0]), parse_kinds(words[1:], known))
+
+
+def _parse_release(words: Sequence[str]) -> tuple[Selection, float]:
+    if not words[-1].endswith("%"):
+        return _parse_selection(words), 1.0
+    if not 0 <= (share := parse_percent(words[-1])) <= 1:
+        raise ConfigError(f"{words[-1]!r} is not between 0% and 100%")
+    return _parse_selection(words[:-1]), share
+
+
+_LINK: Argument = ("FROM>TO", _parse_link)
+
+
+@fault_kind("hold", _LINK, check=_parse_selection)
+def _hold(driver: Driver, fault: Fault) -> Effect:
+    held, selection = driver.world.network.held, _parse_selection(fault.words)
+    before = held.count(selection)
+    driver.schedule_end(fault, _select(held.holding, selection))
+    return lambda: held.count(selection) > before
+
+
+@fault_kind("duplicate", _LINK, check=lambda words: _parse_selection(words, _DUPLICABLE), is_counted=False)
+def _duplicate(driver: Driver, fault: Fault) -> Effect:
+    """Keep copies. That disturbs nothing until they are released, so it is not counted as an active fault."""
+    end = _select(driver.world.network.held.copying, _parse_selection(fault.words, _DUPLICABLE))
+    if fault.seconds:
+        driver.world.loop.call_later(fault.seconds, end)
+    return True
+
+
+def _select(selections: list[Selection], selection: Selection) -> Callable[[], None]:
+    """Add a selection to a list, and return a function that removes it unless healing already has."""
+
+    def end() -> None:
+        if selection in selections:
+            selections.remove(selection)
+
+    selections.append(selection)
+    return end
+
+
+@fault_kind("release", _LINK, check=_parse_release, disturbs_all=True)
+def _release(driver: Driver, fault: Fault) -> Effect:
+    """Deliver held messages. Those for a stopped member stay held."""
+    world = driver.world
+    running = [number for number, member in world.members.items() if member.node is not None]
+    random = Random(f"{world.scenario.seed}:release:{world.loop.now:.6f}")
+    return world.network.held.release(*_parse_release(fault.words), random, running)

@@ -1,0 +1,134 @@
+"""Faults of a member's process and clock."""
+
+from raftkv.errors import ConfigError
+from raftkv.lab.sim.faults.driver import FACTOR, MEMBER, Driver, Effect, fault_kind, one_of
+from raftkv.lab.sim.scenario import Fault, Link, parse_seconds
+from raftkv.lab.sim.world.io_faults import KILL
+from raftkv.lab.sim.world.members import Member
+from raftkv.lab.sim.world.world import OUTCOMES
+
+WRITING_SECONDS = 0.1
+"""Seconds for which ``crash ... writing`` waits for an unsynced write before it crashes the member anyway.
+
+The scenario's ``start`` may come before that.
+"""
+
+WRITING_POLL_SECONDS = 0.0003
+
+
+@fault_kind("crash", MEMBER, one_of(OUTCOMES))
+def _crash(driver: Driver, fault: Fault) -> Effect:
+    """Cut a member's power; with ``writing``, as soon as it has unsynced data."""
+    world, member = driver.world, driver.member_of(fault)
+    until, has_crashed = world.loop.now + (WRITING_SECONDS if "writing" in fault.words else 0.0), False
+
+    def attempt() -> None:
+        nonlocal has_crashed
+        if world.healed_at is not None or member.running is None:
+            return
+        if world.loop.now < until and not member.disk.is_writing:
+            world.loop.call_later(WRITING_POLL_SECONDS, attempt)
+        else:
+            has_crashed = True
+            driver.began(member.number)
+            world.crash(member, fault.words[1])
+
+    attempt()
+    return has_crashed or (member.running is not None and (lambda: has_crashed))
+
+
+@fault_kind("kill", MEMBER)
+def _kill(driver: Driver, fault: Fault) -> Effect:
+    if (member := driver.member_of(fault)).running is None:
+        return False
+    driver.began(member.number)
+    driver.world.crash(member, "")
+    return True
+
+
+@fault_kind("start", MEMBER, is_counted=False)
+def _start(driver: Driver, fault: Fault) -> Effect:
+    member = driver.member_of(fault)
+    driver.ended(member.number)
+    driver.world.start(member)
+    return True
+
+
+@fault_kind("restart", MEMBER, one_of([*OUTCOMES, KILL]))
+def _restart(driver: Driver, fault: Fault) -> Effect:
+    """Crash a running member, and start it again when the fault ends."""
+    return _stop_for(driver, fault, driver.member_of(fault), fault.words[1])
+
+
+@fault_kind("leader-crash", one_of(OUTCOMES))
+def _leader_crash(driver: Driver, fault: Fault) -> Effect:
+    return _stop_for(driver, fault, driver.leader(), fault.words[0])
+
+
+def _stop_for(driver: Driver, fault: Fault, member: Member | None, outcome: str) -> bool:
+    if member is None or member.running is None:
+        return False
+    driver.world.crash(member, "" if outcome == KILL else outcome)
+    driver.schedule_end(fault, lambda: driver.world.start(member))
+    return True
+
+
+@fault_kind("shutdown", MEMBER)
+def _shutdown(driver: Driver, fault: Fault) -> Effect:
+    return driver.world.shut_down(driver.member_of(fault))
+
+
+@fault_kind("pause", MEMBER)
+def _pause(driver: Driver, fault: Fault) -> Effect:
+    return _suspend(driver, fault, driver.member_of(fault), [])
+
+
+@fault_kind("leader-freeze")
+def _leader_freeze(driver: Driver, fault: Fault) -> Effect:
+    """Suspend the leader's machine. Unlike with a pause, messages sent to it meanwhile are lost."""
+    if (member := driver.leader()) is None:
+        return False
+    links = [(other, member.number) for other in driver.world.members if other != member.number]
+    return _suspend(driver, fault, member, links)
+
+
+def _suspend(driver: Driver, fault: Fault, member: Member, links: list[Link]) -> bool:
+    world, running = driver.world, member.running
+    if running is None or running.incarnation.paused:
+        return False
+    world.network.cut(links)
+    world.loop.pause(running.incarnation)
+    world.events.paused(member)
+
+    def resume() -> None:
+        world.network.restore_links(links)
+        world.loop.resume(running.incarnation)
+        if member.running is running:
+            world.events.resumed(member)
+
+    driver.schedule_end(fault, resume)
+    return True
+
+
+def _check_drift(words: tuple[str, ...]) -> None:
+    if not float(words[1]):
+        raise ConfigError("the factor of a drift must be above 0")
+
+
+@fault_kind("drift", MEMBER, FACTOR, check=_check_drift)
+def _drift(driver: Driver, fault: Fault) -> Effect:
+    member = driver.member_of(fault)
+    before, member.drift = member.drift, float(fault.words[1])
+    if member.running is not None:
+        driver.world.loop.set_drift(member.running.incarnation, member.drift)
+    return member.drift != before
+
+
+@fault_kind("jump", MEMBER, ("DURATION", parse_seconds))
+def _jump(driver: Driver, fault: Fault) -> Effect:
+    """Move a member's clock forward, as after a suspension."""
+    member = driver.member_of(fault)
+    member.offset += float(fault.words[1])
+    if member.running is not None:
+        member.running.incarnation.offset += float(fault.words[1])
+    return member.running is not None
