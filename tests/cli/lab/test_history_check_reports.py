@@ -1,5 +1,6 @@
 """``history check --html`` and ``--junit``, and the flags that choose a model."""
 
+import json
 import re
 from pathlib import Path
 from xml.etree import ElementTree as ET
@@ -44,6 +45,16 @@ def test_a_stale_read_is_drawn_after_the_valid_order():
     assert bars(svg, "wrong") == ["read → 1"]
     edges = [x for bar in svg.findall("g") for x in span(bar)]
     assert edges == sorted(set(edges))
+
+
+def test_the_read_that_pins_the_order_is_marked():
+    events = [(0, "invoke", "write", 1), (0, "ok", "write", 1), (0, "invoke", "write", 2)]
+    for value in (2, 1):
+        events += [(1, "invoke", "read", None), (1, "ok", "read", value)]
+    events.append((0, "ok", "write", 2))
+    lines = (json.dumps(dict(zip(("process", "type", "f", "value"), one, strict=True))) for one in events)
+    svg = drawn("\n".join(lines), "cas-register").find(".//svg")
+    assert (bars(svg, "earlier"), bars(svg, "wrong"), bars(svg, "other")) == (["read → 2"], ["read → 1"], [])
 
 
 def test_every_linearization_point_lies_in_its_bar_and_after_the_previous_one():

@@ -18,7 +18,9 @@ MAX_BARS = 1000
 """Operations in one timeline. Of a longer history, those nearest to the violation are drawn."""
 
 CLOSE_UP_WIDTH = 1200
-"""Pixels into which the close-up of a violation should fit."""
+"""Pixels into which the close-up of a violation should fit. A narrow one is enlarged."""
+
+MAX_SCALE = 2
 
 MAX_CLOSE_UP = 8
 """Operations of the valid order, and refused ones, in the close-up."""
@@ -96,29 +98,39 @@ def _dead_end(report: Report) -> Iterator[str]:
     for one in refused:
         after = f"cannot follow {shortened(label(placed[-1]), 200)}" if placed else "has no valid place"
         yield text("p", f"Process {one.process}: {shortened(label(one), 200)} {after}.")
-    yield _close_up(history, order, refused).draw("The end of the valid order, and what cannot follow it")
+    # The search looks ahead, so it may stop before it has placed the read that rules out every other order.
+    since = min((one.call for one in refused), default=-inf)
+    earlier = [one for one in history if one not in order and is_observation(one) and end_of(one) < since][:1]
+    for one in earlier:
+        reason = "returned before that call, so it must come first"
+        yield text("p", f"Process {one.process}: {shortened(label(one), 200)} {reason}.")
+    close_up = _close_up(history, order, refused, earlier)
+    scale = max(1, min(MAX_SCALE, CLOSE_UP_WIDTH / close_up.width))
+    yield close_up.draw("The end of the valid order, and what cannot follow it", scale)
     yield text(
         "p",
-        "Time runs to the right, not to scale. A bar lasts from a call to its response. Blue: the longest "
-        "valid order found, with a numbered point where each operation takes effect. Red: cannot come next. "
-        "Grey: not ordered.",
+        "Time runs to the right, not to scale. A bar lasts from a call to its response. Blue: the valid "
+        "order at which the search stopped, with a numbered point where each operation takes effect. Red: "
+        f"cannot come next. {'Amber: must come before the red one. ' * len(earlier)}Grey: not ordered.",
     )
     yield _context(history, order, verdict.refused)
 
 
 def _close_up(
-    history: Sequence[Operation], order: dict[Operation, int], wrong: Sequence[Operation]
+    history: Sequence[Operation],
+    order: dict[Operation, int],
+    wrong: Sequence[Operation],
+    earlier: Sequence[Operation],
 ) -> Timeline:
     """Return as much of the order's end as fits the width, with the unordered operations of that period."""
     placed, until = list(order), min(map(end_of, wrong), default=-inf)
     unordered = [one for one in history if one not in order and one not in wrong]
-    # The search looks ahead, so the next read may be the reason why it tried no other order.
     next_read = [one for one in unordered if is_observation(one)][:1]
     for count in range(MAX_CLOSE_UP, 1, -1):
         shown = [*placed[-count:], *wrong]
         since = min((one.call for one in shown), default=inf)
         others = [one for one in unordered if since <= one.call <= until and one.outcome is not Outcome.FAIL]
-        timeline = Timeline([*shown, *next_read, *others[: count // 2]], order, wrong)
+        timeline = Timeline([*shown, *earlier, *next_read, *others[: count // 2]], order, wrong, earlier)
         if timeline.width <= CLOSE_UP_WIDTH:
             break
     return timeline

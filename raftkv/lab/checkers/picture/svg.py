@@ -5,7 +5,7 @@ from unicodedata import east_asian_width
 
 from raftkv.lab.junit import printable
 
-RED, BLUE, GREY = "#e5484d", "#3b82f6", "#8b949e"
+RED, BLUE, AMBER, GREY = "#e5484d", "#3b82f6", "#d99a00", "#8b949e"
 CHAR_WIDTH = 7.3
 """Pixels per character of the pictures' 12-pixel monospace font."""
 
@@ -45,8 +45,13 @@ def box(x: int, y: int, width: int, height: int, color: str, **attributes: objec
     return tag("rect", **size, fill=color, fill_opacity=0.2, stroke=color, **attributes)
 
 
-def figure(label: str, width: int, height: int, shapes: list[str]) -> str:
+def figure(label: str, width: int, height: int, shapes: list[str], scale: float = 1) -> str:
     """Return an SVG picture in a region that scrolls if the page is narrower."""
     font = {"font_family": "ui-monospace, monospace", "font_size": 12, "fill": "currentColor"}
-    svg = tag("svg", *shapes, width=width, height=height, role="img", aria_label=label, **font)
+    size = {
+        "width": round(width * scale),
+        "height": round(height * scale),
+        "viewBox": f"0 0 {width} {height}",
+    }
+    svg = tag("svg", *shapes, **size, role="img", aria_label=label, **font)
     return tag("div", svg, class_="scroll", tabindex=0, role="group", aria_label=label)

@@ -7,7 +7,18 @@ from collections.abc import Mapping, Sequence
 from math import inf
 
 from raftkv.lab.checkers.history import Operation, Outcome
-from raftkv.lab.checkers.picture.svg import BLUE, GREY, RED, box, figure, shortened, tag, text, width_of
+from raftkv.lab.checkers.picture.svg import (
+    AMBER,
+    BLUE,
+    GREY,
+    RED,
+    box,
+    figure,
+    shortened,
+    tag,
+    text,
+    width_of,
+)
 from raftkv.lab.checkers.values import show, show_name
 
 ROW, BAR, STEP = 42, 22, 12
@@ -36,15 +47,22 @@ def end_of(operation: Operation) -> float:
 
 
 class Timeline:
-    """The layout of some operations. ``order`` numbers those in a valid order, and ``wrong`` are red."""
+    """The layout of some operations. ``order`` numbers those in a valid order, and ``wrong`` are red.
+
+    ``earlier`` are amber: they are not in the order, but must come before the wrong ones.
+    """
 
     def __init__(
-        self, operations: Sequence[Operation], order: Mapping[Operation, int], wrong: Sequence[Operation]
+        self,
+        operations: Sequence[Operation],
+        order: Mapping[Operation, int],
+        wrong: Sequence[Operation],
+        earlier: Sequence[Operation] = (),
     ) -> None:
         self._operations = sorted(dict.fromkeys(operations), key=lambda one: (one.process, one.call))
         self._order = order
         self._placed = sorted((one for one in self._operations if one in order), key=order.__getitem__)
-        self._wrong = wrong
+        self._wrong, self._earlier = wrong, earlier
         self._rows: list[str] = []
         self._y: dict[Operation, int] = {}
         self._x: dict[tuple[int, Operation], int] = {}
@@ -79,23 +97,27 @@ class Timeline:
                 x = max(x, self._x.get((_CALL, one), x) + width_of(_short_label(one)) + STEP)
             self._x[kind, one] = x
 
-    def draw(self, title: str) -> str:
+    def draw(self, title: str, scale: float = 1) -> str:
         """Return the picture."""
         shapes = [text("text", name, x=0, y=row * ROW - 9) for row, name in enumerate(self._rows, 1)]
         shapes += [*self._lines(), *map(self._bar, self._operations), *map(self._point, self._placed)]
-        return figure(title, self.width, len(self._rows) * ROW + 4, shapes)
+        return figure(title, self.width, len(self._rows) * ROW + 4, shapes, scale)
 
     def _bar(self, one: Operation) -> str:
         left, y = self._x[_CALL, one], self._y[one]
-        kind = "wrong" if one in self._wrong else "placed" if one in self._order else "other"
-        color = {"wrong": RED, "placed": BLUE, "other": GREY}[kind]
+        groups = ("wrong", RED, self._wrong), ("placed", BLUE, self._order), ("earlier", AMBER, self._earlier)
+        kind, color = next((group[:2] for group in groups if one in group[2]), ("other", GREY))
+        width = self._x[_RETURN, one] - left
         is_open = end_of(one) == inf
         outline = {"stroke_width": 1 + (kind == "wrong"), "stroke_dasharray": "4 3" if is_open else "none"}
         times = f"called at {one.call}, {'never answered' if is_open else f'answered at {one.returned}'}"
         return tag(
             "g",
             text("title", f"{shortened(label(one), 400)}; {times}"),
-            box(left, y, self._x[_RETURN, one] - left, BAR, color, **outline),
+            tag(
+                "rect", x=left, y=y, width=width, height=BAR, fill="Canvas"
+            ),  # hides the lines behind the label
+            box(left, y, width, BAR, color, **outline),
             text("text", _short_label(one), x=left + 6, y=y + 15),
             class_=kind,
         )
