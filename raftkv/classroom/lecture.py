@@ -3,20 +3,37 @@
 Each step is a pair of commands (see ``raftkv.lab.rafttest.script``, separated by ";") and narration.
 """
 
+from collections.abc import Mapping
 from typing import NamedTuple
 
+from raftkv.lab.rafttest.cluster import CoreMaker
 from raftkv.lab.rafttest.script import Story
 from raftkv.lab.sim.report.script_timeline import ScriptTimeline
+from raftkv.raft import make_core
+from raftkv.raft.figure2 import Figure2
 from raftkv.viewer import Document
+
+CORES: dict[str, CoreMaker] = {"raftkv": make_core, "paper": Figure2}
+"""The cores that a scenario can run on: raftkv's own, and the one that has only Figure 2 of the paper."""
 
 
 class Lecture(NamedTuple):
-    """A guided scenario on ``size`` members. ``source`` is its place in the paper and the thesis."""
+    """A guided scenario on ``size`` members. ``source`` is its place in the paper and the thesis.
+
+    ``core`` is a key of ``CORES``. ``labels`` are the paper's names for members.
+    """
 
     title: str
     source: str
     size: int
     steps: tuple[tuple[str, str], ...]
+    core: str = "raftkv"
+    labels: Mapping[str, str] = {}
+
+    @property
+    def commands(self) -> list[list[str]]:
+        """The commands of each step."""
+        return [[one.strip() for one in commands.split(";") if one] for commands, _ in self.steps]
 
 
 _ELECTION = (
@@ -27,12 +44,11 @@ _ELECTION = (
     ),
     (
         "timeout n1",
-        "n1 times out and sends pre-votes, to check that it could win before it starts a new term.",
+        "n1 times out and becomes a candidate: it starts term 2, votes for itself and sends RequestVote.",
     ),
-    ("deliver", "The others have no leader and no newer log, so they reply that they would vote for n1."),
-    ("deliver", "n1 becomes a candidate: it starts term 2, votes for itself and sends RequestVote."),
     ("deliver", "Each follower moves to term 2, gives n1 its only vote of that term, and resets its timer."),
-    ("deliver", "Three votes of five make n1 the leader, and it appends a no-op entry of its own term."),
+    ("deliver n2->n1", "n2's vote arrives, but two votes of five are not a majority."),
+    ("deliver n3->n1", "The third vote makes n1 the leader, and it appends a no-op entry of its own term."),
     ("deliver", "The followers append the entry, which is not committed yet."),
     ("deliver", "The replies raise matchIndex, and n1 commits the entry once a majority has it."),
     (
@@ -45,20 +61,20 @@ _SPLIT_VOTE = (
     ("", "Four members have no leader, and a candidate needs three votes."),
     (
         "tick all 15; timeout n1; timeout n2",
-        "n1 and n2 time out at almost the same moment, and both send pre-votes.",
+        "n1 and n2 time out at almost the same moment, and both become candidates in term 2.",
     ),
-    ("deliver 2", "Both pre-votes succeed, so both become candidates in term 2 and vote for themselves."),
     ("deliver n1->n3; deliver n2->n4", "n3 hears from n1 first and n4 from n2, and each grants its vote."),
     (
         "deliver n2->n3; deliver n1->n4; deliver n1->n2; deliver n2->n1",
         "The remaining requests are refused, because a member votes only once per term.",
     ),
-    ("deliver", "Each candidate has two votes of four, so both give up and term 2 has no leader."),
+    ("deliver", "Each candidate has two votes of four, so neither can win, and both wait for their timers."),
     (
-        "tick n1 7; tick all 11; timeout n1",
+        "tick n1 7; tick all 11",
         "Election timeouts are random, so a second tie is unlikely: this time n1 is well ahead.",
     ),
-    ("deliver 2", "n1 starts term 3 as the only candidate."),
+    ("timeout n1", "n1 times out again and starts term 3, while term 2 ends without a leader."),
+    ("deliver", "The higher term makes n2 a follower, and all three vote for n1."),
     (
         "stabilize",
         "n1 wins term 3 and commits its first entry, so the split vote cost only one more timeout.",
@@ -70,12 +86,12 @@ _LOG_REPAIR = (
         "set n1 1 1 1 4 4 5 5 6 6 6 term 7; set n2 1 1 1 4 4 5 5 6 6 term 7; set n3 1 1 1 4 term 7;"
         "set n4 1 1 1 4 4 5 5 6 6 6 6 term 7; set n5 1 1 1 4 4 5 5 6 6 6 7 7 term 7;"
         "set n6 1 1 1 4 4 4 4 term 7; set n7 1 1 1 2 2 2 3 3 3 3 3 term 7",
-        "These are the logs of Figure 7: compared with n1, the others lack entries, have extra "
-        "ones, or both.",
+        "These are the logs of Figure 7: compared with n1, the members (a) to (f) lack entries, have "
+        "extra ones, or both.",
     ),
     (
         "timeout n1; deliver 3",
-        "n1 campaigns for term 8, and only n4 and n5 refuse, because their logs are more up to date.",
+        "n1 campaigns for term 8, and only (c) and (d) refuse, because their logs are more up to date.",
     ),
     (
         "deliver",
@@ -83,16 +99,16 @@ _LOG_REPAIR = (
     ),
     (
         "deliver",
-        "n4 and n5 have that entry 10, so they replace their extra entries, while the other four refuse.",
+        "(c) and (d) have that entry 10, so they replace their extra entries, while the other four refuse.",
     ),
     (
         "deliver",
         "Each refusal hints where the logs may agree, so n1 moves nextIndex back and sends from there.",
     ),
-    ("deliver n1->n2 all; deliver n1->n3 all", "n2 and n3 were only missing entries, and append them."),
+    ("deliver n1->n2 all; deliver n1->n3 all", "(a) and (b) were only missing entries, and append them."),
     (
         "deliver n1->n6 all; deliver n1->n7 all",
-        "n6 and n7 delete their conflicting entries, which were never committed, and take the leader's.",
+        "(e) and (f) delete their conflicting entries, which were never committed, and take the leader's.",
     ),
     (
         "stabilize; tick n1 1; stabilize",
@@ -100,15 +116,22 @@ _LOG_REPAIR = (
     ),
 )
 
-_FIGURE_8 = (
+_FIGURE_8_UP_TO_C = (
     ("timeout n1; stabilize", "n1 leads term 2, and all five logs agree up to index 2."),
     # The entry is too large to share an AppendEntries with the next one, which lets step (c) separate them.
     ("propose n1 x*1100000; deliver n1->n2; drop n1", "(a) n1 appends entry 3 and replicates it to n2 only."),
     (
-        "crash n1; partition n2 | n3 n4 n5; tick n3 n4 10; timeout n5; deliver 4",
-        "(b) n1 crashes, and n5 wins term 3 with the votes of n3 and n4 and appends a different entry 3.",
+        "crash n1; partition n2 | n3 n4 n5",
+        "n1 crashes, and n2 is cut off for a while, so nobody else hears of entry 3.",
     ),
-    ("crash n5; drop n5; heal; restart n1", "n5 crashes before it replicates that entry, and n1 restarts."),
+    (
+        "tick n3 n4 10; timeout n5; deliver 4",
+        "(b) n5 wins term 3 with the votes of n3 and n4, and appends a different entry 3.",
+    ),
+    (
+        "crash n5; drop n5; heal; restart n1",
+        "n5 crashes before it replicates that entry, n2's links heal, and n1 restarts.",
+    ),
     ("tick n2 10; timeout n1; deliver 2; timeout n1; deliver 4", "(c) n1 wins term 4 and appends entry 4."),
     (
         "drop n1->n2 all; deliver n1->n3 all; deliver n1->n4 all; deliver n3->n1 all; deliver n4->n1 all;"
@@ -116,6 +139,10 @@ _FIGURE_8 = (
         "Entry 3 of term 2 is now on four of five members, but n1 does not commit it, because it "
         "is from an older term.",
     ),
+)
+
+_FIGURE_8 = (
+    *_FIGURE_8_UP_TO_C,
     ("crash n1; drop n1; restart n5", "(d) n1 crashes before entry 4 reaches anyone, and n5 restarts."),
     (
         "tick n3 n4 10; timeout n5; deliver 2; timeout n5; deliver 4",
@@ -128,8 +155,27 @@ _FIGURE_8 = (
     ),
     (
         "restart n1; tick n5 1; stabilize",
-        "n1 is repaired too: had its entry 4 reached a majority, as in the paper's (e), n5 could "
-        "not have won.",
+        "n1 is repaired too. The scenario figure-8e shows the other ending, the paper's (e).",
+    ),
+)
+
+_FIGURE_8E = (
+    (
+        ";".join(commands for commands, _ in _FIGURE_8_UP_TO_C),
+        "This is (c) of Figure 8: entry 3 of term 2 is on four members, and n5 has another entry 3.",
+    ),
+    (
+        "stabilize",
+        "(e) This time entry 4, of n1's own term, reaches a majority. That commits it, and entry 3 with it.",
+    ),
+    ("crash n1; restart n5", "n1 crashes and n5 restarts, as in (d)."),
+    (
+        "tick n2 n3 n4 10; timeout n5; deliver",
+        "n5 cannot win: its last entry has term 3, and n3 and n4 now have one of term 4, so they refuse.",
+    ),
+    (
+        "deliver; timeout n3; stabilize",
+        "Only a member with entries 3 and 4 can win. n3 does, and overwrites n5's entry instead.",
     ),
 )
 
@@ -159,25 +205,103 @@ _PARTITIONED_LEADER = (
     ),
 )
 
+_STALE_READ = (
+    (
+        "timeout n1; stabilize; propose n1 x=1; stabilize",
+        "n1 leads term 2, and x=1 is committed on all three members.",
+    ),
+    (
+        "partition n1 | n2 n3; tick n3 12; timeout n2; stabilize",
+        "n1 is cut off, and does not know that n2 has won term 3.",
+    ),
+    ("propose n2 x=2; stabilize", "n2 commits x=2, and its client is told that the write succeeded."),
+    (
+        "read n1",
+        "A client reads x at n1. If n1 answered from its own state, it would return x=1: a stale read.",
+    ),
+    (
+        "tick n1 2",
+        "So n1 first asks a majority to confirm that it still leads. No reply comes, and the read waits.",
+    ),
+    ("read n2", "The same read at n2 also starts a round of heartbeats."),
+    ("deliver 2", "n3's reply makes a majority, so no newer leader exists, and n2 returns x=2."),
+    (
+        "heal; tick n1 1; deliver 2; tick n2 1; stabilize",
+        "The partition heals. n1 steps down without having served its read, and learns x=2.",
+    ),
+)
+
+_SNAPSHOT = (
+    ("timeout n1; stabilize; crash n3", "n1 leads term 2, and n3 crashes with two entries in its log."),
+    (
+        "propose n1 x=1; propose n1 y=1; propose n1 x=2; stabilize",
+        "The other two are a majority, and commit three writes.",
+    ),
+    (
+        "snapshot n1",
+        "n1 saves its state, x=2 and y=1, as a snapshot, and discards the entries that it covers (S).",
+    ),
+    ("propose n1 y=2; stabilize", "New entries follow the snapshot. n2 decides for itself when to take one."),
+    (
+        "restart n3; tick n1 1; deliver 4",
+        "n3 restarts and needs entry 3, which n1 no longer has, so n1 sends InstallSnapshot.",
+    ),
+    ("deliver", "n3 replaces its state and its log with the snapshot."),
+    ("stabilize", "The entry after the snapshot reaches n3 by AppendEntries, as usual."),
+)
+
+_MEMBERSHIP = (
+    (
+        "timeout n1; stabilize; propose n1 x=1; stabilize",
+        "Three voters have committed x=1. The configuration is an entry in the log, at index 1.",
+    ),
+    ("start n4", "n4 starts with an empty log, and is not a member yet."),
+    (
+        "change n1 add-learner n4; stabilize; tick n1 1; stabilize",
+        "n1 adds n4 as a learner, which receives the log but does not count toward a majority.",
+    ),
+    (
+        "change n1 promote n4",
+        "n4 has caught up, so n1 promotes it. The entry takes effect at once: a majority is now three.",
+    ),
+    ("deliver n1->n2; deliver n2->n1", "Two copies were enough before, but no longer commit the entry."),
+    ("stabilize", "The third copy commits it. Only now may the next change begin."),
+    (
+        "change n1 remove n1; deliver 2",
+        "n1 removes itself. It leads until the other three have committed that, and then steps down.",
+    ),
+    ("stabilize", "n1 hands over to n2, which wins term 3 among the remaining voters."),
+)
+
+_FIGURE_7_LABELS = {f"n{number}": f"({letter})" for number, letter in enumerate("abcdef", 2)}
+
 LECTURES = {
-    "election": Lecture("Leader election", "paper §5.2, thesis §3.4", 5, _ELECTION),
-    "split-vote": Lecture("A split vote", "paper §5.2, thesis §3.4", 4, _SPLIT_VOTE),
-    "log-repair": Lecture("Log repair", "paper Figure 7, thesis §3.5", 7, _LOG_REPAIR),
+    "election": Lecture("Leader election", "paper §5.2, thesis §3.4", 5, _ELECTION, "paper"),
+    "split-vote": Lecture("A split vote", "paper §5.2, thesis §3.4", 4, _SPLIT_VOTE, "paper"),
+    "log-repair": Lecture(
+        "Log repair", "paper Figure 7, thesis §3.5", 7, _LOG_REPAIR, labels=_FIGURE_7_LABELS
+    ),
+    "partitioned-leader": Lecture("A partitioned leader", "paper §5.3, thesis §3.5", 5, _PARTITIONED_LEADER),
     "figure-8": Lecture(
         "Committing entries from earlier terms", "paper Figure 8, thesis §3.6.2", 5, _FIGURE_8
     ),
-    "partitioned-leader": Lecture("A partitioned leader", "paper §5.3, thesis §3.5", 5, _PARTITIONED_LEADER),
+    "figure-8e": Lecture("Figure 8, the safe ending", "paper Figure 8 (e), thesis §3.6.2", 5, _FIGURE_8E),
+    "stale-read": Lecture("Avoiding a stale read", "paper §8, thesis §6.4", 3, _STALE_READ),
+    "snapshot": Lecture("Catching up from a snapshot", "paper §7, thesis §5.1", 3, _SNAPSHOT),
+    "membership": Lecture("Replacing a member", "thesis §4.1 and §4.2", 3, _MEMBERSHIP),
 }
 
 
 def record_lecture(lecture: Lecture) -> Document:
     """Run a scenario, checking every invariant, and return it as a document for ``raftkv.viewer``."""
-    story = Story(silent=True)
+    story = Story(CORES[lecture.core], silent=True)
     story.run(f"cluster {lecture.size}")
     timeline = ScriptTimeline(story.group)
-    for commands, narration in lecture.steps:
-        for command in filter(None, commands.split(";")):
+    for commands, (_, narration) in zip(lecture.commands, lecture.steps, strict=True):
+        for command in commands:
             with timeline.command():
                 story.run(command)
         timeline.end_chapter(narration)
-    return timeline.document(lecture.title, [["source", lecture.source]], None)
+    return timeline.document(lecture.title, [["source", lecture.source]], None) | {
+        "labels": dict(lecture.labels)
+    }

@@ -9,6 +9,7 @@ not know where a document comes from. A document is plain JSON::
       "facts": [["nodes", "3"], ...],              label and text, shown below the title
       "notes": ["..."],                            remarks, for example on what was left out
       "lanes": ["n1", "n2", ...],                  the members, one swimlane each
+      "labels": {"n2": "(a)"},                     optional: a further name for a member's log
       "begin": 0.0, "end": 24.0,                   seconds
       "entries": [[index, term, kind, text], ...]  each distinct log entry once
       "steps": [...], "messages": [...], "spans": [...], "cuts": [...], "operations": [...],
@@ -27,7 +28,8 @@ step
     step receives. ``set``? has the fields that changed: ``state`` (up, paused, down), ``role``, ``term``,
     ``vote`` and ``leader`` (names, or "" for none), and the indexes ``commit``, ``applied``, ``durable``,
     ``first``, ``snapshot`` and ``last``. It may also have the election timer in ticks (``elapsed`` and
-    ``timeout``, which is 0 if unknown) and a leader's ``progress`` (name -> [matchIndex, nextIndex]).
+    ``timeout``, which is 0 if unknown), a leader's ``progress`` (name -> [matchIndex, nextIndex]), and the
+    ``voters`` and ``learners`` of the member's configuration (names, separated by spaces).
     ``add``? lists entries that are now in the log, each replacing any
     entry at its index. Entries below ``first`` and above ``last`` are removed. ``rule``? describes the Raft
     rule behind the step. Steps are in the order in which they happened.
@@ -68,7 +70,8 @@ FORMAT = 1
 MAX_PAGE_BYTES = 2_000_000
 
 STYLES = ("theme.css", "style.css", "cluster.css")
-SCRIPTS = ("common.js", "cluster.js", "app.js")
+CLUSTER_SCRIPTS = ("common.js", "cluster.js", "replay.js")
+SCRIPTS = (*CLUSTER_SCRIPTS, "app.js")
 """Assets of a recorded run. They are joined into one style and one script."""
 
 LIVE_SCRIPTS = ("recording.js", "store.js", "faults.js", "live.js")

@@ -1,68 +1,5 @@
 // Draws a viewer document; raftkv/viewer/__init__.py describes the format.
 
-// ---------------------------------------------------------------- member states after each step
-
-const CHECKPOINT_EVERY = 200;
-const INITIAL_STATE = { state: "", role: "", term: 0, vote: "", leader: "", commit: 0, applied: 0, durable: 0, first: 1, last: 0, snapshot: 0 };
-const copied = (states) => states.map((one) => ({ ...one, log: new Map(one.log) }));
-
-// Replays a document's steps. `invalidate(from)` must be called when the steps from number `from` on change.
-function replayOf({ lanes, steps, messages, entries }) {
-  const initialStates = () => lanes.map(() => ({ ...INITIAL_STATE, log: new Map() }));
-  let checkpoints = [initialStates()], cached = null;
-
-  function apply(states, step) {
-    if (step.lane === null) return;
-    const state = states[step.lane], last = state.last;
-    Object.assign(state, step.set);
-    for (const entry of step.add ?? []) state.log.set(entries[entry][0], entry);
-    if (state.last < last) for (const index of state.log.keys()) if (index > state.last) state.log.delete(index);
-  }
-
-  // Return the member states after step `number`, or the initial states for -1. Callers must not change them.
-  function statesAfter(number) {
-    if (cached?.number === number) return cached.states;
-    const passed = Math.floor((number + 1) / CHECKPOINT_EVERY);
-    while (checkpoints.length <= passed) {
-      const states = copied(checkpoints.at(-1));
-      const from = (checkpoints.length - 1) * CHECKPOINT_EVERY;
-      for (let i = from; i < from + CHECKPOINT_EVERY; i++) apply(states, steps[i]);
-      checkpoints.push(states);
-    }
-    const states = copied(checkpoints[passed]);
-    for (let i = passed * CHECKPOINT_EVERY; i <= number; i++) apply(states, steps[i]);
-    cached = { number, states };
-    return states;
-  }
-
-  function invalidate(from) {
-    cached = null;
-    checkpoints = checkpoints.slice(0, Math.floor(from / CHECKPOINT_EVERY) + 1);
-    if (checkpoints[0].length !== lanes.length) checkpoints = [initialStates()];
-  }
-
-  // Return the last step at or before time `t`, but no later than step `limit`.
-  function stepAt(t, limit) {
-    let number = limit;
-    while (number > 0 && steps[number].t > t) number--;
-    return number;
-  }
-
-  // Return the messages in flight at time `t`, each with the share of its link that it has covered. A lost
-  // message gets less than halfway. `received` is included although it has just arrived.
-  function flightsAt(t, minWeight, received) {
-    return messages.flatMap((one) => {
-      if (one === received) return [[one, 0.92]];
-      const end = one.arrived ?? one.lost ?? Infinity;
-      if (weight(one) < minWeight || one.sent > t || end <= t) return [];
-      const share = end === Infinity ? 0.5 : (t - one.sent) / (end - one.sent);
-      return [[one, 0.1 + share * (one.arrived === undefined ? 0.3 : 0.82)]];
-    });
-  }
-
-  return { statesAfter, invalidate, stepAt, flightsAt };
-}
-
 // Draw a run. The live page changes its document in place and then calls `refresh`. `onPaint` is called after
 // each paint, and `onPause` when the user stops following a live run. `actions` go to `clusterView`.
 function drawRun(trace, onPaint = () => {}, onPause = () => {}, actions = {}) {
@@ -176,9 +113,11 @@ const paintReference = trace.reference && referenceView(trace.reference);
 const firstSeen = new WeakMap(); // when each live message was first drawn
 let motion = null; // the animation towards `current`: its start time in the run, its duration, and how much has passed
 let playUntil = null; // while playing: the time in the run at which to stop
+let onPlayed = null; // called when playback reaches `playUntil`
 let frameRequested = false;
 
-// Show a second run below this one. Return a function that paints it at the same point of the same chapter.
+// Show a second run below this one. Return a function that paints it at the same point of the same chapter, and
+// returns the span of log indexes that both runs show.
 function referenceView(reference) {
   const own = replayOf(reference), paintOwn = clusterView(at("reference"), reference);
   const endOf = (run, chapter) => (chapter < 0 ? run.begin : run.steps[run.chapters[chapter].step].t);
@@ -186,11 +125,13 @@ function referenceView(reference) {
   at("reference").append(make("h2", "", "Reference solution"));
   at("reference").hidden = false;
   document.body.classList.add("compared");
-  return (t) => {
+  return (t, states, offence) => {
     const chapter = Math.min(reference.chapters.length - 1, chapters.filter((one) => steps[one.step].t < t).length);
     const share = (t - endOf(trace, chapter - 1)) / (endOf(trace, chapter) - endOf(trace, chapter - 1));
     const time = share >= 1 ? endOf(reference, chapter) : endOf(reference, chapter - 1) * (1 - share) + endOf(reference, chapter) * share;
-    paintOwn(own.statesAfter(own.stepAt(time, reference.chapters[chapter].step)), time, own.flightsAt(time, minWeight()));
+    const ownStates = own.statesAfter(own.stepAt(time, reference.chapters[chapter].step)), span = logSpan([...states, ...ownStates], offence);
+    paintOwn(ownStates, time, own.flightsAt(time, minWeight()), undefined, span);
+    return span;
   };
 }
 
@@ -205,14 +146,14 @@ function advance() {
 }
 
 function stopPlaying() {
-  motion = playUntil = null;
+  motion = playUntil = onPlayed = null;
   paint();
 }
 
 // Start playing, or freeze the animation where it is.
 function togglePlay(until = Infinity) {
   if (playUntil !== null) {
-    playUntil = null;
+    playUntil = onPlayed = null;
     if (motion) motion.clock = null;
   } else {
     if (!motion && current >= stops.at(-1) && !following) select(stops[0]);
@@ -232,7 +173,11 @@ function animate() {
   const share = matchMedia("(prefers-reduced-motion: reduce)").matches ? 1 : motion.passed / motion.duration;
   const t = share >= 1 ? steps[current].t : motion.from + share * (steps[current].t - motion.from);
   if (motion.clock !== null && motion.passed >= motion.duration + (playUntil !== null && byChapter() ? READING_MILLISECONDS : 0)) {
-    if (playUntil === null || steps[current].t >= playUntil || !advance()) stopPlaying();
+    if (playUntil === null || steps[current].t >= playUntil || !advance()) {
+      const then = onPlayed;
+      stopPlaying();
+      then?.();
+    }
   }
   return t;
 }
@@ -260,8 +205,8 @@ function paintStage() {
   } else {
     const t = animate(), number = replay.stepAt(t, current), received = number === current ? messages[steps[current].message] : undefined;
     const offence = number === failure?.step ? { lane: failure.lane ?? steps[number].lane, index: failure.index } : undefined;
-    paintCluster(statesAfter(number), t, replay.flightsAt(t, minWeight(), received), offence);
-    paintReference?.(t);
+    const states = statesAfter(number);
+    paintCluster(states, t, replay.flightsAt(t, minWeight(), received), offence, paintReference?.(t, states, offence));
     isMoving = Boolean(motion) && motion.clock !== null;
   }
   at("cluster").dataset.moving = isMoving;
@@ -278,6 +223,7 @@ function writeCaption() {
   const isNarrated = chapter >= 0 && byChapter();
   at("caption-count").textContent = chapter >= 0 ? `step ${chapter + 1} of ${chapters.length}` : `${step.t.toFixed(3)} s`;
   at("caption-text").textContent = at("caption-text").title = isNarrated ? chapters[chapter].text : memberPrefix(step) + step.text;
+  if (chapter >= 0) document.body.dataset.chapter = chapter + 1;
   at("caption").setAttribute("aria-live", isNarrated ? "polite" : "off");
   at("play").textContent = playUntil === null ? "play" : "pause";
 }
@@ -320,7 +266,7 @@ function drawLane(into, lane) {
   for (const one of byLane[lane]) {
     if (!isVisible(one.begin, one.end)) continue;
     const what = one.state === "up" ? one.role || "down" : one.state;
-    const title = `${lanes[lane]}: ${what}, term ${one.term}`;
+    const title = `${lanes[lane]}: ${what}${one.term ? `, term ${one.term}` : ""}`;
     into.push(box(one.begin, one.end, y(lane) - 6, 12, `role ${what}`, title));
     if (!one.term) continue;
     into.push(box(one.begin, one.end, y(lane) + 7, 5, termClass(one.term), title));
@@ -447,7 +393,8 @@ function drawGutter(into, states) {
   lanes.forEach((name, lane) => {
     const state = states[lane], what = roleText(state);
     into.push(draw("text", { x: 2, y: y(lane) - 2, class: "name" }, clipped(name, 11)));
-    into.push(draw("text", { x: 2, y: y(lane) + 12, class: "dim" }, clipped(state.term ? `${what} ${state.term}` : what, 16)));
+    into.push(draw("text", { x: 2, y: y(lane) + 12, class: "dim" }, clipped(what, 14)));
+    if (state.term) into.push(draw("text", { x: 2, y: y(lane) + 24, class: "dim" }, `term ${state.term}`));
   });
   if (faultRows) into.push(draw("text", { x: 2, y: faultsTop + 9, class: "dim" }, "faults"));
   clients.forEach((client, row) => into.push(draw("text", { x: 2, y: clientsTop + row * ROW + 9, class: "dim" }, clipped(client, 14))));
@@ -532,7 +479,8 @@ function laneHead(lane, state) {
   const chip = make("span", `chip ${state.state === "up" ? state.role : state.state}`);
   const detail = `term ${state.term}, vote ${state.vote || "\u2013"}, follows ${state.leader || "\u2013"}`;
   const marks = `commit ${state.commit}, applied ${state.applied}, on disk ${state.durable}` + (state.snapshot ? `, snapshot ${state.snapshot}` : "");
-  return make("th", state.state === "up" ? "" : "off", chip, `${lanes[lane]} ${what}`, make("small", "", detail), make("small", "", marks));
+  const known = [state.term > 0 && detail, state.hasLog ? marks : "log not visible"].filter(Boolean);
+  return make("th", state.state === "up" ? "" : "off", chip, `${lanes[lane]} ${what}`, ...known.map((text) => make("small", "", text)));
 }
 
 function cell(state, index, changed) {
@@ -655,10 +603,11 @@ function refresh(from = Infinity, shown = current) {
   paint();
 }
 
-// Play the steps between two times.
-function playBetween(begin, end) {
+// Play the steps between two times, and call `then` unless the user interrupts that.
+function playBetween(begin, end, then) {
   go(stops[stopIndex(replay.stepAt(begin, steps.length - 1))]);
   togglePlay(Math.min(end, steps[stops[stopIndex(replay.stepAt(end, steps.length - 1))]].t));
+  onPlayed = then;
 }
 
 function follow() {
@@ -696,7 +645,7 @@ function writeLegend() {
   ].map(([kind, text]) => make("li", "", make("i", kind), text));
   for (const text of [
     "strip below a lane: term", "red cross: lost", "large dot: role change, crash or fault",
-    "requests: solid = succeeded, filled = outcome unknown, dashed = failed",
+    "a request's bar: green frame = succeeded, dashed frame = failed, yellow fill = outcome unknown",
   ]) items.push(make("li", "", text));
   at("legend").replaceChildren(...items);
   at("log-legend").textContent = "Number and colour: term. Frame: solid = committed here, dashed = not. " +
@@ -800,7 +749,7 @@ if (at("trace")) writeHead();
 at("detail-label").hidden = !chapters;
 document.body.classList.toggle("failing", Boolean(failure));
 document.body.classList.toggle("narrated", Boolean(chapters) && !failure);
-writeClusterLegend(Boolean(failure?.index));
+writeClusterLegend(at("cluster"), { hasOffence: Boolean(failure?.index), hasInternal: !chapters, hasPreVote: !chapters || messages.some((one) => /PreVote/.test(one.kind)) });
 writeLegend();
 listenToKeys();
 listenToPointer();

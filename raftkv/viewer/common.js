@@ -14,7 +14,7 @@ function make(name, kind, ...children) {
 }
 
 function draw(name, attributes, text, title) {
-  const element = document.createElementNS(at("picture").namespaceURI, name);
+  const element = document.createElementNS(document.querySelector("svg").namespaceURI, name);
   for (const [key, value] of Object.entries(attributes)) element.setAttribute(key, value);
   if (text !== undefined) element.textContent = text;
   if (title !== undefined) element.append(draw("title", {}, title));

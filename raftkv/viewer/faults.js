@@ -1,10 +1,11 @@
 "use strict";
 // Fault injection for members started with --chaos. Network faults go through each member's fault API. Only the
-// command line can kill, pause or start a process, so for those the page shows the command.
+// command line can kill, pause or start a process, so for those the page shows the command. It simulates a crash by
+// cutting all links of a member, and adds the member's name to `crashed`.
 
 const PROCESS_COMMANDS = ["kill", "stop", "pause", "resume", "restart"];
 
-function showFaults(members) {
+function showFaults(members, crashed) {
   let token = new URLSearchParams(location.hash.slice(1)).get("token") ?? sessionStorage.getItem("token") ?? "";
   if (token) sessionStorage.setItem("token", token);
   if (location.hash) history.replaceState(null, "", location.pathname); // keep the token off the projector
@@ -36,11 +37,13 @@ function showFaults(members) {
   }
 
   // Run `part` for every reachable member and show the outcome, and the equivalent `command` if any.
-  async function inject(command, part, done = "applied") {
+  // Return whether it succeeded everywhere.
+  async function inject(command, part, done) {
     showCommand(command);
     const names = members.reachable(), errors = [];
     await Promise.all(names.map((name) => part(name).catch((error) => errors.push(`${name}: ${error.message}`))));
-    at("outcome").textContent = errors.join("; ") || `${done} by ${names.join(", ")}`;
+    at("outcome").textContent = errors.join("; ") || done || `applied by ${names.join(", ")}`;
+    return !errors.length;
   }
 
   // Update a member's links. `edit` returns the fields to change, and the other fields are preserved.
@@ -76,7 +79,7 @@ function showFaults(members) {
     partition,
     slow: () => link("slow", `${at("delay").value}ms`, { delay_ms: Number(at("delay").value), jitter_ms: 0 }),
     drop: () => link("drop", `${at("share").value}%`, { drop: Number(at("share").value) / 100 }),
-    heal: () => inject("heal", (name) => chaos(name, { heal: true })),
+    heal: async () => (await inject("heal", (name) => chaos(name, { heal: true }))) && crashed.clear(),
   };
 
   for (const [id, action] of Object.entries(ACTIONS)) {
@@ -101,11 +104,21 @@ function showFaults(members) {
   // Cut a link in both directions, or restore it.
   function toggleLink(a, b, isCut) {
     const edit = (from, to) => ([a, b].includes(from) && [a, b].includes(to) ? { cut: !isCut } : {});
-    return inject("", (name) => updateLinks(name, edit), `link ${a}-${b} ${isCut ? "healed" : "cut"}`);
+    return inject("", (name) => updateLinks(name, edit), `The link between ${a} and ${b} is ${isCut ? "healed" : "cut"}.`);
   }
 
-  // Show the command that kills a member, with buttons for the other process commands.
+  async function toggleCrash(name) {
+    const cut = !crashed.has(name), isCrashed = (one) => (one === name ? cut : crashed.has(one));
+    const edit = (from, to) => ([from, to].includes(name) ? { cut: isCrashed(from) || isCrashed(to) } : {});
+    const done = cut ? `${name} has crashed as far as its peers can tell: its links are cut, and its process runs on.` : `${name} is back.`;
+    if (await inject("", (one) => updateLinks(one, edit), done)) crashed[cut ? "add" : "delete"](name);
+  }
+
+  // Show the command that kills a member, with buttons for the other process commands and for a simulated crash.
   function showMember(name) {
+    const crash = make("button", "alarm", crashed.has(name) ? `bring ${name} back` : `crash ${name}`);
+    crash.hidden = !members.about(name)?.chaos || !members.reachable().includes(name);
+    crash.addEventListener("click", () => toggleCrash(name));
     const buttons = PROCESS_COMMANDS.map((action) => {
       const button = make("button", "", action);
       button.setAttribute("aria-label", `${action} ${name}`);
@@ -117,8 +130,8 @@ function showFaults(members) {
     });
     showCommand(`kill ${name}`);
     buttons[0].click();
-    at("member-commands").append(make("strong", "", name), ...buttons);
-    at("outcome").textContent = "Run it in a terminal; a page cannot control processes.";
+    at("member-commands").append(crash, ` commands for ${name}:`, ...buttons);
+    at("outcome").textContent = "Run it in a terminal.";
   }
 
   return { toggleLink, showMember };

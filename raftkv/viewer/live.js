@@ -3,9 +3,11 @@
 (() => {
 const DRAW_MILLISECONDS = 100, FIRST_MILLISECONDS = 400, SILENT_SECONDS = 2.5, RETRY_MILLISECONDS = 1000;
 
+const ELECTION_NEWS_SECONDS = 15, SAME_FAILURE_SECONDS = 1;
 const REPLICATION_SECONDS = 0.6; // after a response, until every member has reported the commit
+const UNREACHABLE = "is unreachable from this page";
 const HINTS = {
-  chaos: "Click a link to cut or heal it. Click a member for the commands that kill or pause it.",
+  chaos: "Click a link to cut or heal it, or a member to crash it.",
   plain: "Click a member for the commands that kill or pause it. To cut links, start the cluster with --chaos.",
 };
 
@@ -56,10 +58,12 @@ function listen(one) {
     onFrame(one, JSON.parse(event.data));
   };
   source.onerror = () => {
+    const wasOpen = one.source !== null;
     source.close();
     one.source = null;
     one.urls.push(one.urls.shift());
-    if (one.name) queueUpdate(() => recording.markUnreachable(one.name, "down", "is unreachable from this page"));
+    if (one.name) queueUpdate(() => recording.markUnreachable(one.name, "down", UNREACHABLE));
+    if (at("asked").value === one.name && wasOpen) at("asked").value = members.reachable()[0] ?? one.name;
     setTimeout(() => listen(one), RETRY_MILLISECONDS);
   };
 }
@@ -121,7 +125,7 @@ const bytes = (count) => (count < 1e6 ? `${(count / 1e3).toFixed(0)} kB` : count
 
 function time(seconds) {
   const [hours, minutes] = [Math.floor(seconds / 3600), Math.floor(seconds / 60) % 60], rest = String(Math.floor(seconds % 60)).padStart(2, "0");
-  return hours ? `${hours}h${String(minutes).padStart(2, "0")}` : `${minutes}m${rest}`;
+  return hours ? `${hours}h${String(minutes).padStart(2, "0")}m` : minutes ? `${minutes}m${rest}s` : `${Math.floor(seconds)}s`;
 }
 
 // Return a member's table row. Rows are reused, so that a redraw never swallows a click.
@@ -171,15 +175,27 @@ function writeTable(states) {
   if (rows.some((row, place) => at("rows").children[place] !== row)) at("rows").replaceChildren(...rows);
   const opinions = opinionsOf(states);
   if (at("opinions").textContent !== opinions) at("opinions").textContent = at("opinions").title = opinions;
-  at("faults").hidden = !isChaos();
+  at("faults").hidden = at("heal").hidden = !isChaos();
   if (hasFaults !== isChaos()) at("outcome").textContent = isChaos() ? HINTS.chaos : HINTS.plain;
   hasFaults = isChaos();
 }
 
+// Keep a recent election in the caption, until an entry follows it. Say so if it did not wait for a timer.
+function writeElection() {
+  const { steps, lanes } = recording.trace, recent = steps.slice(steps.findLastIndex((one) => one.t < now() - ELECTION_NEWS_SECONDS) + 1);
+  const won = recent.findLast((one) => one.set?.role === "leader" && !one.set.state);
+  if (!won || recent.some((one) => one.add && one.t > won.t + SAME_FAILURE_SECONDS)) return;
+  const gone = recent.find((one) => one.text === UNREACHABLE && Math.abs(won.t - one.t) < SAME_FAILURE_SECONDS);
+  const shortcut = gone ? ` The followers saw ${lanes[gone.lane]}'s connections close, and did not wait for their timers.` : "";
+  at("caption-count").textContent = `${won.t.toFixed(3)} s`;
+  at("caption-text").textContent = at("caption-text").title = `${lanes[won.lane]} has won an election.${shortcut}`;
+}
+
 function onPaint(states, step) {
   writeTable(states);
+  if (!isPaused) writeElection();
   if (!isPaused) return store.showRevisions(null);
-  at("note").textContent = `Showing ${time(now() - step.t)} ago`;
+  at("note").textContent = `Showing the past: ${time(now() - step.t)} ago`;
   store.showRevisions(new Map(recording.trace.lanes.map((name, lane) => [name, states[lane].revision])));
 }
 
@@ -211,7 +227,7 @@ function setLive(isLive) {
 function replayRequest({ begin, end }) {
   setTimeout(() => {
     redraw();
-    view.playBetween(begin, end + REPLICATION_SECONDS);
+    view.playBetween(begin, end + REPLICATION_SECONDS, () => setLive(true));
   }, REPLICATION_SECONDS * 1000);
 }
 
@@ -252,7 +268,7 @@ function listenToKeys() {
 }
 
 store = showStore(members, recording, replayRequest);
-faults = showFaults(members);
+faults = showFaults(members, recording.crashed);
 view = drawRun(recording.trace, onPaint, () => setLive(false), { onMember: faults.showMember, onLink: faults.toggleLink, canCut: isChaos });
 listenToKeys();
 setLive(true);

@@ -40,11 +40,13 @@ class Recording {
   };
   changed = Infinity; // the first step that changed since the last redraw
   since = null; // when the user started recording
+  crashed = new Set(); // members whose crash is simulated: they still report, but are drawn as down
   #known = []; // the latest values of each lane
   #places = new Map(); // position in `entries`, by index and term
   #clocks = new Map(); // each member's clock offset from this page, and whether it is in use
   #reachableSince = []; // when each member became reachable
   #unreachableSince = []; // when each member became unreachable
+  #lastFrame = []; // the time of each member's last frame
   #sent = new Unmatched();
   #arrived = new Unmatched();
   #skipped = []; // when each member last skipped messages
@@ -95,18 +97,20 @@ class Recording {
     if (!this.#clocks.has(name)) this.syncClock(name, frame.t);
     const lane = this.lane(name), t = this.#timeOf(name, frame.t);
     if (frame.skipped) this.#skipped[lane] = t;
-    for (const event of frame.events ?? []) this.#event(lane, name, event);
-    for (const message of frame.messages ?? []) this.#message(lane, name, message);
+    this.#lastFrame[lane] = t;
+    const state = this.crashed.has(name) ? "down" : "up";
+    for (const event of frame.events ?? []) if (state === "up" || event.fault) this.#event(lane, name, event);
+    for (const message of frame.messages ?? []) if (state === "up") this.#message(lane, name, message);
     const { sees, revision } = frame.about ?? {};
     const entries = this.#addSingleEntry(lane, name, frame) ? [] : frame.entries ?? [], add = entries.map((entry) => this.#place(entry));
     const values = {
-      ...frame.set, state: "up", ...(entries.length && { last: entries.at(-1)[0] }),
+      ...frame.set, state, ...(entries.length && { last: entries.at(-1)[0] }),
       ...(sees && { sees: sees.join(" ") }), ...(revision && { revision }),
     };
-    const known = this.#known[lane], isNew = known.state !== "up", set = this.#different(lane, values);
+    const known = this.#known[lane], isNew = known.state !== state, set = this.#different(lane, values);
     if (isNew) this.#reachableSince[lane] = t;
     if (!set && !add.length) return;
-    const text = isNew ? `is reachable: ${known.role} in term ${known.term}` : this.#describe(set ?? {}, entries);
+    const text = isNew ? (state === "up" ? `is reachable: ${known.role} in term ${known.term}` : "crashes (simulated)") : this.#describe(set ?? {}, entries);
     const weight = isNew ? 2 : add.length || set?.commit ? 1 : 0;
     this.#add({ t, lane, text, weight, ...(set && { set }), ...(add.length && { add }) });
   }
@@ -192,13 +196,14 @@ class Recording {
     return true;
   }
 
-  // Mark a member as "down", or as "paused" if its connection is still open.
+  // Mark a member as "down", or as "paused" if its connection is still open. The page notices that late, so the
+  // step is dated to the member's last frame.
   markUnreachable(name, state, text) {
     const lane = this.lane(name), set = this.#different(lane, { state });
     if (!set) return;
     if (state === "down") this.#clocks.delete(name);
     this.#unreachableSince[lane] = now();
-    this.#add({ t: now(), lane, text, weight: 2, set });
+    this.#add({ t: this.#lastFrame[lane] ?? now(), lane, text, weight: 2, set });
     for (const [key, fault] of this.#faults) {
       // a fault ends with its process
       if (state !== "down" || !fault.holders.delete(name) || fault.holders.size) continue;

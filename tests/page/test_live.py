@@ -17,7 +17,7 @@ pytestmark = pytest.mark.e2e
 
 def test_put_key_appears_with_its_history_and_lease(tab: Tab, cluster: LocalCluster) -> None:
     page = tab.page
-    page.get_by_label("prefix").last.fill("gre")
+    page.get_by_label("prefix").last.fill("x")
     tab.click("watch")
     expect(page.locator("#changes-seen")).to_contain_text("watching on")
     for value in ("one", "<b>two</b>"):
@@ -25,10 +25,10 @@ def test_put_key_appears_with_its_history_and_lease(tab: Tab, cluster: LocalClus
         tab.click("put")
         expect(page.locator("#answer")).to_have_text(re.compile(r"revision \d+$"))
         expect(page.locator("#key-rows")).to_contain_text(value)
-    expect(page.locator("#changes-seen")).to_contain_text("PUT greeting <b>two</b>")
+    expect(page.locator("#changes-seen")).to_contain_text("PUT x <b>two</b>")
     tab.click("get")
     expect(page.locator("#answer")).to_contain_text("<b>two</b> (revision")
-    page.locator("#key-rows tr", has_text="greeting").get_by_role("button").click()
+    page.locator("#key-rows tr", has_text="<b>two</b>").get_by_role("button").click()
     expect(page.locator("#versions li")).to_have_text([re.compile("<b>two</b>$"), re.compile("one$")])
     client = SyncClient([cluster.layout.members[0].client_url])
     lease = client.post_json("/v3/lease/grant", {"TTL": "600"})["ID"]
@@ -61,7 +61,7 @@ def test_partition_button_shows_the_state_of_each_side(tab: Tab) -> None:
 
 
 def test_link_is_cut_by_mouse_and_healed_by_keyboard(tab: Tab) -> None:
-    assert_on_first_screen(tab.page, "#stage", "#logs-legend", "#actions")
+    assert_on_first_screen(tab.page, "#stage", "#logs-legend", "#actions", "#heal")
     link = tab.page.locator("[data-link=n2-n3]")
     link.click()
     expect(link).to_have_attribute("aria-label", "link n2-n3: cut")
@@ -81,9 +81,9 @@ def test_put_is_replayed_until_it_is_committed_everywhere(tab: Tab) -> None:
     tab.click("put and replay")
     expect(page.locator("#live")).to_have_text("paused")
     expect(page.locator("#stage .packet.append").first).to_be_attached()
-    page.keyboard.press("End")
-    page.locator("#live").click()
-    expect(page.locator("#stage .slot", has_text="greeting replayed").locator(".committed")).to_have_count(3)
+    page.get_by_label("speed").select_option("4")
+    expect(page.locator("#live")).to_have_text("live")
+    expect(page.locator("#stage .slot", has_text="x=replay").locator(".committed")).to_have_count(3)
 
 
 def test_killed_member_is_marked_and_the_new_leader_appears(tab: Tab, cluster: LocalCluster) -> None:
@@ -93,7 +93,10 @@ def test_killed_member_is_marked_and_the_new_leader_appears(tab: Tab, cluster: L
     expect(tab.page.locator("#command")).to_have_text(f"$ raftkv pause {leader}")
     tab.click(f"kill {leader}")
     expect(tab.page.locator("#command")).to_have_text(f"$ raftkv kill {leader}")
+    tab.page.get_by_label("via").select_option(leader)
     cluster.kill(leader)
+    expect(tab.page.get_by_label("via")).not_to_have_value(leader)
+    expect(tab.page.locator("#caption-text")).to_contain_text("has won an election")
     expect(tab.row(leader)).to_have_class("gone")
     expect(tab.role(leader)).to_have_text(re.compile("^last seen"))
     expect(tab.page.locator("#opinions")).to_have_text(
@@ -101,6 +104,21 @@ def test_killed_member_is_marked_and_the_new_leader_appears(tab: Tab, cluster: L
     )
     expect(tab.page.locator(f"#stage [data-member={leader}] .status")).to_have_text("down")
     cluster.restart(leader)
+    tab.leader()
+
+
+def test_crash_by_click_leads_to_an_election_and_can_be_undone(tab: Tab) -> None:
+    leader = tab.leader()
+    member = tab.page.locator(f"#stage [data-member={leader}]")
+    member.click()
+    tab.click(f"crash {leader}")
+    expect(member.locator(".status")).to_have_text("down")
+    expect(tab.page.locator("#opinions")).to_have_text(
+        re.compile(rf"^n\d, n\d report: (?!{leader})n\d leads")
+    )
+    expect(tab.page.locator("#caption-text")).to_have_text(re.compile(r"^n\d has won an election\.$"))
+    member.click()
+    tab.click(f"bring {leader} back")
     tab.leader()
 
 
@@ -132,7 +150,7 @@ def test_paused_page_and_saved_page_show_past_state(tab: Tab, tmp_path: Path) ->
     page.goto(saved.as_uri())
     expect(page.locator("h1")).to_have_text("raftkv live recording")
     page.keyboard.press("End")
-    expect(page.locator("#log")).to_contain_text("put greeting hello")
+    expect(page.locator("#log")).to_contain_text("put x 1")
 
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])

@@ -143,11 +143,29 @@ def test_guided_scenario_steps_by_narration_or_by_message(show):
     page = show(render(record_lecture(lecture)))
     page.emulate_media(reduced_motion="reduce")
     assert_on_first_screen(page, "#caption", "#stage", "#logs-legend")
-    for _, narration in lecture.steps[1:5]:
+    for _, narration in lecture.steps[1:3]:
         page.keyboard.press("ArrowRight")
         expect(page.locator("#caption-text")).to_have_text(narration)
     expect(page.locator("#stage .is-candidate")).to_have_count(1)
     expect(page.locator("#stage .packet.vote")).to_have_count(4)
+    expect(page.locator("#stage .packet.vote path")).to_have_count(4)
     page.get_by_label("every message").check()
     page.keyboard.press("ArrowRight")
     expect(page.locator("#caption-text")).to_contain_text("n2 receives RequestVote from n1")
+
+
+def test_split_vote_shows_each_vote_and_counts_only_those_that_have_arrived(show):
+    page = show(render(record_lecture(LECTURES["split-vote"])))
+    for step, tally in ((3, 1), (4, 2)):
+        page.locator("#position").fill(str(step))
+        expect(page.locator("body")).to_have_attribute("data-chapter", str(step + 1))
+        expect(page.locator("#stage [data-member=n1] .ballot .granted")).to_have_count(tally)
+        expect(page.locator("#stage .ballot text")).to_have_text(["voted for n1", "voted for n2"])
+
+
+def test_member_that_reports_no_state_is_not_drawn_as_empty(show):
+    document = small()
+    document["steps"] = [{"t": 0.1, "lane": 0, "text": "starts", "set": {"state": "up", "role": "running"}}]
+    page = show(render(document | {"failure": None}))
+    expect(page.locator("#stage [data-log]").first).to_have_text("n1log not visible")
+    expect(page.locator("#stage [data-member]").first).to_have_attribute("aria-label", "n1: running")

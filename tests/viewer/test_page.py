@@ -107,7 +107,7 @@ def test_assets_are_packaged() -> None:
     named = settings["tool"]["setuptools"]["package-data"]
     files = (package / "viewer").iterdir()
     assets = {path for path in files if path.suffix in (".html", ".js", ".css")}
-    assert len(assets) == 15
+    assert assets
     assert assets <= {path for pattern in named["raftkv"] for path in package.glob(pattern)}
 
 

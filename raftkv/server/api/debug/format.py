@@ -76,6 +76,8 @@ def state_of(status: Status, name: NameOf) -> dict[str, Any]:
         "first": status.log.first_index,
         "last": status.log.last_index,
         "snapshot": status.snapshot.index if status.snapshot is not None else 0,
+        "voters": " ".join(map(name, status.configuration.voters)),
+        "learners": " ".join(map(name, status.configuration.learners)),
         "elapsed": elapsed,
         "timeout": timeout,
         "progress": {name(peer): [one.match_index, one.next_index] for peer, one in status.peers.items()},
