@@ -25,7 +25,6 @@ NOT_IMPORTED = {
     "raftkv.testing.plugin": "pytest imports it",
     "raftkv.classroom.rehearse": "started, not imported",
     "raftkv.classroom.grading.worker": "started, not imported",
-    "raftkv.raft.figure2": "a core for reading, which only tests run",
 }
 """Modules that no other one imports, and why."""
 

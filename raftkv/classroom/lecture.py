@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from raftkv.lab.rafttest.cluster import CoreMaker
-from raftkv.lab.rafttest.script import Story
+from raftkv.lab.rafttest.script import Interpreter
 from raftkv.lab.sim.report.script_timeline import ScriptTimeline
 from raftkv.raft import make_core
 from raftkv.raft.figure2 import Figure2
@@ -116,27 +116,30 @@ _LOG_REPAIR = (
     ),
 )
 
+# These commands have the same effect on any core, so that a student's answer can run them in the playground.
 _FIGURE_8_UP_TO_C = (
-    ("timeout n1; stabilize", "n1 leads term 2, and all five logs agree up to index 2."),
-    # The entry is too large to share an AppendEntries with the next one, which lets step (c) separate them.
-    ("propose n1 x*1100000; deliver n1->n2; drop n1", "(a) n1 appends entry 3 and replicates it to n2 only."),
+    (
+        "limit append-entries 1; campaign n1; stabilize; tick n1 1; stabilize",
+        "n1 leads term 2, and all five logs agree up to index 2.",
+    ),
+    ("propose n1 x=1; deliver n1->n2; drop n1", "(a) n1 appends entry 3 and replicates it to n2 only."),
     (
         "crash n1; partition n2 | n3 n4 n5",
         "n1 crashes, and n2 is cut off for a while, so nobody else hears of entry 3.",
     ),
     (
-        "tick n3 n4 10; timeout n5; deliver 4",
+        "campaign n5; deliver 2",
         "(b) n5 wins term 3 with the votes of n3 and n4, and appends a different entry 3.",
     ),
     (
         "crash n5; drop n5; heal; restart n1",
         "n5 crashes before it replicates that entry, n2's links heal, and n1 restarts.",
     ),
-    ("tick n2 10; timeout n1; deliver 2; timeout n1; deliver 4", "(c) n1 wins term 4 and appends entry 4."),
+    ("campaign n1; drop n1; campaign n1; deliver 2", "(c) n1 wins term 4 and appends entry 4."),
     (
-        "drop n1->n2 all; deliver n1->n3 all; deliver n1->n4 all; deliver n3->n1 all; deliver n4->n1 all;"
-        "deliver n1->n3 2; deliver n1->n4 2; deliver n3->n1; deliver n4->n1",
-        "Entry 3 of term 2 is now on four of five members, but n1 does not commit it, because it "
+        "drop n1->n4 all; shorten n1->n2; deliver n1->n2 all; deliver n1->n3 all; deliver n2->n1 all;"
+        "deliver n3->n1 all; shorten n1->n3; deliver n1->n3 all; deliver n3->n1 all",
+        "Entry 3 of term 2 is now on three of five members, but n1 does not commit it, because it "
         "is from an older term.",
     ),
 )
@@ -145,16 +148,16 @@ _FIGURE_8 = (
     *_FIGURE_8_UP_TO_C,
     ("crash n1; drop n1; restart n5", "(d) n1 crashes before entry 4 reaches anyone, and n5 restarts."),
     (
-        "tick n3 n4 10; timeout n5; deliver 2; timeout n5; deliver 4",
+        "campaign n5; drop n5; campaign n5; deliver 2",
         "n5 wins term 5, because its last entry has term 3 and the voters' last entries have term 2.",
     ),
     (
-        "stabilize",
+        "sync n5",
         "n5 overwrites entry 3 on a majority, so committing it by counting replicas would have "
         "lost a committed entry.",
     ),
     (
-        "restart n1; tick n5 1; stabilize",
+        "restart n1; sync n5",
         "n1 is repaired too. The scenario figure-8e shows the other ending, the paper's (e).",
     ),
 )
@@ -162,19 +165,19 @@ _FIGURE_8 = (
 _FIGURE_8E = (
     (
         ";".join(commands for commands, _ in _FIGURE_8_UP_TO_C),
-        "This is (c) of Figure 8: entry 3 of term 2 is on four members, and n5 has another entry 3.",
+        "This is (c) of Figure 8: entry 3 of term 2 is on three members, and n5 has another entry 3.",
     ),
     (
-        "stabilize",
+        "sync n1",
         "(e) This time entry 4, of n1's own term, reaches a majority. That commits it, and entry 3 with it.",
     ),
     ("crash n1; restart n5", "n1 crashes and n5 restarts, as in (d)."),
     (
-        "tick n2 n3 n4 10; timeout n5; deliver",
-        "n5 cannot win: its last entry has term 3, and n3 and n4 now have one of term 4, so they refuse.",
+        "campaign n5; drop n5; campaign n5; deliver",
+        "n5 cannot win: its last entry has term 3, and the others now have one of term 4, so they refuse.",
     ),
     (
-        "deliver; timeout n3; stabilize",
+        "deliver; campaign n3; deliver 2; sync n3",
         "Only a member with entries 3 and 4 can win. n3 does, and overwrites n5's entry instead.",
     ),
 )
@@ -283,9 +286,11 @@ LECTURES = {
     ),
     "partitioned-leader": Lecture("A partitioned leader", "paper §5.3, thesis §3.5", 5, _PARTITIONED_LEADER),
     "figure-8": Lecture(
-        "Committing entries from earlier terms", "paper Figure 8, thesis §3.6.2", 5, _FIGURE_8
+        "Committing entries from earlier terms", "paper Figure 8, thesis §3.6.2", 5, _FIGURE_8, "paper"
     ),
-    "figure-8e": Lecture("Figure 8, the safe ending", "paper Figure 8 (e), thesis §3.6.2", 5, _FIGURE_8E),
+    "figure-8e": Lecture(
+        "Figure 8, the safe ending", "paper Figure 8 (e), thesis §3.6.2", 5, _FIGURE_8E, "paper"
+    ),
     "stale-read": Lecture("Avoiding a stale read", "paper §8, thesis §6.4", 3, _STALE_READ),
     "snapshot": Lecture("Catching up from a snapshot", "paper §7, thesis §5.1", 3, _SNAPSHOT),
     "membership": Lecture("Replacing a member", "thesis §4.1 and §4.2", 3, _MEMBERSHIP),
@@ -294,13 +299,13 @@ LECTURES = {
 
 def record_lecture(lecture: Lecture) -> Document:
     """Run a scenario, checking every invariant, and return it as a document for ``raftkv.viewer``."""
-    story = Story(CORES[lecture.core], silent=True)
-    story.run(f"cluster {lecture.size}")
-    timeline = ScriptTimeline(story.group)
+    interpreter = Interpreter(CORES[lecture.core], silent=True)
+    interpreter.run(f"cluster {lecture.size}")
+    timeline = ScriptTimeline(interpreter.group)
     for commands, (_, narration) in zip(lecture.commands, lecture.steps, strict=True):
         for command in commands:
             with timeline.command():
-                story.run(command)
+                interpreter.run(command)
         timeline.end_chapter(narration)
     return timeline.document(lecture.title, [["source", lecture.source]], None) | {
         "labels": dict(lecture.labels)

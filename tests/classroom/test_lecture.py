@@ -17,12 +17,12 @@ EXPECTED = {
     },
     "figure-8": {
         4: "x2:122/2 f2:122/2 f3:12/2 f3:12/2 l3:123/2",
-        7: "l4:1224/2 f4:122/2 f4:122/2 f4:122/2 x3:123/2",
+        7: "l4:1224/2 f4:122/2 f4:122/2 f4:12/2 x3:123/2",
         10: "x4:1224/2 f5:1235/4 f5:1235/4 f5:1235/4 l5:1235/4",
     },
     "figure-8e": {
-        2: "l4:1224/4 f4:122/2 f4:1224/4 f4:1224/4 x3:123/2",
-        5: "x4:1224/4 f5:12245/5 l5:12245/5 f5:12245/5 f5:12245/5",
+        2: "l4:1224/4 f4:1224/4 f4:1224/4 f4:1224/4 x3:123/2",
+        5: "x4:1224/4 f6:12246/5 l6:12246/5 f6:12246/5 f6:12246/5",
     },
     "stale-read": {5: "l2:122/3 l3:12233/5", 8: "f3:12233/5 l3:12233/5"},
     "snapshot": {
@@ -42,9 +42,11 @@ def summary(state):
     return f"{role}{state['term']}:{terms}/{state['commit']} "
 
 
-@pytest.mark.parametrize("name", LECTURES)
-def test_scenario_reaches_the_states_that_it_narrates(name):
-    document = record_lecture(LECTURES[name])
+@pytest.mark.parametrize(
+    ("name", "core"), [*((name, one.core) for name, one in LECTURES.items()), ("figure-8", "raftkv")]
+)
+def test_scenario_reaches_the_states_that_it_narrates(name, core):
+    document = record_lecture(LECTURES[name]._replace(core=core))
     for number, expected in EXPECTED[name].items():
         states = states_after(document, document["chapters"][number - 1]["step"])
         assert "".join(map(summary, states)).startswith(f"{expected} "), number

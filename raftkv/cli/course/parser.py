@@ -45,7 +45,8 @@ def _add_learn(subparsers: Any) -> None:
     add = subcommand(learn, "show", text, _learn("show"), seed).add_argument
     add("number", type=int, nargs="?", metavar="N", help="exercise number")
     text = (
-        "play a narrated scenario instead: election, split-vote, log-repair, figure-8 or partitioned-leader"
+        "play a narrated scenario instead: election, split-vote, log-repair, partitioned-leader, figure-8, "
+        "figure-8e, stale-read, snapshot or membership"
     )
     add("--scenario", metavar="NAME", help=text)
     subcommand(learn, "step", "go through the failure one step at a time", _learn("step"), _NUMBER, seed)
