@@ -307,6 +307,8 @@ def member() -> Member:
             "first": 1,
             "last": 1,
             "snapshot": 0,
+            "voters": "n1 n2 n3",
+            "learners": "",
             "elapsed": 0,
             "timeout": 19,
             "progress": {},
