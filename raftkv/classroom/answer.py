@@ -8,12 +8,12 @@ import ast
 import dis
 import linecache
 import random
-import signal
 import sys
 import tokenize
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from io import BytesIO, StringIO
 from pathlib import Path
 from types import BuiltinFunctionType, FrameType, ModuleType
@@ -22,6 +22,7 @@ from typing import Any, NamedTuple
 from raftkv._moved import renamed
 from raftkv.classroom.card import Card
 from raftkv.classroom.claims import LOADS, RETURNS
+from raftkv.platform import isolation, timers
 from raftkv.text import decode
 
 __getattr__ = renamed(__name__)
@@ -40,17 +41,11 @@ ENDLESS = "this call never returns"
 NOT_RETURNED = " did not return"
 """Suffix of the trace line for a call that raised an exception."""
 
-KILL_SIGNAL = signal.SIGPROF
-"""Signal that kills the process when a call cannot be interrupted."""
-
 MAX_CAUGHT = 4
 """Number of times a call may catch ``Endless`` before the process is killed."""
 
-RETRY_SECONDS = 0.004
-"""Delay before the next attempt to interrupt a call that is inside the tracer."""
-
 IMPURE_MODULES = frozenset(
-    ("time", "random", "datetime", "io", "_io", "os", "posix", "pathlib", "socket", "_socket")
+    ("time", "random", "datetime", "io", "_io", "os", "posix", "nt", "pathlib", "socket", "_socket")
 )
 """Modules that a core must not call. It gets time, randomness and storage from its host."""
 
@@ -178,36 +173,25 @@ def no_endless_call(path: Path, longest_wait: float = MAX_CALL_SECONDS) -> Itera
     If the call keeps catching the exception, the whole process is killed.
     """
     ticks, caught = 4, 0
-    timers = {
-        signal.SIGVTALRM: (signal.ITIMER_VIRTUAL, MAX_CALL_CPU_SECONDS / ticks),
-        signal.SIGALRM: (signal.ITIMER_REAL, longest_wait / ticks),
-    }
-    seen: dict[int, list[FrameType | None]] = {number: [None] * ticks for number in timers}
 
-    def on_timer(number: int, frame: FrameType | None) -> None:
+    def watch(calls: list[FrameType | None], frame: FrameType | None) -> bool:
         nonlocal caught
-        calls, (timer, interval) = seen[number], timers[signal.Signals(number)]
         del calls[0]
         calls.append(_outermost(frame, str(path)))
         if calls[-1] is None or not all(one is calls[-1] for one in calls):
-            return
+            return False
         if _is_in_tracer(frame):  # an exception in the tracer would disable it; retry shortly
-            signal.setitimer(timer, RETRY_SECONDS, interval)
-            return
+            return True
         caught += 1
         if caught > MAX_CAUGHT:
-            signal.raise_signal(KILL_SIGNAL)
+            isolation.abandon()
         raise Endless(ENDLESS)
 
-    before = {number: signal.signal(number, on_timer) for number in timers}
-    for timer, interval in timers.values():
-        signal.setitimer(timer, interval, interval)
-    try:
+    with (
+        timers.every(MAX_CALL_CPU_SECONDS / ticks, partial(watch, [None] * ticks), cpu=True),
+        timers.every(longest_wait / ticks, partial(watch, [None] * ticks)),
+    ):
         yield
-    finally:
-        for number, (timer, _) in timers.items():
-            signal.setitimer(timer, 0)
-            signal.signal(number, before[number])
 
 
 def _outermost(frame: FrameType | None, file: str) -> FrameType | None:

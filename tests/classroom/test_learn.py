@@ -293,7 +293,7 @@ ENDLESS = {
 def test_a_method_that_hangs_or_exits_is_reported(
     workspace: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, statement: str
 ) -> None:
-    monkeypatch.setattr(apart, "STUCK_SECONDS", 0.5)
+    monkeypatch.setattr("raftkv.platform.isolation.STUCK_SECONDS", 0.5)
     answer = VOTES_TWICE.read_text(encoding="utf-8").replace("return", f"{statement}\n        return", 1)
     (workspace / "ex02_vote.py").write_text(answer, encoding="utf-8")
     assert main(["learn", "check", "2"]) == 1

@@ -2,7 +2,6 @@
 
 import os
 import shutil
-import signal
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -30,8 +29,9 @@ from raftkv.lab.cluster.layout import API_SERVER, Layout, MemberPlace
 from raftkv.lab.cluster.lock import exclusive, is_locked
 from raftkv.lab.cluster.membership import Membership
 from raftkv.lab.cluster.ports import free_ports, is_free, owner
-from raftkv.lab.cluster.processes import Process, wait_until
 from raftkv.lab.cluster.status import ClusterView, fetch_cluster_status, fetch_member_status, not_listening
+from raftkv.platform.processes import Process, start, wait_until
+from raftkv.platform.signals import uninterrupted
 
 STOP_SECONDS = 5.0
 START_SECONDS = 30.0
@@ -187,7 +187,7 @@ class LocalCluster:
                     server.write_kubeconfig(settings)
             server.wait_ready(settings, self._note)
         except BaseException:
-            with processes.uninterrupted():
+            with uninterrupted():
                 if API_SERVER in started:
                     server.stop()
                 self._stop_members(members)
@@ -211,16 +211,16 @@ class LocalCluster:
         """Pause a member with SIGSTOP. Return its pid, or None if it was not running."""
         member = self.layout.member(name)
         process = self._process(member)
-        if process is None or not process.send(signal.SIGSTOP):
+        if process is None or not process.pause():
             return None
         if not wait_until(process.is_stopped, STOP_SECONDS):
-            raise LocalError(f"{member.name} (pid {process.pid}) did not pause after SIGSTOP")
+            raise LocalError(f"{member.name} (pid {process.pid}) did not pause")
         return process.pid
 
     def resume(self, name: str) -> int | None:
         """Resume a paused member. Return its pid, or None if it was not paused."""
         process = self._process(self.layout.member(name))
-        if process is None or not process.is_stopped() or not process.send(signal.SIGCONT):
+        if process is None or not process.is_stopped() or not process.resume():
             return None
         return process.pid
 
@@ -231,9 +231,9 @@ class LocalCluster:
             process = self._process(member)
             if process is None:
                 return None
-            process.send(signal.SIGKILL)
+            process.kill()
             if not process.wait_gone(STOP_SECONDS):
-                raise LocalError(f"{name} (pid {process.pid}) did not exit after SIGKILL")
+                raise LocalError(f"{name} (pid {process.pid}) did not exit when it was killed")
             return process.pid
 
     def stop(self, name: str) -> int | None:
@@ -465,9 +465,9 @@ class LocalCluster:
         if self.layout.tls:
             layouts.make_certificates(self.layout)
         command, environment = member_command(self.layout, member), launcher.environment(os.environ)
-        with processes.uninterrupted():
+        with uninterrupted():
             # No later command could stop a process that was started but not recorded.
-            process = processes.start(command, log, environment)
+            process = start(command, log, environment)
             processes.save(process, self.layout.process_file(member))
 
     def _check_data(self, members: Sequence[MemberPlace]) -> None:
@@ -531,11 +531,11 @@ class LocalCluster:
         """Send SIGTERM to the members, then SIGKILL to any still running after ``STOP_SECONDS``."""
         running = {member.name: process for member in members if (process := self._process(member))}
         for process in running.values():
-            process.send(signal.SIGTERM)
-            process.send(signal.SIGCONT)  # a paused process does not handle SIGTERM
+            process.terminate()
+            process.resume()  # a paused process does not handle SIGTERM
         wait_until(lambda: not any(process.is_alive() for process in running.values()), STOP_SECONDS)
         for name, process in running.items():
-            if process.send(signal.SIGKILL):
+            if process.kill():
                 self._say(f"{name} (pid {process.pid}) did not exit within {STOP_SECONDS:g} s: killed it")
                 process.wait_gone(STOP_SECONDS)
 

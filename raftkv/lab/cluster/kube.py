@@ -16,7 +16,6 @@ import json
 import os
 import secrets
 import shutil
-import signal
 import ssl
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
@@ -34,7 +33,9 @@ from raftkv.lab.cluster.errors import (
 )
 from raftkv.lab.cluster.layout import API_SERVER, CERTIFICATE_DAYS, HOST, RENEW_WITHIN_DAYS, Layout
 from raftkv.lab.cluster.ports import is_free, owner
-from raftkv.lab.cluster.processes import ProcessGroup, wait_until
+from raftkv.platform import files
+from raftkv.platform.processes import ProcessTree, start, wait_until
+from raftkv.platform.signals import uninterrupted
 
 DEFAULT_PORT = 6443
 START_SECONDS = 120.0
@@ -92,10 +93,10 @@ class ApiServer:
         except (OSError, ValueError, KeyError, TypeError):
             return None
 
-    def process(self) -> ProcessGroup | None:
+    def process(self) -> ProcessTree | None:
         """Return the API server's process, or None if it is not running."""
         process = processes.load(self._process_file) if self.directory.is_dir() else None
-        return ProcessGroup(*process) if process is not None and process.is_alive() else None
+        return ProcessTree(*process) if process is not None and process.is_alive() else None
 
     def plan(self, port: int | None, flags: Sequence[str]) -> Settings:
         """Return the settings to run with, without changing anything. The default port is the last one.
@@ -128,7 +129,7 @@ class ApiServer:
         """Write the API server's files and start it, without waiting for it."""
         from raftkv.lab.cluster import certs
 
-        with processes.uninterrupted():
+        with uninterrupted():
             self.directory.mkdir(mode=0o700, exist_ok=True)
             _write_private(self._settings, json.dumps(settings._asdict()))
         certs.make(self._certs, [], [_SIGNING_KEY], CERTIFICATE_DAYS, leeway=RENEW_WITHIN_DAYS)
@@ -137,8 +138,8 @@ class ApiServer:
         if self.log.exists():
             self.log.replace(self.log.with_name("log.1"))  # an error must not quote an earlier run
         command = [_program(), *self._flags(layout, settings)]
-        with processes.uninterrupted():
-            process = processes.start(command, self.log, os.environ)
+        with uninterrupted():
+            process = start(command, self.log, os.environ)
             # Without the command line, the process is still recognised after a version manager's shim execs.
             processes.save(process._replace(command=()), self._process_file)
 
@@ -186,9 +187,9 @@ class ApiServer:
         process = self.process()
         if process is None:
             return False
-        process.send(signal.SIGKILL)
+        process.kill()
         if not process.wait_gone(_STOP_SECONDS):
-            raise LocalError(f"{API_SERVER} (pid {process.pid}) did not exit after SIGKILL")
+            raise LocalError(f"{API_SERVER} (pid {process.pid}) did not exit when it was killed")
         return True
 
     def remove(self) -> None:
@@ -248,7 +249,7 @@ def _write_private(path: Path, text: str) -> None:
     draft = path.with_name(f"{path.name}.new")
     draft.unlink(missing_ok=True)
     with os.fdopen(
-        os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w", encoding="utf-8"
+        files.open_file(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "w", encoding="utf-8"
     ) as file:
         file.write(text)
     draft.replace(path)

@@ -20,7 +20,7 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.cluster.errors import LocalError, MemberDied, NotHealthy
 from raftkv.lab.cluster.layout import HOST
 from raftkv.lab.cluster.ports import free_ports
-from raftkv.lab.cluster.processes import wait_until
+from raftkv.platform.processes import OWN_GROUP, Process, wait_until
 
 RAFTKV = (sys.executable, "-m", "raftkv", "serve")
 """The command that runs a member of this raftkv, before its flags."""
@@ -171,7 +171,7 @@ class MemberChild(subprocess.Popen[bytes]):
                 stderr=output,
                 env=environ,
                 cwd=cwd,
-                process_group=0 if own_group else None,
+                **(OWN_GROUP if own_group else {}),
             )
 
     @property
@@ -193,6 +193,11 @@ class MemberChild(subprocess.Popen[bytes]):
 
         if not wait_until(ready, seconds, interval):
             raise NotHealthy(f"{self.name} is not ready after {seconds:g} s\n{log_excerpt(self.log)}")
+
+    def terminate(self) -> None:
+        """Ask the process to exit, unless it has."""
+        if self.is_running:
+            Process.of(self.pid).terminate()
 
     def stop(self, seconds: float) -> None:
         """Send SIGTERM and wait. After ``seconds``, kill the process and raise ``TimeoutExpired``."""

@@ -1,6 +1,5 @@
 """File lock that lets one command at a time change a cluster."""
 
-import fcntl
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -8,7 +7,8 @@ from pathlib import Path
 
 from raftkv.lab.cluster.errors import LocalError
 from raftkv.lab.cluster.layout import LOCK
-from raftkv.lab.cluster.processes import wait_until
+from raftkv.platform import files
+from raftkv.platform.processes import wait_until
 
 _TIMEOUT_SECONDS = 60.0
 
@@ -30,14 +30,10 @@ def exclusive(root: Path) -> Iterator[None]:
 
 
 def _try_lock(path: Path, held: list[int]) -> bool:
-    descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
+    descriptor = files.open_file(path, os.O_RDWR | os.O_CREAT | files.NO_FOLLOW)
+    # If `clean` has deleted the file meanwhile, the next attempt locks the current one.
+    if not (files.try_lock(descriptor) and _is_current(path, descriptor)):
         os.close(descriptor)
-        return False
-    if not _is_current(path, descriptor):
-        os.close(descriptor)  # `clean` deleted the file while we waited: lock the current one instead
         return False
     held.append(descriptor)
     return True
@@ -53,13 +49,10 @@ def _is_current(path: Path, descriptor: int) -> bool:
 def is_locked(path: Path) -> bool:
     """Return whether any process holds the lock on a member's WAL lock file."""
     try:
-        descriptor = os.open(path, os.O_RDWR | os.O_NOFOLLOW)
+        descriptor = files.open_file(path, os.O_RDWR | files.NO_FOLLOW)
     except OSError:
         return False
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return True
+        return not files.try_lock(descriptor)
     finally:
         os.close(descriptor)
-    return False

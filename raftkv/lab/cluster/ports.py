@@ -1,23 +1,19 @@
 """Loopback TCP ports: finding free ones, and identifying the process that holds one."""
 
 import os
-import shutil
 import socket
-import subprocess
 from collections import deque
-from collections.abc import Iterable, Iterator
-from pathlib import Path
 from random import SystemRandom
 
 from raftkv.lab.cluster.layout import DEFAULT_PORTS, HOST
-from raftkv.lab.cluster.processes import command_line
+from raftkv.platform.network import reuse_address
+from raftkv.platform.processes import command_line, is_port_closing, port_holder
 
-_SOCKET_TABLES = Path("/proc/net")
-_LISTEN = "0A"
-_TIME_WAIT = "06"
+holder = port_holder
+
 _COMMAND_WIDTH = 120
 _MIN_PORT, _MAX_PORT = 10_000, 32_768
-"""Range of ``free_ports``. Ephemeral ports start at 32768 on Linux and at 49152 on macOS."""
+"""Range of ``free_ports``. Ephemeral ports start at 32768 on Linux and at 49152 on macOS and Windows."""
 
 _MAX_RESERVED = 100
 """Ports reserved per process; beyond it the oldest is released. Each reservation is an open file."""
@@ -29,8 +25,7 @@ _reserved: deque[int] = deque()
 def is_free(port: int) -> bool:
     """Return whether a server could listen on the port now."""
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
-        # Like asyncio, ignore connections that linger in TIME_WAIT after a restart.
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reuse_address(probe)  # like asyncio
         try:
             probe.bind((HOST, port))
             probe.listen(1)
@@ -74,14 +69,14 @@ def _reserve(port: int) -> bool:
             return False
         _reserved.append(lock.detach())
     if len(_reserved) > _MAX_RESERVED:
-        os.close(_reserved.popleft())
+        socket.close(_reserved.popleft())
     return True
 
 
 def owner(port: int) -> str:
     """Describe the process that uses a port, such as "pid 123 (etcd --name ...)", if it is visible."""
-    pid = _owner_linux(port) if _SOCKET_TABLES.is_dir() else _owner_lsof(port)
-    if pid is None and _is_closing(port):
+    pid = port_holder(port)
+    if pid is None and is_port_closing(port):
         return "a connection that is closing; try again in a minute"
     if pid is None:
         return "a process that this user cannot see"
@@ -89,61 +84,3 @@ def owner(port: int) -> str:
     if len(command) > _COMMAND_WIDTH:
         command = command[: _COMMAND_WIDTH - 3] + "..."
     return f"pid {pid} ({command})"
-
-
-def holder(port: int, pids: Iterable[int]) -> int | None:
-    """Return which of ``pids`` has a socket with this local port, or None if the system hides it."""
-    wanted = {f"socket:[{inode}]" for _, inode in _sockets(port) if inode != "0"}
-    return next((pid for pid in pids if _holds(pid, wanted)), None) if wanted else None
-
-
-def _owner_linux(port: int) -> int | None:
-    sockets = list(_sockets(port))
-    inodes = [inode for state, inode in sockets if state == _LISTEN] or [inode for _, inode in sockets]
-    wanted = {f"socket:[{inode}]" for inode in inodes if inode != "0"}
-    if not wanted:
-        return None
-    pids = (int(path.name) for path in Path("/proc").iterdir() if path.name.isdigit())
-    return next((pid for pid in pids if _holds(pid, wanted)), None)
-
-
-def _sockets(port: int) -> Iterator[tuple[str, str]]:
-    """Yield the state and inode of each socket whose local port is ``port``."""
-    for table in ("tcp", "tcp6"):
-        try:
-            lines = (_SOCKET_TABLES / table).read_text(encoding="ascii").splitlines()[1:]
-        except OSError:
-            continue
-        for line in lines:
-            fields = line.split()
-            if int(fields[1].rpartition(":")[2], 16) == port:
-                yield fields[3], fields[9]
-
-
-def _is_closing(port: int) -> bool:
-    states = [state for state, _ in _sockets(port)]
-    return bool(states) and all(state == _TIME_WAIT for state in states)
-
-
-def _holds(pid: int, wanted: set[str]) -> bool:
-    try:
-        links = list(Path(f"/proc/{pid}/fd").iterdir())
-    except OSError:
-        return False
-    return any(_target(link) in wanted for link in links)
-
-
-def _target(link: Path) -> str:
-    try:
-        return str(link.readlink())
-    except OSError:
-        return ""
-
-
-def _owner_lsof(port: int) -> int | None:
-    lsof = shutil.which("lsof")
-    if lsof is None:
-        return None
-    command = [lsof, "-nP", f"-iTCP:{port}", "-sTCP:LISTEN", "-t"]
-    found = subprocess.run(command, capture_output=True, text=True, check=False).stdout.split()  # noqa: S603
-    return int(found[0]) if found else None

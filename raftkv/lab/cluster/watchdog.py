@@ -3,7 +3,7 @@
     python -m raftkv.lab.cluster.watchdog DIRECTORY
 
 Its stdin is a pipe from the owner. When the pipe closes or delivers an empty line, the watchdog kills every
-process that it has started, including paused ones, stops the local cluster in ``DIRECTORY/cluster`` if there
+process tree that it has started, even if paused, stops the local cluster in ``DIRECTORY/cluster`` if there
 is one, and deletes the directory. It has its own session and ignores SIGINT, SIGTERM and SIGHUP, so signals
 from the owner's terminal do not reach it.
 
@@ -11,19 +11,18 @@ Any other line is a JSON request to start a process::
 
     {"command": [...], "log": FILE, "environment": {...}}
 
-The response is ``{"pid", "started", "command"}`` or ``{"error": ...}``. Because the watchdog starts these
+The response has the fields of a ``Process``, or is ``{"error": ...}``. Because the watchdog starts these
 processes itself, there is no moment at which one runs without its knowledge.
 
-``{"group": PID, "running": true}`` adds a process group that the owner started to those that are killed, and
-``"running": false`` removes it.
+``{"tree": [...], "running": true}`` adds a ``ProcessTree`` that the owner starts to those that are killed,
+and ``"running": false`` removes it.
 """
 
 import json
 import os
+import queue
 import secrets
-import selectors
 import shutil
-import signal
 import subprocess
 import sys
 import tempfile
@@ -33,9 +32,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from raftkv.lab.cluster import launcher, processes
+from raftkv.lab.cluster import launcher
 from raftkv.lab.cluster.errors import LocalError
-from raftkv.lab.cluster.processes import Process, ProcessGroup
+from raftkv.platform import processes, signals
+from raftkv.platform.processes import Process, ProcessTree
 
 CLUSTER = "cluster"
 """The subdirectory in which the watchdog looks for a local cluster to stop."""
@@ -63,7 +63,7 @@ class Watchdog:
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             env=launcher.environment(os.environ),
-            start_new_session=True,
+            **processes.DETACHED,
         )
         try:
             self.directory.mkdir(mode=0o700)  # only now, so that it never exists unwatched
@@ -83,13 +83,20 @@ class Watchdog:
             response = self._call({"command": [*command], "log": str(log), "environment": {**environment}})
             if "error" in response:
                 raise LocalError(f"{command[0]}: {response['error']}")
-            self._started.append(Process(response["pid"], response["started"], tuple(response["command"])))
+            self._started.append(Process(**{**response, "command": ()}))
             return self._started[-1]
 
-    def track_group(self, group: int, *, running: bool) -> None:
-        """Add or remove a process group to kill at the end. Raises ``LocalError``."""
+    def track(self, tree: Process, *, running: bool) -> None:
+        """Add or remove a tree to kill at the end. Raises ``LocalError``.
+
+        A tree replaces an earlier one with its mark, so it can be added before its root is started.
+        """
         with self._lock:
-            self._call({"group": group, "running": running})
+            self._call({"tree": tree, "running": running})
+
+    def track_group(self, group: int, *, running: bool) -> None:
+        """Like ``track``, for an unmarked process."""
+        self.track(Process.of(group), running=running)
 
     def close(self) -> None:
         """Stop all processes and delete the directory. Safe to call repeatedly."""
@@ -104,12 +111,16 @@ class Watchdog:
         assert stdout is not None
         line = b""
         if not stdin.closed:
-            with suppress(BrokenPipeError), selectors.DefaultSelector() as selector:
+            lines: queue.SimpleQueue[bytes] = queue.SimpleQueue()
+            try:
                 stdin.write(json.dumps(request).encode() + b"\n")
-                selector.register(stdout, selectors.EVENT_READ)
-                if not selector.select(RESPONSE_SECONDS):
-                    raise LocalError(f"the watchdog (pid {self.pid}) does not respond")
-                line = stdout.readline()
+                # In a thread, because Windows cannot wait for a pipe with a timeout.
+                threading.Thread(target=lambda: lines.put(stdout.readline()), daemon=True).start()
+                line = lines.get(timeout=RESPONSE_SECONDS)
+            except queue.Empty:
+                raise LocalError(f"the watchdog (pid {self.pid}) does not respond") from None
+            except OSError:
+                pass  # the pipe is broken
         if not line:
             raise LocalError(f"the watchdog (pid {self.pid}) has exited")
         return json.loads(line)
@@ -117,29 +128,30 @@ class Watchdog:
 
 def main(directory: Path) -> None:
     """Serve requests until the owner is done or gone, then clean up."""
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.SIG_IGN)
+    signals.ignore_stop()
     started: list[Process] = []
-    groups: dict[int, bool] = {}
+    tracked: dict[str | int, Process] = {}
     try:
-        with suppress(BrokenPipeError):  # the owner exited before it read a response
+        with suppress(OSError):  # the owner exited before it read a response
             while line := sys.stdin.readline().strip():
                 request = json.loads(line)
-                if "group" in request:
-                    groups[request["group"]] = request["running"]
-                sys.stdout.write(json.dumps({} if "group" in request else _start(request, started)) + "\n")
+                response = _track(request, tracked) if "tree" in request else _start(request, started)
+                sys.stdout.write(json.dumps(response) + "\n")
                 sys.stdout.flush()
     finally:
-        for group in [group for group, running in groups.items() if running]:
-            with suppress(ProcessLookupError, PermissionError):
-                os.killpg(group, signal.SIGKILL)
-        _clean_up(started, directory)
+        _clean_up([*tracked.values(), *started], directory)
     os._exit(0)  # a normal exit would flush stdout, whose reader may be gone
 
 
+def _track(request: dict[str, Any], tracked: dict[str | int, Process]) -> dict[str, Any]:
+    tree = Process(*request["tree"])._replace(command=())
+    tracked[tree.mark or tree.pid] = tree
+    if not request["running"]:
+        del tracked[tree.mark or tree.pid]
+    return {}
+
+
 def _start(request: dict[str, Any], started: list[Process]) -> dict[str, Any]:
-    for process in started:
-        processes.reap(process.pid)
     try:
         process = processes.start(request["command"], Path(request["log"]), request["environment"])
     except OSError as error:
@@ -149,10 +161,8 @@ def _start(request: dict[str, Any], started: list[Process]) -> dict[str, Any]:
 
 
 def _clean_up(started: Sequence[Process], directory: Path) -> None:
-    for process in started:
-        ProcessGroup(*process).send(signal.SIGKILL)
-    for process in started:
-        process.wait_gone(EXIT_SECONDS)
+    for tree in [tree for process in started if (tree := ProcessTree(*process)).kill()]:
+        tree.wait_gone(EXIT_SECONDS)
     if (directory / CLUSTER).exists():
         from raftkv.lab.cluster.cluster import LocalCluster  # slow to import, and chaos runs do not need it
 

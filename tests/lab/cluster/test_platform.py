@@ -3,18 +3,20 @@
 import errno
 import json
 import os
-import shutil
 import signal
 import socket
 import subprocess
 import sys
+import time
 from types import SimpleNamespace
 
+import psutil
 import pytest
 
 from raftkv.client import http
-from raftkv.lab.cluster import LocalCluster, free_ports, ports, processes
-from raftkv.lab.cluster.processes import wait_until
+from raftkv.lab.cluster import LocalCluster, free_ports, ports
+from raftkv.platform import processes, signals
+from raftkv.platform.processes import wait_until
 from raftkv.server.service import maintenance
 from tests import guardian
 from tests.cli.command import SECONDS, environment
@@ -50,30 +52,8 @@ def remove_setsid(monkeypatch, tmp_path):
     monkeypatch.setattr(os, "posix_spawn", without_setsid)
 
 
-def remove_pidfd_open(monkeypatch, tmp_path):
-    monkeypatch.delattr(os, "pidfd_open", raising=False)
-
-
-def remove_pidfd_send_signal(monkeypatch, tmp_path):
-    monkeypatch.delattr(signal, "pidfd_send_signal", raising=False)
-
-
-def filter_pidfd_send_signal(monkeypatch, tmp_path):
-    def filtered(*arguments):
-        raise OSError(errno.ENOSYS, "not implemented")
-
-    monkeypatch.setattr(signal, "pidfd_send_signal", filtered, raising=False)
-
-
 def remove_proc(monkeypatch, tmp_path):
     monkeypatch.setattr(processes, "_PROC", tmp_path / "missing")
-    monkeypatch.setattr(ports, "_SOCKET_TABLES", tmp_path / "missing")
-
-
-def hide_system_files_of_proc(monkeypatch, tmp_path):
-    """As systemd's ProcSubset=pid does."""
-    read = processes._read_proc
-    monkeypatch.setattr(processes, "_read_proc", lambda name: read(name) if name[0].isdigit() else "")
 
 
 def remove_dev_fd(monkeypatch, tmp_path):
@@ -83,15 +63,7 @@ def remove_dev_fd(monkeypatch, tmp_path):
     )
 
 
-REMOVALS = (
-    remove_setsid,
-    remove_pidfd_open,
-    remove_pidfd_send_signal,
-    filter_pidfd_send_signal,
-    remove_proc,
-    hide_system_files_of_proc,
-    remove_dev_fd,
-)
+REMOVALS = (remove_setsid, remove_proc, remove_dev_fd)
 
 
 @pytest.mark.parametrize("remove", REMOVALS)
@@ -100,7 +72,7 @@ def test_a_process_is_detached_paused_and_killed(remove, monkeypatch, tmp_path):
     log = tmp_path / "log"
     before = signal.signal(signal.SIGQUIT, signal.SIG_IGN)
     try:
-        with (tmp_path / "lock").open("w") as lock, processes.uninterrupted():
+        with (tmp_path / "lock").open("w") as lock, signals.uninterrupted():
             os.set_inheritable(lock.fileno(), True)
             process = processes.start([sys.executable, "-c", REPORT], log, {"NAME": "value"})
     finally:
@@ -115,14 +87,14 @@ def test_a_process_is_detached_paused_and_killed(remove, monkeypatch, tmp_path):
             "SIGQUIT is ignored": False,
             "variable": "value",
         }
-        assert (process.uptime() is None) == (remove in (remove_proc, hide_system_files_of_proc))
-        assert not process._replace(started="another process").send(signal.SIGKILL)
-        assert process.send(signal.SIGSTOP)
+        assert 0 <= process.uptime() < 120
+        assert not process._replace(started="another process").kill()
+        assert process.pause()
         assert wait_until(process.is_stopped, SECONDS)
     finally:
-        assert process.send(signal.SIGKILL)
+        assert process.kill()
     assert process.wait_gone(SECONDS)
-    assert not process.send(signal.SIGKILL)
+    assert not process.kill()
 
 
 def test_a_missing_program_raises_the_same_error_without_setsid(monkeypatch, tmp_path):
@@ -131,36 +103,21 @@ def test_a_missing_program_raises_the_same_error_without_setsid(monkeypatch, tmp
         processes.start([str(tmp_path / "no-such-program")], tmp_path / "log", {})
 
 
-def test_without_proc_a_process_is_recognized_from_another_time_zone(monkeypatch, tmp_path):
+@pytest.mark.parametrize("zone", [time.gmtime, time.localtime], ids=["0.2.0", "0.1.0"])
+def test_a_process_that_a_release_recorded_with_ps_is_recognized(zone, monkeypatch, tmp_path):
     remove_proc(monkeypatch, tmp_path)
-    monkeypatch.setenv("TZ", "JST-9")
-    process = processes.start([sys.executable, "-c", REPORT], tmp_path / "log", {"NAME": ""})
-    try:
-        local_time = subprocess.check_output(["ps", "-o", "lstart=", "-p", str(process.pid)], text=True)
-        assert process._replace(started=local_time.strip()).is_alive(), "as version 0.1.0 recorded it"
-        monkeypatch.setenv("TZ", "EST5")
-        assert process.is_alive()
-    finally:
-        os.kill(process.pid, signal.SIGKILL)
-        os.waitpid(process.pid, 0)
+    created = psutil.Process().create_time()
+    assert processes.Process(os.getpid(), time.strftime("%c", zone(created)), ()).is_alive()
+    assert not processes.Process(os.getpid(), time.strftime("%c", zone(created - 5)), ()).is_alive()
 
 
-def test_without_proc_and_ps_nothing_is_started(monkeypatch, tmp_path):
-    remove_proc(monkeypatch, tmp_path)
-    monkeypatch.setattr(shutil, "which", lambda *arguments, **options: None)
-    with pytest.raises(OSError, match="mount /proc, or install the command ps"):
-        processes.start([sys.executable, "-c", "pass"], tmp_path / "log", {})
-    assert not (tmp_path / "log").exists()
+def test_without_the_table_of_all_sockets_each_process_is_asked_for_its_ports(monkeypatch):
+    def denied(kind):
+        raise psutil.AccessDenied
 
-
-def test_without_proc_the_owner_of_a_port_comes_from_lsof(monkeypatch, tmp_path):
-    remove_proc(monkeypatch, tmp_path)
-    (tmp_path / "lsof").write_text(f"#!/bin/sh\necho {os.getpid()}\n")
-    (tmp_path / "lsof").chmod(0o700)
-    monkeypatch.setenv("PATH", f"{tmp_path}{os.pathsep}{os.environ['PATH']}")
-    (port,) = free_ports(1)
-    assert ports.owner(port).startswith(f"pid {os.getpid()} (")
-    assert ports.holder(port, [os.getpid()]) is None
+    monkeypatch.setattr(psutil, "net_connections", denied)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        assert ports.owner(listener.getsockname()[1]).startswith(f"pid {os.getpid()} (")
 
 
 @pytest.mark.e2e
@@ -179,7 +136,7 @@ def test_a_local_cluster_runs_without_any_of_these_features(monkeypatch, tmp_pat
 
 
 def test_the_test_suite_ends_its_processes_without_pidfd(monkeypatch, tmp_path):
-    remove_pidfd_open(monkeypatch, tmp_path)
+    monkeypatch.delattr(os, "pidfd_open", raising=False)
     command = [sys.executable, "-c", "print(flush=True); input()"]
     pipe = subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, env={"MARK": "mine"}) as child:

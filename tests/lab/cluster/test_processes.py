@@ -2,14 +2,14 @@
 
 import json
 import os
-import signal
 import sys
 from pathlib import Path
 
 import pytest
 
-from raftkv.lab.cluster import processes
-from raftkv.lab.cluster.processes import Process, wait_until
+from raftkv.lab.cluster.processes import load, save
+from raftkv.platform import processes
+from raftkv.platform.processes import Process, wait_until
 
 WAITING = [sys.executable, "-c", "import time; print('up', flush=True); time.sleep(60)"]
 SECONDS = 20
@@ -58,9 +58,9 @@ def test_process_is_alive_until_it_exits(process: Process, tmp_path: Path) -> No
     uptime = process.uptime()
     assert uptime is not None
     assert 0 <= uptime < 60
-    assert process.send(signal.SIGKILL)
+    assert process.kill()
     assert process.wait_gone(SECONDS)
-    assert not process.send(signal.SIGKILL)
+    assert not process.kill()
 
 
 def test_the_same_pid_with_another_start_or_command_is_another_process(
@@ -76,29 +76,23 @@ def test_the_same_pid_with_another_start_or_command_is_another_process(
     ]
     for other in others:
         assert not other.is_alive()
-        assert not other.send(signal.SIGKILL)
+        assert not other.kill()
     assert process.is_alive()
-    process.send(signal.SIGKILL)
+    process.kill()
     assert process.wait_gone(SECONDS)
 
 
-def test_without_pidfd_only_the_right_process_is_signalled(
-    process: Process, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def no_handle(pid: int) -> int:
-        raise PermissionError(1, "filtered")
-
-    wait_for_log(tmp_path / "log", "up")
-    monkeypatch.setattr(os, "pidfd_open", no_handle, raising=False)
-    assert not process._replace(started="another").send(signal.SIGKILL)
-    assert process.send(signal.SIGKILL)
-    assert process.wait_gone(SECONDS)
+@pytest.mark.parametrize("more", [{}, {"mark": "PATH"}, {"mark": 1}])
+def test_process_file_without_a_valid_mark_has_none(tmp_path: Path, more: dict) -> None:
+    """0.2.0 wrote none."""
+    (tmp_path / "file").write_text(json.dumps({"pid": 4711, "started": "boot:17", "command": [], **more}))
+    assert load(tmp_path / "file") == Process(4711, "boot:17", (), "")
 
 
 def test_process_file_round_trip(tmp_path: Path) -> None:
-    process = Process(4711, "boot:17", ("/bin/python", "-m", "raftkv"))
-    processes.save(process, tmp_path / "process.json")
-    assert processes.load(tmp_path / "process.json") == process
+    process = Process(4711, "boot:17", ("/bin/python", "-m", "raftkv"), processes.new_mark())
+    save(process, tmp_path / "process.json")
+    assert load(tmp_path / "process.json") == process
     assert [path.name for path in tmp_path.iterdir()] == ["process.json"]
 
 
@@ -118,11 +112,11 @@ def test_process_file_round_trip(tmp_path: Path) -> None:
 def test_invalid_process_file_is_ignored(tmp_path: Path, fields: object) -> None:
     """A pid of 1, 0 or less would signal init or whole process groups."""
     path = tmp_path / "process.json"
-    assert processes.load(path) is None
+    assert load(path) is None
     path.write_text(json.dumps(fields))
-    assert processes.load(path) is None
+    assert load(path) is None
     path.write_text("{")
-    assert processes.load(path) is None
+    assert load(path) is None
 
 
 def test_command_line_is_readable_until_the_process_exits(tmp_path: Path) -> None:

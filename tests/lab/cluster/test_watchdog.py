@@ -29,7 +29,7 @@ def test_everything_is_cleaned_up_after_the_owner_is_signalled(
         assert owner.stdout is not None
         printed = json.loads(owner.stdout.readline())
         started, directory = (
-            [Process(pid, began, ()) for pid, began, _ in printed["started"]],
+            [Process(pid, began, ()) for pid, began, *_ in printed["started"]],
             Path(printed["directory"]),
         )
         assert [process.is_alive() for process in started] == [True] * 3

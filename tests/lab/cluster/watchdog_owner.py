@@ -20,7 +20,7 @@ def main(log: Path) -> None:
     watchdog = Watchdog("raftkv-test-")
     (watchdog.directory / "data").write_text("something")
     started = [watchdog.start([sys.executable, "-c", code], log, {}) for code in (WAITING, WAITING, EXECS)]
-    started[1].send(signal.SIGSTOP)
+    started[1].pause()
     sys.stdout.write(json.dumps({"directory": str(watchdog.directory), "started": started}) + "\n")
     sys.stdout.flush()
     signal.pause()

@@ -9,7 +9,8 @@ import json
 import sys
 from pathlib import Path
 
-from raftkv.lab.cluster import LocalCluster, free_ports, processes
+from raftkv.lab.cluster import LocalCluster, free_ports
+from raftkv.platform.processes import Process
 from tests.e2e.members import RAFTKV, Place, running
 from tests.guardian import watching
 
@@ -22,7 +23,7 @@ def main(folder: Path) -> None:
         place = Place.free(folder)
         with running(RAFTKV, place, [place]) as child:
             pids = [child.pid, *(member.pid for member in cluster.processes())]
-            sys.stdout.write(json.dumps([(pid, processes._identity(pid or 0)) for pid in pids]) + "\n")
+            sys.stdout.write(json.dumps([Process.of(pid)[:2] for pid in pids]) + "\n")
             sys.stdout.flush()
             sys.stdin.read()
 

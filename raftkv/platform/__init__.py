@@ -1,0 +1,32 @@
+"""The platform seam: everything that differs between Linux, macOS, Windows and a browser (Pyodide).
+
+``files``      opening, positioned I/O, fsync, renaming and locks
+``processes``  starting, recognising, pausing and ending processes and process trees
+``signals``    requests to stop
+``timers``     periodic checks that can interrupt running code
+``isolation``  running a function that may crash or hang the interpreter
+``network``    event loops, sockets, and the limit on open files
+``console``    the terminal, and the quoting of command lines
+
+Every module can be imported on every system, with the standard library alone. Where possible the code tests
+for a feature and not for a system, so that a test on Linux can remove the feature.
+"""
+
+import os
+import sys
+
+from raftkv.errors import ConfigError
+
+NAME = sys.platform
+"""The system's name, for display."""
+
+
+def require_unix(feature: str) -> None:
+    """Raise ``ConfigError``, which names WSL, unless this is Linux, macOS or another Unix."""
+    if sys.platform in ("win32", "emscripten"):
+        raise ConfigError(f"{feature} needs Linux or macOS; on Windows, run it in WSL")
+
+
+def usable_cores() -> int:
+    """Return the number of cores on which this process may run."""
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1

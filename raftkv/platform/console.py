@@ -1,0 +1,99 @@
+"""The terminal, and command lines as the user's shell writes them."""
+
+import codecs
+import io
+import os
+import re
+import shlex
+import sys
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+
+PYTHON = "python" if sys.platform == "win32" else "python3"
+"""The usual name of the interpreter, for hints."""
+
+_PLAIN_ON_WINDOWS = re.compile(r"[\w+=:./\\~-]+")
+"""A word that neither cmd nor PowerShell changes."""
+
+
+def prepare_output() -> None:
+    """Make stdout escape the characters that its encoding lacks, instead of failing.
+
+    On Windows, redirected output would be in a legacy code page. It becomes UTF-8, unless the user has set
+    ``PYTHONIOENCODING``.
+    """
+    for stream in (sys.stdout, sys.stderr):
+        if not isinstance(stream, io.TextIOWrapper) or codecs.lookup(stream.encoding).name == "utf-8":
+            continue
+        to_utf8 = sys.platform == "win32" and "PYTHONIOENCODING" not in os.environ
+        stream.reconfigure(encoding="utf-8" if to_utf8 else None, errors="backslashreplace")
+
+
+def has_display() -> bool:
+    """Return whether a browser can be opened."""
+    return sys.platform in ("darwin", "win32") or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY")))
+
+
+def quote(word: str) -> str:
+    """Quote a word for a POSIX shell, or on Windows for cmd and PowerShell."""
+    if sys.platform != "win32":
+        return shlex.quote(word)
+    if _PLAIN_ON_WINDOWS.fullmatch(word):
+        return word
+    return '"' + re.sub(r'(\\*)("|\Z)', r"\1\1\2", word).replace('"', '""') + '"'
+
+
+def join(words: Iterable[str]) -> str:
+    """Return a command line that the user can paste."""
+    return " ".join(map(quote, words))
+
+
+def split(text: str) -> list[str]:
+    """Split a command line into words. Raises ValueError. On Windows, a backslash escapes nothing."""
+    if sys.platform != "win32":
+        return shlex.split(text)
+    words = shlex.shlex(text, posix=True)
+    words.whitespace_split, words.commenters, words.escape = True, "", ""
+    return list(words)
+
+
+@contextmanager
+def key_presses() -> Iterator[Callable[[float], bytes | None]]:
+    """Yield a function that waits some seconds for keys, without echo. It returns None at the end of input.
+
+    If stdin is not a terminal, the function only waits.
+    """
+
+    def sleep(seconds: float) -> bytes:
+        time.sleep(seconds)
+        return b""
+
+    if not sys.stdin.isatty():
+        yield sleep
+    elif sys.platform == "win32":
+        import msvcrt
+
+        def poll(seconds: float) -> bytes:
+            for _ in range(round(seconds / 0.02)):
+                if msvcrt.kbhit():
+                    break
+                time.sleep(0.02)
+            return msvcrt.getch() if msvcrt.kbhit() else b""
+
+        yield poll
+    else:
+        import select
+        import termios
+        import tty
+
+        def read(seconds: float) -> bytes | None:
+            ready, _, _ = select.select([sys.stdin], [], [], seconds)
+            return (os.read(sys.stdin.fileno(), 64) or None) if ready else b""
+
+        before = termios.tcgetattr(sys.stdin)
+        tty.setcbreak(sys.stdin)
+        try:
+            yield read
+        finally:
+            termios.tcsetattr(sys.stdin, termios.TCSADRAIN, before)

@@ -1,0 +1,85 @@
+"""Event loops, sockets, and the limit on open files."""
+
+import asyncio
+import errno
+import os
+import selectors
+import socket
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+
+MAX_OPEN_FILES = 65_536
+"""The limit on open files is raised at most this far."""
+
+MAX_SELECT_SOCKETS = 512
+"""The number of sockets that one event loop can watch on Windows."""
+
+RESERVES_PORTS = sys.platform == "linux"
+"""Whether a server can bind beside an idle socket with ``reuse_address``, which keeps others off the port."""
+
+
+def loop_factory(*, subprocesses: bool = False) -> Callable[[], asyncio.AbstractEventLoop]:
+    """Return the factory of the fastest event loop: uvloop's, if that is installed.
+
+    On Windows a loop has either ``add_reader``, which a member needs, or with ``subprocesses`` those.
+    """
+    if sys.platform == "win32":
+        return asyncio.ProactorEventLoop if subprocesses else asyncio.SelectorEventLoop
+    try:
+        import uvloop
+    except ImportError:
+        return asyncio.SelectorEventLoop
+    factory: Callable[[], asyncio.AbstractEventLoop] = uvloop.new_event_loop
+    return factory
+
+
+def fork_safe_selector() -> selectors.BaseSelector:
+    """Return a selector without state in the kernel. A forked child would share an epoll or a kqueue."""
+    return getattr(selectors, "PollSelector", selectors.SelectSelector)()
+
+
+def reuse_address(unbound: socket.socket) -> None:
+    """Let a socket bind to a port that has connections in TIME_WAIT.
+
+    Windows allows that anyway, and its ``SO_REUSEADDR`` would let the socket take a port that is in use.
+    """
+    if sys.platform != "win32":
+        unbound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+
+
+def duplicate_socket(descriptor: int) -> socket.socket:
+    """Return a new socket object with its own descriptor for the same connection or listener."""
+    return socket.socket(fileno=socket.dup(descriptor) if sys.platform == "win32" else os.dup(descriptor))
+
+
+def unix_socket(kind: socket.SocketKind = socket.SOCK_STREAM) -> socket.socket:
+    """Return a new Unix domain socket. Raises ``OSError`` on Windows."""
+    if not hasattr(socket, "AF_UNIX"):
+        raise OSError(errno.EAFNOSUPPORT, "unix sockets need Linux, macOS or WSL; use http://127.0.0.1:PORT")
+    return socket.socket(socket.AF_UNIX, kind)
+
+
+def open_file_limit() -> int:
+    """Return how many files and sockets a member in this process can have open."""
+    if sys.platform == "win32":
+        return MAX_SELECT_SOCKETS
+    import resource
+
+    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return sys.maxsize if soft == resource.RLIM_INFINITY else soft
+
+
+def raise_open_file_limit() -> None:
+    """Raise the soft limit on open files, which is often far below the hard limit."""
+    if sys.platform == "win32":
+        return
+    import resource
+
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = MAX_OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, MAX_OPEN_FILES)
+    while open_file_limit() < wanted:
+        with suppress(ValueError, OSError):  # macOS has a maximum below the hard limit that it reports
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+            return
+        wanted //= 2

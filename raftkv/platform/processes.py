@@ -1,0 +1,336 @@
+"""Starting detached processes, recognising them later, and pausing or ending them or their whole trees.
+
+The system reuses pids, so a process is identified by its pid and start time. psutil is imported on first use,
+because the course and the simulator run without it.
+"""
+
+import os
+import secrets
+import signal
+import subprocess
+import sys
+import time
+import warnings
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple, Self
+
+if TYPE_CHECKING:
+    import psutil
+
+if sys.platform == "win32":
+    from raftkv.platform import _windows
+
+    OWN_GROUP: Mapping[str, Any] = {"creationflags": subprocess.CREATE_NEW_PROCESS_GROUP}
+    # Its own hidden console: without any, a child of the process would open a window.
+    DETACHED: Mapping[str, Any] = {"creationflags": OWN_GROUP["creationflags"] | subprocess.CREATE_NO_WINDOW}
+else:
+    from raftkv.platform._spawn import spawn
+
+    OWN_GROUP: Mapping[str, Any] = {"process_group": 0}
+    """Options of ``Popen`` with which Ctrl-C in the terminal does not reach the child."""
+
+    DETACHED: Mapping[str, Any] = {"start_new_session": True}
+    """Options of ``Popen`` with which the child also outlives the terminal."""
+
+MAX_SCANS = 100
+"""How often a tree is searched for new processes while it is paused or killed. Later ones escape."""
+
+MARK_PREFIX = "_RAFTKV_TREE_"
+
+_PROC = Path("/proc")
+
+_unreaped: set[int] = set()
+"""The children from ``start`` whose exit status has not been collected."""
+
+
+class Process(NamedTuple):
+    """The identity of a process. ``started`` is an opaque string that is unique together with the pid.
+
+    An empty ``command`` matches any command line, for wrapper scripts that exec the real program. ``mark`` is
+    the name of a variable in its environment, from ``new_mark``, or "".
+
+    ``pause``, ``resume``, ``terminate`` and ``kill`` return False if there is nothing left to act on. On
+    Windows they act on the whole tree, because a venv's ``python.exe`` only starts the real one.
+    """
+
+    pid: int
+    started: str
+    command: tuple[str, ...]
+    mark: str = ""
+
+    @classmethod
+    def of(cls, pid: int, mark: str = "") -> Self:
+        """Identify the process that has this pid now."""
+        return cls(pid, _start_time(pid), (), mark)
+
+    def is_alive(self) -> bool:
+        """Return whether this very process is still running."""
+        return self._find() is not None
+
+    def is_stopped(self) -> bool:
+        """Return whether the process is alive but paused, by ``pause`` or a debugger."""
+        return (process := self._find()) is not None and _is_stopped(process)
+
+    def uptime(self) -> float | None:
+        """Return the seconds since the process started, or None if the system does not report it."""
+        with _if_visible():
+            if process := self._find():
+                return max(0.0, time.time() - process.create_time())  # noqa: TID251
+        return None
+
+    def pause(self) -> bool:
+        """Pause, as SIGSTOP does."""
+        return self._apply(_pause, until_stable=True)
+
+    def resume(self) -> bool:
+        """Resume, as SIGCONT does."""
+        return self._apply(lambda process: process.resume())
+
+    def kill(self) -> bool:
+        """Crash, as SIGKILL does."""
+        if len(self._targets()) > 1:
+            self.pause()  # or one could see another die, and react or start a replacement
+        return self._apply(lambda process: process.kill(), until_stable=True)
+
+    def terminate(self) -> bool:
+        """Ask to exit, as SIGTERM does. On Windows, a program that does not use ``on_stop`` is killed."""
+        if sys.platform == "win32":
+            return sum(_windows.set_event(f"stop-{one.pid}") for one in self._targets()) > 0 or self.kill()
+        return self._apply(lambda process: process.terminate())
+
+    def wait_gone(self, seconds: float) -> bool:
+        """Wait until all that ``kill`` acts on has exited. Return False if it has not after ``seconds``."""
+        return wait_until(lambda: not self.is_alive() and not self._targets(), seconds)
+
+    def send(self, number: signal.Signals) -> bool:
+        """Send a Unix signal."""
+        return self._apply(lambda process: process.send_signal(number))
+
+    def _targets(self) -> list["psutil.Process"]:
+        if sys.platform == "win32":
+            return _tree(self)
+        return [process] if (process := self._find()) else []
+
+    def _apply(self, action: Callable[["psutil.Process"], object], *, until_stable: bool = False) -> bool:
+        done: set[psutil.Process] = set()
+        for _ in range(MAX_SCANS if until_stable else 1):
+            if not (new := [process for process in self._targets() if process not in done]):
+                break
+            for process in new:
+                with _if_visible():
+                    action(process)  # psutil checks again that the pid has not been reused
+            done.update(new)
+        return bool(done)
+
+    def _find(self) -> "psutil.Process | None":
+        import psutil
+
+        _reap()
+        if self.pid <= 0 or not self.started:
+            return None
+        with _if_visible():
+            process = psutil.Process(self.pid)
+            if self.started != _start_time(self.pid) and not _is_from_ps(self.started, process):
+                return None
+            if _has_exited(process):
+                return None
+            # A process has no command line between spawn and exec, or while it exits. On other systems than
+            # Linux, Python replaces its own.
+            if not self.command or not _has_proc() or tuple(process.cmdline()) in ((), self.command):
+                return process
+        return None
+
+
+class ProcessTree(Process):
+    """A process and all that it has started, directly or not: ``ProcessTree(*process)``.
+
+    The tree consists of the root, the other processes of its session, all that have inherited its ``mark``,
+    and the descendants of these. So it includes a daemon that has left the session and lost its parent, even
+    after the root has exited, unless that daemon has also dropped its environment. ``is_alive`` and
+    ``is_stopped`` describe the root. ``ProcessTree.of(0, mark)`` is a tree whose root is not known yet.
+    """
+
+    __slots__ = ()
+
+    def pids(self) -> list[int]:
+        """Return the ids of the tree's running processes. This reads the system's whole process table."""
+        return [process.pid for process in self._targets()]
+
+    def _targets(self) -> list["psutil.Process"]:
+        return _tree(self)
+
+
+def new_mark() -> str:
+    """Return the name of a new environment variable, which identifies the processes that inherit it."""
+    return MARK_PREFIX + secrets.token_hex(8).upper()
+
+
+def start(command: Sequence[str], log: Path, environment: Mapping[str, str]) -> Process:
+    """Start a marked process in its own session, with its output appended to ``log``. Raises ``OSError``.
+
+    It outlives the shell, the terminal and the caller, and inherits no open file.
+    """
+    import psutil  # noqa: F401 (fail now: a process that cannot be identified could never be stopped)
+
+    mark = new_mark()
+    environment = {**environment, mark: "1"}
+    if sys.platform == "win32":
+        with log.open("ab") as output, warnings.catch_warnings(action="ignore", category=ResourceWarning):
+            child = subprocess.Popen(  # noqa: S603
+                command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=environment, **DETACHED
+            )
+            process = Process.of(child.pid, mark)
+            del child  # warns that it is still running
+    else:
+        _reap()
+        process = Process.of(spawn(command, log, environment), mark)
+        _unreaped.add(process.pid)
+    return process._replace(command=tuple(command))
+
+
+def wait_until(condition: Callable[[], bool], seconds: float, interval: float = 0.02) -> bool:
+    """Poll ``condition`` until it holds. Return False if it does not within ``seconds``."""
+    deadline = time.monotonic() + seconds  # noqa: TID251  a command has no event loop
+    while not condition():
+        if time.monotonic() >= deadline:  # noqa: TID251
+            return False
+        time.sleep(interval)  # a process that is not our child can only be polled
+    return True
+
+
+def command_line(pid: int) -> str | None:
+    """Return the command line of any process, for messages, or None if it is not visible."""
+    import psutil
+
+    with _if_visible():
+        return " ".join(psutil.Process(pid).cmdline()).encode(errors="replace").decode() or None
+    return None
+
+
+def port_holder(port: int, pids: Iterable[int] | None = None) -> int | None:
+    """Return which of ``pids``, or of all visible processes, has a TCP socket with this local port.
+
+    A process that listens on the port comes before those that have a connection on it.
+    """
+    import psutil
+
+    found: list[tuple[int | None, Any]] = []
+    if pids is None:
+        with _if_visible():  # macOS shows the whole table only to root
+            found = [(one.pid, one) for one in psutil.net_connections("tcp")]
+    for pid in pids if pids is not None else () if found else psutil.pids():
+        with _if_visible():
+            found += [(pid, one) for one in psutil.Process(pid).net_connections("tcp")]
+    holders = [
+        (one.status != psutil.CONN_LISTEN, pid) for pid, one in found if pid and one.laddr[1:] == (port,)
+    ]
+    return min(holders)[1] if holders else None
+
+
+def is_port_closing(port: int) -> bool:
+    """Return whether all TCP sockets with this local port are in TIME_WAIT, and there is at least one."""
+    import psutil
+
+    with _if_visible():
+        states = {one.status for one in psutil.net_connections("tcp") if one.laddr[1:] == (port,)}
+        return states == {psutil.CONN_TIME_WAIT}
+    return False
+
+
+@contextmanager
+def _if_visible() -> Iterator[None]:
+    """Skip the rest of the block if a process has exited, or the system hides it."""
+    import psutil
+
+    with suppress(psutil.Error, OSError):
+        yield
+
+
+def _tree(root: Process) -> list["psutil.Process"]:
+    import psutil
+
+    leader = root._find()  # noqa: SLF001
+    found = [] if leader is None else [leader]
+    session: list[psutil.Process] = []
+    children: dict[int, list[psutil.Process]] = {}
+    for pid in set(psutil.pids()) - {0, root.pid, os.getpid()}:
+        with _if_visible():
+            process = psutil.Process(pid)
+            if sys.platform != "win32":  # there each call of ppid() would read the whole process table
+                children.setdefault(process.ppid(), []).append(process)
+                session += [process] if root.pid and os.getsid(pid) == root.pid else []
+            if root.mark and root.mark in process.environ():
+                found.append(process)
+    # Without the root or a marked process in it, the session could be that of a later process with the pid.
+    if leader is not None or any(process in found for process in session):
+        found += [process for process in session if process not in found]
+    for process in found:  # the list grows
+        with _if_visible():
+            direct = process.children() if sys.platform == "win32" else children.get(process.pid, [])
+            found += [child for child in direct if child not in found]
+    return [process for process in found if not _has_exited(process)]
+
+
+def _has_exited(process: "psutil.Process") -> bool:
+    import psutil
+
+    with _if_visible():
+        if sys.platform == "win32":
+            return not process.is_running()
+        if process.status() not in (psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD):
+            return False
+        # A zombie that still has other threads is still exiting: its files and ports are open.
+        return process.num_threads() <= 1
+    return True
+
+
+def _reap() -> None:
+    for pid in list(_unreaped):
+        with suppress(ChildProcessError):
+            if os.waitpid(pid, os.WNOHANG)[0] == 0:
+                continue
+        _unreaped.discard(pid)
+
+
+def _is_stopped(process: "psutil.Process") -> bool:
+    import psutil
+
+    with _if_visible():
+        if sys.platform == "win32":  # Windows may add a thread of its own to a suspended process
+            return any(_windows.is_suspended(thread.id) for thread in process.threads()[:1])
+        return process.status() in (psutil.STATUS_STOPPED, psutil.STATUS_TRACING_STOP)
+    return False
+
+
+def _pause(process: "psutil.Process") -> None:
+    if sys.platform != "win32" or not _is_stopped(process):  # Windows counts pauses
+        process.suspend()
+
+
+def _has_proc() -> bool:
+    return sys.platform == "linux" and (_PROC / "self" / "stat").exists()
+
+
+def _start_time(pid: int) -> str:
+    """Return the text that distinguishes a process from others with its pid, or "" if there is none.
+
+    psutil's ``create_time`` would change whenever the system's clock is set.
+    """
+    import psutil
+
+    with _if_visible():
+        if not _has_proc():
+            return str(hash(psutil.Process(pid)))  # of the pid and the unadjusted start time
+        # The second field is the program's name in parentheses, and may contain any character.
+        ticks, boot = int((_PROC / f"{pid}/stat").read_bytes().rpartition(b")")[2].split()[19]), ""
+        with suppress(OSError):
+            boot = (_PROC / "sys/kernel/random/boot_id").read_text("ascii").strip()
+        return f"{boot}:{ticks}"
+    return ""
+
+
+def _is_from_ps(started: str, process: "psutil.Process") -> bool:
+    """Return whether ``started`` is the start time as ``ps`` gave it to 0.2.0 (UTC) or 0.1.0 (local time)."""
+    return started in (time.asctime(zone(process.create_time())) for zone in (time.gmtime, time.localtime))

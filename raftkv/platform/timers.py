@@ -1,0 +1,146 @@
+"""Periodic checks that can interrupt running code, for time limits.
+
+One of three mechanisms supplies the ticks:
+
+- On Unix, timer signals. They also interrupt a blocking system call.
+- On Windows, a thread that simulates a signal. It cannot interrupt a blocking call, so it runs the check
+  itself, and ends an isolated process if that fails.
+- In a browser, which has neither, ``sys.monitoring`` reports each turn of a loop in code that is not part of
+  raftkv or the standard library.
+
+None of them can interrupt a loop inside one C function; ``isolation`` deals with that.
+"""
+
+import _thread
+import os
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from types import CodeType, FrameType
+from typing import Any
+
+from raftkv.platform import isolation
+
+TICK_SECONDS = 0.02
+"""The resolution of all timers."""
+
+Check = Callable[[FrameType | None], bool | None]
+"""Gets the running frame. It may raise, or return True to be called again at the next tick."""
+
+_LIBRARIES = tuple(str(path) + os.sep for path in (Path(__file__).parents[1], Path(os.__file__).parent))
+_MONITORING_TOOL = 4
+
+
+@dataclass(eq=False)
+class _Timer:
+    check: Check
+    clock: Callable[[], float]
+    seconds: float
+    due: float
+
+
+_timers: list[_Timer] = []
+
+
+@contextmanager
+def every(seconds: float, check: Check, *, cpu: bool = False) -> Iterator[None]:
+    """Call ``check`` periodically during the block. What it raises is raised in the interrupted code.
+
+    ``seconds`` is wall-clock time, or with ``cpu`` the process's CPU time. Blocks may be nested. Outside the
+    main thread, ``check`` is never called.
+    """
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    clock = time.process_time if cpu and sys.platform != "emscripten" else time.perf_counter
+    timer = _Timer(check, clock, seconds, clock() + seconds)
+    with _ticks(cpu=cpu):
+        try:
+            _timers.append(timer)
+            yield
+        finally:
+            _timers.remove(timer)
+
+
+def _tick(_number: int, frame: FrameType | None) -> None:
+    for timer in _timers[:]:
+        if (now := timer.clock()) >= timer.due:
+            timer.due = now + timer.seconds
+            if timer.check(frame):
+                timer.due = now
+
+
+def _ticks(*, cpu: bool) -> AbstractContextManager[object]:
+    if sys.platform == "emscripten":
+        _monitor_loops()
+    elif hasattr(signal, "setitimer"):
+        if cpu:
+            return _timer_signals(signal.ITIMER_VIRTUAL, signal.SIGVTALRM)
+        return _timer_signals(signal.ITIMER_REAL, signal.SIGALRM)
+    else:
+        _ticker()
+    return nullcontext()
+
+
+@contextmanager
+def _timer_signals(timer: int, number: int) -> Iterator[None]:
+    if signal.getsignal(number) is _tick and any(signal.getitimer(timer)):
+        yield  # an enclosing block has started it
+        return
+    handler = signal.signal(number, _tick)
+    before = signal.setitimer(timer, TICK_SECONDS, TICK_SECONDS)
+    try:
+        yield
+    finally:
+        signal.setitimer(timer, 0)
+        signal.signal(number, handler)
+        if any(before):
+            signal.setitimer(timer, *before)
+
+
+@cache
+def _ticker() -> None:
+    """Start the thread that supplies ticks. It borrows SIGABRT, which nothing sends to a healthy process."""
+    handled = True
+
+    def handle(number: int, frame: FrameType | None) -> None:
+        nonlocal handled
+        handled = True
+        _tick(number, frame)
+
+    def run() -> None:
+        nonlocal handled
+        while True:
+            time.sleep(TICK_SECONDS)
+            if _timers and handled:
+                handled = False
+                _thread.interrupt_main(signal.SIGABRT)
+            elif _timers and isolation.is_isolated():  # the main thread is in a blocking call
+                try:
+                    _tick(0, sys._current_frames()[threading.main_thread().ident or 0])  # noqa: SLF001
+                except BaseException:  # noqa: BLE001 (it cannot be raised in the main thread)
+                    isolation.abandon()
+
+    signal.signal(signal.SIGABRT, handle)
+    threading.Thread(target=run, name="raftkv-timers", daemon=True).start()
+
+
+@cache
+def _monitor_loops() -> None:
+    monitoring: Any = vars(sys)["monitoring"]  # since Python 3.12
+
+    def on_jump(code: CodeType, _source: int, _target: int) -> object:
+        if code.co_filename.startswith((*_LIBRARIES, "<frozen ")):
+            return monitoring.DISABLE
+        _tick(0, sys._getframe(1))  # noqa: SLF001
+        return None
+
+    monitoring.use_tool_id(_MONITORING_TOOL, "raftkv")
+    monitoring.register_callback(_MONITORING_TOOL, monitoring.events.JUMP, on_jump)
+    monitoring.set_events(_MONITORING_TOOL, monitoring.events.JUMP)
