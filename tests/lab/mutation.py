@@ -1,14 +1,9 @@
 """One-line bugs for tests of the lab's checks."""
 
-import inspect
-import textwrap
+from raftkv.lab.mutants.mutant import Patch, edit
 
 
 def mutate(monkeypatch, owner, name, old, new):
     """Replace ``old`` by ``new`` in the source of one method, until the test ends."""
-    function = vars(owner)[name]
-    source = inspect.getsource(function)
-    assert source.count(old) == 1, f"{old!r} must occur once in {name}"
-    defined = {}
-    exec(textwrap.dedent(source.replace(old, new)), function.__globals__, defined)
-    monkeypatch.setattr(owner, name, defined[name])
+    monkeypatch.setattr(owner, name, vars(owner)[name])  # so that it restores the method
+    edit(owner, name, old, new)(Patch())

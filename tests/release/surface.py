@@ -298,7 +298,7 @@ CHANGED_DEFAULTS = (
 """Flags that stay, with a new default.
 
 Those of ``history check`` gave wrong verdicts. The default campaign of ``sim`` now varies the cluster size,
-and ``sim mutants`` scores that campaign within its budget.
+and ``sim mutants`` scores that campaign within its budget. Its ``--shrink`` has the default of 0.1.0 again.
 """
 
 

@@ -3,6 +3,7 @@
 import argparse
 import json
 import sys
+from collections.abc import Iterable
 from contextlib import closing
 from pathlib import Path
 
@@ -21,6 +22,12 @@ def run(arguments: argparse.Namespace, seconds: float, shrink_seconds: float) ->
 
     Each mutant gets ``seconds`` of CPU time, and its failure is shrunk for ``shrink_seconds``.
     """
+    if arguments.list:
+        bugs = {name: BY_ID[name].text for name in _names(arguments, BY_ID)}
+        print(
+            json.dumps(bugs) if arguments.json else "\n".join(f"{id_:4} {bug}" for id_, bug in bugs.items())
+        )
+        return Exit.OK
     table = arguments.table or arguments.again
     if arguments.read is not None:
         saved = report.from_lines(Path(arguments.read).read_text(encoding="utf-8").splitlines())
@@ -29,8 +36,14 @@ def run(arguments: argparse.Namespace, seconds: float, shrink_seconds: float) ->
         else:
             print("".join(f"{report.line(found)}\n" for found in saved), end="")
         return Exit.OK
-    searches = [search.Search(name, seconds, arguments.most, shrink_seconds) for name in _names(arguments)]
-    if table:
+    before = _text_of(Path(arguments.again)) if arguments.again else ""
+    seeds = report.seeds_on(before)
+    in_place = report.is_of_first_release(before) and not arguments.table
+    names = _names(arguments, seeds if in_place else BY_ID)
+    searches = [
+        search.Search(name, seconds, arguments.most, shrink_seconds, seeds.get(name)) for name in names
+    ]
+    if table and not in_place:
         _update_page(Path(table), [])  # fail now if the page cannot be written
     missed, in_flight = 0, 1 if arguments.jobs == 1 else QUEUED_PER_JOB * arguments.jobs
     with (
@@ -42,7 +55,9 @@ def run(arguments: argparse.Namespace, seconds: float, shrink_seconds: float) ->
             missed += not found.check
             bar.clear()
             print(json.dumps(report.as_object(found)) if arguments.json else report.line(found), flush=True)
-            if table:
+            if in_place:
+                Path(table).write_text(report.with_seed(found, _text_of(Path(table))), encoding="utf-8")
+            elif table and not found.first:  # a row whose seed still works keeps its figures
                 _update_page(Path(table), [found])
             if not arguments.json:
                 bar.show(number, found.mutant)
@@ -51,12 +66,15 @@ def run(arguments: argparse.Namespace, seconds: float, shrink_seconds: float) ->
     return Exit.FAILED if missed else Exit.OK
 
 
-def _names(arguments: argparse.Namespace) -> list[str]:
+def _names(arguments: argparse.Namespace, default: Iterable[str]) -> list[str]:
     if arguments.only:
         return [mutant_named(name).id for name in arguments.only.split(",")]
-    return [mutant.id for mutant in HELD_OUT] if arguments.blind else list(BY_ID)
+    return [mutant.id for mutant in HELD_OUT] if arguments.blind else list(default)
+
+
+def _text_of(page: Path) -> str:
+    return page.read_text(encoding="utf-8") if page.exists() else ""
 
 
 def _update_page(page: Path, results: list[search.SearchResult]) -> None:
-    before = page.read_text(encoding="utf-8") if page.exists() else ""
-    page.write_text(report.page(results, before), encoding="utf-8")
+    page.write_text(report.page(results, _text_of(page)), encoding="utf-8")

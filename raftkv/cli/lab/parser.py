@@ -111,12 +111,14 @@ def _add_sim_mutants(sim: Any) -> None:
     )
     add("--time", default="60s", metavar="DURATION", help="CPU time per mutant (default: 60s)")
     add("--most", type=positive, metavar="N", help="maximum seeds per mutant (default: as --time allows)")
-    text = "time to spend shrinking each mutant's failure (default: 0s, do not shrink)"
-    add("--shrink", default="0s", metavar="DURATION", help=text)
+    text = "time to spend shrinking each mutant's failure; 0s skips that (default: 60s)"
+    add("--shrink", default="60s", metavar="DURATION", help=text)
     add("--table", metavar="FILE", help="write the results to this Markdown page, keeping its other rows")
     text = "report the saved --json output of earlier searches instead of searching"
     add("--read", metavar="FILE", help=text)
-    add("--again", metavar="FILE", help="the same as --table")
+    text = "like --table, but try the page's seeds first, and search only where they find nothing"
+    add("--again", metavar="FILE", help=text)
+    add("--list", action="store_true", help="list the ids and their bugs instead of searching")
     text = "has no effect: each mutant gets one search, from seed 0"
     add("--searches", type=positive, default=5, metavar="N", help=text)
 

@@ -1,5 +1,9 @@
 """Mutants: raftkv with one deliberate bug, to measure whether the simulator finds it.
 
-Each mutant patches a function or method for the duration of a ``with installed(mutant)`` block. All of them
-are model-written. ``catalogue.py`` lists them, and ``search.py`` runs seeds until a check fails.
+A mutant is a row in one of the tables ``core``, ``storage``, ``node``, ``state_machine`` and ``watches``,
+usually one edit of a method's source. It is in effect inside ``with installed(mutant)``. ``catalogue.py``
+collects the tables, and ``search.py`` runs seeds until a check fails.
+
+All mutants are model-written. B1 to B20 were written from common bugs in such systems, without looking at the
+checks (``sim mutants --blind``). V1 to V5 come from a review of the simulator, and each exposed a gap in it.
 """

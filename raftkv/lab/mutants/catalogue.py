@@ -1,41 +1,25 @@
-"""The list of all mutants.
-
-``CATALOGUE`` holds typical Raft and storage bugs, each with the checks that should catch it. ``HELD_OUT`` and
-``REVIEW`` are the held-out mutants of ``holdout.py``.
-"""
+"""The list of all mutants."""
 
 from raftkv.errors import ConfigError
-from raftkv.lab.mutants import (
-    elections,
-    holdout,
-    leases,
-    members,
-    reads,
-    replication,
-    state_machine,
-    storage,
-    transport,
-    watches,
-)
+from raftkv.lab.mutants import core, node, state_machine, storage, watches
 from raftkv.lab.mutants.mutant import Mutant
 
-CATALOGUE: tuple[Mutant, ...] = (
-    *elections.MUTANTS,
-    *replication.MUTANTS,
-    *storage.MUTANTS,
-    *state_machine.MUTANTS,
-    *reads.MUTANTS,
-    *members.MUTANTS,
-    *watches.MUTANTS,
-    *leases.MUTANTS,
-    *transport.MUTANTS,
+SUBJECTS = "ELWSAKRMTZNBV"
+"""The first letters of the ids, in the order of reports.
+
+Elections, log, WAL, snapshots, apply, keys, reads, membership, watches, leases, network; blind, review.
+"""
+
+_ALL = sorted(
+    (mutant for table in (core, storage, node, state_machine, watches) for mutant in table.MUTANTS),
+    key=lambda mutant: (SUBJECTS.index(mutant.id[0]), int(mutant.id[1:].rstrip("b")), mutant.id),
 )
 
-HELD_OUT: tuple[Mutant, ...] = (*holdout.CORE_MUTANTS, *holdout.NODE_MUTANTS)
+BY_ID: dict[str, Mutant] = {mutant.id: mutant for mutant in _ALL}
+assert len(BY_ID) == len(_ALL), "two mutants have the same id"
 
-REVIEW: tuple[Mutant, ...] = holdout.REVIEW_MUTANTS
-
-BY_ID: dict[str, Mutant] = {mutant.id: mutant for mutant in (*CATALOGUE, *HELD_OUT, *REVIEW)}
+HELD_OUT = tuple(mutant for mutant in _ALL if mutant.id.startswith("B"))
+"""The mutants that were written without looking at the checks."""
 
 
 def mutant_named(name: str) -> Mutant:

@@ -9,6 +9,9 @@ def _rules(*names: str) -> tuple[str, ...]:
     return tuple(f"rule {name}" for name in names)
 
 
+ANY: tuple[str, ...] = ()
+"""For a mutant that was written without a check in mind."""
+
 ELECTION_SAFETY = _rules(
     "one_leader_a_term",
     "leader_has_majority",
@@ -135,3 +138,6 @@ WATCH_ANOMALIES = (
     "watch progress",
 )
 """The anomalies that the watch checker reports, and the step checks of watches."""
+
+LEASES = ("early", "eternal", "grows", "lost", "revived", "revoke", "split", "stale", "undead", "lease ")
+"""The anomalies that the lease checker reports, and the prefix of the step checks of leases."""

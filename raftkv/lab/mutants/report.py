@@ -1,4 +1,4 @@
-"""Reports of mutation searches: JSON lines that can be accumulated, and ``docs/reports/mutants.md``."""
+"""Reports of mutation searches: JSON lines that can be accumulated, and a Markdown page."""
 
 import json
 from collections.abc import Iterable
@@ -12,71 +12,22 @@ from raftkv.lab.mutants.search import BUDGET_SECONDS, SearchResult
 _INTRODUCTION = """\
 # Mutants: how quickly the default campaign finds a deliberate bug
 
-A mutant is raftkv with one bug patched in. The mutants are model-written, and most imitate a kind of bug that
-has occurred in a public project. They are in `raftkv/lab/mutants/`, outside the store. B1 to B20 were written
-without looking at the simulator's checks, and V1 to V5 in a review of the simulator. The simulator has since
-been improved with all of them in view, so this table does not predict how it does on unknown bugs.
+A mutant is raftkv with one model-written bug patched in. The simulator was improved with these bugs in view,
+so this table does not predict how it does on unknown ones.
 
-For each mutant, `raftkv sim mutants` runs the [default campaign](../lab/simulator.md#a-campaign), as plain
-`raftkv sim run` does, from seed 0 until a check fails or 60 CPU seconds are spent. ">" marks a search that
-found nothing. A search that took N seeds failed at seed N - 1: `raftkv sim replay SEED --mutant ID` repeats
-it, as long as the code is unchanged.
+For each mutant, `raftkv sim mutants` runs the default campaign, as plain `raftkv sim run` does, from seed 0
+until a check fails or its CPU time is spent. ">" marks a search that found nothing. A search that took N
+seeds failed at seed N - 1: `raftkv sim replay SEED --mutant ID` repeats it, as long as the code is unchanged.
 
-`raftkv sim mutants --jobs auto --table docs/reports/mutants.md` rewrites this page. With `--only`, the other
-rows are kept.
+`raftkv sim mutants --table FILE` rewrites this page. With `--only`, the other rows are kept.
 """
 
-_HARNESS = """
-## Mutants of the test harness
-
-These bugs are in the checkers or the simulator, not in the store. The listed tests inject and detect them.
-
-| id | bug | test |
-|---|---|---|
-"""
-
-
-class HarnessRow(NamedTuple):
-    """A mutant of the test harness, and the tests that catch it, as ``FILE::FUNCTION``."""
-
-    id: str
-    text: str
-    tests: tuple[str, ...]
-
-
-HARNESS = (
-    HarnessRow(
-        "H1",
-        "the checker ignores operations without a response",
-        (
-            "tests/lab/checkers/test_mutants.py::"
-            "test_a_checker_that_does_not_know_unknown_outcomes_fails_its_claim",
-            "tests/lab/checkers/test_mutants.py::test_recorded_histories_find_it_too",
-        ),
-    ),
-    HarnessRow(
-        "H2",
-        "a timeout is treated as a failure",
-        (
-            "tests/lab/checkers/test_mutants.py::"
-            "test_a_checker_that_does_not_know_unknown_outcomes_fails_its_claim",
-            "tests/lab/checkers/test_mutants.py::test_recorded_histories_find_it_too",
-        ),
-    ),
-    HarnessRow(
-        "H3",
-        "a fault kind is never injected",
-        (
-            "tests/lab/mutants/test_harness.py::test_fault_kind_that_is_never_generated_is_detected",
-            "tests/lab/mutants/test_harness.py::test_generated_fault_that_is_never_injected_is_detected",
-        ),
-    ),
-    HarnessRow(
-        "H4",
-        "a run depends on more than its seed",
-        ("tests/lab/sim/test_determinism.py::test_nondeterminism_changes_the_digest",),
-    ),
+_FIRST_RELEASE_HEAD = (
+    "| id | bug | class | seeds | searches | seconds | check that failed | of its row | seed |"
 )
+"""The start of a table of release 0.1.0, which has a column for the seed."""
+
+_CHECK_COLUMN, _SEED_COLUMN = 6, 8
 
 
 def as_object(found: SearchResult) -> dict[str, Any]:
@@ -118,14 +69,48 @@ def line(found: SearchResult) -> str:
 
 
 def page(results: Iterable[SearchResult], before: str = "") -> str:
-    """Render ``docs/reports/mutants.md``. Mutants without new results keep their row from ``before``."""
+    """Render the page. Mutants without new results keep their row from ``before``."""
     rows = _rows_on(before) | {found.mutant: _row(found) for found in results}
     lines = [_INTRODUCTION, _score(rows), "", "| id | bug | CPU seconds | seeds | tier | check that failed |"]
     lines.append("|---|---|---:|---:|---|---|")
     for mutant in BY_ID.values():
         text = f"{mutant.text}. {mutant.remark}" if mutant.remark else mutant.text
         lines.append(f"| {' | '.join([mutant.id, text, *rows.get(mutant.id, _NOT_SEARCHED)])} |")
-    return "\n".join(lines) + "\n" + _HARNESS + "".join(map(_harness_line, HARNESS))
+    return "\n".join(lines) + "\n"
+
+
+def is_of_first_release(text: str) -> bool:
+    """Return whether a page was written by release 0.1.0."""
+    return _FIRST_RELEASE_HEAD in text
+
+
+def seeds_on(text: str) -> dict[str, int]:
+    """Return the seed that found each mutant on a page of any release."""
+    if is_of_first_release(text):
+        seeds = {cells[0]: cells[_SEED_COLUMN] for cells in _table_rows(text) if cells[_SEED_COLUMN:]}
+        return {name: int(seed) for name, seed in seeds.items() if seed.isdecimal()}
+    rows = _rows_on(text).items()
+    return {name: int(row.seeds) - 1 for name, row in rows if row.check and row.seeds.isdecimal()}
+
+
+def with_seed(found: SearchResult, text: str) -> str:
+    """Return a page of release 0.1.0 on which a mutant has the seed and check of ``found``, or none."""
+    lines = text.splitlines()
+    for number, line in enumerate(lines):
+        for cells in _table_rows(line):
+            if cells[0] == found.mutant and cells[_SEED_COLUMN:]:
+                cells[_CHECK_COLUMN], cells[_SEED_COLUMN] = (
+                    found.check,
+                    str(found.seed) if found.check else "",
+                )
+                lines[number] = f"| {' | '.join(cells)} |"
+    return "\n".join(lines) + "\n"
+
+
+def _table_rows(text: str) -> list[list[str]]:
+    """Return the cells of the rows that start with a mutant's id."""
+    rows = ([cell.strip() for cell in line.strip()[1:-1].split("|")] for line in text.splitlines())
+    return [cells for cells in rows if cells[0] in BY_ID and cells[1:]]
 
 
 class _Row(NamedTuple):
@@ -151,11 +136,7 @@ def _row(found: SearchResult) -> _Row:
 
 def _rows_on(text: str) -> dict[str, _Row]:
     """Parse the result rows of a page, by mutant id."""
-    found = {}
-    for line in text.splitlines():
-        name, *cells = [cell.strip() for cell in line.strip("|").split("|")]
-        if name in BY_ID and len(cells) == 1 + len(_NOT_SEARCHED):
-            found[name] = _Row(*cells[1:])
+    found = {name: _Row(*cells) for name, _, *cells in _table_rows(text) if len(cells) == len(_NOT_SEARCHED)}
     return {name: row for name, row in found.items() if row != _NOT_SEARCHED}
 
 
@@ -166,8 +147,3 @@ def _score(rows: dict[str, _Row]) -> str:
         f"**Found within {BUDGET_SECONDS:g} CPU seconds: {found} of {len(rows)} searched**, including "
         f"{found_held_out} of {len(held_out)} among B1 to B20."
     )
-
-
-def _harness_line(row: HarnessRow) -> str:
-    tests = ", ".join(f"`{test.replace('::', ': ')}`" for test in row.tests)
-    return f"| {row.id} | {row.text} | {tests} |\n"

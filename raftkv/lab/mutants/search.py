@@ -29,13 +29,15 @@ class Search(NamedTuple):
     """The parameters of one search.
 
     No seed starts after ``seconds`` of CPU time, or after ``max_seeds`` seeds. ``shrink_seconds`` is the time
-    for shrinking the failure, or 0 to skip that.
+    for shrinking the failure, or 0 to skip that. ``known_seed`` is tried first: if it still finds the mutant,
+    that is the result, and nothing is shrunk.
     """
 
     mutant: str
     seconds: float = BUDGET_SECONDS
     max_seeds: int | None = None
     shrink_seconds: float = 0.0
+    known_seed: int | None = None
 
 
 @dataclass(slots=True)
@@ -65,18 +67,25 @@ class SearchResult:
 
 def search(params: Search) -> SearchResult:
     """Install the mutant and run the default campaign until a check fails. Can run in a worker process."""
-    found, begun = SearchResult(params.mutant), time.process_time()
     with installed(mutant_named(params.mutant)):
-        for result in run_seeds(Job(), islice(count(), params.max_seeds), InlineExecutor(), 1):
-            found.seeds, found.seconds = found.seeds + 1, time.process_time() - begun
-            if not result.passed:
-                found.seed, found.check, found.detail = result.seed, result.check, result.detail
-                found.tier = Job().plan(result.seed).tier.value
-            elif found.seconds >= params.seconds:
-                break
+        if params.known_seed is not None and (found := _first_failure(params, params.known_seed, 1)).check:
+            return found
+        found, begun = _first_failure(params, 0, params.max_seeds), time.process_time()
         if found.check and params.shrink_seconds:
             found.lines = _lines_after_shrinking(found.seed, Limits(MAX_SHRINK_RUNS, params.shrink_seconds))
-            found.shrink_seconds = time.process_time() - begun - found.seconds
+            found.shrink_seconds = time.process_time() - begun
+    return found
+
+
+def _first_failure(params: Search, first: int, max_seeds: int | None) -> SearchResult:
+    found, begun = SearchResult(params.mutant, first), time.process_time()
+    for result in run_seeds(Job(), islice(count(first), max_seeds), InlineExecutor(), 1):
+        found.seeds, found.seconds = found.seeds + 1, time.process_time() - begun
+        if not result.passed:
+            found.seed, found.check, found.detail = result.seed, result.check, result.detail
+            found.tier = Job().plan(result.seed).tier.value
+        elif found.seconds >= params.seconds:
+            break
     return found
 
 

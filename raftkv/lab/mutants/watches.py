@@ -3,13 +3,11 @@
 from collections.abc import Iterable, Iterator
 from typing import cast
 
-from raftkv.errors import Compacted
 from raftkv.lab.mutants.families import WATCH_ANOMALIES
-from raftkv.lab.mutants.mutant import Mutant, Patch
+from raftkv.lab.mutants.mutant import Patch, bug, edit
 from raftkv.raft import Ready
 from raftkv.raft.types import Entry, EntryKind
 from raftkv.schema.kv import DeleteRangeRequest, PutRequest, TxnRequest
-from raftkv.schema.watch import WatchCreateRequest, WatchResponse
 from raftkv.server.node.loop import ReadyLoop
 from raftkv.server.node.node import Node
 from raftkv.server.service.watch import Watch, WatchStream
@@ -19,81 +17,8 @@ from raftkv.server.state.mvcc.version_table import newest_of
 from raftkv.server.state.mvcc.versions import CREATE, KEY, MOD, VERSION, Version, deletion
 from raftkv.server.state.watch.watchers import EventBatch, Watcher, Watches
 
-FEW = 3
-"""The number of revisions that T1 skips."""
 
-
-def t1_gap_before_synced(patch: Patch) -> None:
-    """Treat a watcher as synced while it is still a few revisions behind."""
-
-    def add(self: Watches, watcher: Watcher) -> None:
-        self._follow()
-        if not self._synced:
-            self._begin_at(self._store.revision)
-        if watcher.next_revision + FEW > self._seen:
-            self._join(watcher)
-        else:
-            watcher.fall_behind()
-
-    patch.set(Watches, "add", add)
-
-
-def t2_doubled_on_resume(patch: Patch) -> None:
-    """Start a watch one revision early, so that a resuming client gets events twice."""
-    begin = Watch.__init__
-
-    def begin_before(
-        self: Watch, stream: WatchStream, watch_id: int, request: WatchCreateRequest, start_revision: int
-    ) -> None:
-        begin(self, stream, watch_id, request, start_revision - (request.start_revision > 1))
-
-    patch.set(Watch, "__init__", begin_before)
-
-
-def t4_progress_ahead_of_events(patch: Patch) -> None:
-    """Send a progress notification with the store's revision ahead of queued events."""
-    at_present = WatchStream._is_up_to_date
-
-    def tick(self: WatchStream) -> None:
-        notified = [watch for watch in self._watches.values() if watch.notified]
-        self._ticking = self._loop.call_later(self._interval, self._tick) if notified else None
-        for watch in notified:
-            if at_present(self, watch):
-                self._queue.insert(0, WatchResponse(self._header(self._store.revision), watch.id))
-                self._wake()
-
-    patch.set(WatchStream, "_tick", tick)
-
-
-def t5_start_revision_ignored(patch: Patch) -> None:
-    """Send all events to synced watchers, ignoring their start revision."""
-
-    def tell(self: Watches, watcher: Watcher, changes: EventBatch) -> None:
-        changes = changes.filtered_for(watcher)
-        if watcher.synced and changes.versions and not watcher.take(changes):
-            watcher.next_revision = changes.revision
-            self._leave(watcher)
-            watcher.fall_behind()
-
-    patch.set(Watches, "_deliver", tell)
-
-
-def t7_silence_for_compacted(patch: Patch) -> None:
-    """Continue from the current revision, without an error, when the start revision is compacted."""
-    catch_up = Watches.catch_up
-
-    def go_on(self: Watches, watcher: Watcher, budget: int) -> EventBatch | None:
-        try:
-            return catch_up(self, watcher, budget)
-        except Compacted:
-            watcher.next_revision = self._store.revision + 1
-            self.add(watcher)
-            return None
-
-    patch.set(Watches, "catch_up", go_on)
-
-
-def t8_uncommitted_is_shown(patch: Patch) -> None:
+def uncommitted_is_shown(patch: Patch) -> None:
     """Send an entry's events to synced watchers when it is appended, and not again when it is applied."""
     carry_out, tell, at_present = ReadyLoop._handle_ready, Watches._deliver, WatchStream._is_up_to_date
 
@@ -168,19 +93,23 @@ def _show(watches: Watches, versions: list[Version]) -> None:
             _shown_early(watches)[watcher] = revision
 
 
+# fmt: off
 MUTANTS = (
-    Mutant("T1", "events lost between unsynced and synced", t1_gap_before_synced, WATCH_ANOMALIES),
-    Mutant("T2", "events duplicated on resume", t2_doubled_on_resume, WATCH_ANOMALIES),
-    Mutant(
-        "T4", "progress notification ahead of queued events", t4_progress_ahead_of_events, WATCH_ANOMALIES
-    ),
-    Mutant(
-        "T5", "watch at a future revision gets earlier events", t5_start_revision_ignored, WATCH_ANOMALIES
-    ),
-    Mutant(
-        "T7", "no error for a start below the compact revision", t7_silence_for_compacted, WATCH_ANOMALIES
-    ),
-    Mutant(
-        "T8", "events sent to watchers before they are committed", t8_uncommitted_is_shown, WATCH_ANOMALIES
-    ),
+    bug("T1", "events lost between unsynced and synced", WATCH_ANOMALIES,
+        edit(Watches, "add", "> max(self._seen, self._store.compact_revision - 1)", "+ 3 > self._seen")),
+    bug("T2", "events duplicated on resume", WATCH_ANOMALIES,
+        edit(Watch, "__init__", "start_revision,", "start_revision - (request.start_revision > 1),")),
+    bug("T4", "progress notification ahead of queued events", WATCH_ANOMALIES,
+        edit(WatchStream, "_tick", "watch.quiet and is_due", "is_due"),
+        edit(WatchStream, "_tick",
+             "self._respond(self._node.watches.delivered, WatchResponse(watch_id=watch.id))",
+             "self._queue.insert(0, WatchResponse(self._header(self._store.revision), watch.id))\n"
+             "self._wake()")),
+    bug("T5", "watch at a future revision gets earlier events", WATCH_ANOMALIES,
+        edit(Watches, "_deliver", " or changes.revision < watcher.next_revision", "")),
+    bug("T7", "no error for a start below the compact revision", WATCH_ANOMALIES,
+        edit(Watches, "catch_up", "raise errors.Compacted",
+             "watcher.next_revision = store.revision + 1\nreturn self.add(watcher)")),
+    bug("T8", "events sent to watchers before they are committed", WATCH_ANOMALIES, uncommitted_is_shown),
 )
+# fmt: on

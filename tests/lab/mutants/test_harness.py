@@ -1,13 +1,11 @@
-"""Mutants of the simulator itself (rows H in docs/reports/mutants.md), and the tests that catch them."""
+"""Mutants of the simulator itself, and the tests that catch them."""
 
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
-from raftkv.lab.mutants.report import HARNESS
 from raftkv.lab.sim.faults.driver import Driver
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import Fault
@@ -15,7 +13,6 @@ from raftkv.lab.sim.search.faults import FaultGenerator
 from raftkv.lab.sim.search.generate import DEFAULT_KINDS, generate_scenario, profile_named
 from tests.lab.sim.search.test_generate import test_each_kind_generates_faults_on_its_own as each_kind_happens
 
-ROOT = Path(__file__).parents[3]
 SOME = {kind: 1.0 for kind in DEFAULT_KINDS if kind in ("weather", "pause", "slow disk", "clock")}
 
 
@@ -51,11 +48,3 @@ def test_generated_fault_that_is_never_injected_is_detected(monkeypatch: pytest.
     monkeypatch.setattr(Driver, "inject", but_no_weather)
     with pytest.raises(AssertionError):
         every_fault_that_is_drawn_is_fired()
-
-
-def test_tests_named_on_the_page_exist() -> None:
-    assert [row.id for row in HARNESS] == ["H1", "H2", "H3", "H4"]
-    for row in HARNESS:
-        for place in row.tests:
-            file, _, name = place.partition("::")
-            assert f"def {name}(" in (ROOT / file).read_text(encoding="utf-8"), place

@@ -2,22 +2,24 @@
 
 import json
 import re
+import shutil
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
+import raftkv
 from raftkv.cli.main import main
 from raftkv.errors import ConfigError
 from raftkv.lab.mutants import report
-from raftkv.lab.mutants.catalogue import BY_ID, CATALOGUE, HELD_OUT, REVIEW, mutant_named
-from raftkv.lab.mutants.mutant import Mutant, Patch, installed
+from raftkv.lab.mutants.catalogue import BY_ID, mutant_named
+from raftkv.lab.mutants.mutant import Mutant, Patch, bug, edit, insert, installed
 from raftkv.lab.mutants.search import Search, SearchResult, search
 from raftkv.lab.sim.run import Result
 from raftkv.lab.sim.search.campaign import InlineExecutor, Job, run_seeds
 from raftkv.raft.core import Raft
 from raftkv.raft.quorum import majority
-
-PAGE = Path(__file__).parents[3] / "docs" / "reports" / "mutants.md"
 
 MAX_SEEDS = 60
 """The bound of every search here. The mutants show within a few seeds, whichever those are."""
@@ -40,7 +42,7 @@ def test_mutant_patches_something_and_is_fully_undone(mutant: Mutant) -> None:
     assert changed
     assert any(vars(owner)[name] is not before for owner, name, before in changed)
     patch.restore()
-    for owner, name, before in changed:
+    for owner, name, before in {row[:2]: row for row in reversed(changed)}.values():
         assert vars(owner)[name] is before
 
 
@@ -132,12 +134,9 @@ def test_saved_results_are_read_back_into_the_page(tmp_path: Path) -> None:
 
 
 def test_page_has_every_mutant_and_new_results_change_only_their_rows() -> None:
-    kept = PAGE.read_text(encoding="utf-8")
-    assert report.page([], kept) == kept, (
-        "raftkv sim mutants --read /dev/null --table docs/reports/mutants.md"
-    )
-    rows = {line.split(" | ")[0].removeprefix("| ") for line in kept.splitlines()}
-    assert rows >= {*BY_ID, *(row.id for row in report.HARNESS)}
+    kept = report.page([_found(4, "rule vote_stays", mutant="E2"), _found(90, "", 60.2, "B1")])
+    assert report.page([], kept) == kept
+    assert {line.split(" | ")[0].removeprefix("| ") for line in kept.splitlines()} >= set(BY_ID)
     updated = report.page([_found(999, "rule vote_stays")], kept)
     changed = [line for line in updated.splitlines() if line[:1] == "|" and line not in kept.splitlines()]
     assert changed == [f"| E1 | {BY_ID['E1'].text} | 1.0 | 999 | core | rule vote_stays |"]
@@ -154,7 +153,7 @@ def test_one_command_searches_and_writes_the_page_and_the_seed_replays(
     flags: list[str], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     table = tmp_path / "mutants.md"
-    assert main(["sim", "mutants", "--only", "L9", *flags, str(table)]) == 0
+    assert main(["sim", "mutants", "--only", "L9", "--shrink", "0s", *flags, str(table)]) == 0
     found = re.search(r"seed (\d+): (.*)\n1 of 1 mutants found", capsys.readouterr().out)
     assert found and f"| {found[2]} |" in table.read_text()
     assert main(["sim", "replay", found[1], "--mutant", "L9"]) == 1
@@ -163,5 +162,101 @@ def test_one_command_searches_and_writes_the_page_and_the_seed_replays(
     assert f"replay it: raftkv sim replay {found[1]} --mutant L9\n" in output
 
 
-def test_ids_are_unique() -> None:
-    assert len(BY_ID) == len(CATALOGUE) + len(HELD_OUT) + len(REVIEW)
+def test_shrinking_is_the_default(capsys):
+    assert main(["sim", "mutants", "--only", "L9"]) == 0
+    assert " lines after " in capsys.readouterr().out
+
+
+@pytest.fixture
+def only_seed_2_fails(monkeypatch):
+    """Replace the campaign, and return the list of the seeds that it runs."""
+    ran = []
+
+    def run(job, seeds, executor, in_flight):
+        for seed in seeds:
+            ran.append(seed)
+            yield Result(seed, check="durability" * (seed == 2))
+            if seed == 2:
+                return
+
+    monkeypatch.setattr("raftkv.lab.mutants.search.run_seeds", run)
+    return ran
+
+
+def test_again_keeps_a_row_whose_seed_works_and_renews_the_others(tmp_path, only_seed_2_fails):
+    table = tmp_path / "mutants.md"
+    table.write_text(report.page([_found(3, "durability", 7.5), _found(8, "durability", 7.5, "E2")]))
+    assert main(["sim", "mutants", "--only", "E1,E2", "--shrink", "0s", "--again", str(table)]) == 0
+    assert only_seed_2_fails == [2, 7, 0, 1, 2]
+    assert report.seeds_on(table.read_text()) == {"E1": 2, "E2": 2}
+    assert table.read_text().count("| 7.5 |") == 1
+
+
+FIRST_RELEASE_PAGE = """\
+# Mutants
+
+| id | bug | class | seeds | searches | seconds | check that failed | of its row | seed | script, lines | s |
+|---|---|---|---|---|---|---|---|---|---|---|
+| E1 | votes twice | E | 2 | 5 of 5 | 12 | durability | yes | 2 | 682 | 11 |
+| E2 | vote not persisted | H | 1 | 5 of 5 | 0 | rule sent_term_is_durable | yes | 1000003 | 4 | 0 |
+| B12 | proposals not repeated | H | > 43 | 0 of 5 | 245 |  |  |  |  |  |
+"""
+
+
+def test_again_renews_the_seeds_on_a_page_of_the_first_release(tmp_path, only_seed_2_fails):
+    table = tmp_path / "mutants.md"
+    table.write_text(FIRST_RELEASE_PAGE)
+    assert main(["sim", "mutants", "--shrink", "0s", "--again", str(table)]) == 0
+    assert only_seed_2_fails == [2, 1000003, 0, 1, 2]
+    renewed = FIRST_RELEASE_PAGE.replace("rule sent_term_is_durable | yes | 1000003", "durability | yes | 2")
+    assert table.read_text() == renewed
+
+
+def test_list_names_every_bug(capsys):
+    assert main(["sim", "mutants", "--list"]) == 0
+    assert [line.split()[0] for line in capsys.readouterr().out.splitlines()] == list(BY_ID)
+
+
+class Base:
+    def scaled(self, value):
+        return 2 * value
+
+
+class Subject(Base):
+    def scaled(self, value=5, *, offset=1):
+        if value:
+            return super().scaled(value) + offset
+        return 0
+
+
+def test_edits_add_up_and_keep_defaults_super_and_the_place_in_tracebacks():
+    first = edit(Subject, "scaled", "+ offset", "+ offset + extra", extra=100)
+    second = insert(Subject, "scaled", "return super()", "if value < 0:\n    raise KeyError")
+    with installed(bug("X1", "", (), first, second)):
+        assert Subject().scaled() == 111
+        with pytest.raises(KeyError) as raised:
+            Subject().scaled(-1)
+    place = raised.traceback[-1].frame.code.raw
+    assert (place.co_filename, place.co_qualname) == (__file__, "Subject.scaled")
+    assert place.co_firstlineno == Subject.scaled.__code__.co_firstlineno
+    assert Subject().scaled() == 11
+
+
+@pytest.mark.parametrize(("old", "count"), [("gone", 0), ("return", 2)])
+def test_edit_of_text_that_is_not_unique_fails(old, count):
+    with pytest.raises(ValueError, match=f"cannot edit Subject.scaled: '{old}' occurs {count} times"):
+        edit(Subject, "scaled", old, "")(Patch())
+
+
+def test_mutants_of_the_core_install_from_a_zip_file_without_the_server(tmp_path):
+    """Exercise 13 needs them in a browser, where raftkv is an archive."""
+    archive = shutil.make_archive(str(tmp_path / "raftkv"), "zip", Path(raftkv.__path__[0]).parent, "raftkv")
+    program = (
+        f"import sys; sys.path.insert(0, {archive!r})\n"
+        "from raftkv.lab.mutants import core, mutant\n"
+        "for one in core.MUTANTS:\n"
+        "    with mutant.installed(one): pass\n"
+        "print('.zip' in core.__file__, 'raftkv.server.node' in sys.modules)"
+    )
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+    assert done.stdout == "True False\n", done.stderr
