@@ -9,7 +9,7 @@ from raftkv.lab.rafttest.cluster import Group, Link
 from raftkv.lab.sim.report.timeline import Timeline
 from raftkv.lab.sim.scenario import member_name
 from raftkv.raft import Entry, EntryKind, Message
-from raftkv.server.api.debug.format import entry_row
+from raftkv.server.node.display import entry_row
 from raftkv.viewer import Document
 
 COMMAND_SECONDS, STEP_SECONDS = 0.006, 0.002

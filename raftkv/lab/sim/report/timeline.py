@@ -29,7 +29,7 @@ from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.members import CoreFactory, Member
 from raftkv.lab.sim.world.world import World, describe_error
 from raftkv.raft import Entry, Message, Status, make_core
-from raftkv.server.api.debug.format import (
+from raftkv.server.node.display import (
     MessageWeights,
     entry_row,
     event_weight,

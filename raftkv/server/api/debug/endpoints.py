@@ -6,9 +6,9 @@ from typing import Any
 
 from aiohttp import web
 
-from raftkv.server.api.debug.format import configuration_json, entry_json, ids, member_json
 from raftkv.server.api.http import replies, streams
 from raftkv.server.api.http.replies import EndpointHandler, Query
+from raftkv.server.node.display import configuration_json, entry_json, ids, member_json
 from raftkv.server.node.node import Node
 from raftkv.server.storage.snapshot_format import SnapshotRef
 

@@ -33,7 +33,11 @@ from aiohttp import web
 import raftkv
 from raftkv.raft import Message
 from raftkv.server.api.debug.endpoints import error_response
-from raftkv.server.api.debug.format import (
+from raftkv.server.api.debug.message_tap import MessageTap
+from raftkv.server.api.http import replies, streams
+from raftkv.server.api.http.cors import still_authorized
+from raftkv.server.api.http.replies import Query
+from raftkv.server.node.display import (
     MessageWeights,
     entry_row,
     event_rule,
@@ -43,10 +47,6 @@ from raftkv.server.api.debug.format import (
     message_weight,
     state_of,
 )
-from raftkv.server.api.debug.message_tap import MessageTap
-from raftkv.server.api.http import replies, streams
-from raftkv.server.api.http.cors import still_authorized
-from raftkv.server.api.http.replies import Query
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.event_bus import EventBus, TimedEvent
 from raftkv.trace import FaultSet, describe
