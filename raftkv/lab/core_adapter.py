@@ -7,9 +7,10 @@ docs/course/core-contract.md states what the core itself must do.
 
 import inspect
 from collections.abc import Callable, Collection, Sequence
-from typing import Any, ClassVar
+from typing import Any
 
 from raftkv.errors import BadTransferee, ChangeRefused, ConfigError, NoLeader, ProposalDropped
+from raftkv.lab.cores.wrapper import CoreWrapper
 from raftkv.raft.contract import Consensus
 from raftkv.raft.forwarding import ForwardQueue
 from raftkv.raft.messages import (
@@ -27,7 +28,7 @@ from raftkv.raft.messages import (
 from raftkv.raft.quorum import acknowledged_by_majority
 from raftkv.raft.reads import ReadQueue
 from raftkv.raft.ready import ReadState, Ready
-from raftkv.raft.types import NO_NODE, Change, Entry, HardState, Part, PeerEvent, Role, Snapshot, Status
+from raftkv.raft.types import NO_NODE, Entry, HardState, Part, Role, Status
 from raftkv.trace import Emit, LeaderChanged, LogTruncated, RoleChanged, VoteCast, discard
 
 NODE_PARTS = frozenset({Part.FORWARDING, Part.READ_INDEX, Part.TRANSFER, Part.MEMBERSHIP, Part.SNAPSHOTS})
@@ -36,13 +37,20 @@ NODE_PARTS = frozenset({Part.FORWARDING, Part.READ_INDEX, Part.TRANSFER, Part.ME
 METHODS = ("tick", "step", "propose", "ready", "persisted", "applied", "status")
 """The methods that every core must have."""
 
-METHOD_OF_PART = {
-    Part.READ_INDEX: "read_index",
-    Part.TRANSFER: "transfer_leadership",
-    Part.MEMBERSHIP: "propose_change",
-    Part.SNAPSHOTS: "compacted",
+PART_OF_METHOD = {
+    "read_index": Part.READ_INDEX,
+    "transfer_leadership": Part.TRANSFER,
+    "propose_change": Part.MEMBERSHIP,
+    "compacted": Part.SNAPSHOTS,
 }
-"""The method that a core must have if it lists the part."""
+"""The methods that a core must have only if it lists the part."""
+
+REFUSALS: dict[str, tuple[type[Exception], str]] = {
+    "read_index": (NoLeader, "this core does not serve reads"),
+    "transfer_leadership": (BadTransferee, "this core does not transfer leadership"),
+    "propose_change": (ChangeRefused, "this core has a fixed configuration"),
+}
+"""The errors of calls that need a part which the core lacks."""
 
 NEEDS_PARTS = "needs a class attribute `parts`, a frozenset of Part (empty for plain Raft)"
 
@@ -51,7 +59,7 @@ CONTRACT_PAGE = "see docs/course/core-contract.md"
 
 def missing_methods(core_class: type, parts: Collection[Part]) -> str:
     """Return "has no method ..." for a class that lacks methods of the contract or of its parts, else ""."""
-    needed = (*METHODS, *(method for part, method in METHOD_OF_PART.items() if part in parts))
+    needed = (*METHODS, *(method for method, part in PART_OF_METHOD.items() if part in parts))
     absent = [method for method in needed if not callable(getattr(core_class, method, None))]
     return f"has no method {', '.join(absent)}" if absent else ""
 
@@ -64,10 +72,8 @@ def accepted_options(function: Callable[..., Any], **options: Any) -> dict[str, 
     return {name: value for name, value in options.items() if name in parameters}
 
 
-class TracedCore:
-    """Wrapper that emits a core's trace events for it. Implements ``Consensus``."""
-
-    parts: ClassVar[frozenset[Part]] = frozenset()
+class TracedCore(CoreWrapper):
+    """Wrapper that emits a core's trace events for it, and refuses what its ``parts`` do not list."""
 
     def __init__(self, core: Consensus, emit: Emit) -> None:
         self._core, self._emit = core, emit
@@ -75,70 +81,19 @@ class TracedCore:
         self.parts = self._has  # type: ignore[misc]  # those of the core inside
         self._role, self._leader = Role.FOLLOWER, NO_NODE
 
-    @property
-    def leader(self) -> int:
-        """See ``Consensus``."""
-        return self._core.status().leader
-
-    @property
-    def current_term(self) -> int:
-        """See ``Consensus``."""
-        return self._core.status().term
-
-    def tick(self, intervals: int = 1) -> None:
-        """See ``Consensus``."""
-        self._core.tick(intervals)
-
-    def step(self, message: Message) -> None:
-        """See ``Consensus``."""
-        self._core.step(message)
-
-    def propose(self, data: bytes) -> None:
-        """See ``Consensus``."""
-        self._core.propose(data)
-
-    def read_index(self, context: int) -> None:
-        """See ``Consensus``."""
-        if Part.READ_INDEX not in self._has:
-            raise NoLeader("this core does not serve reads")
-        self._core.read_index(context)
-
-    def propose_change(self, change: Change, context: bytes) -> None:
-        """See ``Consensus``."""
-        if Part.MEMBERSHIP not in self._has:
-            raise ChangeRefused("this core has a fixed configuration")
-        self._core.propose_change(change, context)
-
-    def transfer_leadership(self, target: int) -> None:
-        """See ``Consensus``."""
-        if Part.TRANSFER not in self._has:
-            raise BadTransferee("this core does not transfer leadership")
-        self._core.transfer_leadership(target)
-
-    def report(self, peer: int, event: PeerEvent) -> None:
-        """See ``Consensus``. Hints are optional, and so is the method."""
-        if hasattr(self._core, "report"):
-            self._core.report(peer, event)
-
-    def persisted(self, number: int) -> None:
-        """See ``Consensus``."""
-        self._core.persisted(number)
-
-    def applied(self, index: int) -> None:
-        """See ``Consensus``."""
-        self._core.applied(index)
-
-    def compacted(self, snapshot: Snapshot, first_index: int) -> None:
-        """See ``Consensus``."""
-        if Part.SNAPSHOTS in self._has:
-            self._core.compacted(snapshot, first_index)
+    def _call(self, method: str, *arguments: Any) -> None:
+        if method in PART_OF_METHOD and PART_OF_METHOD[method] not in self._has:
+            if method in REFUSALS:
+                error, text = REFUSALS[method]
+                raise error(text)
+        elif method != "report" or hasattr(self._core, method):  # hints are optional, and so is the method
+            getattr(self._core, method)(*arguments)
 
     def status(self) -> Status:
-        """See ``Consensus``."""
         return self._core.status()
 
     def ready(self) -> Ready | None:
-        """See ``Consensus``. Emits the events since the previous call."""
+        """Also emit the events since the previous call."""
         ready, status = self._core.ready(), self._core.status()
         if status.role is not self._role:
             self._emit(RoleChanged(status.role.value, status.term))
@@ -173,13 +128,13 @@ class AdaptedCore(TracedCore):
         self._round_in_flight = False
 
     def tick(self, intervals: int = 1) -> None:
-        """See ``Consensus``. Repeats a round of heartbeats that reads still wait for."""
+        """Also repeat a round of heartbeats that reads still wait for."""
         super().tick(intervals)
         if self._leads(status := self.status()) and self._round_in_flight:
             self._send_round(status)
 
     def step(self, message: Message) -> None:
-        """See ``Consensus``. Handles the messages of the parts that the core lacks."""
+        """Handle the messages of the parts that the core lacks."""
         match message:
             case ForwardProposals() if Part.FORWARDING not in self._has:
                 self._on_forwarded(message)
@@ -193,7 +148,6 @@ class AdaptedCore(TracedCore):
                 super().step(message)
 
     def propose(self, data: bytes) -> None:
-        """See ``Consensus``."""
         if Part.FORWARDING in self._has or (status := self.status()).role is Role.LEADER:
             super().propose(data)
         elif status.leader != NO_NODE:
@@ -202,7 +156,6 @@ class AdaptedCore(TracedCore):
             raise NoLeader("no leader is known")
 
     def read_index(self, context: int) -> None:
-        """See ``Consensus``."""
         if Part.READ_INDEX in self._has:
             super().read_index(context)
         elif self._leads(status := self.status()):
@@ -213,7 +166,6 @@ class AdaptedCore(TracedCore):
             raise NoLeader("no leader is known")
 
     def ready(self) -> Ready | None:
-        """See ``Consensus``."""
         ready, status = super().ready(), self.status()
         if self._leads(status):
             self._serve_reads(status)

@@ -6,6 +6,7 @@ import importlib.util
 import os
 import sys
 import traceback
+from collections.abc import Callable
 from pathlib import Path
 from types import ModuleType
 from typing import Any, cast
@@ -13,8 +14,7 @@ from typing import Any, cast
 import raftkv
 from raftkv.errors import ConfigError
 from raftkv.lab.core_adapter import CONTRACT_PAGE, NEEDS_PARTS, NODE_PARTS, AdaptedMaker, missing_methods
-from raftkv.lab.replay.recorder import CoreMaker
-from raftkv.raft import make_core
+from raftkv.raft import Consensus, make_core
 from raftkv.text import decode
 
 LIBRARIES = tuple(f"{Path(module.__file__ or '').parent}{os.sep}" for module in (raftkv, traceback))
@@ -22,7 +22,7 @@ LIBRARIES = tuple(f"{Path(module.__file__ or '').parent}{os.sep}" for module in 
 
 
 @functools.cache
-def core_named(name: str) -> CoreMaker:
+def core_named(name: str) -> Callable[..., Consensus]:
     """Load the core ``FILE.py:CLASS`` or ``package.module:CLASS``. An empty name means raftkv's own.
 
     A core that lacks a feature that a node needs is wrapped in an adapter, which supplies or refuses it.
@@ -36,7 +36,7 @@ def core_named(name: str) -> CoreMaker:
         raise ConfigError(f"--core {name}: `parts` must be a class attribute, a frozenset of Part")
     if problem := _missing(core):
         raise ConfigError(f"--core {name}: {wanted} {problem}; {CONTRACT_PAGE}")
-    return cast("CoreMaker", core if NODE_PARTS.issubset(parts) else AdaptedMaker(core))
+    return cast("Callable[..., Consensus]", core if NODE_PARTS.issubset(parts) else AdaptedMaker(core))
 
 
 def load_class(flag: str, name: str) -> Any:

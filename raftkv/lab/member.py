@@ -110,7 +110,7 @@ def _checked_core(
     hard_state: HardState,
     **options: Any,
 ) -> Consensus:
-    from raftkv.lab.invariants.checked import CheckedCore
+    from raftkv.lab.cores.checked import CheckedCore
 
     return CheckedCore(
         make(node_id, entries, hard_state, **options), hard_state, entries, options["snapshot"]

@@ -20,11 +20,12 @@ whole log by Log Matching (paper §5.3, thesis §3.5).
 
 from collections.abc import Callable, Iterable, Sequence
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, cast
 
 import msgpack
 
 from raftkv.errors import RaftKvError
+from raftkv.lab.cores.wrapper import CoreWrapper
 from raftkv.raft.contract import Consensus
 from raftkv.raft.messages import Message
 from raftkv.raft.ready import Ready, Write
@@ -34,7 +35,6 @@ from raftkv.raft.types import (
     Configuration,
     Entry,
     HardState,
-    Part,
     PeerEvent,
     Snapshot,
     Status,
@@ -45,8 +45,6 @@ from raftkv.trace import Emit, Record, discard
 
 if TYPE_CHECKING:
     from random import Random
-
-Result = TypeVar("Result")
 
 START = "start"
 NOTHING = b"\x90"  # msgpack: an empty array
@@ -128,10 +126,8 @@ class DrawsUsedUp(RaftKvError):
     """The replayed core requested more random numbers than the recorded core did."""
 
 
-class RecordedCore:
-    """Wrapper that records every call of a core. Implements ``Consensus``."""
-
-    parts: ClassVar[frozenset[Part]] = frozenset()
+class RecordedCore(CoreWrapper):
+    """Wrapper that records every call of a core, except ``status``, which changes nothing."""
 
     def __init__(
         self,
@@ -158,71 +154,26 @@ class RecordedCore:
 
     @property
     def leader(self) -> int:
-        """See ``Consensus.leader``."""
         return self._core.leader
 
     @property
     def current_term(self) -> int:
-        """See ``Consensus.current_term``."""
         return self._core.current_term
 
-    def tick(self, intervals: int = 1) -> None:
-        """See ``Consensus.tick``."""
-        self._call("tick", [intervals], lambda: self._core.tick(intervals))
-
-    def step(self, message: Message) -> None:
-        """See ``Consensus.step``."""
-        self._call("step", [encode_message(message)], lambda: self._core.step(message))
-
-    def propose(self, data: bytes) -> None:
-        """See ``Consensus.propose``."""
-        self._call("propose", [data], lambda: self._core.propose(data))
-
-    def read_index(self, context: int) -> None:
-        """See ``Consensus.read_index``."""
-        self._call("read_index", [context], lambda: self._core.read_index(context))
-
-    def propose_change(self, change: Change, context: bytes) -> None:
-        """See ``Consensus.propose_change``."""
-        arguments = [change.kind.value, change.member, context]
-        self._call("propose_change", arguments, lambda: self._core.propose_change(change, context))
-
-    def transfer_leadership(self, target: int) -> None:
-        """See ``Consensus.transfer_leadership``."""
-        self._call("transfer_leadership", [target], lambda: self._core.transfer_leadership(target))
-
-    def report(self, peer: int, event: PeerEvent) -> None:
-        """See ``Consensus.report``."""
-        self._call("report", [peer, event.value], lambda: self._core.report(peer, event))
-
     def ready(self) -> Ready | None:
-        """See ``Consensus.ready``."""
-        return self._call("ready", [], self._core.ready)
-
-    def persisted(self, number: int) -> None:
-        """See ``Consensus.persisted``."""
-        self._call("persisted", [number], lambda: self._core.persisted(number))
-
-    def applied(self, index: int) -> None:
-        """See ``Consensus.applied``."""
-        self._call("applied", [index], lambda: self._core.applied(index))
-
-    def compacted(self, snapshot: Snapshot, first_index: int) -> None:
-        """See ``Consensus.compacted``."""
-        arguments = [snapshot, first_index]
-        self._call("compacted", arguments, lambda: self._core.compacted(snapshot, first_index))
+        return cast("Ready | None", self._call("ready"))
 
     def status(self) -> Status:
-        """See ``Consensus.status``; it changes nothing and is not recorded."""
         return self._core.status()
 
-    def _call(self, name: str, arguments: Any, call: Callable[[], Result]) -> Result:
+    def _call(self, method: str, *arguments: Any) -> Any:
+        packed = pack_arguments(method, arguments)
         try:
-            result = call()
+            result = getattr(self._core, method)(*arguments)
         except (RaftKvError, AssertionError) as error:
-            self._record(name, arguments, pack_error(error))
+            self._record(method, packed, pack_error(error))
             raise
-        self._record(name, arguments, pack_effects(result))
+        self._record(method, packed, pack_effects(result))
         return result
 
     def _record(self, call: str, arguments: Any, effects: bytes) -> None:
@@ -321,6 +272,18 @@ class ReplayedMember:
         log = [Entry(*entry) for entry in entries]
         core_rng = cast("Random", self._rng_log)
         self._core = self._make(node_id, log, HardState(*hard_state), rng=core_rng, **known)
+
+
+def pack_arguments(call: str, arguments: tuple[Any, ...]) -> Sequence[Any]:
+    """Return a call's arguments as values that msgpack encodes; ``make_call`` reverses this."""
+    match call, arguments:
+        case "step", (message,):
+            return [encode_message(message)]
+        case "propose_change", (change, context):
+            return [change.kind.value, change.member, context]
+        case "report", (peer, event):
+            return [peer, event.value]
+    return arguments
 
 
 def make_call(core: Consensus, call: str, arguments: Any) -> None:

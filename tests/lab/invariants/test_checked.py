@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from raftkv.lab.invariants.checked import CheckedCore
+from raftkv.lab.cores.checked import CheckedCore
 from raftkv.lab.invariants.ledger import Ledger
 from raftkv.lab.invariants.rules import Observer, RuleViolated, one_leader_a_term
 from raftkv.raft import Configuration, Entry, EntryKind, HardState, PeerEvent, Role, Snapshot, bootstrap_entry

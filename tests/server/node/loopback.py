@@ -11,7 +11,7 @@ from random import Random
 from typing import Any
 
 from raftkv.errors import PeerUnavailable, SnapshotGone
-from raftkv.lab.invariants.checked import CheckedCore
+from raftkv.lab.cores.checked import CheckedCore
 from raftkv.raft import HardState, Message, PeerEvent, Role, bootstrap_entry, make_core
 from raftkv.raft.messages import InstallSnapshot
 from raftkv.server.config import Config

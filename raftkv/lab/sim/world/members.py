@@ -8,7 +8,7 @@ from random import Random
 from typing import Any, NamedTuple
 
 from raftkv.errors import RaftKvError
-from raftkv.lab.invariants.checked import CheckedCore
+from raftkv.lab.cores.checked import CheckedCore
 from raftkv.lab.invariants.rules import Observer
 from raftkv.lab.sim.world.disk import SimDisk
 from raftkv.lab.sim.world.io_faults import IoFaults

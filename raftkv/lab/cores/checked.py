@@ -7,9 +7,10 @@ and the member stops.
 """
 
 from collections import deque
-from collections.abc import Sequence
-from typing import ClassVar
+from collections.abc import Callable, Sequence
+from typing import Any
 
+from raftkv.lab.cores.wrapper import CoreWrapper
 from raftkv.lab.invariants.ledger import (
     ChangeProposed,
     Compacted,
@@ -28,7 +29,7 @@ from raftkv.lab.invariants.rules import RULES, Observer
 from raftkv.raft.contract import Consensus
 from raftkv.raft.messages import Message
 from raftkv.raft.ready import Ready, Write
-from raftkv.raft.types import Change, Entry, HardState, Part, PeerEvent, Snapshot, Status
+from raftkv.raft.types import Entry, HardState, Snapshot, Status
 
 WINDOW = 10_000
 """Number of settled entries, and of votes, leaders and reads, to remember. Older ones are discarded."""
@@ -37,10 +38,21 @@ SINGLE_MEMBER_RULES = tuple(rule for rule in RULES if not rule.whole_cluster)
 """The invariants that can be checked on one member without seeing the others."""
 
 
-class CheckedCore:
-    """Wrapper that forwards every call to ``core`` and checks the result. Implements ``Consensus``."""
+EVENT_OF: dict[str, Callable[..., Event]] = {
+    "tick": Ticked,
+    "step": Received,
+    "propose": Proposed,
+    "propose_change": lambda change, _context: ChangeProposed(change),
+    "read_index": ReadAsked,
+    "transfer_leadership": TransferAsked,
+    "report": Reported,
+    "compacted": Compacted,
+}
+"""The ledger's event for a call of each method, from the call's arguments."""
 
-    parts: ClassVar[frozenset[Part]] = frozenset()
+
+class CheckedCore(CoreWrapper):
+    """Wrapper that forwards every call to ``core`` and checks the result."""
 
     def __init__(
         self,
@@ -74,53 +86,12 @@ class CheckedCore:
         self._check(self._event, before=None)
         self._event = Ticked(0)  # attribute the first Ready to a later step, so the start is recorded once
 
-    @property
-    def leader(self) -> int:
-        """See ``Consensus``. Cached after each call."""
-        return self._status.leader
-
-    @property
-    def current_term(self) -> int:
-        """See ``Consensus``. Cached after each call."""
-        return self._status.term
-
-    def tick(self, intervals: int = 1) -> None:
-        """See ``Consensus``."""
-        self._core.tick(intervals)
-        self._check(Ticked(intervals), self._status)
-
-    def step(self, message: Message) -> None:
-        """See ``Consensus``."""
-        self._core.step(message)
-        self._check(Received(message), self._status)
-
-    def propose(self, data: bytes) -> None:
-        """See ``Consensus``."""
-        self._core.propose(data)
-        self._check(Proposed(data), self._status)
-
-    def propose_change(self, change: Change, context: bytes) -> None:
-        """See ``Consensus``."""
-        self._core.propose_change(change, context)
-        self._check(ChangeProposed(change), self._status)
-
-    def read_index(self, context: int) -> None:
-        """See ``Consensus``."""
-        self._core.read_index(context)
-        self._check(ReadAsked(context), self._status)
-
-    def transfer_leadership(self, target: int) -> None:
-        """See ``Consensus``."""
-        self._core.transfer_leadership(target)
-        self._check(TransferAsked(target), self._status)
-
-    def report(self, peer: int, event: PeerEvent) -> None:
-        """See ``Consensus``."""
-        self._core.report(peer, event)
-        self._check(Reported(peer, event), self._status)
+    def _call(self, method: str, *arguments: Any) -> None:
+        getattr(self._core, method)(*arguments)
+        self._check(EVENT_OF[method](*arguments), self._status)
 
     def ready(self) -> Ready | None:
-        """See ``Consensus``. The effects are attributed to the preceding call."""
+        """Return the core's effects, which are attributed to the preceding call."""
         ready = self._core.ready()
         if ready is not None:
             if ready.write is not None:
@@ -129,7 +100,7 @@ class CheckedCore:
         return ready
 
     def persisted(self, number: int) -> None:
-        """See ``Consensus``. The messages that waited for these Writes now count as sent."""
+        """Count the messages that waited for these Writes as sent."""
         sent: list[Message] = []
         while self._writes and self._writes[0].number <= number:
             sent += self._writes.popleft().after
@@ -137,17 +108,11 @@ class CheckedCore:
         self._check(Persisted(number), self._status, sent=tuple(sent))
 
     def applied(self, index: int) -> None:
-        """See ``Consensus``."""
         self._core.applied(index)
         self._status = self._core.status()
 
-    def compacted(self, snapshot: Snapshot, first_index: int) -> None:
-        """See ``Consensus``."""
-        self._core.compacted(snapshot, first_index)
-        self._check(Compacted(snapshot, first_index), self._status)
-
     def status(self) -> Status:
-        """See ``Consensus``. Cached, because the state cannot change between calls."""
+        """Return the cached status, because the state cannot change between calls."""
         return self._status
 
     def _check(

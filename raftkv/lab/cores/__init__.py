@@ -1,0 +1,1 @@
+"""Loading and wrapping of consensus cores: raftkv's own, or one that ``--core`` names."""
