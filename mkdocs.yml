@@ -93,8 +93,6 @@ nav:
       - lab/found-bugs.md
   - Reference:
       - reference/*.md
-  - Generated reports:
-      - reports/*.md
   - Decisions:
       - decisions/index.md
       - decisions/0*.md

@@ -1,20 +1,16 @@
 """Regenerates the tables of mistakes in the lesson plans: ``python -m tests.classroom.guide --write``.
 
-Each row links to a wrong answer in the tests. Its failure report and its sources are regenerated, and so is
-the list of all sources in docs/reports/exercises.md.
+Each row links to a wrong answer in the tests. Its failure report and its sources are regenerated.
 """
 
 import re
 import sys
 
 from raftkv.classroom.card import Card
-from tests.classroom.sources import sources_of, table
-from tests.classroom.table import PAGE as FIGURES
+from tests.classroom.sources import sources_of
 from tests.classroom.test_exercises import HERE, check
 
 PAGE = HERE.parents[1] / "docs" / "course" / "lessons.md"
-
-SOURCES = re.compile(r"^\| source \| wrong answers \|\n(?:\|.*\n)+", re.M)
 
 ROW = re.compile(
     r"^(\| \[[^]]+\]\(\.\./\.\./tests/classroom/wrong/((\d\d)/\w+\.py)\)) \|.*\| ([^|]+ \|)$", re.M
@@ -44,15 +40,9 @@ def filled(text: str) -> str:
     return ROW.sub(fill, text)
 
 
-def with_sources(page: str) -> str:
-    """Return the page with its table of sources regenerated."""
-    return SOURCES.sub(lambda _: table(), page)
-
-
 if __name__ == "__main__":
     page = filled(PAGE.read_text(encoding="utf-8"))
     if sys.argv[1:] == ["--write"]:
         PAGE.write_text(page, encoding="utf-8")
-        FIGURES.write_text(with_sources(FIGURES.read_text(encoding="utf-8")), encoding="utf-8")
     else:
         sys.stdout.write(page)

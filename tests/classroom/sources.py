@@ -150,3 +150,7 @@ def table() -> str:
 
 def _name(file: Path) -> str:
     return f"{file.parent.name}/{file.stem}"
+
+
+if __name__ == "__main__":
+    print(table(), end="")  # noqa: T201

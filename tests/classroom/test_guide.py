@@ -10,9 +10,8 @@ from pathlib import Path
 import pytest
 
 from raftkv.classroom.exercise import Lesson, lessons
-from tests.classroom.guide import FIGURES, ROW, filled, with_sources
 from tests.classroom.guide import PAGE as GUIDE
-from tests.classroom.repeats import with_row
+from tests.classroom.guide import ROW, filled
 from tests.classroom.sources import SOURCES
 from tests.classroom.test_exercises import HERE
 
@@ -40,20 +39,9 @@ def section_on(lesson: Lesson) -> str:
     return rest.partition("\n##")[0]
 
 
-def test_the_list_of_sources_names_exactly_the_wrong_answers() -> None:
-    page = FIGURES.read_text(encoding="utf-8")
-    assert with_sources(page) == page, "run python -m tests.classroom.guide --write"
+def test_sources_name_only_wrong_answers_that_exist() -> None:
     files = {f"{file.parent.name}/{file.stem}" for file in HERE.glob("wrong/*/*.py")}
     assert {answer for source in SOURCES for answer in source.answers} <= files
-    assert all(f"`{file}`" in page for file in files)
-
-
-def test_recording_a_repeat_changes_only_its_row() -> None:
-    head = "# Figures\n\n## Determinism\n\nSo far:\n\n| # | cases |\n|---|---|\n"
-    rest = "\n## Where they come from\n\n| from | answers |\n|---|---|\n| a book | `one` |\n"
-    page = f"{head}| 2 | old |\n| 10 | kept |\n{rest}"
-    assert with_row("| 2 | new |", page) == f"{head}| 2 | new |\n| 10 | kept |\n{rest}"
-    assert with_row("| 3 | new |", page) == f"{head}| 2 | old |\n| 3 | new |\n| 10 | kept |\n{rest}"
 
 
 def test_the_guides_commands_add_a_working_exercise(tmp_path: Path) -> None:

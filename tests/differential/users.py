@@ -1,11 +1,8 @@
 """Compares authentication with etcd's, and reports the matching responses and deliberate differences.
 
-python -m tests.differential.users [--write]
-
-``--write`` updates ``docs/reports/security.md``. The exit status is 1 if there is any other difference.
+Run it as ``python -m tests.differential.users``. The exit status is 1 if there is any other difference.
 """
 
-import argparse
 import re
 import sys
 import tempfile
@@ -17,15 +14,13 @@ from tests.differential.cases import auth
 from tests.differential.report import differences
 from tests.differential.steps import Call, Case, Open, Read, Step
 from tests.differential.systems import Seen, pair, transcripts
-from tests.docs.security import USERS, write_part
 
 NAMES: Final = {"": "no token", "@{ann}": "a user", "@{root}": "root", "junk": "a bad token"}
 SIGNED: Final = "a signed token"
 
 HEAD: Final = """\
 etcd 3.5.1 and raftkv get the same calls about users, roles, permissions and tokens, from callers with
-different permissions. The responses are compared byte for byte, apart from
-[values that must differ](../reference/compatibility.md).
+different permissions. The responses are compared byte for byte, apart from values that must differ.
 
 | subject | responses | identical | deliberately different |
 |---|---|---|---|
@@ -87,7 +82,7 @@ def told(seen: Seen | None) -> str:
 
 
 def part(found: dict[str, Compared]) -> str:
-    """Return the section of the report."""
+    """Return the report."""
     rows = [(name, one.answers, len(one.different)) for name, one in found.items()]
     rows.append(("all", sum(row[1] for row in rows), sum(row[2] for row in rows)))
     counts = "".join(f"| {name} | {all_} | {all_ - other} | {other} |\n" for name, all_, other in rows)
@@ -105,9 +100,6 @@ def differences_of(found: dict[str, Compared]) -> Iterator[str]:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m tests.differential.users", description="Compare users.")
-    parser.add_argument("--write", action="store_true", help="update docs/reports/security.md")
-    arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
         cases = auth.cases(directory)
@@ -122,8 +114,6 @@ def main() -> int:
             sys.stdout.write(f"{error}\n")
             return 1
     sys.stdout.write(text)
-    if arguments.write:
-        write_part(USERS, text)
     return 0
 
 

@@ -1,14 +1,12 @@
 """Authorization matrix: every call and endpoint, by every kind of caller, compared with the intended result.
 
 ``python -m tests.server.api.auth_matrix`` prints the table, with a reason for each cell that does not apply.
-``--write`` also updates its summary in ``docs/reports/security.md``.
 
 ``NEEDS`` must come from etcd's source and not from what raftkv does, or the table would confirm a missing
 check. It follows etcd at commit c34dc7ee (``v3_server.go``, ``apply/auth.go`` and ``api/v3rpc`` in
 ``server/etcdserver``), except that ``auth/status`` needs root, as up to etcd 3.6.
 """
 
-import argparse
 import asyncio
 import json
 import re
@@ -33,7 +31,6 @@ from raftkv.schema.health import HealthCheckResponse
 from raftkv.schema.kv import PutRequest
 from raftkv.server.api.routes import DuplexRoute, Route, StreamRoute
 from raftkv.trace import OpenToAll
-from tests.docs.security import MATRIX, write_part
 from tests.schema.declared import message_classes
 from tests.server.api.auth_member import FAULTS, GRPC_NAMES, SIGNED, SIMPLE, Member, member
 from tests.server.api.grpc import http2_client
@@ -453,35 +450,19 @@ def lines(found: list[Cell]) -> Iterator[str]:
     yield from (f"HOLE {cell}" for cell in holes)
 
 
-def summary(found: list[Cell]) -> Iterator[str]:
-    """Yield the lines of the summary for the documentation."""
-    holes = sum(cell.is_hole for cell in found)
-    reasons = Counter(cell.reason for cell in found if cell.reason)
-    yield "Each call and endpoint is tried over HTTP/1.1, HTTP/2 and gRPC, with simple tokens and JWTs,"
-    yield f"by these callers: {', '.join(CALLERS[:-1])}, and one whose"
-    yield "permission is revoked during a stream. A hole is access that is wrongly granted or denied.\n"
-    yield f"**{len(found) - reasons.total():,} cells, {holes} holes.** {reasons.total():,} do not apply:\n"
-    yield from (f"- {count}: {reason}" for reason, count in reasons.most_common())
-    yield "\n| needed | for |\n|---|---|"
-    paths: dict[str, dict[str, None]] = {}
-    for cell in found:
-        paths.setdefault(needs_of(cell.path), {})[f"`{cell.path}`"] = None
-    yield from (
-        f"| {needed} | {', '.join(paths[needed])} |" for needed in (OPEN, USER, KEYS, ROOT, CHAOS_TOKEN)
+def permissions_table(paths: list[str]) -> str:
+    """Return the table of docs/reference/api.md: what a caller needs for each path."""
+    rows = (
+        f"| {needed} | {', '.join(f'`{path}`' for path in paths if needs_of(path) == needed)} |\n"
+        for needed in (OPEN, USER, KEYS, ROOT, CHAOS_TOKEN)
     )
+    return "| needed | for |\n|---|---|\n" + "".join(rows)
 
 
 def main() -> int:
     """Print the table; the exit code is 1 if it has a hole."""
-    parser = argparse.ArgumentParser(
-        prog="python -m tests.server.api.auth_matrix", description="Print the authorization matrix."
-    )
-    parser.add_argument("--write", action="store_true", help="write a summary to docs/reports/security.md")
-    arguments = parser.parse_args()
     found = asyncio.run(table())
     sys.stdout.write("\n".join(lines(found)) + "\n")
-    if arguments.write:
-        write_part(MATRIX, "\n".join(summary(found)))
     return int(any(cell.is_hole for cell in found))
 
 

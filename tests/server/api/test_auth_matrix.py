@@ -11,7 +11,6 @@ from raftkv.schema.auth import AuthRoleGrantPermissionRequest, Permission, Permi
 from raftkv.server.api import Router
 from raftkv.server.api.router import METRICS_PATH
 from raftkv.server.api.routes import Route
-from tests.docs.security import MATRIX, PAGE, parts_of
 from tests.lab.faults.running import configs, running
 from tests.server.api import auth_matrix
 from tests.server.api.auth_matrix import CALLERS, DENIED, GRPC, NEEDS, OPEN, PROTOCOLS, UNARY_REASON, needs_of
@@ -117,12 +116,9 @@ async def test_every_served_path_is_in_the_matrix(tmp_path: Path) -> None:
     assert {needs_of(path) for path in watched} == {OPEN}, "--listen-metrics-urls requires no token"
 
 
-def test_documentation_has_the_current_summary() -> None:
-    cells = [cell for row in auth_matrix.rows_of(PATHS) for cell in auth_matrix.empty_cells(*row)]
-    page = parts_of(PAGE.read_text(encoding="utf-8"))
-    assert page[MATRIX] == "\n".join(auth_matrix.summary(cells)), (
-        "python -m tests.server.api.auth_matrix --write"
-    )
+def test_documentation_lists_what_each_path_needs() -> None:
+    page = Path(__file__).parents[3] / "docs" / "reference" / "api.md"
+    assert auth_matrix.permissions_table(PATHS) in page.read_text(encoding="utf-8")
 
 
 async def test_only_unary_calls_are_listed_as_unary() -> None:

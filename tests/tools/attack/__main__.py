@@ -1,10 +1,14 @@
 """Measures how well the leader of a local cluster serves honest clients under denial-of-service load.
 
-    python -m tests.tools.attack [ATTACK ...|all] [--seconds S] [--rounds K] [--json] [--write]
+    python -m tests.tools.attack [ATTACK ...|all] [--seconds S] [--rounds K] [--json]
+
+Each test starts three members with the default limits, and attacks the leader from a process that is limited
+to half a core. Meanwhile 16 honest clients read and write on the leader, reconnecting every 100 calls. Their
+share is their throughput relative to a baseline in which another process merely uses as much CPU time as the
+attacker; it varies widely on a busy machine.
 
 Each attack runs for K rounds of S seconds (a few need longer rounds), and the baseline as long again; all of
-them take about eight minutes. Missed goals are printed and make the exit status 1. ``--write`` updates
-``docs/reports/attacks.md``.
+them take about eight minutes. Missed goals are printed and make the exit status 1.
 """
 
 import argparse
@@ -12,8 +16,8 @@ import json
 import signal
 import sys
 
+from tests.tools.attack.goals import ATTACKS, missed
 from tests.tools.attack.measure import CONNECTIONS, Result, max_connections, measure
-from tests.tools.attack.page import ATTACKS, missed, write_page
 
 
 def main() -> int:
@@ -31,7 +35,6 @@ def main() -> int:
     parser.add_argument("--seconds", type=float, default=3, metavar="S", help="per round (default: 3)")
     parser.add_argument("--rounds", type=int, default=2, metavar="K", help="per attack (default: 2)")
     parser.add_argument("--json", action="store_true", help="print a line of JSON for each")
-    parser.add_argument("--write", action="store_true", help="update docs/reports/attacks.md")
     arguments = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # unwind, so that the members are stopped too
     if max_connections() < CONNECTIONS:
@@ -42,8 +45,6 @@ def main() -> int:
         sys.stdout.write((json.dumps(result._asdict()) if arguments.json else format_result(result)) + "\n")
         sys.stdout.flush()
         failed += bool(missed(result))
-        if arguments.write:
-            write_page(result)
     return int(failed > 0)
 
 
@@ -53,7 +54,7 @@ def format_result(result: Result) -> str:
         f"{result.attack:<10} {result.rate:>9,.0f}/s with {result.core:.2f} of a core  honest share "
         f"{result.share:.0%} ({result.answers:,}/s)  {result.memory} of {result.bound} MiB"
     )
-    return "\n  ".join([line, *missed(result)])
+    return "\n  ".join([line, ATTACKS[result.attack], *missed(result)])
 
 
 if __name__ == "__main__":

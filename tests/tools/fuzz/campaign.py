@@ -17,11 +17,11 @@ from typing import NamedTuple
 
 import atheris
 
-from tests.sources import digest
 from tests.tools.fuzz.catalogue import REGRESSIONS, regressions
-from tests.tools.fuzz.page import ROOT, Result, counted
 from tests.tools.fuzz.target import Target, measured
 from tests.tools.fuzz.tracing import files_of, guiding, trace
+
+ROOT = Path(__file__).parents[3]
 
 MAX_MEMORY_MIB = 1024
 """Memory limit of a fuzzing process, including libFuzzer's corpus. Exceeding it is a finding."""
@@ -35,14 +35,26 @@ _COVERED = re.compile(r"\bcov: (\d+)")
 
 
 class Limits(NamedTuple):
-    """The number of inputs and of seconds for each decoder; 0 means no limit.
-
-    With ``fill``, the inputs recorded in ``docs/reports/fuzzing.md`` for the same sources count too.
-    """
+    """The number of inputs and of seconds for each decoder; 0 means no limit."""
 
     inputs: int
     seconds: int
-    fill: bool = False
+
+
+class Result(NamedTuple):
+    """The result of fuzzing one decoder: the ``inputs`` tried, and the branches that they ``covered``.
+
+    ``seconds`` is CPU time. ``finding`` is the path of a failing input and ``why`` its error; both are "" if
+    nothing failed.
+    """
+
+    target: str
+    inputs: int
+    seconds: float
+    covered: int
+    peak_mib: int
+    finding: str = ""
+    why: str = ""
 
 
 class _Process:
@@ -71,17 +83,11 @@ class _Process:
             with self.target.around():
                 examples = [*self.target.seeds(), *(path.read_bytes() for path in regressions(self.target))]
                 files = files_of(self.target.check, examples)
-                sources = digest(files)
-                (self._path / "sources").write_text(sources)
-                inputs = limits.inputs - (counted(self.target.name, sources) if limits.fill else 0)
-                if limits.fill and inputs <= 0:
-                    status = 0
-                    return
                 for example in examples:
                     (self._corpus / sha256(example).hexdigest()).write_bytes(example)
                 trace(files)
                 check = guiding(saving_failures(measured(self.target.check), self._path / "found"))
-                atheris.Setup([sys.argv[0], *self._options(inputs, limits.seconds)], check)
+                atheris.Setup([sys.argv[0], *self._options(limits.inputs, limits.seconds)], check)
                 atheris.Fuzz()
         except Exception:
             print_exc()
@@ -111,9 +117,7 @@ class _Process:
         inputs, covered, peak = (
             int((pattern.findall(text) or ["0"])[-1]) for pattern in (_COUNT, _COVERED, _PEAK)
         )
-        sources = self._path / "sources"
-        of = sources.read_text() if sources.exists() else ""
-        result = Result(self.target.name, of, inputs, round(seconds, 1), covered, peak)
+        result = Result(self.target.name, inputs, round(seconds, 1), covered, peak)
         ended = status in (0, SIGUSR1)  # the signal kills a process that has not started libFuzzer yet
         if not ended and not self._was_machine_pause():
             result = result._replace(finding=_kept(self.target, self._path / "found"), why=_reason(text))

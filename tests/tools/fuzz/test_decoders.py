@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from tests.tools.fuzz.catalogue import TARGETS, regressions
+from tests.tools.fuzz.catalogue import REGRESSIONS, TARGETS, regressions
 from tests.tools.fuzz.target import Target, mutated
 
 MUTATIONS = 200
@@ -22,3 +22,7 @@ def test_decoder_accepts_input_or_raises_a_declared_error(target: Target, long: 
             target.check(data)
         for _ in range(MUTATIONS * (50 if long else 1)):
             target.check(mutated(random.choice(seeds), random))
+
+
+def test_every_regression_directory_belongs_to_a_target() -> None:
+    assert {path.name for path in REGRESSIONS.iterdir()} <= set(TARGETS)

@@ -1,11 +1,11 @@
-"""``python -m tests.tools.score``: measure the default campaign, and write docs/reports/score.md."""
+"""``python -m tests.tools.score``: measure the default campaign, and print its score."""
 
 import argparse
 import json
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tests.tools.score.page import PAGE, page, results_in
+from tests.tools.score.report import page, results_in
 from tests.tools.score.sample import HALVES, draw, files, mutants_in
 from tests.tools.score.search import measure_coverage, search
 
@@ -30,7 +30,7 @@ def search_half(half, arguments):
 
 def main():
     parser = argparse.ArgumentParser(prog="python -m tests.tools.score", description=__doc__)
-    parser.add_argument("step", choices=["coverage", *HALVES, "write"])
+    parser.add_argument("step", choices=["coverage", *HALVES, "report"])
     parser.add_argument("directory", type=Path, help="holds the results; a search resumes from them")
     parser.add_argument("--seconds", type=int, default=60, help="CPU budget of each mutant (default: 60)")
     parser.add_argument("--jobs", type=int, default=1, help="mutants to search for at once (default: 1)")
@@ -40,8 +40,8 @@ def main():
     arguments.directory.mkdir(parents=True, exist_ok=True)
     if arguments.step == "coverage":
         measure_coverage(arguments.directory)
-    elif arguments.step == "write":
-        PAGE.write_text(page(arguments.directory), encoding="utf-8")
+    elif arguments.step == "report":
+        print(page(arguments.directory), end="")  # noqa: T201
     else:
         search_half(arguments.step, arguments)
 

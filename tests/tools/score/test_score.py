@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.tools.score import page
+from tests.tools.score import report
 from tests.tools.score.sample import HALVES, NOT_SIMULATED, PACKAGES, ROOT, draw, files, mutants_in
 from tests.tools.score.search import search
 
@@ -46,14 +46,14 @@ def test_score_counts_only_harmful_survivors(tmp_path, monkeypatch):
     summary = {"covered_lines": 9, "num_statements": 10, "covered_branches": 1, "num_branches": 4}
     covered = {f"{package}/x.py": {"summary": summary} for package in PACKAGES}
     (tmp_path / "coverage.json").write_text(json.dumps({"files": covered}))
-    monkeypatch.setattr(page, "LABELS", tmp_path / "labels.toml")
+    monkeypatch.setattr(report, "LABELS", tmp_path / "labels.toml")
 
-    page.LABELS.write_text('[harmful]\nb = "Loses data."\n[harmless]\n[guards]\n')
+    report.LABELS.write_text('[harmful]\nb = "Loses data."\n[harmless]\n[guards]\n')
     with pytest.raises(KeyError, match="c"):
-        page.page(tmp_path)
+        report.page(tmp_path)
 
-    page.LABELS.write_text('[harmful]\nb = "Loses data."\n[harmless]\nc = "A metric."\n[guards]\n')
-    text = page.page(tmp_path)
+    report.LABELS.write_text('[harmful]\nb = "Loses data."\n[harmless]\nc = "A metric."\n[guards]\n')
+    text = report.page(tmp_path)
     assert "| held-out | 3 | 1 | 0 | 2.0 | 1 | 1 | 50 % |" in text
     assert "| `raft/quorum.py`, `f` | `a \\| b -> a` | 60 | yes | Loses data. |" in text
     assert "| `node` | 90 % | 25 % |" in text

@@ -1,13 +1,12 @@
-"""Generates docs/reports/score.md from the results of a measurement."""
+"""Formats the results of a measurement as Markdown."""
 
 import json
 import tomllib
 from pathlib import Path
 from statistics import median
 
-from tests.tools.score.sample import HALVES, NOT_SIMULATED, PACKAGES, ROOT
+from tests.tools.score.sample import HALVES, NOT_SIMULATED, PACKAGES
 
-PAGE = ROOT / "docs" / "reports" / "score.md"
 LABELS = Path(__file__).with_name("labels.toml")
 TEMPLATE = Path(__file__).with_name("template.txt")
 
