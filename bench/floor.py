@@ -8,7 +8,7 @@ from multiprocessing.connection import Connection
 from aiohttp import web
 from systems import HOST, cpu_seconds
 
-from raftkv.server.main import loop_factory
+from raftkv.platform.network import loop_factory
 
 
 async def answer(_: web.BaseRequest) -> web.Response:

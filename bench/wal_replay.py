@@ -74,7 +74,7 @@ async def open_log(directory: str, entries: int, profile: cProfile.Profile | Non
 
 async def measure(entries: int, size: int, batch: int, runs: int) -> Row:
     with tempfile.TemporaryDirectory() as directory:
-        with mock.patch("raftkv.server.storage.disk._sync_data", lambda _: None):
+        with mock.patch("raftkv.platform.files.sync_data", lambda _: None):
             await make_log(directory, entries, size, batch)
         rates = sorted([entries / await open_log(directory, entries) for _ in range(runs)])
     middle = median(rates)
@@ -84,7 +84,7 @@ async def measure(entries: int, size: int, batch: int, runs: int) -> Row:
 async def profile(entries: int, size: int, batch: int) -> None:
     watch = cProfile.Profile()
     with tempfile.TemporaryDirectory() as directory:
-        with mock.patch("raftkv.server.storage.disk._sync_data", lambda _: None):
+        with mock.patch("raftkv.platform.files.sync_data", lambda _: None):
             await make_log(directory, entries, size, batch)
         await open_log(directory, entries, watch)
     pstats.Stats(watch, stream=sys.stdout).sort_stats("tottime").print_stats(12)

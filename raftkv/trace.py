@@ -136,6 +136,13 @@ class PeerRefused(NamedTuple):
     reason: str
 
 
+class ConnectionsFull(NamedTuple):
+    """A client's connection was closed, because ``limit`` allows only ``connections`` of them."""
+
+    connections: int
+    limit: str
+
+
 class PeerLostEntries(NamedTuple):
     """A peer restarted with a log that ends at ``last_index``, before the entry it had ``acknowledged``."""
 
@@ -253,6 +260,7 @@ Event = (
     | LooseEnd
     | RecordEnded
     | OpenToAll
+    | ConnectionsFull
     | CertificatesRead
     | CertificateRefused
     | FaultsAllowed
@@ -288,7 +296,15 @@ def describe(event: Event, name: Callable[[int], str]) -> str:
             return f"truncated its log at index {event.index} to match the leader of term {event.term}"
         case FaultsAllowed() | FaultSet() | OpenToAll() | CertificatesRead() | CertificateRefused():
             return _describe_security(event)
-        case PeerUp() | PeerDown() | PeerRefused() | SlowStep() | LooseEnd() | RecordEnded():
+        case (
+            PeerUp()
+            | PeerDown()
+            | PeerRefused()
+            | ConnectionsFull()
+            | SlowStep()
+            | LooseEnd()
+            | RecordEnded()
+        ):
             return _describe_runtime(event, name)
         case _:
             return _describe_storage(event, name)
@@ -354,11 +370,14 @@ def _describe_storage(event: _StorageEvent, name: Callable[[int], str]) -> str:
 
 
 def _describe_runtime(
-    event: PeerUp | PeerDown | PeerRefused | SlowStep | LooseEnd | RecordEnded, name: Callable[[int], str]
+    event: PeerUp | PeerDown | PeerRefused | ConnectionsFull | SlowStep | LooseEnd | RecordEnded,
+    name: Callable[[int], str],
 ) -> str:
     match event:
         case LooseEnd():
             return f"unhandled exception in a background task: {event.text}"
+        case ConnectionsFull():
+            return f"turned a client away: {event.limit} allows only {event.connections} connections"
         case RecordEnded():
             return f"recording of the core stopped after {event.records} calls: {event.reason}"
         case SlowStep():

@@ -7,8 +7,8 @@ import os
 import resource
 import subprocess
 import sys
-from pathlib import Path
 
+import psutil
 import pytest
 
 from raftkv.classroom.grading import supervisor as outside
@@ -16,7 +16,7 @@ from raftkv.classroom.script import Broken
 from raftkv.cli import shell
 from raftkv.cli.admin import snapshot
 from raftkv.errors import StorageError
-from raftkv.server import main
+from raftkv.platform import limits as process_limits
 from raftkv.server.api.ops import metrics
 from raftkv.server.peer import sender as outgoing
 from raftkv.server.storage.disk import FileDisk
@@ -28,18 +28,6 @@ def failing(number):
         raise OSError(number, os.strerror(number))
 
     return fail
-
-
-def hide(monkeypatch, prefix):
-    """Make the files whose paths start with ``prefix`` unreadable."""
-    read_text = Path.read_text
-
-    def read(path, *arguments, **options):
-        return (failing(errno.ENOENT) if str(path).startswith(prefix) else read_text)(
-            path, *arguments, **options
-        )
-
-    monkeypatch.setattr(Path, "read_text", read)
 
 
 @pytest.fixture
@@ -96,15 +84,15 @@ def test_the_open_file_limit_is_raised_as_far_as_the_system_allows(monkeypatch):
 
     monkeypatch.setattr(resource, "getrlimit", lambda limit: limits[-1])
     monkeypatch.setattr(resource, "setrlimit", setrlimit)
-    main._raise_open_files()
+    process_limits.raise_open_file_limit()
     assert limits[-1] == (8192, resource.RLIM_INFINITY)
 
 
-def test_process_metrics_omit_what_proc_hides(monkeypatch, tmp_path):
+def test_process_metrics_omit_what_the_system_hides(monkeypatch):
     count = len(list(metrics.process_metrics()))
-    hide(monkeypatch, "/proc/stat")
+    monkeypatch.setattr(psutil.Process, "create_time", failing(errno.ENOENT))
     assert len(list(metrics.process_metrics())) == count - 1
-    monkeypatch.setattr(metrics, "_PROC", tmp_path)
+    monkeypatch.setattr(psutil, "Process", failing(errno.ENOENT))
     assert len(list(metrics.process_metrics())) == count - 5
 
 
@@ -145,8 +133,8 @@ def test_the_shell_reads_lines_without_readline(monkeypatch):
         ("memory = b'x' * (80 << 20); print(flush=True); input()", "too much memory"),
     ],
 )
-def test_the_grader_stops_a_submission_without_proc(code, reason, monkeypatch):
-    hide(monkeypatch, "/proc/")
+def test_the_grader_stops_a_submission_whose_state_is_not_reported(code, reason, monkeypatch):
+    monkeypatch.setattr(outside, "usage", lambda pid: process_limits.usage(pid)._replace(is_asleep=None))
     monkeypatch.setattr(outside, "MEMORY_BYTES", 60 << 20)
     pipe = subprocess.PIPE
     code = code if "print" in code else f"print(flush=True)\n{code}"

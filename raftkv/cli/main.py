@@ -13,6 +13,7 @@ from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.output import discard_stdout, print_json
 from raftkv.cli.parser import build_parser
 from raftkv.errors import RaftKvError
+from raftkv.platform.console import prepare_streams
 
 _ADVICE_BY_MESSAGE = (
     (
@@ -44,6 +45,7 @@ _SUGGESTED_COMMANDS = {
 def main(argv: Sequence[str] | None = None) -> int:
     """Run one subcommand and return its exit code."""
     words = list(sys.argv[1:] if argv is None else argv)
+    prepare_streams()
     # Treat SIGTERM like Ctrl-C, so that an interrupted subcommand cleans up.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     return run_command_line(build_parser(words[0] if words else "", as_json=_requests_json(words)), words)

@@ -2,7 +2,6 @@
 
 import argparse
 import os
-import shlex
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
@@ -19,6 +18,7 @@ from raftkv.cli.parser import build_parser
 from raftkv.cli.stdin import command_input
 from raftkv.client.keys import prefix_of
 from raftkv.errors import RaftKvError
+from raftkv.platform import console
 
 PROMPT = "raftkv> "
 MAX_HISTORY_LINES = 1000
@@ -40,7 +40,7 @@ def _run_lines(arguments: argparse.Namespace, parser: Parser) -> int:
     options, code = client_option_words(arguments), int(Exit.OK)
     for line in _prompt_lines(arguments, parser) if sys.stdin.isatty() else sys.stdin:
         try:
-            words = shlex.split(line)
+            words = console.split(line)
         except ValueError as error:
             print_stderr(f"raftkv: {error}")
             code = Exit.USAGE
@@ -131,4 +131,4 @@ class Completer:
             response = connect(self._arguments).read("/v3/kv/range", {**wanted, "serializable": True})
         except RaftKvError:
             return []  # offer nothing; the subcommand will report the error
-        return [shlex.quote(os.fsdecode(from_base64(raw["key"]))) for raw in response.get("kvs", [])]
+        return [console.quote(os.fsdecode(from_base64(raw["key"]))) for raw in response.get("kvs", [])]

@@ -70,7 +70,9 @@ class Connection(http.client.HTTPConnection):
     def connect(self) -> None:
         """Connect, and complete the TLS handshake. Raises OSError."""
         if self._path:
-            self.sock = socket.socket(socket.AF_UNIX)
+            from raftkv.platform.network import unix_socket  # imports asyncio, which is slow
+
+            self.sock = unix_socket()
             self.sock.settimeout(self.timeout)
             self.sock.connect(self._path)
         else:

@@ -2,11 +2,11 @@
 
 import argparse
 import platform
-import sys
 
 from raftkv import __version__
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_json
+from raftkv.platform import SYSTEM
 
 API_VERSION = "3.5.30"
 """The etcd version whose API raftkv implements."""
@@ -20,7 +20,7 @@ def etcd_version_text() -> str:
         f"etcd Version: {API_VERSION}\n"
         f"Git SHA: Not provided (raftkv {__version__})\n"
         f"Go Version: none (Python {platform.python_version()})\n"
-        f"Go OS/Arch: {sys.platform}/{architecture}"
+        f"Go OS/Arch: {SYSTEM}/{architecture}"
     )
 
 

@@ -6,7 +6,6 @@ leases are renewed while the caller computes, and the caller may itself be insid
 
 import asyncio
 import atexit
-import selectors
 import threading
 import weakref
 from collections.abc import Awaitable, Callable, Sequence
@@ -27,6 +26,7 @@ from raftkv.client.results import Committed, Deleted, Found, Written
 from raftkv.client.subscription import Subscription
 from raftkv.client.txn import Txn
 from raftkv.client.watch import Event, Watch
+from raftkv.platform.network import fork_safe_selector
 from raftkv.schema.cluster import Member
 from raftkv.schema.kv import Compare, KeyValue, RequestOp
 from raftkv.schema.lease import LeaseTimeToLiveResponse
@@ -52,7 +52,7 @@ class _Session:
 
     def __init__(self, client: Client) -> None:
         # Not epoll, which a forked child shares: when it exits, it would unregister the parent's sockets.
-        self.thread = LoopThread("client", client.close, selectors.PollSelector())
+        self.thread = LoopThread("client", client.close, fork_safe_selector())
         _threads.add(self.thread)
         weakref.finalize(self, self.thread.stop).atexit = False
 

@@ -1,6 +1,5 @@
 """A member with the lab's options: ``--chaos``, ``--core``, ``--check-rules`` and ``--record-core``."""
 
-import os
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
@@ -15,6 +14,7 @@ from raftkv.lab.faults.control import FaultController
 from raftkv.lab.faults.endpoint import FaultEndpoint, read_token
 from raftkv.lab.replay.file import RecordFile
 from raftkv.lab.replay.recorder import RecordedCore
+from raftkv.platform.files import open_file
 from raftkv.raft import Consensus, Entry, HardState
 from raftkv.server import main
 from raftkv.server.api.http.replies import EndpointHandler
@@ -121,7 +121,7 @@ def _create_record(path: str, emit: Emit) -> RecordFile:
     """Create a record file that only its owner can read, because it holds clients' data."""
     try:
         # RecordFile closes the file.
-        file = open(path, "xb", RECORD_BUFFER_BYTES, opener=partial(os.open, mode=0o600))  # noqa: SIM115
+        file = open(path, "xb", RECORD_BUFFER_BYTES, opener=open_file)  # noqa: SIM115
     except FileExistsError as error:
         raise ConfigError(
             f"--record-core {path}: the file exists and is not overwritten; move it or name another file"

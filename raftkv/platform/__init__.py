@@ -5,7 +5,8 @@
 ``signals``    requests to stop
 ``timers``     periodic checks that can interrupt running code
 ``isolation``  running a function that may crash or hang the interpreter
-``network``    event loops, sockets, and the limit on open files
+``limits``     limits on open files, memory and CPU time, and their use
+``network``    event loops and sockets
 ``console``    the terminal, and the quoting of command lines
 
 Every module can be imported on every system, with the standard library alone. Where possible the code tests
@@ -17,7 +18,7 @@ import sys
 
 from raftkv.errors import ConfigError
 
-NAME = sys.platform
+SYSTEM = sys.platform
 """The system's name, for display."""
 
 

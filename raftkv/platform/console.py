@@ -5,29 +5,56 @@ import io
 import os
 import re
 import shlex
+import shutil
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
-PYTHON = "python" if sys.platform == "win32" else "python3"
+PYTHON = ("python" if shutil.which("py") is None else "py") if sys.platform == "win32" else "python3"
 """The usual name of the interpreter, for hints."""
 
 _PLAIN_ON_WINDOWS = re.compile(r"[\w+=:./\\~-]+")
 """A word that neither cmd nor PowerShell changes."""
 
 
-def prepare_output() -> None:
+def prepare_streams() -> None:
     """Make stdout escape the characters that its encoding lacks, instead of failing.
 
-    On Windows, redirected output would be in a legacy code page. It becomes UTF-8, unless the user has set
-    ``PYTHONIOENCODING``.
+    On Windows, a redirected stream would be in a legacy code page. It becomes UTF-8, unless the user has set
+    ``PYTHONIOENCODING``, and output lines end with LF.
     """
-    for stream in (sys.stdout, sys.stderr):
+    to_utf8 = sys.platform == "win32" and "PYTHONIOENCODING" not in os.environ
+    for stream in (sys.stdin, sys.stdout, sys.stderr):
         if not isinstance(stream, io.TextIOWrapper) or codecs.lookup(stream.encoding).name == "utf-8":
             continue
-        to_utf8 = sys.platform == "win32" and "PYTHONIOENCODING" not in os.environ
-        stream.reconfigure(encoding="utf-8" if to_utf8 else None, errors="backslashreplace")
+        if stream is sys.stdin:
+            if to_utf8:
+                stream.reconfigure(encoding="utf-8-sig", errors="surrogateescape")
+        elif to_utf8:
+            stream.reconfigure(encoding="utf-8", errors="backslashreplace", newline="\n")
+        else:
+            stream.reconfigure(errors="backslashreplace")
+
+
+def program(name: str) -> str:
+    """Return the command that runs a Python package's script. On Windows, scripts are often not on PATH."""
+    if sys.platform != "win32" or shutil.which(name):
+        return name
+    python = Path(sys.executable)
+    if (found := shutil.which("python")) and Path(found) == python:
+        python = Path("python")
+    elif python.parent.is_relative_to(Path.cwd()) and python.parent != Path.cwd():
+        python = python.relative_to(Path.cwd())
+    return f"{quote(str(python))} -m {name}"
+
+
+def set_variable(name: str, value: str) -> str:
+    """Return the command that sets an environment variable, in a POSIX shell or PowerShell."""
+    if sys.platform == "win32":
+        return f"$env:{name} = '" + value.replace("'", "''") + "'"
+    return f"export {name}={quote(value)}"
 
 
 def has_display() -> bool:

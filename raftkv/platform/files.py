@@ -20,6 +20,9 @@ NO_FOLLOW: int = getattr(os, "O_NOFOLLOW", 0)
 NON_BLOCKING: int = getattr(os, "O_NONBLOCK", 0)
 """Flag of ``open_file`` with which a FIFO does not block. Windows has none."""
 
+CAN_RENAME_BUSY_DIRECTORY = sys.platform != "win32"
+"""Whether a directory can be renamed while a file in it is open."""
+
 _seeking = threading.Lock()
 """Held from a seek to the end of its read or write, on systems without ``pread`` and ``pwrite``."""
 

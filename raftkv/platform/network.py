@@ -1,4 +1,4 @@
-"""Event loops, sockets, and the limit on open files."""
+"""Event loops and sockets."""
 
 import asyncio
 import errno
@@ -7,13 +7,6 @@ import selectors
 import socket
 import sys
 from collections.abc import Callable
-from contextlib import suppress
-
-MAX_OPEN_FILES = 65_536
-"""The limit on open files is raised at most this far."""
-
-MAX_SELECT_SOCKETS = 512
-"""The number of sockets that one event loop can watch on Windows."""
 
 RESERVES_PORTS = sys.platform == "linux"
 """Whether a server can bind beside an idle socket with ``reuse_address``, which keeps others off the port."""
@@ -58,28 +51,3 @@ def unix_socket(kind: socket.SocketKind = socket.SOCK_STREAM) -> socket.socket:
     if not hasattr(socket, "AF_UNIX"):
         raise OSError(errno.EAFNOSUPPORT, "unix sockets need Linux, macOS or WSL; use http://127.0.0.1:PORT")
     return socket.socket(socket.AF_UNIX, kind)
-
-
-def open_file_limit() -> int:
-    """Return how many files and sockets a member in this process can have open."""
-    if sys.platform == "win32":
-        return MAX_SELECT_SOCKETS
-    import resource
-
-    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return sys.maxsize if soft == resource.RLIM_INFINITY else soft
-
-
-def raise_open_file_limit() -> None:
-    """Raise the soft limit on open files, which is often far below the hard limit."""
-    if sys.platform == "win32":
-        return
-    import resource
-
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = MAX_OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, MAX_OPEN_FILES)
-    while open_file_limit() < wanted:
-        with suppress(ValueError, OSError):  # macOS has a maximum below the hard limit that it reports
-            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-            return
-        wanted //= 2

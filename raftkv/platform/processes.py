@@ -146,10 +146,11 @@ class Process(NamedTuple):
 class ProcessTree(Process):
     """A process and all that it has started, directly or not: ``ProcessTree(*process)``.
 
-    The tree consists of the root, the other processes of its session, all that have inherited its ``mark``,
-    and the descendants of these. So it includes a daemon that has left the session and lost its parent, even
-    after the root has exited, unless that daemon has also dropped its environment. ``is_alive`` and
-    ``is_stopped`` describe the root. ``ProcessTree.of(0, mark)`` is a tree whose root is not known yet.
+    The tree consists of the root, the rest of the session or group that it leads, all that have inherited its
+    ``mark``, and the descendants of these. So it includes a daemon that has left the session and lost its
+    parent, even after the root has exited, unless that daemon has also dropped its environment.
+
+    ``is_alive`` and ``is_stopped`` describe the root. ``ProcessTree.of(0, mark)`` has no root yet.
     """
 
     __slots__ = ()
@@ -157,6 +158,18 @@ class ProcessTree(Process):
     def pids(self) -> list[int]:
         """Return the ids of the tree's running processes. This reads the system's whole process table."""
         return [process.pid for process in self._targets()]
+
+    def terminate(self) -> bool:
+        """Ask all processes to exit. They are paused meanwhile, so that none starts one that is missed."""
+        if sys.platform == "win32":
+            return super().terminate()
+        self.pause()
+        paused = self._targets()
+        for number in (signal.SIGTERM, signal.SIGCONT):
+            for process in paused:
+                with _if_visible():
+                    process.send_signal(number)
+        return bool(paused)
 
     def _targets(self) -> list["psutil.Process"]:
         return _tree(self)
@@ -198,6 +211,15 @@ def wait_until(condition: Callable[[], bool], seconds: float, interval: float = 
             return False
         time.sleep(interval)  # a process that is not our child can only be polled
     return True
+
+
+def is_running(pid: int) -> bool:
+    """Return whether some process has this pid, and has not exited."""
+    import psutil
+
+    with _if_visible():
+        return pid > 0 and not _has_exited(psutil.Process(pid))
+    return pid > 0 and psutil.pid_exists(pid)  # /proc may hide the processes of other users
 
 
 def command_line(pid: int) -> str | None:
@@ -260,7 +282,7 @@ def _tree(root: Process) -> list["psutil.Process"]:
             process = psutil.Process(pid)
             if sys.platform != "win32":  # there each call of ppid() would read the whole process table
                 children.setdefault(process.ppid(), []).append(process)
-                session += [process] if root.pid and os.getsid(pid) == root.pid else []
+                session += [process] if root.pid and root.pid in (os.getsid(pid), os.getpgid(pid)) else []
             if root.mark and root.mark in process.environ():
                 found.append(process)
     # Without the root or a marked process in it, the session could be that of a later process with the pid.

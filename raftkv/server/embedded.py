@@ -11,7 +11,6 @@ import logging
 import os
 import shutil
 import socket
-import sys
 import tempfile
 import weakref
 from collections.abc import Mapping
@@ -23,6 +22,7 @@ from raftkv.client.arguments import instance, url_list, wrong_type
 from raftkv.client.blocking import DualClient
 from raftkv.client.loop_thread import LoopThread
 from raftkv.errors import ConfigError, MemberRemoved
+from raftkv.platform import network
 from raftkv.server.config import Config
 from raftkv.server.hooks import Hooks
 from raftkv.server.logs.events import EventLog, level_of
@@ -215,11 +215,10 @@ class _Instance:
         if not url.endswith(":0"):
             return url
         reservation = self._resources.enter_context(socket.socket())
-        reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        network.reuse_address(reservation)
         reservation.bind((HOST, 0))
         port = reservation.getsockname()[1]
-        # Linux lets the listener bind beside this socket, which keeps others from getting the port.
-        if sys.platform != "linux":
+        if not network.RESERVES_PORTS:
             reservation.close()
         return f"{url.removesuffix(':0')}:{port}"
 

@@ -8,8 +8,6 @@ around that (signals, the event loop, logging, the exit code).
 import asyncio
 import gc
 import logging
-import resource
-import signal
 import sys
 import time
 import traceback
@@ -22,6 +20,8 @@ from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from raftkv.errors import ConfigError, MemberRemoved, RaftKvError
+from raftkv.platform import limits, signals
+from raftkv.platform.network import loop_factory as loop_factory  # noqa: PLC0414
 from raftkv.raft import Consensus
 from raftkv.server import api
 from raftkv.server.api.debug.message_tap import MessageTap
@@ -62,7 +62,6 @@ and values, which are most of the memory, cannot be part of a cycle. With five t
 txn took a quarter more CPU time.
 """
 
-MAX_OPEN_FILES = 65_536
 """Limit on open files (connections, WAL segments and others) that the process requests from the system."""
 
 TRANSFER_SECONDS = 0.5
@@ -406,14 +405,13 @@ def _with_advice(error: BaseException) -> str:
 
 async def _main(config: Config, log: EventLog, make_hooks: type[Hooks]) -> None:
     loop = asyncio.get_running_loop()
-    _raise_open_files()
+    limits.raise_open_file_limit()
     # aiohttp warns when a client offers unknown subprotocols, which does not belong in the member's log
     logging.getLogger("aiohttp.websocket").setLevel(logging.ERROR)
     gc.disable()  # collections would scan the growing store again and again while it loads
     server = await build(config, log, make_hooks)
     server.notifies_systemd = True
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, server.stop)
+    signals.on_stop(loop, server.stop)
     loop.set_exception_handler(lambda _, context: server.on_loose_end(context))
     # Exempt the objects that exist now from collection: most live as long as the process. With much data in
     # memory a full collection is slow, so make it rare.
@@ -421,18 +419,6 @@ async def _main(config: Config, log: EventLog, make_hooks: type[Hooks]) -> None:
     gc.set_threshold(*GC_THRESHOLDS)
     gc.enable()
     await server.run()
-
-
-def _raise_open_files() -> None:
-    """Raise the soft limit on open files, which is often far below the hard limit."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = MAX_OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, MAX_OPEN_FILES)
-    while soft < wanted:
-        try:
-            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-            return
-        except (ValueError, OSError):  # macOS has a maximum below the hard limit that it reports
-            wanted //= 2
 
 
 def _is_ours(error: BaseException) -> bool:
@@ -448,13 +434,3 @@ def leaves(group: BaseExceptionGroup[Any]) -> Iterator[BaseException]:
             yield from leaves(error)
         else:
             yield error
-
-
-def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    """Return uvloop's event loop factory if it is installed, or None for asyncio's default."""
-    try:
-        import uvloop
-    except ImportError:
-        return None
-    factory: Callable[[], asyncio.AbstractEventLoop] = uvloop.new_event_loop
-    return factory

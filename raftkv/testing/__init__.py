@@ -4,6 +4,12 @@
 ``raftkv.testing.plugin`` are available wherever raftkv is installed.
 """
 
-from raftkv.testing.cluster import BlockingCluster, LocalCluster
+from typing import TYPE_CHECKING
+
+from raftkv.lazy import importing
+
+if TYPE_CHECKING:
+    from raftkv.testing.cluster import BlockingCluster, LocalCluster
 
 __all__ = ["BlockingCluster", "LocalCluster"]
+__getattr__ = importing(__name__, dict.fromkeys(__all__, "cluster"))  # pytest always imports this package

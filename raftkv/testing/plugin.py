@@ -1,15 +1,21 @@
 """The pytest fixtures. They work with any plugin for asynchronous tests or with none, and under pytest-xdist.
 
 When a test with a cluster fails, its report includes the last lines of each member's log.
+
+Every run of pytest imports this module, in any project. So it imports raftkv only inside a fixture, and uses
+nothing that pytest 7.2 with pluggy 1.0 lacks.
 """
+
+from __future__ import annotations
 
 from collections.abc import Generator, Iterator
 from contextlib import closing
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from raftkv.testing.cluster import LocalCluster
-from raftkv.testing.fixture_cluster import FixtureCluster
+if TYPE_CHECKING:
+    from raftkv.testing.cluster import LocalCluster
 
 MARKER = "raftkv_cluster"
 CLUSTER_FIXTURES = ("raftkv_cluster", "raftkv_session_cluster")
@@ -24,7 +30,7 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.fixture
 def raftkv_url() -> Iterator[str]:
     """Provide the URL of a new, empty store that serves etcd's gRPC and JSON APIs for one test."""
-    from raftkv.server import EmbeddedMember  # not at the top: every run of pytest imports this module
+    from raftkv.server import EmbeddedMember
 
     with EmbeddedMember() as member:
         yield member.url
@@ -33,6 +39,8 @@ def raftkv_url() -> Iterator[str]:
 @pytest.fixture
 def raftkv_cluster(request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
     """Run a private cluster for one test. The marker ``raftkv_cluster`` takes LocalCluster's arguments."""
+    from raftkv.testing.fixture_cluster import FixtureCluster
+
     marker = request.node.get_closest_marker(MARKER)
     with closing(FixtureCluster(*marker.args, **marker.kwargs) if marker else FixtureCluster()) as cluster:
         cluster.open()
@@ -42,6 +50,8 @@ def raftkv_cluster(request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
 @pytest.fixture(scope="session")
 def raftkv_session_cluster() -> Iterator[LocalCluster]:
     """Run one three-member cluster for the whole session, or for each xdist worker. Nothing resets it."""
+    from raftkv.testing.fixture_cluster import FixtureCluster
+
     with closing(FixtureCluster()) as cluster:
         cluster.open()
         yield cluster
@@ -56,14 +66,14 @@ def raftkv_shared_cluster(raftkv_session_cluster: LocalCluster) -> Iterator[Loca
     raftkv_session_cluster.blocking.reset()
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(
-    item: pytest.Item,
-) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
     """Add the members' last log lines to the report of a failed test."""
-    report = yield
-    if report.when == "call" and report.failed:
-        for cluster in map(getattr(item, "funcargs", {}).get, CLUSTER_FIXTURES):
-            if isinstance(cluster, LocalCluster):
-                report.sections += [(f"raftkv {one}", cluster.log(one, SHOWN_LINES)) for one in cluster.names]
-    return report
+    outcome = yield
+    if outcome.excinfo is not None or (report := outcome.get_result()).when != "call" or not report.failed:
+        return
+    for cluster in filter(None, map(getattr(item, "funcargs", {}).get, CLUSTER_FIXTURES)):
+        from raftkv.testing.cluster import LocalCluster
+
+        if isinstance(cluster, LocalCluster):
+            report.sections += [(f"raftkv {one}", cluster.log(one, SHOWN_LINES)) for one in cluster.names]

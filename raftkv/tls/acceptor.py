@@ -6,11 +6,12 @@ plain TCP, counted, and then restarted with TLS.
 """
 
 import asyncio
-import os
 from collections.abc import Callable, Sequence
 from socket import socket
 from ssl import SSLContext
 from typing import Final, Generic, TypeVar, cast
+
+from raftkv.platform.network import duplicate_socket
 
 HANDSHAKE_SECONDS: Final = 10.0
 
@@ -83,7 +84,7 @@ class TlsAcceptor(Generic[P]):
         if self._is_closed:
             return
         try:
-            client = socket(fileno=os.dup(fd))
+            client = duplicate_socket(fd)
         except OSError:
             return  # out of file descriptors
         protocol = self._begin() or self._evict_oldest()

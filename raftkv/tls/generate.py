@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftkv.errors import ConfigError
+from raftkv.platform import files
 from raftkv.tls.contexts import utc_now
 
 try:
@@ -174,9 +175,9 @@ def load(directory: Path, name: str) -> Signed | None:
 def _write(path: Path, data: bytes, mode: int) -> None:
     draft = path.with_name(f"{path.name}.new")
     draft.unlink(missing_ok=True)
-    with os.fdopen(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as file:
+    with os.fdopen(files.open_file(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as file:
         file.write(data)
-    draft.replace(path)
+    files.replace(draft, path)
 
 
 def self_signed(directory: Path, hosts: Sequence[str], years: int) -> tuple[str, str]:

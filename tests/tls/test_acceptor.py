@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import pytest
 
-from raftkv.server.main import loop_factory
+from raftkv.platform.network import loop_factory
 from raftkv.tls.acceptor import stop_accepting
 
 

@@ -12,15 +12,14 @@ import _thread
 import linecache
 import os
 import random
-import resource
 import sys
 import time
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType
 from typing import Any, NoReturn
 
 from raftkv.classroom.answer import GLOBAL_RANDOM
+from raftkv.platform import limits
 
 MAX_CPU_SECONDS = 60
 """CPU time for a whole exercise, after which the system kills the process.
@@ -29,11 +28,6 @@ The ``supervisor`` enforces a much lower limit on each response.
 """
 
 MEMORY_BYTES = 400 << 20
-
-MAX_ADDRESS_SPACE_BYTES = 1 << 47
-"""Upper end of the search for the lowest memory limit that the system accepts."""
-
-NOBODY = 65534
 
 ALLOWED = frozenset(
     (
@@ -63,18 +57,7 @@ Stop = Callable[[str], NoReturn]
 
 def lock(stop: Stop) -> None:
     """Lock down this process permanently. ``stop`` gets each forbidden action and must exit."""
-    limits = {
-        resource.RLIMIT_CPU: MAX_CPU_SECONDS,
-        resource.RLIMIT_FSIZE: 0,
-        resource.RLIMIT_CORE: 0,
-        resource.RLIMIT_NPROC: 0,
-        resource.RLIMIT_NOFILE: 0,
-    }
-    if os.geteuid() == 0:
-        with suppress(OSError):  # in some containers root may not do this, and has few privileges anyway
-            os.setgroups([])
-            os.setgid(NOBODY)
-            os.setuid(NOBODY)
+    limits.give_up_root()
     linecache.updatecache = lambda filename, module_globals=None: []  # tracebacks must not open source files
     linecache.checkcache = lambda filename=None: None
     for module in (os, sys.modules["posix"], time, _thread):
@@ -84,49 +67,8 @@ def lock(stop: Stop) -> None:
     ]
     _disarm(random, shared, stop)  # a seeded Random instance stays allowed
     _disarm(sys.modules["_imp"], MODULE_FACTORIES, stop)
-    _limit_memory()
-    for limit, maximum in limits.items():
-        _set_limit(limit, maximum)
+    limits.confine(MAX_CPU_SECONDS, MEMORY_BYTES)
     sys.addaudithook(_hook(stop))
-
-
-def _set_limit(limit: int, maximum: int) -> None:
-    """Lower a resource limit permanently. A hard limit that is already lower stays."""
-    _, hard = resource.getrlimit(limit)
-    if hard != resource.RLIM_INFINITY:
-        maximum = min(maximum, hard)
-    resource.setrlimit(limit, (maximum, maximum))
-
-
-def _limit_memory() -> None:
-    """Limit the address space, or else the data segment. A system that refuses both gets no limit."""
-    for name in ("RLIMIT_AS", "RLIMIT_DATA"):
-        with suppress(AttributeError, OSError, ValueError):
-            limit = getattr(resource, name)
-            try:
-                _set_limit(limit, MEMORY_BYTES)
-            except ValueError:
-                _set_limit(limit, _lowest_accepted(limit) + MEMORY_BYTES)
-            return
-
-
-def _lowest_accepted(limit: int) -> int:
-    """Find the lowest soft limit that the system accepts, to within 1 MiB.
-
-    macOS refuses a limit below what a process has already mapped, which can be hundreds of GiB.
-    """
-    before = resource.getrlimit(limit)
-    refused, accepted = 0, MAX_ADDRESS_SPACE_BYTES
-    while accepted - refused > 1 << 20:
-        middle = (refused + accepted) // 2
-        try:
-            resource.setrlimit(limit, (middle, before[1]))
-        except ValueError:
-            refused = middle
-        else:
-            resource.setrlimit(limit, before)
-            accepted = middle
-    return accepted
 
 
 def _functions(module: ModuleType) -> dict[str, Any]:

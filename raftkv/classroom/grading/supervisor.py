@@ -11,7 +11,7 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
-from typing import Any, NamedTuple
+from typing import Any
 
 import msgpack
 
@@ -23,6 +23,9 @@ from raftkv.classroom.grading.scripts import Task
 from raftkv.classroom.grading.similarity import Fingerprints
 from raftkv.classroom.script import Broken
 from raftkv.errors import ConfigError
+from raftkv.platform.limits import Usage, usage
+from raftkv.platform.network import fork_safe_selector
+from raftkv.platform.processes import DETACHED
 
 RESPONSE_CPU_SECONDS = 1.0
 """CPU time for one response, after which the submission fails.
@@ -46,9 +49,6 @@ MAX_POLLS = 600
 MAX_TOTAL_BYTES = 64 << 20
 """Total size of all responses, beyond which the submission fails. A check needs about a tenth of it."""
 
-_Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
-"""Some Pythons on macOS have no poll()."""
-
 STAYS_ALIVE = Claim("stays", CONTRACT, "The submission's process stays alive until the check ends.")
 
 
@@ -65,7 +65,7 @@ class Sandbox:
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
-            start_new_session=True,
+            **DETACHED,
         )
         assert self._process.stdin is not None and self._process.stdout is not None, "both are pipes"
         self._requests, self._responses = self._process.stdin.fileno(), self._process.stdout.fileno()
@@ -151,44 +151,22 @@ def _wait(pipe: int, event: int, process: int, seconds: float) -> None:
     The limits use the worker's CPU time and state, because wall-clock time depends on the machine's load.
     ``process`` is 0 until the submission has been sent.
     """
-    selector, samples = _Selector(), list[_Sample]()
+    selector, samples = fork_safe_selector(), list[Usage]()
     selector.register(pipe, event)
     while not selector.select(POLL_SECONDS):
-        samples.append(_sample(process))
+        samples.append((usage(process) if process else None) or Usage(0, 0, 0, is_asleep=False))
         if samples[-1].resident_bytes > MEMORY_BYTES:  # the system did not enforce the limit
             raise Broken(STAYS_ALIVE, "the submission's process used too much memory")
         if samples[-1].cpu_seconds - samples[0].cpu_seconds > seconds:
             raise Broken(RETURNS, "a call did not return")
-        if len(samples) >= MAX_IDLE_POLLS and all(one.is_asleep for one in samples[-MAX_IDLE_POLLS:]):
+        if len(samples) >= MAX_IDLE_POLLS and _is_blocked(samples[-MAX_IDLE_POLLS:]):
             raise Broken(RETURNS, "a call is blocked forever")
         if len(samples) > MAX_POLLS:
             raise Broken(RETURNS, "the submission's process did not respond")
 
 
-class _Sample(NamedTuple):
-    """A sample of a process: its CPU seconds so far, whether it is asleep, and its memory use."""
-
-    cpu_seconds: float
-    is_asleep: bool
-    resident_bytes: int = 0
-
-
-def _sample(process: int) -> _Sample:
-    try:
-        stat = Path(f"/proc/{process}/stat").read_text(encoding="ascii", errors="replace")
-    except OSError:  # the process is gone, or there is no /proc
-        return _sample_with_ps(process) if process else _Sample(0, is_asleep=False)
-    state, *numbers = stat.rpartition(")")[2].split()
-    cpu_seconds = (int(numbers[10]) + int(numbers[11])) / os.sysconf("SC_CLK_TCK")
-    return _Sample(cpu_seconds, state == "S", int(numbers[20]) * os.sysconf("SC_PAGE_SIZE"))
-
-
-def _sample_with_ps(process: int) -> _Sample:
-    """Read the CPU time, state and memory of a process on a system without /proc."""
-    command = ["ps", "-o", "time=", "-o", "state=", "-o", "rss=", "-p", str(process)]
-    try:
-        clock, state, kibibytes = subprocess.check_output(command, text=True).split()  # noqa: S603
-        seconds = sum(float(part) * 60**power for power, part in enumerate(reversed(clock.split(":"))))
-        return _Sample(seconds, state[0] in "SI", int(kibibytes) * 1024)
-    except (OSError, ValueError, subprocess.CalledProcessError):  # no ps, or the process is gone
-        return _Sample(0, is_asleep=False)
+def _is_blocked(samples: list[Usage]) -> bool:
+    """Return whether a process slept throughout. macOS does not tell, so there it must have used no CPU."""
+    if samples[-1].is_asleep is None:
+        return samples[-1].cpu_seconds == samples[0].cpu_seconds
+    return all(one.is_asleep for one in samples)

@@ -161,7 +161,7 @@ FLAGS = (
     Flag("max-concurrent-streams", "10000", "maximum number of concurrent gRPC calls on one connection"),
     Flag("max-calls", "30000", "maximum number of concurrent gRPC calls over all connections"),
     Flag("max-streams", "20000", "maximum number of open streams (watch, keep-alive, ...) over all clients"),
-    Flag("max-connections", "0", "maximum number of client connections; 0: the open-file limit minus 512"),
+    Flag("max-connections", "0", "maximum number of client connections; 0: as the open-file limit allows"),
     Flag("max-header-bytes", "65536", "maximum size of a request's headers in bytes"),
     Flag("max-header-seconds", "20", "timeout in seconds for receiving a request's headers"),
     Flag("max-message-seconds", "60", "timeout in seconds for receiving a request, from its first byte"),

@@ -13,6 +13,7 @@ from raftkv.cli.connection import connect
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import Summary, format_size, print_result, print_stderr, print_table
 from raftkv.errors import ConfigError, DataDirInUse
+from raftkv.platform import files
 from raftkv.server.backup import (
     Backup,
     format_of,
@@ -54,7 +55,7 @@ def save(arguments: argparse.Namespace) -> int:
             _publish(Path(draft.name), target)
         except FileExistsError:
             raise ConfigError(f"{target} already exists; choose another name") from None
-    _sync_directory(directory)
+    files.sync_directory(directory)
     print_result(
         Summary([f"Snapshot saved at {target}"], {"file": str(target), **_as_json(backup)}), arguments
     )
@@ -152,13 +153,5 @@ def _publish(draft: Path, target: Path) -> None:
         os.link(draft, target)
     except OSError:  # FAT and some network file systems have no hard links
         target.touch(exist_ok=False)
-        draft.replace(target)
+        files.replace(draft, target)
         draft.touch()  # the caller deletes it
-
-
-def _sync_directory(directory: Path) -> None:
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

@@ -2,7 +2,6 @@
 
 import argparse
 import os
-import shlex
 import shutil
 import sys
 from contextlib import redirect_stdout
@@ -15,6 +14,7 @@ from raftkv.cli.progress import StatusLine
 from raftkv.lab.cluster import ClusterRunning, LocalCluster, WrongArguments
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.kube import ApiServer, find_program
+from raftkv.platform import console
 
 
 def up(arguments: argparse.Namespace) -> int:
@@ -56,9 +56,9 @@ def up(arguments: argparse.Namespace) -> int:
 
 def _print_usage(kubeconfig: str) -> None:
     kubectl = "kubectl" if shutil.which("kubectl") else find_program("kubectl", os.environ) or "kubectl"
-    print_stderr(f"\nrun the line below, then try: {shlex.quote(kubectl)} get namespaces")
+    print_stderr(f"\nrun the line below, then try: {console.quote(kubectl)} get namespaces")
     if os.pathsep in kubeconfig:
         print_stderr(
             f"KUBECONFIG splits this path at {os.pathsep!r}, so give it to kubectl with --kubeconfig"
         )
-    print(f"export KUBECONFIG={shlex.quote(kubeconfig)}")
+    print(console.set_variable("KUBECONFIG", kubeconfig))

@@ -1,14 +1,8 @@
 """``raftkv top``: a full-screen view of the local cluster, refreshed every second."""
 
 import argparse
-import os
-import select
-import sys
-import termios
 import time
-import tty
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from rich.console import Console, Group, RenderableType
@@ -25,6 +19,7 @@ from raftkv.errors import ConfigError
 from raftkv.lab.cluster import LocalCluster
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.launcher import tail
+from raftkv.platform.console import key_presses
 
 REFRESH_SECONDS = 1.0
 LOG_LINES = 8
@@ -48,7 +43,7 @@ def run(arguments: argparse.Namespace) -> int:
     root = cluster_directory(arguments)
     clients = clients_of(arguments)
     last: Sample | None = None
-    with _keys() as has_keys, Live(console=console, screen=True, auto_refresh=False) as live:
+    with key_presses() as read_keys, Live(console=console, screen=True, auto_refresh=False) as live:
         while True:
             begin = time.monotonic()
             cluster = LocalCluster.open(root, clients=clients)  # the membership may have changed
@@ -56,7 +51,8 @@ def run(arguments: argparse.Namespace) -> int:
             now = _sample(status)
             live.update(draw(status, _rate(last, now), _recent_log_lines(cluster)), refresh=True)
             last = now
-            if _wait_for_quit(has_keys, REFRESH_SECONDS - (time.monotonic() - begin)):
+            typed = read_keys(max(0.0, REFRESH_SECONDS - (time.monotonic() - begin)))
+            if typed is None or b"q" in typed.lower():
                 return Exit.OK
 
 
@@ -123,27 +119,3 @@ def _rate(last: Sample | None, now: Sample) -> float | None:
     if last is None or now.at <= last.at:
         return None
     return max(0.0, (now.revision - last.revision) / (now.at - last.at))
-
-
-@contextmanager
-def _keys() -> Iterator[bool]:
-    """Read single key presses without echo inside the block. Yield whether stdin is a terminal."""
-    if not sys.stdin.isatty():
-        yield False
-        return
-    before = termios.tcgetattr(sys.stdin)
-    tty.setcbreak(sys.stdin)
-    try:
-        yield True
-    finally:
-        termios.tcsetattr(sys.stdin, termios.TCSADRAIN, before)
-
-
-def _wait_for_quit(has_keys: bool, seconds: float) -> bool:  # noqa: FBT001 - selects how to wait
-    """Wait up to ``seconds``, and return whether q was pressed."""
-    if not has_keys:
-        time.sleep(max(0.0, seconds))  # until the next frame
-        return False
-    ready, _, _ = select.select([sys.stdin], [], [], max(0.0, seconds))
-    typed = os.read(sys.stdin.fileno(), 64) if ready else b" "
-    return not typed or b"q" in typed.lower()

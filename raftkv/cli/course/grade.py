@@ -22,6 +22,7 @@ from raftkv.classroom.grading.roster import (
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_stderr
 from raftkv.errors import ConfigError
+from raftkv.platform import require_unix
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -32,6 +33,7 @@ def run(arguments: argparse.Namespace) -> int:
     if arguments.hand_out:
         print(hand_out(find_students(source, roster), arguments.salt), end="")
         return Exit.OK
+    require_unix("the sandbox of grade")
     if arguments.scale and arguments.out not in SYSTEMS:
         raise ConfigError("--scale needs --out canvas or --out moodle")
     students, unmatched, single = read_class(source, roster, single=arguments.single)

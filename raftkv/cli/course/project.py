@@ -2,7 +2,6 @@
 
 import argparse
 import json
-import shlex
 import shutil
 import textwrap
 from pathlib import Path
@@ -18,6 +17,7 @@ from raftkv.errors import ConfigError
 from raftkv.lab.chaos.report.report import JUNIT
 from raftkv.lab.chaos.report.run_dir import new_run_directory
 from raftkv.lab.cluster.errors import command_hint
+from raftkv.platform import console
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -43,9 +43,11 @@ def _write_starter(language: str) -> None:
             file.write(starter(language))
     except FileExistsError:
         raise ConfigError(f"{path} already exists; move it away to get a new starter") from None
-    build, command = ("go build node.go && ", "./node") if language == "go" else ("", "python3 node.py")
+    build, command = (
+        ("go build node.go && ", "./node") if language == "go" else ("", f"{console.PYTHON} node.py")
+    )
     print(f"wrote {path}")
-    print(f"Grade it: {build}{command_hint(shlex.join(['learn', 'project', '--node', command]))}")
+    print(f"Grade it: {build}{command_hint(console.join(['learn', 'project', '--node', command]))}")
 
 
 def _grade(arguments: argparse.Namespace) -> int:

@@ -2,7 +2,6 @@
 
 import argparse
 import os
-import shlex
 import sys
 from typing import Any
 
@@ -16,6 +15,7 @@ from raftkv.client import SyncClient, WrongAnswer
 from raftkv.client.keys import prefix_of, range_of
 from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.cluster.errors import command_hint
+from raftkv.platform import console
 
 IS_SERIALIZABLE = {"l": False, "linearizable": False, "s": True, "serializable": True, "stale": True}
 """Maps each --consistency value to whether the read is serializable (local, possibly stale)."""
@@ -97,7 +97,7 @@ def _old_value_hint(client: SyncClient, key: str, revision: int) -> str:
     This is a separate read because ``prev_kv`` would make the put fail for a user who may only write.
     """
     words = ["get", "--rev", str(revision), *(["--"] if key.startswith("-") else []), key]
-    command = command_hint(shlex.join(words))
+    command = command_hint(console.join(words))
     try:
         found = client.read("/v3/kv/range", {"key": to_base64(os.fsencode(key)), "revision": revision})
     except RaftKvError:

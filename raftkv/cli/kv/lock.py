@@ -2,13 +2,11 @@
 
 import argparse
 import os
-import signal
 import subprocess
 import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from types import TracebackType
 from typing import Any, Self
 
@@ -22,6 +20,7 @@ from raftkv.client import OutcomeUnknown, SyncClient
 from raftkv.client.retry import backoff, is_transient
 from raftkv.client.sync import reconnecting
 from raftkv.errors import ConfigError, RaftKvError
+from raftkv.platform.processes import OWN_GROUP, Process, ProcessTree
 
 ELECTION_TTL_SECONDS = 60
 """TTL of a candidate's lease, as in etcdctl. Another candidate can lead this long after this one dies."""
@@ -137,10 +136,8 @@ def lock(arguments: argparse.Namespace) -> int:
                 f"the lock {arguments.name} was lost before {arguments.program[0]} was started"
             )
         # On a terminal the command must stay in the foreground process group to read input and get Ctrl-C.
-        group = None if sys.stdin.isatty() else 0
-        with subprocess.Popen(
-            arguments.program, env={**os.environ, **variables}, process_group=group
-        ) as process:
+        group = {} if sys.stdin.isatty() else OWN_GROUP
+        with subprocess.Popen(arguments.program, env={**os.environ, **variables}, **group) as process:
             running.append(process)
             if ended.is_set():
                 _terminate(process)
@@ -163,12 +160,9 @@ def lock(arguments: argparse.Namespace) -> int:
 
 
 def _terminate(process: "subprocess.Popen[bytes]") -> None:
-    """Send SIGTERM to a process, or to its whole process group if it is the group leader."""
-    with suppress(ProcessLookupError):
-        if os.getpgid(process.pid) == process.pid:
-            os.killpg(process.pid, signal.SIGTERM)
-        else:
-            process.terminate()
+    """Send SIGTERM to a process, and to all that it has started unless it shares our terminal."""
+    if process.returncode is None:
+        (Process if sys.stdin.isatty() else ProcessTree).of(process.pid).terminate()
 
 
 def elect(arguments: argparse.Namespace) -> int:

@@ -1,10 +1,10 @@
 """Arguments of the test lab's subcommands: ``sim``, ``chaos`` and ``history check``."""
 
-import os
 from argparse import ArgumentParser
 from typing import Any
 
 from raftkv.cli.args import JSON, Later, Parser, nested, parent, positive, subcommand
+from raftkv.platform import usable_cores
 
 
 class _OrClass(tuple[str, ...]):
@@ -20,7 +20,7 @@ def _jobs(text: str) -> int:
     """Parse ``--jobs``: a positive number, or ``auto`` for the number of CPUs that this process may use."""
     if text != "auto":
         return positive(text)
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    return usable_cores()
 
 
 _SYSTEMS = ("raftkv", "etcd", "external")

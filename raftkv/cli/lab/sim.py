@@ -2,7 +2,6 @@
 
 import argparse
 import json
-import shlex
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -30,6 +29,7 @@ from raftkv.lab.sim.scenario_file import read_scenario
 from raftkv.lab.sim.search import core_tier
 from raftkv.lab.sim.search.campaign import Job, Totals, local_executor, run_seeds
 from raftkv.lab.sim.search.tiers import CAMPAIGNS, DEFAULT, DEFAULT_SEED_COUNT, Tier
+from raftkv.platform import console
 
 MAX_DETAIL_CHARS = 600
 """A failure's detail is truncated to this many characters."""
@@ -272,7 +272,7 @@ def _shrink(arguments: argparse.Namespace) -> int:
     job = _job(arguments)
     limits = Limits(arguments.runs, parse_seconds(arguments.time))
     named = "seed " * arguments.target.isdecimal() + arguments.target
-    origin = " ".join([named, *map(shlex.quote, job.options())])
+    origin = " ".join([named, *map(console.quote, job.options())])
     shrunk: Shrunk | core_tier.ShrunkSchedule
     with _naming_file(arguments.target), Progress(sys.stderr, arguments.runs, None) as bar:
 
@@ -381,8 +381,8 @@ def print_failure(result: Result, target: str, job: Job) -> None:
     print(f"{named} failed: {_report(result, failed, job)}")
     words = [target, *job.options()]
     script = f"seed-{target}.txt" if target.isdecimal() else "shorter.txt"
-    print(f"  replay it: {command_hint(shlex.join(['sim', 'replay', *words]))}")
-    print(f"  shrink it: {command_hint(shlex.join(['sim', 'shrink', *words, '-o', script]))}", flush=True)
+    print(f"  replay it: {command_hint(console.join(['sim', 'replay', *words]))}")
+    print(f"  shrink it: {command_hint(console.join(['sim', 'shrink', *words, '-o', script]))}", flush=True)
 
 
 def _report(result: Result, failed: Scenario | Sequence[str] | None, job: Job) -> str:

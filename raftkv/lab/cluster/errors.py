@@ -3,11 +3,12 @@
 import os
 
 from raftkv.errors import RaftKvError
+from raftkv.platform.console import program
 
 
 def command_hint(text: str) -> str:
     """Return a subcommand as the user would type it: ``raftkv up`` or ``./cluster.sh up``."""
-    return f"{os.environ.get('RAFTKV_PROGRAM', 'raftkv')} {text}"
+    return f"{os.environ.get('RAFTKV_PROGRAM') or program('raftkv')} {text}"
 
 
 class LocalError(RaftKvError):

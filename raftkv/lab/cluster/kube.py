@@ -252,4 +252,4 @@ def _write_private(path: Path, text: str) -> None:
         files.open_file(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "w", encoding="utf-8"
     ) as file:
         file.write(text)
-    draft.replace(path)
+    files.replace(draft, path)

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftkv.lab.cluster.errors import NoCluster, NotOurs, UnknownMember, WrongArguments, command_hint
+from raftkv.platform import files, require_unix
 from raftkv.tls.trust import Tls
 
 DEFAULT_FOLDER = ".raftkv"
@@ -191,7 +192,7 @@ def next_member(layout: Layout, ports: Sequence[int] = ()) -> MemberPlace:
 def make_token(layout: Layout) -> None:
     """Create the fault-injection token file, readable only by its owner, unless it exists."""
     try:
-        descriptor = os.open(layout.token_file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        descriptor = files.open_file(layout.token_file, os.O_WRONLY | os.O_CREAT | os.O_EXCL)
     except FileExistsError:
         return
     with os.fdopen(descriptor, "w", encoding="ascii") as file:
@@ -223,6 +224,7 @@ def link_to(folder: Path, link: Path) -> None:
 
     Raises ``WrongArguments`` if ``link`` exists.
     """
+    require_unix("--tmp, which creates a symbolic link,")
     link.parent.mkdir(parents=True, exist_ok=True)
     try:
         link.symlink_to(folder)
@@ -266,7 +268,7 @@ def save(layout: Layout) -> None:
     }
     draft = layout.root / f"{MARKER}.new"
     draft.write_text(json.dumps(content, indent=2) + "\n", encoding="utf-8")
-    draft.replace(layout.root / MARKER)
+    files.replace(draft, layout.root / MARKER)
 
 
 def load(root: Path) -> Layout:

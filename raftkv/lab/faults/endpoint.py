@@ -12,6 +12,7 @@ from aiohttp import web
 from raftkv.errors import ConfigError, InvalidRequest, MessageTooLarge, NodeStopped, NoSpace, TooManyRequests
 from raftkv.lab.faults.control import FaultController
 from raftkv.lab.faults.spec import TOKEN_VARIABLE, decode
+from raftkv.platform import files
 from raftkv.server.api.debug.endpoints import PREFIX, error_response, json_response
 from raftkv.server.api.http import replies
 from raftkv.server.api.http.body import BodyBudget, BodyTooSlow, read_body
@@ -70,14 +71,14 @@ def _read_private_file(path: str) -> str:
     """Read a file that must belong to this user and be inaccessible to all others."""
     flag = f"--chaos-token-file {path}"
     try:
-        descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
+        descriptor = files.open_file(path, os.O_RDONLY | files.NON_BLOCKING)
         try:
             state = os.fstat(descriptor)
             if not stat.S_ISREG(state.st_mode):
                 raise ConfigError(f"{flag}: not a regular file")
-            if state.st_uid != os.geteuid():
+            if not files.is_own(state):
                 raise ConfigError(f"{flag}: the file belongs to another user; use one that you own")
-            if state.st_mode & (stat.S_IRWXG | stat.S_IRWXO):
+            if not files.is_private(state):
                 raise ConfigError(f"{flag}: other users can read or write the file; run: chmod 600 {path}")
             content = os.read(descriptor, MAX_TOKEN_FILE_BYTES)
         finally:

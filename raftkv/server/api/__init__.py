@@ -49,7 +49,7 @@ def build_listeners(
     ``live`` there is no live page.
     """
     router = Router(node, clock, events, traffic, more, live=live)
-    metrics_limits = router.limits._replace(connections=MAX_METRICS_CONNECTIONS)
+    metrics_limits = router.limits._replace(connections=MAX_METRICS_CONNECTIONS, on_full=lambda _: None)
     return _client_listener(router), ClientListener(router.handle_watched, limits=metrics_limits)
 
 

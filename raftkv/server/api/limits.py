@@ -8,6 +8,7 @@ from raftkv.server.config import Config
 from raftkv.server.runtime.metrics import Metrics
 from raftkv.server.runtime.scheduler import Scheduler
 from raftkv.text.durations import parse_duration
+from raftkv.trace import Emit
 
 
 class KeepaliveTimes(NamedTuple):
@@ -34,6 +35,7 @@ class ConnectionLimits(NamedTuple):
     - ``header_bytes``, ``header_seconds``: size of a request's headers, and the time to receive them.
     - ``write_seconds``: how long a client may read nothing of a response.
     - ``on_reject``: called with the name of a limit whenever that limit rejects something.
+    - ``on_full``: gets a warning, now and then, while connections are turned away.
     - The scheduler paces the reading of large bodies; without one they are read at full speed.
     """
 
@@ -46,6 +48,7 @@ class ConnectionLimits(NamedTuple):
     header_seconds: float = 20.0
     write_seconds: float = 60.0
     calls: int = 30_000
+    on_full: Emit = lambda _: None
 
 
 DEFAULT: Final = ConnectionLimits()

@@ -7,13 +7,11 @@ size of request headers, and the time that a client may take to send them.
 
 import asyncio
 import json
-import os
-import resource
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from enum import Flag, auto
 from functools import partial
-from socket import AF_UNIX, socket
+from socket import AF_INET, AF_INET6
 from ssl import SSLContext
 from typing import cast
 from urllib.parse import urlsplit
@@ -21,6 +19,8 @@ from urllib.parse import urlsplit
 from aiohttp import web
 
 from raftkv.errors import ConfigError, NodeStopped
+from raftkv.platform.limits import MAX_OPEN_FILES, open_file_limit
+from raftkv.platform.network import duplicate_socket
 from raftkv.server.api.grpc.calls import is_grpc
 from raftkv.server.api.grpc.connection import Http2Connection, StreamQuota
 from raftkv.server.api.grpc.frames import PREFACE
@@ -35,11 +35,15 @@ from raftkv.server.runtime.sockets import bind_unix, listen_on_other_family, rem
 from raftkv.text.urls import unix_path, uses_tls
 from raftkv.tls.acceptor import HANDSHAKE_SECONDS, TlsAcceptor, stop_accepting
 from raftkv.tls.x509 import common_name
+from raftkv.trace import ConnectionsFull
 
 SWEEP_SECONDS = 1.0
 STOP_SECONDS = 1.0
 FLUSH_SECONDS = 0.1
 """Time for the last frames of an HTTP/2 connection to leave before it is aborted."""
+
+WARNING_SECONDS = 60.0
+"""Minimum interval between two warnings that a connection was turned away."""
 
 BACKLOG = 1024
 
@@ -58,7 +62,7 @@ RESERVED_FILES = 512
 """File descriptors that clients can never take, because a member exits if it cannot open its WAL.
 
 They cover the WAL, the metrics listener, the peer listener (where unknown peers may hold 256) and all other
-files.
+files. Under a low limit, such as macOS's default of 256, five eighths of the limit are reserved instead.
 """
 
 
@@ -81,8 +85,8 @@ async def _reject_http(request: web.BaseRequest) -> web.StreamResponse:
 
 def connection_limit() -> int:
     """Return the number of client connections that the file descriptor limit allows."""
-    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return max(16, min(soft, 65_536) - RESERVED_FILES)
+    files = min(open_file_limit(), MAX_OPEN_FILES)
+    return files - min(RESERVED_FILES, files * 5 // 8)
 
 
 class ProtocolDetector(asyncio.Protocol):
@@ -152,6 +156,8 @@ class ClientListener:
         self._limits = limits
         limit = connection_limit()  # more connections could leave no file descriptor for the WAL
         self._max_connections = min(limits.connections or limit, limit)
+        self._limited_by = "the open-file limit" if self._max_connections == limit else "--max-connections"
+        self._next_warning = 0.0
         self._handshake_seconds = min(limits.header_seconds, HANDSHAKE_SECONDS)
         self._servers: list[asyncio.Server] = []
         self._socket_files: list[str] = []
@@ -173,7 +179,7 @@ class ClientListener:
     def addresses(self) -> list[tuple[str, int]]:
         """The bound TCP addresses, as (host, port)."""
         sockets = (one for server in self._servers for one in server.sockets)
-        bound = (one.getsockname()[:2] for one in sockets if one.family != AF_UNIX)
+        bound = (one.getsockname()[:2] for one in sockets if one.family in (AF_INET, AF_INET6))
         return list(dict.fromkeys(bound))
 
     @property
@@ -235,7 +241,7 @@ class ClientListener:
         loop = asyncio.get_running_loop()
         self._servers.append(server)
         for one in server.sockets * (ACCEPTS_PER_ITERATION - 1):
-            same = socket(fileno=os.dup(one.fileno()))
+            same = duplicate_socket(one.fileno())
             self._servers.append(await loop.create_server(accept, sock=same, backlog=BACKLOG))
 
     async def stop(self, seconds: float = STOP_SECONDS) -> None:
@@ -284,6 +290,9 @@ class ClientListener:
         """Register a new connection, or return False if there are too many."""
         if connection not in self._undecided and self.connections >= self._max_connections:
             self._limits.on_reject("max-connections")
+            if (now := asyncio.get_running_loop().time()) >= self._next_warning:
+                self._next_warning = now + WARNING_SECONDS
+                self._limits.on_full(ConnectionsFull(self._max_connections, self._limited_by))
             return False
         self._undecided[connection] = None
         return True

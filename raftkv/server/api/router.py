@@ -110,6 +110,8 @@ class Router:
         }
         self._more: dict[str, EndpointHandler] = {METRICS_PATH: self._metrics, **(more or {})}
         self.limits = limits_of(node.config, node.metrics, node.scheduler)
+        if events is not None:
+            self.limits = self.limits._replace(on_full=events.emit)
         self._origins = OriginPolicy(node.config.host_whitelist, node.config.cors, self._client_urls)
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:

@@ -3,6 +3,7 @@
 import secrets
 from contextlib import AsyncExitStack, suppress
 
+from raftkv.platform import files
 from raftkv.server.config import Config, cluster_id, member_id
 from raftkv.server.datadir.bootstrap import write_new_cluster
 from raftkv.server.datadir.identity import check_not_another_member, current_peer_urls
@@ -43,6 +44,8 @@ async def force_new_cluster(config: Config, disk: Disk, directory: DataDir) -> N
                 directory.discard_draft()
             raise
         old_data = f"{directory.path}/{OLD_MEMBER_PREFIX}{new.cluster_id:x}"
+        if not files.CAN_RENAME_BUSY_DIRECTORY:
+            await lock.release()  # the caller's lock on the data directory still keeps other members out
         await disk.rename(directory.member, old_data)
         await disk.sync_directory(directory.path)
         await directory.install_draft(disk)

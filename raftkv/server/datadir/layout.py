@@ -9,7 +9,6 @@ After a crash, the next start therefore finds one of three states:
 - Neither has: a restore was interrupted. The member refuses to start, because it would start empty.
 """
 
-import fcntl
 import os
 import re
 import shutil
@@ -18,6 +17,7 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 
 from raftkv.errors import ConfigError, DataDirInUse, DataDirMismatch, StorageError
+from raftkv.platform import files
 from raftkv.server.storage.disk import Disk
 from raftkv.server.storage.segments import DRAFT_SUFFIX, parse_segment_name
 from raftkv.server.storage.snapshots import SUFFIX
@@ -121,17 +121,11 @@ class DataDir:
         if not Path(self.path).is_dir():
             yield
             return
-        descriptor = os.open(self.path, os.O_RDONLY)
-        try:
-            try:
-                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
-                raise DataDirInUse(f"{self.path}: another process is starting or restoring in it") from None
-            except OSError:
-                pass  # NFS cannot lock a directory; the WAL's lock still excludes a running member
+        # Where a directory cannot be locked, the WAL's lock still excludes a running member.
+        with files.try_lock_directory(self.path) as is_locked:
+            if not is_locked:
+                raise DataDirInUse(f"{self.path}: another process is starting or restoring in it")
             yield
-        finally:
-            os.close(descriptor)
 
     @asynccontextmanager
     async def restoring(self, disk: Disk) -> AsyncIterator[None]:

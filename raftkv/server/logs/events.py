@@ -9,6 +9,7 @@ from raftkv.server.config import LOG_LEVELS, Config
 from raftkv.server.logs.sink import LogSink
 from raftkv.trace import (
     CertificateRefused,
+    ConnectionsFull,
     DiskStalled,
     Event,
     FaultsAllowed,
@@ -35,6 +36,7 @@ LEVEL_OF: Mapping[type, str] = {
     VoteCast: "debug",
     OpenToAll: "warning",
     CertificateRefused: "warning",
+    ConnectionsFull: "warning",
     FaultsAllowed: "warning",
     FaultSet: "warning",
     FlagMismatch: "warning",

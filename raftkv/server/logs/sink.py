@@ -15,6 +15,7 @@ from contextlib import ExitStack, contextmanager, redirect_stderr
 from typing import TextIO
 
 from raftkv.errors import ConfigError
+from raftkv.platform import files
 
 MAX_QUEUED_BYTES = 1 << 20
 """Bytes of log lines that may wait for the destination. Further lines are dropped."""
@@ -146,7 +147,7 @@ def log_streams(targets: Sequence[str]) -> Iterator[list[TextIO | LogSink]]:
 def _open_log_file(path: str) -> int:
     """Open a file for appending. It stays open until exit, since a blocked writer thread may still use it."""
     try:
-        return os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_NONBLOCK, 0o644)
+        return files.open_file(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | files.NON_BLOCKING, 0o644)
     except OSError as error:
         raise ConfigError(f"--log-outputs {path}: {error.strerror}; use stderr, stdout or a file") from error
 

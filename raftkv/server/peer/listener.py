@@ -7,6 +7,8 @@ from typing import Final
 
 from aiohttp import web
 
+from raftkv.platform.limits import open_file_limit
+
 MAX_CONNECTIONS: Final = 256
 KEEP_ALIVE_SECONDS: Final = 10.0
 LINGERING_SECONDS: Final = 1.0
@@ -28,6 +30,7 @@ class Listener(web.Server):
             logger=_quiet_logger(),
         )
         self._first_request_seconds = first_request_seconds
+        self._max_connections = min(MAX_CONNECTIONS, open_file_limit() // 4)
         self._timeouts: dict[web.RequestHandler, asyncio.TimerHandle] = {}
         self._in_tls_handshake: dict[web.RequestHandler, None] = {}
 
@@ -35,7 +38,7 @@ class Listener(web.Server):
         """Accept a connection, or abort it if there are too many."""
         self.forget(handler)
         super().connection_made(handler, transport)
-        if len(self.connections) > MAX_CONNECTIONS:
+        if len(self.connections) > self._max_connections:
             transport.abort()
         else:
             later = asyncio.get_running_loop().call_later
@@ -43,7 +46,7 @@ class Listener(web.Server):
 
     def begin(self) -> web.RequestHandler | None:
         """Reserve a handler for a TLS handshake; None if there are too many connections."""
-        if len(self.connections) + len(self._in_tls_handshake) >= MAX_CONNECTIONS:
+        if len(self.connections) + len(self._in_tls_handshake) >= self._max_connections:
             return None
         handler = self()
         self._in_tls_handshake[handler] = None

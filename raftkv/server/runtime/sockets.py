@@ -8,6 +8,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from raftkv.platform.network import unix_socket
+
 _OTHER_WILDCARD = {"0.0.0.0": "::", "::": "0.0.0.0"}  # noqa: S104 - only for a URL that names a wildcard
 
 
@@ -20,7 +22,7 @@ async def listen_on_other_family(
     this after all URLs are bound, so that one which names the other family itself has precedence.
     """
     first = server.sockets[0]
-    if first.family == socket.AF_UNIX:
+    if first.family not in (socket.AF_INET, socket.AF_INET6):
         return None
     host, port = first.getsockname()[:2]
     if host not in _OTHER_WILDCARD:
@@ -39,11 +41,11 @@ def bind_unix(path: str) -> socket.socket:
     Raises OSError.
     """
     if Path(path).is_socket():
-        with socket.socket(socket.AF_UNIX) as probe:
+        with unix_socket() as probe:
             probe.setblocking(False)  # noqa: FBT003 - takes no keyword
             if probe.connect_ex(path) == errno.ECONNREFUSED:
                 Path(path).unlink()
-    bound = socket.socket(socket.AF_UNIX)
+    bound = unix_socket()
     try:
         bound.bind(path)
     except OSError:
@@ -62,6 +64,6 @@ def remove_unix(path: str) -> None:
 def notify_ready() -> None:
     """Send ``READY=1`` to a service manager that waits for it (sd_notify(3)). Raises OSError."""
     if address := os.environ.get("NOTIFY_SOCKET"):
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        with unix_socket(socket.SOCK_DGRAM) as manager:
             manager.setblocking(False)  # noqa: FBT003 - takes no keyword
             manager.sendto(b"READY=1", f"\0{address[1:]}" if address.startswith("@") else address)

@@ -3,7 +3,7 @@
 import asyncio
 import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
-from contextlib import AbstractAsyncContextManager, suppress
+from contextlib import AbstractAsyncContextManager
 from hashlib import sha256
 from zlib import crc32
 
@@ -17,6 +17,7 @@ from raftkv.errors import (
     UnknownAction,
     WrongVersionFormat,
 )
+from raftkv.platform.limits import release_memory
 from raftkv.raft import NO_NODE, Role
 from raftkv.schema.kv import ResponseHeader
 from raftkv.schema.maintenance import (
@@ -266,15 +267,7 @@ async def defragment(node: Node) -> None:
         await asyncio.sleep(0)
     await node.snapshot_now()
     with node.latency.timed("free memory"):
-        _free_memory()
-
-
-def _free_memory() -> None:
-    """Ask the C library to return free memory to the OS. Only glibc supports this."""
-    with suppress(ImportError, OSError, AttributeError):  # no ctypes, a static Python, or another C library
-        import ctypes
-
-        ctypes.CDLL(None).malloc_trim(0)
+        release_memory()
 
 
 async def check_downgrade(request: DowngradeRequest, barrier: Callable[[], Awaitable[None]]) -> None:

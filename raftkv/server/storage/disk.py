@@ -16,7 +16,6 @@ On a disk whose fsync is about as fast as that switch, small writes run on the e
 import asyncio
 import contextlib
 import errno
-import fcntl
 import os
 import secrets
 from collections.abc import Callable
@@ -27,6 +26,7 @@ from time import perf_counter
 from typing import Protocol, TypeVar
 
 from raftkv.errors import DataDirInUse, NoSpace, StorageError
+from raftkv.platform import files, processes
 from raftkv.thread_pool import ThreadPool
 
 T = TypeVar("T")
@@ -153,16 +153,18 @@ class FileDisk:
     async def create(self, path: str) -> File:
         """See ``Disk``."""
         flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC
-        return _OpenFile(self, path, await self._acquire("create", path, lambda: os.open(path, flags, 0o600)))
+        return _OpenFile(
+            self, path, await self._acquire("create", path, lambda: files.open_file(path, flags))
+        )
 
     async def open(self, path: str) -> File:
         """See ``Disk``."""
         flags = self._open_flags
-        return _OpenFile(self, path, await self._acquire("open", path, lambda: os.open(path, flags)))
+        return _OpenFile(self, path, await self._acquire("open", path, lambda: files.open_file(path, flags)))
 
     async def rename(self, source: str, target: str) -> None:
         """See ``Disk``."""
-        await self._run("rename", source, lambda: Path(source).replace(target))
+        await self._run("rename", source, lambda: files.replace(source, target))
 
     async def remove(self, path: str) -> None:
         """See ``Disk``."""
@@ -170,7 +172,7 @@ class FileDisk:
 
     async def sync_directory(self, path: str) -> None:
         """See ``Disk``."""
-        await self._run("sync", path, lambda: _sync_directory(path))
+        await self._run("sync", path, lambda: files.sync_directory(path))
 
     async def lock(self, path: str) -> Lock:
         """See ``Disk``."""
@@ -251,10 +253,8 @@ class _OpenFile:
             await self._run("write", call)
 
     async def preallocate(self, size: int) -> None:
-        if hasattr(os, "posix_fallocate"):
-            allocate = partial(_if_supported, lambda: os.posix_fallocate(self._descriptor, 0, size))
-            if await self._run("preallocate", allocate):
-                return
+        if await self._run("preallocate", lambda: files.preallocate(self._descriptor, size)):
+            return
         for start in range(await self.size(), size, len(ZEROS)):
             await self.write(start, ZEROS[: size - start], sync=False)
 
@@ -269,14 +269,14 @@ class _OpenFile:
     def _write(self, offset: int, data: bytes, *, sync: bool) -> None:
         view = memoryview(data)
         while view:
-            written = os.pwrite(self._descriptor, view, offset)
+            written = files.write_at(self._descriptor, view, offset)
             view = view[written:]
             offset += written
         if sync:
-            self._sync_with(_sync_data)
+            self._sync_with(files.sync_data)
 
     def _sync_all(self) -> None:
-        self._sync_with(_sync_everything)
+        self._sync_with(files.sync_all)
 
     def _sync_with(self, sync: Callable[[int], None]) -> None:
         if not self._disk.durable:
@@ -305,25 +305,13 @@ def lock_holder(path: str) -> int | None:
     """
     try:
         pid = int(Path(path).read_text("ascii"))
-        os.kill(pid, 0)
-    except (FileNotFoundError, ProcessLookupError, ValueError):
+    except (FileNotFoundError, PermissionError, ValueError):
         return None
-    except PermissionError:
-        pass  # the process exists and belongs to another user
-    return None if _is_zombie(pid) else pid
-
-
-def _is_zombie(pid: int) -> bool:
-    """Return whether ``/proc`` shows that a process has exited and is waiting to be reaped."""
-    try:
-        state = Path(f"/proc/{pid}/stat").read_text("utf-8", "replace").rpartition(")")[2].split()[0]
-    except (OSError, IndexError):
-        return False
-    return state in ("Z", "X")
+    return pid if processes.is_running(pid) else None
 
 
 class _FileLock:
-    """A ``flock`` lock. The kernel releases it when the process exits, however that happens."""
+    """A file lock. The kernel releases it when the process exits, however that happens."""
 
     def __init__(self, disk: FileDisk, path: str, descriptor: int) -> None:
         self._disk = disk
@@ -340,7 +328,7 @@ def _storage_error(action: str, path: str, error: OSError) -> StorageError:
     text = f"{path}: {action} failed: {error.strerror or error}"
     if error.errno in (errno.ENOSPC, errno.EDQUOT):
         return NoSpace(text)
-    if error.errno == errno.EWOULDBLOCK and action == "lock":
+    if isinstance(error, BlockingIOError) and action == "lock":
         return DataDirInUse(f"{path}: the directory is in use by {error.strerror}")
     return StorageError(text)
 
@@ -359,50 +347,16 @@ def _make_directories(path: Path) -> None:
         directory.mkdir(mode=0o700, exist_ok=True)
     for directory in parents:
         if os.access(directory, os.R_OK | os.W_OK):  # this process cannot have created anything elsewhere
-            _sync_directory(str(directory))
+            files.sync_directory(str(directory))
 
 
 def _read(descriptor: int, offset: int, size: int) -> bytes:
     parts = []
-    while size > 0 and (part := os.pread(descriptor, size, offset)):
+    while size > 0 and (part := files.read_at(descriptor, size, offset)):
         parts.append(part)
         offset += len(part)
         size -= len(part)
     return b"".join(parts)
-
-
-def _if_supported(call: Callable[[], object]) -> bool:
-    """Make a system call; return False if the file system does not implement it. Other errors are raised."""
-    try:
-        call()
-    except OSError as error:
-        if error.errno not in (errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOSYS, errno.ENOTTY, errno.EINVAL):
-            raise
-        return False
-    return True
-
-
-def _sync_data(descriptor: int) -> None:
-    """Make the file's contents durable, with the metadata needed to read them (fdatasync)."""
-    if hasattr(os, "fdatasync") and not hasattr(fcntl, "F_FULLFSYNC"):
-        os.fdatasync(descriptor)
-    else:
-        _sync_everything(descriptor)
-
-
-def _sync_everything(descriptor: int) -> None:
-    # On macOS, fsync leaves data in the drive's cache. Network file systems there have only fsync.
-    full_sync = getattr(fcntl, "F_FULLFSYNC", None)
-    if full_sync is None or not _if_supported(lambda: fcntl.fcntl(descriptor, full_sync)):
-        os.fsync(descriptor)
-
-
-def _sync_directory(path: str) -> None:
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        _sync_everything(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def _close(descriptor: int) -> None:
@@ -419,11 +373,11 @@ def _close_result(future: Future[int]) -> None:
 
 def _lock(path: str) -> int:
     """Lock the file at ``path`` and write this process's id into it."""
-    descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
-    _flock(descriptor, fcntl.LOCK_EX)
+    descriptor = files.open_file(path, os.O_RDWR | os.O_CREAT)
+    _take_lock(descriptor, shared=False)
     try:
         os.ftruncate(descriptor, 0)
-        os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
+        files.write_at(descriptor, f"{os.getpid()}\n".encode(), 0)
     except OSError:
         os.close(descriptor)
         raise
@@ -432,19 +386,17 @@ def _lock(path: str) -> int:
 
 def _lock_shared(path: str) -> int:
     """Lock the file at ``path`` against writers without changing it, which works on a read-only volume."""
-    descriptor = os.open(path, os.O_RDONLY)
-    _flock(descriptor, fcntl.LOCK_SH)
+    descriptor = files.open_file(path, os.O_RDONLY)
+    _take_lock(descriptor, shared=True)
     return descriptor
 
 
-def _flock(descriptor: int, mode: int) -> None:
+def _take_lock(descriptor: int, *, shared: bool) -> None:
     """Lock an open lock file without waiting; close it if that fails."""
     try:
-        fcntl.flock(descriptor, mode | fcntl.LOCK_NB)
-    except BlockingIOError as error:
-        lock_holder = os.pread(descriptor, 32, 0).decode("ascii", "replace").strip() or "unknown"
-        os.close(descriptor)
-        raise BlockingIOError(errno.EWOULDBLOCK, f"process {lock_holder}") from error
+        if not files.try_lock(descriptor, shared=shared):
+            holder = files.read_at(descriptor, 32, 0).decode("ascii", "replace").strip() or "unknown"
+            raise BlockingIOError(errno.EWOULDBLOCK, f"process {holder}")
     except OSError:
         os.close(descriptor)
         raise

@@ -171,7 +171,7 @@ def test_a_member_does_not_need_ctypes():
 import sys
 sys.modules["_ctypes"] = None
 import raftkv.server.main, {maintenance.__name__} as maintenance
-maintenance._free_memory()
+maintenance.release_memory()
 print("ctypes" in sys.modules)
 """
     assert run_python(code) == "False\n"

@@ -9,6 +9,7 @@ import pytest
 from aiohttp import web
 
 from raftkv.errors import ConfigError
+from raftkv.platform.network import loop_factory
 from raftkv.server import api
 from raftkv.server.api import listener
 from raftkv.server.api.grpc.frames import PREFACE, FrameType, read_frame_header
@@ -16,7 +17,6 @@ from raftkv.server.api.http import connection
 from raftkv.server.api.limits import ConnectionLimits
 from raftkv.server.api.listener import ClientListener, HttpConnection
 from raftkv.server.config import Config
-from raftkv.server.main import loop_factory
 from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.runtime.metrics import Traffic
 from raftkv.trace import discard

@@ -265,7 +265,7 @@ async def test_existing_directory_is_made_durable_too(
     """A process killed between mkdir and fsync leaves such a directory."""
     await real.make_directories("dir/deeper")
     synced: list[str] = []
-    monkeypatch.setattr("raftkv.server.storage.disk._sync_directory", synced.append)
+    monkeypatch.setattr("raftkv.platform.files.sync_directory", synced.append)
     await real.make_directories("dir/deeper")
     assert synced[:2] == [str(tmp_path / "dir"), str(tmp_path)]
 

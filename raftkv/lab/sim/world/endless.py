@@ -1,10 +1,10 @@
 """Interrupts an endless loop in the code under test, so that it fails a run instead of hanging it."""
 
-import signal
-import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import FrameType
+
+from raftkv.platform import timers
 
 STUCK_CPU_SECONDS = 3.0
 """CPU time without progress after which code is interrupted. A correct step takes a few milliseconds."""
@@ -20,18 +20,13 @@ class EndlessLoop(Exception):
 def interrupting_endless_loops(position: Callable[[], object]) -> Iterator[None]:
     """Raise EndlessLoop in the block if ``position()`` stays the same for ``STUCK_CPU_SECONDS``.
 
-    ``position`` returns None while no code under test is running. The guard needs a timer signal, so it does
-    nothing outside the main thread, or if the caller already uses that timer.
+    ``position`` returns None while no code under test is running. The guard does nothing outside the main
+    thread.
     """
-    if threading.current_thread() is not threading.main_thread() or any(
-        signal.getitimer(signal.ITIMER_VIRTUAL)
-    ):
-        yield
-        return
     last: object = None
     repeats = 0
 
-    def sample(_number: int, frame: FrameType | None) -> None:
+    def sample(frame: FrameType | None) -> None:
         nonlocal last, repeats
         now = position()
         last, repeats = now, repeats + 1 if now is not None and now == last else 0
@@ -39,10 +34,5 @@ def interrupting_endless_loops(position: Callable[[], object]) -> Iterator[None]
             where = f", and was interrupted in {frame.f_code.co_qualname}" if frame is not None else ""
             raise EndlessLoop(f"a step did not finish in {STUCK_CPU_SECONDS:g} s of CPU time{where}")
 
-    before, interval = signal.signal(signal.SIGVTALRM, sample), STUCK_CPU_SECONDS / SAMPLES
-    signal.setitimer(signal.ITIMER_VIRTUAL, interval, interval)
-    try:
+    with timers.every(STUCK_CPU_SECONDS / SAMPLES, sample, cpu=True):
         yield
-    finally:
-        signal.setitimer(signal.ITIMER_VIRTUAL, 0)
-        signal.signal(signal.SIGVTALRM, before)

@@ -1,13 +1,13 @@
 """``/version`` and ``/debug/vars``: a member's versions and runtime state, in etcd's formats."""
 
 import json
-import resource
 import sys
 from typing import Any
 
 from aiohttp import web
 
 import raftkv
+from raftkv.platform.limits import open_file_limit
 from raftkv.raft import Role
 from raftkv.schema.json_encode import quote
 from raftkv.server.api.http import replies
@@ -47,7 +47,7 @@ class InfoEndpoints:
         """Return the variables that etcd exports, except for Go's memory statistics."""
         variables = {
             "cmdline": sys.argv,
-            "file_descriptor_limit": resource.getrlimit(resource.RLIMIT_NOFILE)[0],
+            "file_descriptor_limit": open_file_limit(),
             "raft.status": self._raft_status(),
         }
         response = replies.json(json.dumps(variables).encode())

@@ -3,15 +3,13 @@
 docs/reference/metrics.md lists the metrics whose meaning differs from etcd's, and those that are missing.
 """
 
-import math
 import os
-import resource
 import time
 from collections.abc import Iterator
-from pathlib import Path
 
 from aiohttp import web
 
+from raftkv.platform import limits
 from raftkv.raft import NO_NODE, Role
 from raftkv.schema.maintenance import AlarmType
 from raftkv.server.api.call_metrics import CODE_NAMES, METHODS, CallMetrics
@@ -291,39 +289,21 @@ def call_metrics(calls: CallMetrics, *, extensive: bool) -> Iterator[Metric]:
 
 # ---------------------------------------------------------------- the process
 
-_PROC = Path("/proc/self")
-
 
 def process_metrics() -> Iterator[Metric]:
-    """Yield the standard process metrics. Those that need ``/proc`` are available on Linux only."""
-    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    """Yield the standard process metrics, as far as the system reports them."""
     yield counter("process_cpu_seconds_total", "User and system CPU time in seconds.", time.process_time())
-    yield gauge("process_max_fds", "Limit on open file descriptors.", _limit(soft))
-    yield gauge("os_fd_limit", "Limit on open file descriptors.", _limit(soft))
-    memory, _ = resource.getrlimit(resource.RLIMIT_AS)
-    yield gauge("process_virtual_memory_max_bytes", "Limit on virtual memory in bytes.", _limit(memory))
-    if not (_PROC / "stat").exists():
+    for name in ("process_max_fds", "os_fd_limit"):
+        yield gauge(name, "Limit on open file descriptors.", limits.open_file_limit())
+    yield gauge(
+        "process_virtual_memory_max_bytes", "Limit on virtual memory in bytes.", limits.memory_limit()
+    )
+    if (usage := limits.usage(os.getpid())) is None:
         return
-    open_files = sum(1 for _ in (_PROC / "fd").iterdir())
-    yield gauge("process_open_fds", "Open file descriptors.", open_files)
-    yield gauge("os_fd_used", "Open file descriptors.", open_files)
-    # the command name, in parentheses, may contain spaces and parentheses
-    fields = (_PROC / "stat").read_text().rpartition(")")[2].split()
-    if boot_time := _boot_time():
-        started = boot_time + int(fields[19]) / os.sysconf("SC_CLK_TCK")
-        yield gauge("process_start_time_seconds", "Start time of the process, as Unix time.", started)
-    yield gauge("process_virtual_memory_bytes", "Virtual memory in bytes.", int(fields[20]))
-    resident = int(fields[21]) * resource.getpagesize()
-    yield gauge("process_resident_memory_bytes", "Resident memory in bytes.", resident)
-
-
-def _limit(value: int) -> float:
-    return math.inf if value == resource.RLIM_INFINITY else value
-
-
-def _boot_time() -> int:
-    try:
-        lines = Path("/proc/stat").read_text().splitlines()
-    except OSError:  # hidden by systemd's ProcSubset=pid, for example
-        return 0
-    return next((int(line.split()[1]) for line in lines if line.startswith("btime ")), 0)
+    if usage.open_files is not None:
+        for name in ("process_open_fds", "os_fd_used"):
+            yield gauge(name, "Open file descriptors.", usage.open_files)
+    if usage.started is not None:
+        yield gauge("process_start_time_seconds", "Start time of the process, as Unix time.", usage.started)
+    yield gauge("process_virtual_memory_bytes", "Virtual memory in bytes.", usage.virtual_bytes)
+    yield gauge("process_resident_memory_bytes", "Resident memory in bytes.", usage.resident_bytes)
