@@ -5,6 +5,7 @@ from contextlib import AsyncExitStack, closing
 
 from raftkv.raft import Configuration, HardState, Snapshot
 from raftkv.server.config import Config, member_id
+from raftkv.server.state.cluster_version import WITH_STORAGE_IDS
 from raftkv.server.state.dedup import Sessions
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.membership import MemberInfo, Membership, encode_members
@@ -34,6 +35,7 @@ def reset_membership(machine: Machine, members: Sequence[MemberInfo], index: int
     machine.membership.apply_bootstrap(encode_members([member._replace(name="") for member in members]))
     machine.sessions = Sessions()
     machine.storage_ids = StorageIds()
+    machine.level.number = min(machine.level.number, WITH_STORAGE_IDS)  # the founders are not recorded yet
     machine.applied_index = index
     machine.leases.begin_at(index)
 

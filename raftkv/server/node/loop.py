@@ -41,7 +41,6 @@ from raftkv.server.node.read_index import ReadBarrier
 from raftkv.server.node.snapshots.installer import Installer
 from raftkv.server.node.snapshots.restore import Restored
 from raftkv.server.node.snapshots.snapshotter import Snapshotter
-from raftkv.server.node.transport import PeerAccess
 from raftkv.server.node.writer import Writer
 from raftkv.server.runtime.gc import freezing
 from raftkv.server.runtime.metrics import LoopLatency, Metrics
@@ -207,8 +206,8 @@ class ReadyLoop:
             self._observer.on_peer_connected()
         inbox, self._inbox = self._inbox, []
         for message in inbox:
-            if self._peers.access(message.source) is PeerAccess.REJECTED:
-                continue  # it has lost its access since it opened its stream
+            if not self._peers.admits(message):
+                continue
             self._outbound.received(message)
             if isinstance(message, ForwardProposals):
                 self._core.step(self._peers.filter_proposals(message, drop_all=self._writer.is_backlogged))

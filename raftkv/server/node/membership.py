@@ -12,6 +12,7 @@ from raftkv.errors import (
 )
 from raftkv.raft import ChangeKind, EntryKind, Role, Status, decode_configuration
 from raftkv.server.node.proposals import Waiters
+from raftkv.server.node.voting import VotingRule
 from raftkv.server.state.machine import Applied, Machine
 from raftkv.server.state.membership import (
     MemberChange,
@@ -19,6 +20,7 @@ from raftkv.server.state.membership import (
     MemberInfo,
     check_change,
     decode_context,
+    encode_change,
 )
 
 CHANGE_OF: Mapping[ChangeKind, MemberChangeKind] = {
@@ -38,6 +40,7 @@ class MembershipChanges:
         self,
         machine: Machine,
         waiters: Waiters,
+        voting: VotingRule,
         *,
         status: Callable[[], Status],
         applied_index: Callable[[], int],
@@ -47,6 +50,7 @@ class MembershipChanges:
         self.waiting = 0
         self._machine = machine
         self._waiters = waiters
+        self._voting = voting
         self._status = status
         self._applied_index = applied_index
         self._read_barrier = read_barrier
@@ -97,6 +101,11 @@ class MembershipChanges:
         ):
             raise MemberNotEnoughStarted(f"member {member_change.member.id:x} is the only voter")
         check_change(self.members(), member_change.kind, member_change.member, self._max_learners)
+        after = self._machine.membership.after([*self._not_applied(status), encode_change(member_change)])
+        voters = tuple(member.id for member in after if not member.is_learner)
+        is_only_change = status.configuration_index <= status.commit_index  # otherwise the core refuses it
+        if is_only_change and voters != status.configuration.voters:
+            self._voting.check_voters(voters, status.configuration.learners)
 
     def complete_second_voter(self) -> None:
         """Complete the request to add a second voter as soon as the entry is durable on the first.

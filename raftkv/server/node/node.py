@@ -31,7 +31,7 @@ from raftkv.raft import (
     Status,
 )
 from raftkv.server.auth.tokens import SimpleTokens, Tokens
-from raftkv.server.config import Config
+from raftkv.server.config import Config, cluster_id, member_id
 from raftkv.server.node.leader_rpc import (
     ChangeMembers,
     HashAt,
@@ -59,6 +59,7 @@ from raftkv.server.node.tasks.lessor import Lessor, lease_id_of
 from raftkv.server.node.tasks.quota import Quota
 from raftkv.server.node.transfer import LeadershipTransfer
 from raftkv.server.node.transport import Introduction, PeerAccess, SnapshotChunk, Transport
+from raftkv.server.node.voting import VotingRule
 from raftkv.server.node.writer import Writer
 from raftkv.server.runtime.metrics import LATENCY_BUCKETS_SECONDS, LoopLatency, Metrics
 from raftkv.server.runtime.scheduler import Scheduler
@@ -301,6 +302,7 @@ class Node:
         """
         match request:
             case ChangeMembers(change, member, context):
+                self._advance_cluster_version()  # names a learner that has just caught up
                 await self._membership.check(change, member, context)
                 self._core.propose_change(Change(change, member), context)
                 self._wake.set()
@@ -452,6 +454,7 @@ class Node:
 
     def on_applied(self, applied: Snapshot) -> None:
         """See ``Observer``."""
+        self._voting.applied(applied.term)
         self.lessor.applied(applied.term)
         self.compactor.applied()
         if self.watches.behind:
@@ -529,13 +532,18 @@ class Node:
         """Create the parts that track the other members and call them."""
         config, core = self.config, self._core
         introduction = Introduction(self.wal.storage_id, identity.started, self.wal.last_index)
-        self.handshake = PeerGate(introduction, core, self.machine, self._emit)
+        self._voting = VotingRule(self.wal.storage_id, core, self.machine)
+        alone = cluster_id([member_id(config.initial_advertise_peer_urls, config.initial_cluster_token)])
+        self.handshake = PeerGate(
+            introduction, core, self._voting, self._emit, began_alone=self.cluster_id == alone
+        )
         self._peers = Peers(
             core,
             self._transport,
             self.handshake,
             AddressBook(self.machine.membership.members(), restored.entries),
             members=self.members,
+            can_write=lambda: self.wal.has_space and not self.is_disk_stalled,
             election_ticks=config.election_ticks,
             emit=self._emit,
         )
@@ -550,6 +558,7 @@ class Node:
         self._membership = MembershipChanges(
             self.machine,
             self._waiters,
+            self._voting,
             status=core.status,
             applied_index=lambda: self.applied_index,
             read_barrier=self.read_barrier,
@@ -574,7 +583,7 @@ class Node:
             self.machine,
             self._transport,
             status=core.status,
-            storage_id_of=self.handshake.storage_id_of,
+            gate=self.handshake,
             propose=leader_proposals.propose,
         )
         self.corruption_check = CorruptionCheck(

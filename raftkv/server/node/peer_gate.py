@@ -1,87 +1,82 @@
-"""Checks of the peer handshake that detect a member with less data than it acknowledged.
+"""The node's side of the peer handshake, in which each member introduces its directory and its process.
 
-Raft's safety rests on every member keeping its vote and its log (thesis §3.8). Operators break that in two
-ways, and each stream begins with an ``Introduction`` that reveals them:
-
-- **A wiped data directory** has a new storage id. The leader replicates the first id that it sees of each
-  member, and every member refuses a peer that presents another one.
+- **A wiped data directory** has a new storage id. ``voting.py`` makes it harmless. Here it is refused and
+  told so, so that it stops and its operator learns what to do.
 - **A rolled-back data directory** keeps its id. So the leader treats every restart of a peer as a reason to
   forget what that peer acknowledged, and finds the end of its log again.
-
-A member that a majority of the voters refuse can never take part, and stops.
+- **A directory of another cluster** is refused by the transport. If a majority of its voters refuse a member,
+  it can never take part, and stops.
 """
 
 from raftkv.errors import MemberRefused
-from raftkv.raft import NO_NODE, Consensus, EntryKind, PeerEvent
+from raftkv.raft import NO_NODE, Consensus, Message, PeerEvent
 from raftkv.raft.quorum import is_majority
 from raftkv.server.node.transport import Introduction
-from raftkv.server.state.commands import storage_record_in
-from raftkv.server.state.machine import Machine
-from raftkv.trace import Emit, PeerLostEntries, PeerRefused
+from raftkv.server.node.voting import VotingRule
+from raftkv.trace import Emit, PeerLostEntries
 
 MAX_INTRODUCTIONS = 256
 """Introductions kept; beyond this, those of peers that are not members are dropped."""
 
 REPLACE_MEMBER = (
     "Put its own data directory back, or replace the member: raftkv member remove, raftkv member add, "
-    "then start it with an empty data directory and --initial-cluster-state existing"
+    "then start it with an empty data directory and --initial-cluster-state existing. If the others have no "
+    "quorum, first start one of them with --force-new-cluster"
 )
+
+_NOBODY = Introduction()
 
 
 class PeerGate:
-    """Tracks the storage ids and restarts of a member's peers; implements ``transport.Handshake``."""
+    """Tracks the storage ids and restarts of a member's peers; implements ``transport.Handshake``.
 
-    def __init__(self, introduction: Introduction, core: Consensus, machine: Machine, emit: Emit) -> None:
+    ``began_alone`` means that this member's flags made it a one-member cluster in an empty directory.
+    """
+
+    def __init__(
+        self, introduction: Introduction, core: Consensus, rule: VotingRule, emit: Emit, *, began_alone: bool
+    ) -> None:
         self.introduction = introduction
-        self.rejected: set[int] = set()
-        """Peers whose stream was accepted before this member learned that their storage id is wrong."""
         self._member_id = core.status().node_id
         self._core = core
-        self._machine = machine
+        self._rule = rule
         self._emit = emit
+        self._began_alone = began_alone
         self._peers: dict[int, Introduction] = {}
         self._restarted: dict[int, Introduction] = {}
         self._refusals: dict[int, str] = {}
-        self._is_replaced = False
+        self._reason_to_stop = ""
 
     # ---------------------------------------------------------------- for the transport
 
     def check_storage(self, peer: int, storage_id: int) -> str:
-        """See ``Handshake``."""
-        if self.recorded_storage(peer) not in (0, storage_id):
-            return _wrong_storage(peer)
-        self.rejected.discard(peer)
-        return ""
+        """Return why a peer with this storage id is refused; "" if the log names no other for it."""
+        return "" if self._rule.named(peer) in (0, storage_id) else _wrong_storage(peer)
 
     def recorded_storage(self, member: int) -> int:
-        """See ``Handshake``. A record counts even if its entry is not known to be committed.
+        """Return the storage id that the log names for ``member``; 0 if it names none."""
+        return self._rule.named(member)
 
-        The stored commit index lags, and after a restart there may be no leader to advance it.
+    def expected_storage(self, storage_id: int, other_cluster: int = 0) -> None:
+        """Stop this member if a peer expects another directory at its address.
+
+        Wiped founders may have formed a second cluster, in which nobody refuses them. If the first one was
+        restored or forced, it has another id. Its word counts only against a cluster of one that began empty:
+        any other was made on purpose, or has members that vouch for this one.
         """
-        applied = self._machine.storage_ids.of(member)
-        if applied is not None:
-            return applied
-        status = self._core.status()
-        first = max(status.applied_index + 1, status.log.first_index)
-        if member not in status.configuration.members or first > status.log.last_index:
-            return 0
-        for entry in status.log.slice(first, status.log.last_index):
-            record = storage_record_in(entry.data) if entry.kind == EntryKind.COMMAND else None
-            if record is not None and record.member == member:
-                return record.storage_id
-        return 0
-
-    def expected_storage(self, storage_id: int) -> None:
-        """See ``Handshake``.
-
-        A member without other voters connects to nobody, so nobody refuses it. If it is the wiped founder of
-        a cluster that has grown since, only this can stop it from leading a second cluster.
-        """
-        if storage_id not in (0, self.introduction.storage_id):
-            self._is_replaced |= set(self._core.status().configuration.voters) <= {self._member_id}
+        if storage_id in (0, self.introduction.storage_id):
+            return
+        if not other_cluster:
+            self._reason_to_stop = _wrong_storage(self._member_id)
+        elif self._began_alone and self._core.status().configuration.members == (self._member_id,):
+            self._reason_to_stop = (
+                f"this member began as a new, empty cluster, but its peer URL belongs to a member of "
+                f"cluster {other_cluster:x}, whose data it lacks. {REPLACE_MEMBER}. If that cluster is no "
+                f"longer wanted, stop its members"
+            )
 
     def refused_by(self, peer: int, reason: str) -> None:
-        """See ``Handshake``."""
+        """Record why a peer refuses this member's cluster id or storage id; "" if it does not."""
         if reason:
             self._refusals[peer] = reason
         else:
@@ -104,10 +99,30 @@ class PeerGate:
             self._restarted[peer] = introduction
         return restarted
 
-    def storage_id_of(self, member: int) -> int:
-        """Return the storage id that a member presented; 0 if it presented none."""
-        introduction = self.introduction if member == self._member_id else self._peers.get(member)
-        return 0 if introduction is None else introduction.storage_id
+    def admits(self, message: Message) -> bool:
+        """Return whether the voting rule lets the core have a message from its sender's current stream."""
+        return self._rule.admits(message, self._peers.get(message.source, _NOBODY).storage_id)
+
+    def is_replaced(self, peer: int) -> bool:
+        """Return whether a peer connected before this member learned that its directory is the wrong one."""
+        introduction = self._peers.get(peer)
+        return introduction is not None and self._rule.contradicts(peer, introduction.storage_id)
+
+    def storage_to_name(self, member: int) -> int:
+        """Return the storage id that this leader should now name for a member; 0 if there is none.
+
+        A newcomer is named once it has the log up to the latest membership change. Until then its first start
+        can be repeated on an empty directory.
+        """
+        if self._rule.named(member) or not self._rule.may_name() or member in self._restarted:
+            return 0  # after a restart, the leader's matchIndex may be that of another directory
+        if member == self._member_id:
+            return self.introduction.storage_id
+        status, introduction = self._core.status(), self._peers.get(member, _NOBODY)
+        progress = status.peers.get(member)
+        is_founder = status.configuration_index == 1
+        has_caught_up = progress is not None and progress.match_index >= status.configuration_index
+        return introduction.storage_id if is_founder or has_caught_up else 0
 
     def report_restarts(self) -> None:
         """Report restarted peers to the core. Call this before stepping messages from their new streams."""
@@ -123,14 +138,11 @@ class PeerGate:
             self._core.report(peer, PeerEvent.RESTARTED)
 
     def tick(self) -> None:
-        """Apply newly recorded ids to open streams. Raises MemberRefused if this member must stop."""
-        recorded = self._machine.storage_ids.of
-        for peer, introduction in list(self._peers.items()):
-            if recorded(peer) not in (None, introduction.storage_id) and peer not in self.rejected:
-                self.rejected.add(peer)
-                self._emit(PeerRefused(peer, _wrong_storage(peer)))
-        if self._is_replaced or recorded(self._member_id) not in (None, self.introduction.storage_id):
-            raise MemberRefused(_wrong_storage(self._member_id))
+        """Raise MemberRefused if this member must stop."""
+        if self._rule.contradicts(self._member_id, self.introduction.storage_id):
+            self._reason_to_stop = _wrong_storage(self._member_id)
+        if self._reason_to_stop:
+            raise MemberRefused(self._reason_to_stop)
         if self._refusals and self._core.leader == NO_NODE:
             self._check_refusals()
 

@@ -8,8 +8,8 @@ immediately. A removed member stays reachable until it has learned of its remova
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
-from raftkv.raft import NO_NODE, Consensus, Entry, EntryKind, Status, decode_configuration
-from raftkv.raft.messages import ForwardProposals
+from raftkv.raft import NO_NODE, Consensus, Entry, EntryKind, Message, Status, decode_configuration
+from raftkv.raft.messages import ForwardProposals, PreVoteReply, TimeoutNow
 from raftkv.server.node.peer_gate import PeerGate
 from raftkv.server.node.transport import PeerAccess, Transport
 from raftkv.server.state.commands import is_command
@@ -19,7 +19,7 @@ from raftkv.trace import Emit, PeerRefused
 STALE_AFTER_TIMEOUTS: Final = 3
 """Election timeouts without a leader after which a member assumes that its configuration is stale.
 
-From then on it accepts messages from unknown peers.
+From then on it accepts messages from unknown peers, and leads even if it cannot write.
 """
 
 MAX_LOGGED_PEERS: Final = 64
@@ -82,6 +82,11 @@ class PeerAdmission:
         """Count the ticks without a leader."""
         self._leaderless_ticks = 0 if self._core.leader != NO_NODE else self._leaderless_ticks + 1
 
+    @property
+    def is_stale(self) -> bool:
+        """Whether this member has been without a leader for ``STALE_AFTER_TIMEOUTS``."""
+        return self._leaderless_ticks >= self._stale_after_ticks
+
     def access(self, peer: int) -> PeerAccess:
         """Return the access that ``peer`` has now."""
         if peer in self._members:
@@ -98,7 +103,7 @@ class PeerAdmission:
             return True  # a joining member knows no peers; a removed peer must learn of it (§4.2.3)
         if voters == (status.node_id,):
             return False  # no member can have been added without the only voter
-        return peer == status.leader or self._leaderless_ticks >= self._stale_after_ticks
+        return peer == status.leader or self.is_stale
 
 
 class Peers:
@@ -115,6 +120,7 @@ class Peers:
         addresses: AddressBook,
         *,
         members: Callable[[], Iterable[MemberInfo]],
+        can_write: Callable[[], bool],
         election_ticks: int,
         emit: Emit,
     ) -> None:
@@ -125,6 +131,7 @@ class Peers:
         self._core = core
         self._transport = transport
         self._members = members
+        self._can_write = can_write
         self._emit = emit
         self._admission = PeerAdmission(core, election_ticks)
         self._logged: set[int] = set()
@@ -150,7 +157,19 @@ class Peers:
 
     def access(self, peer: int) -> PeerAccess:
         """Return the access that ``peer`` has now."""
-        return PeerAccess.REJECTED if peer in self.gate.rejected else self._admission.access(peer)
+        return PeerAccess.REJECTED if self.gate.is_replaced(peer) else self._admission.access(peer)
+
+    def admits(self, message: Message) -> bool:
+        """Return whether the core may get a message. Its sender may have lost access since it connected.
+
+        A member that cannot write declines leadership, unless nobody else has won an election for long.
+        """
+        if self.access(message.source) is PeerAccess.REJECTED or not self.gate.admits(message):
+            return False
+        kind = type(message)
+        if kind is TimeoutNow or (kind is PreVoteReply and not self._admission.is_stale):
+            return self._can_write()
+        return True
 
     def filter_proposals(self, message: ForwardProposals, *, drop_all: bool) -> ForwardProposals:
         """Return a message with only those forwarded proposals that may enter the log.

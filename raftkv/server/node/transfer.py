@@ -1,10 +1,12 @@
 """Leadership transfer (thesis §3.10): on request, before a stop, and away from a full or stalled disk.
 
-A transfer needs no disk: the leader's term is durable already, and ``TimeoutNow`` asserts nothing else.
+A transfer needs no disk: the leader's term is durable already, and ``TimeoutNow`` asserts nothing else. A
+member that cannot write ignores it (``Peers.admits``), so leadership never circulates among bad disks.
 """
 
 import asyncio
 from collections.abc import Callable
+from math import inf
 from typing import Final
 
 from raftkv.errors import BadTransferee, NotLeader
@@ -12,17 +14,11 @@ from raftkv.raft import Consensus, Role, Status
 from raftkv.raft.quorum import acknowledged_by_majority
 from raftkv.trace import DiskStalled, Emit
 
-FULL_DISK_RETRY_SECONDS: Final = 30.0
-"""Seconds between two transfers away from a full disk.
-
-If all disks are full, leadership must not circulate.
-"""
-
 STALL_RATIO: Final = 3
 """A leader's write has stalled once it has taken this many times as long as its followers need."""
 
 RETRY_TIMEOUTS: Final = 3
-"""Election timeouts between two transfers away from a stalled disk. Each one blocks proposals for one."""
+"""Election timeouts between two transfers away from a full or stalled disk. Each blocks proposals for one."""
 
 
 class FollowerLatency:
@@ -81,13 +77,15 @@ class LeadershipTransfer:
         self._timeout = timeout
         self._leader_changed = asyncio.Event()
         self._full_since: float | None = None
-        self._tried_at = float("-inf")
+        self._tried_at = -inf
         self._followers = FollowerLatency()
+        self._tried: dict[int, float] = {}  # when each voter was last offered leadership in this term
 
     def leader_changed(self) -> None:
         """Report a change of leader or term."""
         self._leader_changed.set()
         self._followers = FollowerLatency()
+        self._tried = {}
 
     def transfer_to(self, target: int) -> None:
         """Start a transfer to ``target``. Raises NotLeader, BadTransferee."""
@@ -97,20 +95,28 @@ class LeadershipTransfer:
     def transfer_to_best_voter(self) -> bool:
         """Start a transfer to the most up-to-date voter; return whether one was started.
 
-        Connected voters are preferred, because one that has just stopped may have as long a log as any.
+        Connected voters are preferred, because one that has just stopped may have as long a log as any. One
+        that did not take over waits until the others have had their turn.
         """
         status = self._core.status()
         voters = [
-            (self._connected_for(member) is not None, peer.match_index, member)
+            (
+                self._connected_for(member) is not None,
+                -self._tried.get(member, -inf),
+                peer.match_index,
+                member,
+            )
             for member, peer in status.peers.items()
             if member in status.configuration.voters
         ]
         if status.role is not Role.LEADER or not voters:
             return False
+        target = max(voters)[-1]
         try:
-            self.transfer_to(max(voters)[-1])
+            self.transfer_to(target)
         except (NotLeader, BadTransferee):
             return False
+        self._tried[target] = self._clock()
         return True
 
     async def transfer_and_wait(self, seconds: float) -> None:
@@ -139,8 +145,8 @@ class LeadershipTransfer:
         elif self._full_since is None:
             self._full_since = now
         elif now >= self._full_since + self._timeout:
-            self._try_transfer(now, FULL_DISK_RETRY_SECONDS)
-        if self._has_stalled(now, writing_for) and self._try_transfer(now, RETRY_TIMEOUTS * self._timeout):
+            self._try_transfer(now)
+        if self._has_stalled(now, writing_for) and self._try_transfer(now):
             self._emit(DiskStalled(round(writing_for, 1)))
 
     def _has_stalled(self, now: float, writing_for: float) -> bool:
@@ -158,8 +164,8 @@ class LeadershipTransfer:
             are_ahead and latency <= self._timeout and writing_for > max(self._timeout, STALL_RATIO * latency)
         )
 
-    def _try_transfer(self, now: float, pause: float) -> bool:
-        if now < self._tried_at + pause or not self.transfer_to_best_voter():
+    def _try_transfer(self, now: float) -> bool:
+        if now < self._tried_at + RETRY_TIMEOUTS * self._timeout or not self.transfer_to_best_voter():
             return False
         self._tried_at = now
         return True

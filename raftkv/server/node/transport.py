@@ -56,8 +56,11 @@ class Handshake(Protocol):
     def recorded_storage(self, member: int) -> int:
         """Return the storage id that this member has recorded for ``member``; 0 if it has none."""
 
-    def expected_storage(self, storage_id: int) -> None:
-        """Report the storage id that a connecting peer has recorded for this member; 0 if it has none."""
+    def expected_storage(self, storage_id: int, other_cluster: int = 0) -> None:
+        """Report the storage id that a connecting peer expects at this address; 0 if it has recorded none.
+
+        ``other_cluster`` is the peer's cluster id, if it is not this member's.
+        """
 
     def refused_by(self, peer: int, reason: str) -> None:
         """Report the result of an attempt to open a stream to a peer.

@@ -1,9 +1,9 @@
 """The cluster's feature level, which plays the role of etcd's cluster version.
 
-A release that adds a command or a snapshot section gets a higher level. Members announce the level that they
-support, and the leader raises the cluster's level once all support a higher one. It never decreases. A
-command above the cluster's level is not proposed, so no log or snapshot contains anything that a member
-cannot read.
+A release that adds a command, a snapshot section or a rule for all members gets a higher level. Members
+announce the level that they support, and the leader raises the cluster's level once all support a higher one.
+It never decreases. A command above the cluster's level is not proposed, so no log or snapshot contains
+anything that a member cannot read.
 """
 
 from collections.abc import Iterable
@@ -21,7 +21,10 @@ WITH_LEASES, WITH_AUTH = 2, 3
 WITH_STORAGE_IDS = 4
 """The level from which the members' storage ids are recorded."""
 
-SUPPORTED_LEVEL = WITH_STORAGE_IDS
+WITH_NAMED_VOTERS = 5
+"""The level from which only recorded data directories vote. Every member is recorded before it is reached."""
+
+SUPPORTED_LEVEL = WITH_NAMED_VOTERS
 """The highest level that this version supports."""
 
 BOOTSTRAP_LEVEL = WITH_AUTH

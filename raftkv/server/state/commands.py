@@ -198,8 +198,11 @@ _ENVELOPE: list[type] = [int, int, int, int, int, str, int]
 # Embedded members share it across threads, which is safe only with the compiled packer.
 _pack = msgpack.packb if msgpack.Packer.__module__ == "msgpack.fallback" else msgpack.Packer().pack
 
-_STORAGE_RECORD_TAG = b"".join(map(_pack, (int(CommandKind.RECORD_STORAGE), *ANONYMOUS)))
-_MAX_STORAGE_RECORD_BYTES = 64
+_LEVEL_TAG, _STORAGE_TAG = (
+    b"".join(map(_pack, (int(kind), *ANONYMOUS)))
+    for kind in (CommandKind.RAISE_LEVEL, CommandKind.RECORD_STORAGE)
+)
+_MAX_RECORD_BYTES = 64
 
 
 @dataclass(slots=True)
@@ -291,12 +294,12 @@ def is_command(data: bytes) -> bool:
     return True
 
 
-def storage_record_in(data: bytes) -> RecordStorage | None:
-    """Return the command in ``data`` if it is a ``RecordStorage``. Cheap enough to scan a whole log with."""
-    if len(data) > _MAX_STORAGE_RECORD_BYTES or _STORAGE_RECORD_TAG not in data or not is_command(data):
+def cluster_record_in(data: bytes) -> RaiseLevel | RecordStorage | None:
+    """Return the command in ``data`` if it is of these two kinds. Cheap enough to scan a whole log with."""
+    if len(data) > _MAX_RECORD_BYTES or not (_LEVEL_TAG in data or _STORAGE_TAG in data):
         return None
-    request = decode_command(data).request
-    return request if isinstance(request, RecordStorage) else None
+    request = decode_command(data).request if is_command(data) else None
+    return request if isinstance(request, RaiseLevel | RecordStorage) else None
 
 
 def _unpack_array(data: bytes) -> list[Any]:

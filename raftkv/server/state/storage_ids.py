@@ -1,7 +1,7 @@
 """Replicated table of storage ids: which write-ahead log each member votes and acknowledges with.
 
 Raft assumes that a member never forgets its vote or its log. A member that comes back with a new data
-directory has forgotten both, and its new storage id gives that away (``raftkv.server.node.peer_gate``).
+directory has forgotten both, and its new storage id gives that away (``raftkv.server.node.voting``).
 """
 
 from collections.abc import Collection

@@ -20,7 +20,7 @@ from raftkv.server.node.node import Identity, Node
 from raftkv.server.node.snapshots.restore import restore
 from raftkv.server.node.transport import Connection, Receiver, SnapshotChunk
 from raftkv.server.peer.codec import decode_message, encode_message
-from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
+from raftkv.server.state.cluster_version import SUPPORTED_LEVEL, WITH_STORAGE_IDS
 from raftkv.server.state.membership import MemberInfo, encode_bootstrap
 from raftkv.server.storage.disk import Disk, FileDisk
 from raftkv.server.storage.records import Metadata
@@ -169,7 +169,7 @@ class LoopbackCluster:
     """Members 1..n on one ``Network``, each with its own WAL under ``root``."""
 
     segment_bytes = 1 << 20
-    level = SUPPORTED_LEVEL
+    level = WITH_STORAGE_IDS
 
     def __init__(self, root: Path, size: int = 3, **settings: Any) -> None:
         self.root = root

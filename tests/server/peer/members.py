@@ -41,7 +41,7 @@ class FakeHandshake:
     def recorded_storage(self, member: int) -> int:
         return self.recorded.get(member, 0)
 
-    def expected_storage(self, storage_id: int) -> None:
+    def expected_storage(self, storage_id: int, other_cluster: int = 0) -> None:
         self.expected = storage_id
         self._changed()
 

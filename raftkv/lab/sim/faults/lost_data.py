@@ -19,7 +19,7 @@ from raftkv.lab.sim.world.events import on
 from raftkv.lab.sim.world.members import Member
 from raftkv.raft import EntryKind, Message, Part
 from raftkv.raft.quorum import is_majority
-from raftkv.server.state.commands import storage_record_in
+from raftkv.server.state.commands import RecordStorage, cluster_record_in
 
 CHECK = "wiped member accepted"
 
@@ -50,8 +50,8 @@ class LostData:
     def _is_recorded(self, member: Member) -> bool:
         """Whether every member has the committed record of this member's storage id on its disk."""
         for entry in self._ledger.committed[:]:
-            record = storage_record_in(entry.data) if entry.kind == EntryKind.COMMAND else None
-            if record is not None and record.member == member.number:
+            record = cluster_record_in(entry.data) if entry.kind == EntryKind.COMMAND else None
+            if isinstance(record, RecordStorage) and record.member == member.number:
                 records = [self._ledger.members.get(number) for number in self._world.members]
                 return all(one is not None and one.holds(entry) for one in records)
         return False

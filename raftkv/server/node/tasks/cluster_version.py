@@ -10,6 +10,7 @@ from contextlib import suppress
 
 from raftkv.errors import NoSpace, NotCapable, ProposalDropped
 from raftkv.raft import Role, Status
+from raftkv.server.node.peer_gate import PeerGate
 from raftkv.server.node.transport import Transport
 from raftkv.server.state.cluster_version import SUPPORTED_LEVEL, WITH_STORAGE_IDS
 from raftkv.server.state.commands import CommandRequest, RaiseLevel, RecordStorage, required_level
@@ -21,8 +22,8 @@ NOT_CONNECTED = 0
 class ClusterVersionMonitor:
     """Keeps commands out of the log that a member may not understand, and raises the level when it can.
 
-    ``storage_id_of(member)`` returns the id that a member presented, or 0. ``propose`` appends a command to
-    this leader's own log, so the members that were counted are the ones that receive it.
+    ``propose`` appends a command to this leader's own log, so the members that were counted are the ones that
+    receive it.
     """
 
     def __init__(
@@ -31,17 +32,16 @@ class ClusterVersionMonitor:
         transport: Transport,
         *,
         status: Callable[[], Status],
-        storage_id_of: Callable[[int], int],
+        gate: PeerGate,
         propose: Callable[[RaiseLevel | RecordStorage], None],
     ) -> None:
         self._machine = machine
         self._transport = transport
         self._status = status
-        self._storage_id_of = storage_id_of
+        self._gate = gate
         self._propose = propose
         self._term = 0
         self._proposed_level = 0  # in that term
-        self._proposed_ids: set[int] = set()  # members, in that term
 
     def check(self, request: CommandRequest) -> None:
         """Raise NotCapable for a request that some member may not understand."""
@@ -55,15 +55,21 @@ class ClusterVersionMonitor:
         if status.role is not Role.LEADER:
             return
         if status.term != self._term:
-            self._term, self._proposed_level, self._proposed_ids = status.term, 0, set()
+            self._term, self._proposed_level = status.term, 0
+        members = status.configuration.members
         with suppress(ProposalDropped, NoSpace):  # the next call tries again
-            if self._raise_level(status) >= WITH_STORAGE_IDS:
-                self._record_storage_ids(status)
+            if self._raise_level(status, WITH_STORAGE_IDS) < WITH_STORAGE_IDS:
+                return
+            for member in members:
+                if storage_id := self._gate.storage_to_name(member):
+                    self._propose(RecordStorage(status.term, member, storage_id))
+            if all(map(self._gate.recorded_storage, members)):
+                self._raise_level(status, SUPPORTED_LEVEL)
 
-    def _raise_level(self, status: Status) -> int:
-        """Return the level that is in force for the entries appended from now on."""
+    def _raise_level(self, status: Status, highest: int) -> int:
+        """Raise the level toward ``highest``; return the one in force for entries appended from now on."""
         level = max(self._machine.level.number, self._proposed_level)
-        if level < SUPPORTED_LEVEL and (common := self._level_of_all(status)) > level:
+        if level < highest and (common := min(highest, self._level_of_all(status))) > level:
             self._propose(RaiseLevel(status.term, common))
             level = self._proposed_level = common
         return level
@@ -75,10 +81,3 @@ class ClusterVersionMonitor:
                 connection = self._transport.connection(member)
                 levels.append(NOT_CONNECTED if connection is None else connection.level)
         return min(levels)
-
-    def _record_storage_ids(self, status: Status) -> None:
-        for member in status.configuration.members:
-            is_missing = self._machine.storage_ids.of(member) is None and member not in self._proposed_ids
-            if is_missing and (storage_id := self._storage_id_of(member)):
-                self._propose(RecordStorage(status.term, member, storage_id))
-                self._proposed_ids.add(member)

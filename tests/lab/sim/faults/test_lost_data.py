@@ -102,12 +102,13 @@ def lose_one_of_two_copies(cluster, order):
 def test_a_wiped_member_loses_no_write_in_any_start_order(cluster, order):
     names = lose_one_of_two_copies(cluster, order)
     assert cluster.keys(names["A"]) == cluster.keys(names["C"]) == [b"acknowledged"]
-    assert cluster.member(names["B"]).running is None, "a majority refuses it, so it has stopped"
+    assert cluster.member(names["B"]).running is None, "it is refused, so it has stopped"
     assert cluster.world.failures == []
 
 
 def test_the_simulator_notices_a_wiped_member_that_is_accepted(cluster, monkeypatch):
     monkeypatch.setattr(PeerGate, "check_storage", lambda *_: "")
+    monkeypatch.setattr(PeerGate, "expected_storage", lambda *_: None)
     lose_one_of_two_copies(cluster, "BCA")
     assert cluster.world.failures[0].check == CHECK
 

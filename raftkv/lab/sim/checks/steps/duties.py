@@ -156,11 +156,11 @@ class BadDiskCheck:
         self._are_prompt &= gap < 1.5 * self._interval
         self._count(status)
         ticks, since_tried = self._node.config.election_ticks, now - self._tried_at
-        if self._full_ticks > ticks + SLACK_TICKS and since_tried > transfer.FULL_DISK_RETRY_SECONDS + 1:
+        may_retry = since_tried > (transfer.RETRY_TIMEOUTS * ticks + SLACK_TICKS) * self._interval
+        if self._full_ticks > ticks + SLACK_TICKS and may_retry:
             self._probe.fail(BAD_DISK, "keeps its leadership although its disk is full")
         latency = PROMPT_TICKS + 1
         is_stalled = self._stalled_ticks > max(ticks, transfer.STALL_RATIO * latency) + SLACK_TICKS
-        may_retry = since_tried > (transfer.RETRY_TIMEOUTS * ticks + SLACK_TICKS) * self._interval
         if is_stalled and may_retry and self._are_prompt and latency < ticks:
             self._probe.fail(BAD_DISK, "keeps its leadership although only its own disk has stalled")
 
