@@ -26,6 +26,7 @@ _FAIL_IMMEDIATELY, _EXCLUSIVE = 1, 2
 _EVENT_MODIFY_STATE, _THREAD_QUERY_INFORMATION, _THREAD_SUSPEND_COUNT = 2, 0x40, 35
 _INVALID_FUNCTION, _ACCESS_DENIED, _SHARING_VIOLATION, _LOCK_VIOLATION = 1, 5, 32, 33
 _NOT_SUPPORTED, _INVALID_PARAMETER, _ALREADY_EXISTS = 50, 87, 183
+_END_OF_FILE = 6
 _FOREVER = 0xFFFF_FFFF
 
 _LOCKED_BYTE = 1 << 30
@@ -44,6 +45,7 @@ def _function(name: str, result: Any, *arguments: Any, library: str = "kernel32"
 
 _create_file = _function("CreateFileW", HANDLE, LPCWSTR, DWORD, DWORD, LPVOID, DWORD, DWORD, HANDLE)
 _flush = _function("FlushFileBuffers", BOOL, HANDLE)
+_set_information = _function("SetFileInformationByHandle", BOOL, HANDLE, DWORD, LPVOID, DWORD)
 _move = _function("MoveFileExW", BOOL, LPCWSTR, LPCWSTR, DWORD)
 _lock = _function("LockFileEx", BOOL, HANDLE, DWORD, DWORD, DWORD, DWORD, LPVOID)
 _create_event = _function("CreateEventW", HANDLE, LPVOID, BOOL, BOOL, LPCWSTR)
@@ -86,6 +88,13 @@ def open_file(path: str, flags: int) -> int:
         os.close(descriptor)
         raise
     return descriptor
+
+
+def extend(descriptor: int, size: int) -> None:
+    """Lengthen a file. NTFS reserves the space, and the new bytes read as zero."""
+    end = ctypes.c_int64(size)
+    if not _set_information(msvcrt.get_osfhandle(descriptor), _END_OF_FILE, ctypes.byref(end), 8):
+        raise _error()
 
 
 def sync_directory(path: str) -> None:

@@ -57,6 +57,10 @@ def write_at(descriptor: int, data: bytes | memoryview, offset: int) -> int:
 
 def preallocate(descriptor: int, size: int) -> bool:
     """Reserve disk space for the first ``size`` bytes. Return False if the system cannot do that."""
+    if sys.platform == "win32":
+        if os.fstat(descriptor).st_size < size:
+            _windows.extend(descriptor, size)
+        return True
     return hasattr(os, "posix_fallocate") and _if_supported(lambda: os.posix_fallocate(descriptor, 0, size))
 
 

@@ -90,7 +90,9 @@ class Process(NamedTuple):
 
     def kill(self) -> bool:
         """Crash, as SIGKILL does."""
-        if len(self._targets()) > 1:
+        if not (targets := self._targets()):
+            return False
+        if len(targets) > 1:
             self.pause()  # or one could see another die, and react or start a replacement
         return self._apply(lambda process: process.kill(), until_stable=True)
 
@@ -158,6 +160,17 @@ class ProcessTree(Process):
     def pids(self) -> list[int]:
         """Return the ids of the tree's running processes. This reads the system's whole process table."""
         return [process.pid for process in self._targets()]
+
+    def kill_group(self) -> None:
+        """Kill the root's process group at once, without a search. ``kill`` then finds the rest of the tree.
+
+        The root must be a ``DETACHED`` child of the caller whose exit status has not been collected.
+        """
+        if sys.platform == "win32":
+            self.kill()
+        elif self.pid > 0:
+            with suppress(ProcessLookupError, PermissionError):  # macOS refuses to signal zombies
+                os.killpg(self.pid, signal.SIGKILL)
 
     def terminate(self) -> bool:
         """Ask all processes to exit. They are paused meanwhile, so that none starts one that is missed."""
@@ -277,7 +290,7 @@ def _tree(root: Process) -> list["psutil.Process"]:
     found = [] if leader is None else [leader]
     session: list[psutil.Process] = []
     children: dict[int, list[psutil.Process]] = {}
-    for pid in set(psutil.pids()) - {0, root.pid, os.getpid()}:
+    for pid in _younger(root, set(psutil.pids()) - {0, root.pid, os.getpid()}):
         with _if_visible():
             process = psutil.Process(pid)
             if sys.platform != "win32":  # there each call of ppid() would read the whole process table
@@ -293,6 +306,16 @@ def _tree(root: Process) -> list["psutil.Process"]:
             direct = process.children() if sys.platform == "win32" else children.get(process.pid, [])
             found += [child for child in direct if child not in found]
     return [process for process in found if not _has_exited(process)]
+
+
+def _younger(root: Process, pids: Iterable[int]) -> Iterator[int]:
+    """Leave out the processes that started before ``root``, where that is cheaper than examining them."""
+    _, colon, ticks = root.started.rpartition(":")
+    is_known = colon and ticks.isdigit() and _has_proc()
+    for pid in pids:
+        with suppress(OSError):
+            if not is_known or _start_ticks(pid) >= int(ticks):
+                yield pid
 
 
 def _has_exited(process: "psutil.Process") -> bool:
@@ -345,12 +368,17 @@ def _start_time(pid: int) -> str:
     with _if_visible():
         if not _has_proc():
             return str(hash(psutil.Process(pid)))  # of the pid and the unadjusted start time
-        # The second field is the program's name in parentheses, and may contain any character.
-        ticks, boot = int((_PROC / f"{pid}/stat").read_bytes().rpartition(b")")[2].split()[19]), ""
+        ticks, boot = _start_ticks(pid), ""
         with suppress(OSError):
             boot = (_PROC / "sys/kernel/random/boot_id").read_text("ascii").strip()
         return f"{boot}:{ticks}"
     return ""
+
+
+def _start_ticks(pid: int) -> int:
+    with open(f"/proc/{pid}/stat", "rb", buffering=0) as file:  # noqa: PTH123 (pathlib doubles the time)
+        # The second field is the program's name in parentheses, and may contain any character.
+        return int(file.read().rpartition(b")")[2].split()[19])
 
 
 def _is_from_ps(started: str, process: "psutil.Process") -> bool:

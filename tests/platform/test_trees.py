@@ -87,6 +87,12 @@ def test_a_tree_is_found_by_its_mark_alone(start):
     assert root.wait_gone(SECONDS)
 
 
+def test_a_group_is_killed_without_a_search(start):
+    root, _ = start(SERVER, 1)
+    ProcessTree(*root).kill_group()
+    assert root.wait_gone(SECONDS)
+
+
 def test_another_process_with_the_same_pid_is_left_alone(start):
     root, _ = start(SERVER, 1)
     assert not ProcessTree(root.pid, "earlier", ()).kill()
