@@ -1,7 +1,5 @@
 """CPU time of a put, in microseconds by component, at the leader and at a follower.
 
-    .venv/bin/python bench/budget.py [--kind KIND] [--seconds S] [--flames DIR] [--folder DIR]
-
 The cluster has three members, and 64 connections send requests to the leader. In a first run, the kernel's
 accounting gives each thread's CPU time per request. In a second run, py-spy samples the threads 100 times a
 second. That slows them down, so the samples only apportion the first run's total. ``--flames`` adds a third
@@ -9,8 +7,6 @@ run for flame graphs. Two baselines are measured too: aiohttp with an empty resp
 
 py-spy counts a thread that waits for a CPU as running, and most such waits begin in the event loop. So "event
 loop" is overstated unless the last row is small compared with the total.
-
-Needs Linux. Exit codes: 0 measured; 1 the run is invalid; 2 wrk or py-spy is missing.
 """
 
 import argparse
@@ -30,14 +26,11 @@ import generator
 from compare import KEYS, LEASE, NAMES
 from floor import empty_answer
 from loads import load_keys
-from put import CONNECTIONS, VALUE_BYTES, fresh_cluster, fsync_loop, temporary_directory, urls
-from systems import BenchError, unwind_on_signals
-
-from raftkv.client import SyncClient
-from raftkv.errors import RaftKvError
+from systems import BenchError, fsync_loop, new_parser, run, running
 
 PY_SPY = shutil.which("py-spy", path=f"{Path(sys.executable).parent}{os.pathsep}{os.environ.get('PATH', '')}")
 MISSING = "the profiler py-spy is missing: pip install py-spy"
+CONNECTIONS = 64
 ROLES = ("leader", "follower")
 ALL, WAITED = "**all**", "in addition: waiting for a CPU"
 
@@ -120,7 +113,7 @@ def budget(
 
 def run_load(url: str, kind: str, seconds: int) -> float:
     """Load one server to saturation and return the number of completed requests."""
-    load = generator.load([url], kind, CONNECTIONS, seconds, value=VALUE_BYTES, keys=KEYS, seed=1)
+    load = generator.load([url], kind, CONNECTIONS, seconds, value=256, keys=KEYS, seed=1)
     return load.rate * seconds
 
 
@@ -151,12 +144,11 @@ def measure(directory: Path, kind: str, seconds: int, flames: Path | None) -> li
     pictures = [flames / f"{kind}s-{role}.svg" for role in ROLES] if flames is not None else []
     looks = [(stacks, ["--format", "raw", "--threads"])]
     looks += [(pictures, ["--format", "flamegraph"])] * bool(pictures)
-    with fresh_cluster(directory) as cluster:
-        leader, follower, _ = urls(cluster)
-        pids = {member.client_url: member.pid for member in cluster.processes() if member.pid is not None}
-        members = [pids[leader], pids[follower]]
+    with running("raftkv", directory / "cluster", 3) as cluster:
+        first = cluster.leader()
+        leader, members = first.url, [first.pid, cluster.follower().pid]
         load_keys(leader, 0, KEYS)
-        SyncClient([leader]).post_json("/v3/lease/grant", {"ID": LEASE, "TTL": 3600})
+        first.post("/v3/lease/grant", {"ID": LEASE, "TTL": 3600})
         before = [threads(pid) for pid in members]
         requests = run_load(leader, kind, seconds)
         after = [threads(pid) for pid in members]
@@ -165,7 +157,7 @@ def measure(directory: Path, kind: str, seconds: int, flames: Path | None) -> li
                 for pid, file in zip(members, files, strict=True):
                     stack.enter_context(sampling(pid, seconds, file, options))
                 run_load(leader, kind, seconds + 1)
-        if urls(cluster)[0] != leader:
+        if cluster.leader() is not first:
             raise BenchError("the leader changed during the run")
     for role, picture in zip(ROLES, pictures, strict=False):
         set_title(picture, f"{NAMES[kind]}, {CONNECTIONS} connections: the {role}")
@@ -186,45 +178,29 @@ def table(kind: str, members: Sequence[Mapping[str, float]]) -> Iterator[str]:
 
 
 def parse_arguments() -> argparse.Namespace:
-    summary = (__doc__ or "").partition("\n")[0]
-    parser = argparse.ArgumentParser(description=summary, allow_abbrev=False)
+    parser = new_parser(__doc__)
     parser.add_argument("--kind", choices=NAMES, default="put", help="of request (default: put)")
     parser.add_argument(
         "--seconds", type=int, default=20, metavar="S", help="duration of each run (default: 20)"
     )
     parser.add_argument("--flames", type=Path, metavar="DIR", help="write flame graphs to this directory")
-    parser.add_argument(
-        "--folder", type=Path, default=Path.cwd(), metavar="DIR", help="directory for the data (default: .)"
-    )
     arguments = parser.parse_args()
     if arguments.flames is not None and not arguments.flames.is_dir():
         parser.error(f"--flames {arguments.flames}: no such directory")
     if arguments.seconds < 1:
         parser.error("--seconds must be at least 1")
-    for program, missing in ((shutil.which("wrk"), generator.MISSING), (PY_SPY, MISSING)):
-        if program is None:
-            parser.error(missing)
+    if PY_SPY is None:
+        parser.error(MISSING)
     return arguments
 
 
-def main() -> int:
-    arguments = parse_arguments()
-    try:
-        with temporary_directory(arguments.folder) as directory:
-            sync = fsync_loop(directory).p50 * 1000
-            empty = empty_answer(partial(run_load, kind=arguments.kind, seconds=arguments.seconds))
-            members = measure(directory, arguments.kind, arguments.seconds, arguments.flames)
-    except (BenchError, RaftKvError, OSError) as error:
-        print(f"budget.py: {error}", file=sys.stderr)
-        return 1
-    except KeyboardInterrupt:
-        print("budget.py: interrupted; the cluster was stopped and its data removed", file=sys.stderr)
-        return 130
+def main(directory: Path, arguments: argparse.Namespace) -> None:
+    sync = fsync_loop(directory) * 1e6
+    empty = empty_answer(partial(run_load, kind=arguments.kind, seconds=arguments.seconds))
+    members = measure(directory, arguments.kind, arguments.seconds, arguments.flames)
     print("\n".join(table(arguments.kind, members)))
     print(f"\nBaselines: {empty:.0f} µs for an empty aiohttp response, {sync:.0f} µs for an fsync.")
-    return 0
 
 
 if __name__ == "__main__":
-    unwind_on_signals()
-    raise SystemExit(main())
+    run(main, parse_arguments())

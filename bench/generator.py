@@ -2,6 +2,7 @@
 
 import json
 import resource
+import shutil
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
@@ -11,7 +12,6 @@ from typing import NamedTuple
 from systems import BenchError
 
 SCRIPT = Path(__file__).with_name("requests.lua")
-MISSING = "the load generator wrk is missing; on Debian and Ubuntu: apt install wrk"
 
 
 class Load(NamedTuple):
@@ -33,38 +33,39 @@ def load(
     value: int,
     keys: int,
     seed: int,
-    strict: bool = True,
+    token: str = "",
 ) -> Load:
     """Send requests of one ``kind`` (see requests.lua), dividing the connections among ``urls``.
 
-    Raises BenchError if a request fails. Without ``strict``, refused requests are only left out of the count.
+    Raises BenchError if a request fails, or if wrk is missing.
     """
+    if shutil.which("wrk") is None:
+        raise BenchError("the load generator wrk is missing; on Debian and Ubuntu: apt install wrk")
     each, more = divmod(connections, len(urls))
     before = children_cpu_seconds()
     with ExitStack() as stack:
         runs = [
             stack.enter_context(
-                running_wrk(SCRIPT, url, each + (place < more), seconds, [kind, value, keys, seed + place])
+                running_wrk(url, each + (place < more), seconds, [kind, value, keys, seed + place, token])
             )
             for place, url in enumerate(urls)
         ]
         results = [wrk_result(run) for run in runs]
-    refused = sum(result["refused"] for result in results)
-    if any(result["failed"] for result in results) or (strict and refused):
+    if any(result["failed"] or result["refused"] for result in results):
         raise BenchError(f"{kind}: requests failed: {results}")
     took = max(result["microseconds"] for result in results) / 1e6
     # Percentiles cannot be combined, so report those of the slowest process.
     p50, p99, worst = (max(result[name] for result in results) / 1000 for name in ("p50", "p99", "max"))
-    answered = sum(result["requests"] for result in results) - refused
+    answered = sum(result["requests"] for result in results)
     return Load(answered / took, p50, p99, worst, (children_cpu_seconds() - before) / took)
 
 
 @contextmanager
 def running_wrk(
-    script: Path, url: str, connections: int, seconds: float, arguments: Sequence[object]
+    url: str, connections: int, seconds: float, arguments: Sequence[object]
 ) -> Iterator["subprocess.Popen[str]"]:
     """Start wrk, and kill it when the block exits."""
-    command = ["wrk", "-t1", f"-c{connections}", f"-d{seconds}s", "-s", str(script), url, "--"]
+    command = ["wrk", "-t1", f"-c{connections}", f"-d{seconds}s", "-s", str(SCRIPT), url, "--"]
     with subprocess.Popen(
         [*command, *map(str, arguments)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
     ) as process:

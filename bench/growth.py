@@ -1,8 +1,5 @@
 """Costs of a large store: restart, memory, throughput, latency, snapshots and a new follower.
 
-    .venv/bin/python bench/growth.py [--keys 1000000] [--parts restart,sizes,snapshot,join] [--rounds 3]
-                                     [--quick] [--json FILE] [--plot FILE] [--folder DIR]
-
 raftkv and etcd (see systems.py for which) run one after the other on the same disk. The same program
 loads both with the same keys and 256-byte values. The parts are:
 
@@ -13,29 +10,24 @@ loads both with the same keys and 256-byte values. The parts are:
   speed (wrk) and then at a fixed rate for the latencies.
 - snapshot: measures the extra latency of fixed-rate puts while the members take snapshots.
 - join: starts an empty member under the same load, and times it until it has applied all committed entries.
-
-All processes stop with the run, however it ends. Exit codes: 0 measured, even if a goal is missed; 1 the run
-is invalid; 2 wrk is missing.
 """
 
 import argparse
 import json
 import os
-import shutil
 import sys
-import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from statistics import median
 from typing import Any
 
 import generator
-from growth_report import goals, markdown
+from growth_report import markdown
 from loads import Samples, SnapshotWatch, background_load, load_keys, steady_puts
-from systems import BenchError, Cluster, Member, System, running, unwind_on_signals
+from systems import BenchError, Cluster, Member, System, new_parser, run, running
 
 SYSTEMS: tuple[System, ...] = ("raftkv", "etcd")
 MEMBERS = 3
@@ -306,7 +298,7 @@ PARTS: dict[str, Callable[[Path, argparse.Namespace], dict[str, Any]]] = {
 }
 
 
-def measure(directory: Path, options: argparse.Namespace) -> dict[str, Any]:
+def main(directory: Path, options: argparse.Namespace) -> None:
     result: dict[str, Any] = {
         "keys": options.keys,
         "value_bytes": 256,
@@ -322,23 +314,13 @@ def measure(directory: Path, options: argparse.Namespace) -> dict[str, Any]:
         place.mkdir()
         result[part] = PARTS[part](place, options)
         result["ran"][part] = {"seconds": time.monotonic() - began, "machine_load_before": before}
-        result["goals"] = goals(result)
         if options.json is not None:  # after each part, because a later one may fail
             options.json.write_text(json.dumps(result, indent=2) + "\n", encoding="utf-8")
-    return result
-
-
-@contextmanager
-def temporary_directory(parent: Path) -> Iterator[Path]:
-    directory = Path(tempfile.mkdtemp(prefix=".raftkv-growth-", dir=parent))
-    try:
-        yield directory
-    finally:
-        shutil.rmtree(directory)
+    print(markdown(result))
 
 
 def parse_arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0], allow_abbrev=False)
+    parser = new_parser(__doc__)
     add = parser.add_argument
     add("--keys", type=int, default=1_000_000, help="the largest number of keys (default %(default)s)")
     add("--parts", default=",".join(PARTS), help="which parts, in this order (default: %(default)s)")
@@ -353,8 +335,6 @@ def parse_arguments() -> argparse.Namespace:
     )
     add("--quick", action="store_true", help="smoke test: one round of short runs, with unreliable figures")
     add("--json", type=Path, metavar="FILE", help="write the figures as JSON too")
-    add("--plot", type=Path, metavar="FILE", help="draw the sizes as a PNG, which needs matplotlib")
-    add("--folder", type=Path, default=Path.cwd(), help="directory for the data (default: .)")
     options = parser.parse_args()
     options.parts = options.parts.split(",")
     if unknown := [part for part in options.parts if part not in PARTS]:
@@ -362,30 +342,8 @@ def parse_arguments() -> argparse.Namespace:
     if options.quick:
         options.rounds, options.seconds, options.snapshot_seconds = 1, 2, 6
         options.snapshot_every = min(options.snapshot_every, 2000)
-    if "sizes" in options.parts and shutil.which("wrk") is None:
-        parser.error(generator.MISSING)
     return options
 
 
-def main() -> int:
-    options = parse_arguments()
-    try:
-        with temporary_directory(options.folder) as directory:
-            result = measure(directory, options)
-    except BenchError as error:
-        print(f"growth.py: {error}", file=sys.stderr)
-        return 1
-    except KeyboardInterrupt:
-        print("growth.py: interrupted; all members were stopped and their data removed", file=sys.stderr)
-        return 130
-    print(markdown(result))
-    if options.plot is not None:
-        from plot import draw
-
-        draw(result, options.plot)
-    return 0
-
-
 if __name__ == "__main__":
-    unwind_on_signals()
-    raise SystemExit(main())
+    run(main, parse_arguments())

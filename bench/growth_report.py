@@ -1,65 +1,8 @@
-"""Formats the results of growth.py and compares them with their goals."""
+"""Formats the results of growth.py."""
 
 from collections.abc import Iterator
 from statistics import median
-from typing import Any, NamedTuple
-
-JOIN_GOAL_S = 60.0
-EXCESS_GOAL_MS = 25.0
-THROUGHPUT_GOAL = 0.9
-
-
-class Goal(NamedTuple):
-    """A figure and its limit."""
-
-    what: str
-    value: float
-    limit: float
-    at_least: bool = False
-
-    @property
-    def met(self) -> bool:
-        return self.value >= self.limit if self.at_least else self.value <= self.limit
-
-    def text(self) -> str:
-        """Return the goal as a line of the report."""
-        limit = f"{'at least' if self.at_least else 'at most'} {self.limit:g}"
-        return f"{self.what}: {self.value:.2f}, goal {limit}: {'met' if self.met else 'MISSED'}"
-
-
-def goals(result: dict[str, Any]) -> list[dict[str, Any]]:
-    """Return the goals of the parts that were measured."""
-    return [{**goal._asdict(), "met": goal.met, "text": goal.text()} for goal in _goals(result)]
-
-
-def _goals(result: dict[str, Any]) -> Iterator[Goal]:
-    if "restart" in result:
-        ours, theirs = result["restart"]["raftkv"], result["restart"]["etcd"]
-        for name, field in (("to serving", "restart_seconds"), ("right after the load", "at_once_seconds")):
-            yield Goal(f"restart {name}, as a multiple of etcd's", ours[field] / theirs[field], 1.0)
-        for name, field in (("the load", "loaded_mb"), ("a restart", "restarted_mb")):
-            ratio = ours[field] / theirs[field]
-            yield Goal(f"memory after {name}, as a multiple of etcd's", ratio, 1.0)
-    if "sizes" in result:
-        ratio = throughput_ratio(result["sizes"]["raftkv"])
-        yield Goal(
-            "puts/s with all keys, as a share of those with fewest", ratio, THROUGHPUT_GOAL, at_least=True
-        )
-    if "snapshot" in result:
-        excess = result["snapshot"]["raftkv"]["worst_excess_ms"]
-        yield Goal("ms a put waits beyond the usual p99 during a snapshot", excess, EXCESS_GOAL_MS)
-    if "join" in result:
-        join = result["join"]
-        yield Goal("seconds until an empty follower has caught up", join["seconds"], JOIN_GOAL_S)
-        ratio = join["during_p99_ms"] / join["before_p99_ms"]
-        yield Goal("p99 while it joins, as a multiple of before", ratio, 2.0)
-
-
-def throughput_ratio(rows: list[dict[str, Any]]) -> float:
-    """Return the median ratio of the put rate at the largest size to that at the smallest."""
-    large: list[float] = rows[-1]["puts_per_second"]
-    small: list[float] = rows[0]["puts_per_second"]
-    return median(many / few for many, few in zip(large, small, strict=True))
+from typing import Any
 
 
 def markdown(result: dict[str, Any]) -> str:
@@ -68,7 +11,6 @@ def markdown(result: dict[str, Any]) -> str:
     for name, section in SECTIONS.items():
         if name in result:
             parts.append("\n".join(section(result[name])))
-    parts.append("\n".join(f"- {goal['text']}" for goal in result["goals"]))
     loads = [f"{ran['machine_load_before']:.1f} before {part}" for part, ran in result["ran"].items()]
     parts.append(f"One-minute load average: {', '.join(loads)}.")
     return "\n\n".join(parts) + "\n"

@@ -22,19 +22,20 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from checkers import generate_history
-from long_histories import make_transactions, with_stale_read
-
 from raftkv.lab import checkers
 from raftkv.lab.checkers import Change, Operation, Outcome, write_history, write_records
+from raftkv.lab.checkers.linearizability.mvcc_kv import apply
 
 CLIENTS = 10
 INDETERMINATE = 0.02
 SET_READS = 20
 """Reads in a set history. Each returns the whole set, so more reads would make the file itself quadratic."""
+LISTS, LENGTH = 10, 64
+"""The lists that transactions work on at a time, and the length at which a list is retired."""
 MAX_RATIO = 15
 MAX_REGISTER_MB = 300
 
+Lists = dict[int, tuple[int, ...]]
 Request = tuple[Any, ...]
 Step = Callable[[random.Random, int, Any], tuple[Request, Any, Any]]
 """Takes the number of an operation and the state. Returns the request, its result and the next state."""
@@ -92,9 +93,91 @@ def strings(count: int) -> Iterable[str]:
 
 
 def store(count: int) -> Iterable[str]:
-    return write_history(
-        generate_history(1, checkers.MvccKv(), INDETERMINATE, CLIENTS, count), checkers.MvccKv()
-    )
+    def step(rng: random.Random, number: int, held: Any) -> tuple[Request, Any, Any]:
+        (keys, revision), key = held, f"k{rng.randrange(6)}"
+        modified = keys[key].mod_revision if keys.get(key) and rng.random() < 0.7 else 0
+        txn = "txn", ((key, modified),), (("put", key, number),), (("get", key),)
+        (request,) = rng.choices([("get", key), ("put", key, number), ("delete", key), txn], (9, 6, 2, 3))
+        changes, result = apply(keys.get, revision + 1, request)
+        revision += bool(changes)
+        return request, (revision, result), (keys | dict(changes), revision)
+
+    return write_history(concurrent(count, ({}, 1), step), checkers.MvccKv())
+
+
+class ListStore:
+    """A transactional store of lists. A list that reaches ``LENGTH`` is retired for a new one."""
+
+    def __init__(self, rng: random.Random) -> None:
+        self.lists: Lists = {}
+        self._rng = rng
+        self._keys = list(range(LISTS))
+
+    def generate(self, element: int) -> tuple[Any, ...]:
+        """Generate the steps of a transaction; its elements count up from ``element``."""
+        steps = []
+        for number in range(self._rng.randint(1, 4)):
+            place = self._rng.randrange(LISTS)
+            key = self._keys[place]
+            if self._rng.random() < 0.5:
+                steps.append(("append", key, element + number))
+                if len(self.lists.get(key, ())) >= LENGTH:
+                    self._keys[place] = max(self._keys) + 1
+            else:
+                steps.append(("r", key, None))
+        return tuple(steps)
+
+    def do(self, steps: tuple[Any, ...], view: Lists) -> tuple[Any, ...] | None:
+        """Run a transaction on the snapshot ``view``; return None on a write conflict."""
+        if any(name == "append" and view.get(key) != self.lists.get(key) for name, key, _ in steps):
+            return None
+        results, view = [], dict(view)
+        for name, key, element in steps:
+            if name == "append":
+                view[key] = self.lists[key] = (*view.get(key, ()), element)
+            results.append((name, key, element if name == "append" else view.get(key, ())))
+        return tuple(results)
+
+
+def make_transactions(count: int, *, snapshots: bool) -> list[Operation]:
+    """Generate a history. With ``snapshots``, each transaction reads the state as of its start."""
+    rng = random.Random(count)
+    store, moments, process = ListStore(rng), [], CLIENTS
+    free = dict.fromkeys(range(CLIENTS), 0.0)
+    for number in range(count):
+        client = min(free, key=lambda one: free[one])
+        call = free.pop(client) + 0.01 + rng.random() * 0.2
+        start = call + rng.random() * 0.2
+        commit = start + rng.random() * 0.4
+        returned = commit + rng.random() * 0.2
+        lost = rng.random() < INDETERMINATE
+        moments += [(start, number, False, (client, call, returned, lost)), (commit, number, True, ())]
+        client, process = (process, process + 1) if lost else (client, process)
+        free[client] = returned
+    history: list[Operation] = []
+    begun: dict[int, Any] = {}
+    for _, number, commits, drawn in sorted(moments):
+        if not commits:
+            begun[number] = (store.generate(10 * number), dict(store.lists), drawn)
+            continue
+        steps, view, (client, call, returned, lost) = begun.pop(number)
+        results = store.do(steps, view if snapshots else store.lists)
+        known = Outcome.FAIL if results is None else Outcome.OK
+        outcome = Outcome.UNKNOWN if lost else known
+        answer = results if outcome is Outcome.OK else None
+        history.append(Operation(client, call, None if lost else returned, ("txn", steps), answer, outcome))
+    return history
+
+
+def with_stale_read(history: list[Operation]) -> list[Operation]:
+    """Drop the last two elements from one read in the last quarter of the history."""
+    for place in range(len(history) * 3 // 4, len(history)):
+        results: Any = history[place].output or ()
+        for number, (name, key, elements) in enumerate(results):
+            if name == "r" and len(elements) > 2 and len(results) == 1:
+                stale = (*results[:number], (name, key, elements[:-2]))
+                return [*history[:place], history[place]._replace(output=stale), *history[place + 1 :]]
+    sys.exit("no transaction reads one list and nothing else")
 
 
 def transactions(count: int, *, stale: bool = False) -> Iterable[str]:

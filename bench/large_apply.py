@@ -1,7 +1,5 @@
 """Checks that one command that deletes many keys neither blocks a member nor changes the leader.
 
-    .venv/bin/python bench/large_apply.py [--keys N] [--cases delete,txn,revoke] [--directory DIR]
-
 Each case starts three members with default timeouts, fills them with N keys of 16-byte values and sends one
 command to the leader. A follower has a watch on all the keys, and a lease of two seconds is kept alive at the
 leader. Then the history is compacted. The longest step is the most CPU time that any member spent in one
@@ -14,7 +12,6 @@ import json
 import os
 import random
 import sys
-import tempfile
 import threading
 import time
 import urllib.error
@@ -27,7 +24,7 @@ from math import ceil
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from systems import BenchError, Member, running, unwind_on_signals
+from systems import BenchError, Member, new_parser, run, running
 
 KEYS = 1_000_000
 VALUE_BYTES = 16
@@ -150,22 +147,13 @@ def measure(case: str, keys: int, directory: Path) -> Result:
         return Result(*took, max(steps, default=0.0), new_terms, "grantedTTL" in left)
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
-    parser.add_argument("--keys", type=int, default=KEYS, help="how many keys (default %(default)s)")
-    parser.add_argument("--cases", default=",".join(CASES), help="which commands (default %(default)s)")
-    parser.add_argument("--directory", help="where the members keep their data (default: a temporary one)")
-    options = parser.parse_args()
-    if unknown := [case for case in options.cases.split(",") if case not in CASES]:
-        parser.error(f"unknown case {unknown[0]!r}; choose from {', '.join(CASES)}")
-    unwind_on_signals()
+def main(directory: Path, options: argparse.Namespace) -> int:
     os.environ["BENCH_TIME_LOOP"] = "1"
     print(f"{options.keys:,} keys, load average {os.getloadavg()[0]:.1f}")
     print("case     applied after, s   CPU, s   longest step, ms   new terms   short lease")
     failed = False
-    for case in options.cases.split(","):
-        with tempfile.TemporaryDirectory(dir=options.directory) as directory:
-            seconds, cpu, step, terms, survived = measure(case, options.keys, Path(directory) / case)
+    for case in options.cases:
+        seconds, cpu, step, terms, survived = measure(case, options.keys, directory / case)
         lease = "alive" if survived else "expired"
         print(f"{case:8} {seconds:16.1f} {cpu:8.1f} {step:18.1f} {terms:11}   {lease}", flush=True)
         failed = failed or step > MAX_STEP_MS or terms > 0 or not survived
@@ -173,4 +161,7 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    parser = new_parser(__doc__)
+    parser.add_argument("--keys", type=int, default=KEYS, help="how many keys (default %(default)s)")
+    parser.add_argument("--cases", nargs="+", choices=CASES, default=CASES, help="default: all")
+    run(main, parser.parse_args())

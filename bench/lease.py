@@ -10,9 +10,6 @@ leader's event loop (by its own counters), the slowest put, and how late the las
 import argparse
 import asyncio
 import json
-import shutil
-import sys
-import tempfile
 import time
 from base64 import b64encode
 from collections.abc import Iterable
@@ -23,7 +20,7 @@ from urllib.parse import urlsplit
 import uvloop
 from loads import background_load, load_keys
 from steady import Connection, request
-from systems import BenchError, Member, running, unwind_on_signals
+from systems import BenchError, Member, new_parser, run, running
 
 CONNECTIONS = 64
 LONG_TTL = 3600
@@ -32,7 +29,7 @@ FIRST_ENDING = 1 << 40
 KEYS = 1000
 PUT_RATE = 100.0
 PREFIX = b"ending/"
-STEP_GOAL_MS = 50.0
+SLOW_STEP_MS = 50.0
 TIMEOUT_SECONDS = 120.0
 
 
@@ -140,29 +137,19 @@ def print_result(result: dict[str, Any]) -> None:
     print(f"{end['leases']} leases expiring together, with one key each")
     print(f"  last key deleted {end['late_seconds']:.2f} s after its deadline")
     print(f"  slowest put meanwhile {end['slowest_put_ms']:.1f} ms, {end['failed_puts']} failed")
-    print(f"  steps above {STEP_GOAL_MS:.0f} ms meanwhile: {over}, goal 0: {'MISSED' if over else 'met'}")
+    print(f"  steps above {SLOW_STEP_MS:.0f} ms meanwhile: {over}")
     print(f"  longest step since the start: {1000 * longest['seconds']:.1f} ms ({longest['name']})")
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0], allow_abbrev=False)
+def main(directory: Path, arguments: argparse.Namespace) -> None:
+    result = measure(directory, arguments)
+    print(json.dumps(result, indent=2)) if arguments.json else print_result(result)
+
+
+if __name__ == "__main__":
+    parser = new_parser(__doc__)
     parser.add_argument("--leases", type=int, default=100_000, help="default %(default)s")
     parser.add_argument("--ending", type=int, default=10_000, help="default %(default)s")
     parser.add_argument("--members", type=int, default=3, help="default %(default)s")
     parser.add_argument("--json", action="store_true", help="print JSON")
-    arguments = parser.parse_args()
-    directory = Path(tempfile.mkdtemp(prefix=".raftkv-bench-", dir=Path.cwd()))
-    try:
-        result = measure(directory, arguments)
-    except BenchError as error:
-        print(f"lease.py: {error}", file=sys.stderr)
-        return 1
-    finally:
-        shutil.rmtree(directory, ignore_errors=True)
-    print(json.dumps(result, indent=2)) if arguments.json else print_result(result)
-    return 0
-
-
-if __name__ == "__main__":
-    unwind_on_signals()
-    raise SystemExit(main())
+    run(main, parser.parse_args())

@@ -1,6 +1,6 @@
 -- wrk script: repeats one kind of request on existing keys.
---   wrk ... -s requests.lua URL -- KIND VALUE_BYTES KEYS SEED
--- KIND: put, fresh (a put of another value each time), range, serializable, range100, serializable100, txn
+--   wrk ... -s requests.lua URL -- KIND VALUE_BYTES KEYS SEED [TOKEN]
+-- KIND: put, range, serializable, range100, serializable100, txn
 -- (compare-and-swap of the value, which holds), mixed (a put in ten requests, the others linearizable ranges),
 -- keepalive (of lease 7777). Prints one line of JSON at the end; times are in microseconds.
 
@@ -19,15 +19,8 @@ local function put(key)
    return '{"key":"' .. key .. '","value":"' .. value .. '"}'
 end
 
-local function fresh(key)
-   -- QUJ and any digit are base64 of three ASCII characters: antietcd makes all others the same one.
-   local start = string.gsub(string.format("%08d", math.random(0, 99999999)), "%d", "QUJ%0")
-   return '{"key":"' .. key .. '","value":"' .. start .. string.sub(value, #start + 1) .. '"}'
-end
-
 local bodies = {
    put = put,
-   fresh = fresh,
    range = function(key) return '{"key":"' .. key .. '"}' end,
    serializable = function(key) return '{"key":"' .. key .. '","serializable":true}' end,
    range100 = function(key) return '{"key":"' .. key .. '","range_end":"AA==","limit":"100"}' end,
@@ -40,7 +33,7 @@ local bodies = {
    end,
 }
 bodies.keepalive = function() return '{"ID":"7777"}' end
-local paths = {put = "/v3/kv/put", fresh = "/v3/kv/put", txn = "/v3/kv/txn", keepalive = "/v3/lease/keepalive"}
+local paths = {put = "/v3/kv/put", txn = "/v3/kv/txn", keepalive = "/v3/lease/keepalive"}
 
 function init(args)
    kind, keys = args[1], tonumber(args[3])
@@ -48,6 +41,7 @@ function init(args)
    math.randomseed(tonumber(args[4]))
    wrk.method = "POST"
    wrk.headers["Content-Type"] = "application/json"
+   if args[5] and args[5] ~= "" then wrk.headers["Authorization"] = args[5] end
 end
 
 function request()

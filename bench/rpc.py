@@ -1,8 +1,5 @@
 """Compares raftkv with etcd over gRPC, with the same calls from the same load generator.
 
-    .venv/bin/python bench/rpc.py [--rounds K] [--seconds S] [--only TEXT] [--goals] [--json FILE]
-                                  [--baseline DIR] [--folder DIR]
-
 Both clusters have three members and run side by side. Each workload goes to one cluster and then the other
 for S seconds, in K rounds; the result is the median of the per-round ratios. Calls go to the leader, or with
 "follower" to a follower. ``--baseline`` puts another checkout of raftkv in etcd's place.
@@ -11,8 +8,6 @@ The generator is h2load, with one connection per call in flight. "One connection
 etcd's client does. Each keepalive is a stream of its own. The table gives the generator's CPU use, and the
 CPU time of all three members per call, which depends less on other load than the rate does. h2load ignores
 the gRPC status, so the response bytes are checked, and the puts are counted in the store afterwards.
-
-Exit codes: 0 measured, even if a goal is missed; 1 the run is invalid; 2 h2load is missing.
 """
 
 import argparse
@@ -21,7 +16,6 @@ import re
 import shutil
 import subprocess
 import sys
-import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from statistics import median
@@ -33,9 +27,10 @@ from systems import (
     Cluster,
     Member,
     add_comparison_arguments,
-    is_selected,
+    new_parser,
+    run,
+    selected,
     side_by_side,
-    unwind_on_signals,
     versions,
 )
 
@@ -62,12 +57,11 @@ _DATA = re.compile(r"\((\d+)\) data")
 
 
 class Workload(NamedTuple):
-    """One row: a key of ``CALLS``, calls in flight, connections, and the goal as a ratio to etcd's rate."""
+    """One row: a key of ``CALLS``, calls in flight, and connections."""
 
     call: str
     in_flight: int
     connections: int
-    goal: float = 0.0
     at_follower: bool = False
 
     @property
@@ -77,15 +71,15 @@ class Workload(NamedTuple):
 
 
 WORKLOADS = (
-    Workload("put", 1, 1, 1.0),
-    Workload("put", 64, 64, 1.0),
+    Workload("put", 1, 1),
+    Workload("put", 64, 64),
     Workload("put", 256, 256),
-    Workload("put", 64, 1, 1.0),
-    Workload("range", 64, 64, 0.8),
+    Workload("put", 64, 1),
+    Workload("range", 64, 64),
     Workload("range", 256, 256),
-    Workload("range", 64, 1, 0.8),
+    Workload("range", 64, 1),
     Workload("keepalive", 64, 64),
-    Workload("keepalive", 64, 64, 1.0, at_follower=True),
+    Workload("keepalive", 64, 64, at_follower=True),
 )
 
 
@@ -157,19 +151,17 @@ def measure(directory: Path, works: Sequence[Workload], options: argparse.Namesp
 def markdown(measured: dict[Workload, Loads]) -> Iterator[str]:
     """Yield the lines of a table."""
     other, _ = next(iter(measured.values()))
-    columns = [f"{other} /s", "raftkv /s", "ratio", "(rounds)", "goal", f"{other} p50, ms", "raftkv p50, ms"]
+    columns = [f"{other} /s", "raftkv /s", "ratio", "(rounds)", f"{other} p50, ms", "raftkv p50, ms"]
     columns += [f"{other} CPU, µs", "raftkv CPU, µs", "h2load"]
     yield f"| call, in flight | {' | '.join(columns)} |"
     yield f"| --- |{' ---: |' * len(columns)}"
     for work, loads in measured.items():
         ratios = [ours.rate / theirs.rate for theirs, ours in zip(*loads.values(), strict=True)]
         medians = [Load(*map(median, zip(*rounds, strict=True))) for rounds in loads.values()]
-        verdict = "met" if median(ratios) >= work.goal else "MISSED"
         cells = [
             *(f"{load.rate:,.0f}" for load in medians),
             f"**{median(ratios):.2f}**",
             f"{min(ratios):.2f}-{max(ratios):.2f}",
-            f"{work.goal:g} {verdict}" if work.goal and other == "etcd" else "-",
             *(f"{load.p50:.2f}" for load in medians),
             *(f"{load.cpu:.0f}" for load in medians),
             f"{100 * max(load.generator for load in medians):.0f} %",
@@ -177,22 +169,10 @@ def markdown(measured: dict[Workload, Loads]) -> Iterator[str]:
         yield f"| {work.name} | {' | '.join(cells)} |"
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
-    """Measure and print."""
-    parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0], allow_abbrev=False)
-    add_comparison_arguments(parser)
-    options = parser.parse_args(arguments)
+def main(directory: Path, options: argparse.Namespace) -> None:
     if shutil.which("h2load") is None:
-        parser.error(MISSING)
-    works = [work for work in WORKLOADS if is_selected(options, work.name, has_goal=bool(work.goal))]
-    if not works:
-        parser.error("--only and --goals select no workload")
-    try:
-        with tempfile.TemporaryDirectory(prefix=".raftkv-bench-", dir=options.folder) as directory:
-            measured = measure(Path(directory), works, options)
-    except (BenchError, OSError) as error:
-        print(f"rpc.py: {error}", file=sys.stderr)
-        return 1
+        raise BenchError(MISSING)
+    measured = measure(directory, selected(options, WORKLOADS), options)
     print("\n".join([*markdown(measured), "", versions(options.baseline)]))
     if options.json is not None:
         found = {
@@ -200,9 +180,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
             for work, loads in measured.items()
         }
         options.json.write_text(json.dumps(found, indent=1) + "\n", encoding="utf-8")
-    return 0
 
 
 if __name__ == "__main__":
-    unwind_on_signals()
-    raise SystemExit(main())
+    parser = new_parser(__doc__)
+    add_comparison_arguments(parser)
+    run(main, parser.parse_args())

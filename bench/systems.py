@@ -13,16 +13,19 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 import urllib.error
 import urllib.request
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from importlib.metadata import version
 from pathlib import Path
-from typing import Any, Literal, NamedTuple
+from statistics import median
+from typing import Any, Literal, NamedTuple, NoReturn
 from urllib.parse import urlsplit
 
+from raftkv.errors import RaftKvError
 from raftkv.lab.cluster import LocalError
 from raftkv.lab.cluster.launcher import MemberChild, MemberConfig, bundled_etcd
 
@@ -76,6 +79,11 @@ class Member:
         """Whether the process is running."""
         return self._process is not None and self._process.is_running
 
+    @property
+    def pid(self) -> int:
+        assert self._process is not None
+        return self._process.pid
+
     def start(self, cluster: Sequence[MemberConfig], flags: Sequence[str]) -> None:
         """Start the process, without waiting until it is ready."""
         self.directory.mkdir(parents=True, exist_ok=True)
@@ -99,8 +107,7 @@ class Member:
 
     def memory(self) -> Memory:
         """Return how much memory the process has now."""
-        assert self._process is not None
-        status = Path(f"/proc/{self._process.pid}/status").read_text(encoding="ascii")
+        status = Path(f"/proc/{self.pid}/status").read_text(encoding="ascii")
         kilobytes = {
             line.split(":")[0]: int(line.split()[1]) for line in status.splitlines() if line.endswith(" kB")
         }
@@ -108,8 +115,7 @@ class Member:
 
     def cpu_seconds(self) -> float:
         """Return the CPU time that the process has used so far."""
-        assert self._process is not None
-        return cpu_seconds(self._process.pid)
+        return cpu_seconds(self.pid)
 
     def post(self, path: str, body: dict[str, Any], timeout: float = 10.0) -> dict[str, Any]:
         """Send one request to this member. Raises OSError, ValueError."""
@@ -231,23 +237,55 @@ def cpu_seconds(pid: int) -> float:
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-def ticks() -> tuple[int, int]:
-    """Return this machine's steal time and its total CPU time, in clock ticks."""
-    counts = [int(word) for word in Path("/proc/stat").read_text(encoding="ascii").split()[1:9]]
-    return counts[-1], sum(counts)
+def fsync_loop(directory: Path) -> float:
+    """Return the median seconds of a write and fsync in a preallocated file, as the WAL makes them.
+
+    Raises BenchError on an in-memory file system, where fsync costs nothing.
+    """
+    kind = subprocess.run(["stat", "-f", "-c", "%T", directory], capture_output=True, text=True, check=False)
+    if kind.stdout.strip() in ("tmpfs", "ramfs"):
+        raise BenchError(f"{directory} is in memory; choose a directory on a disk")
+    data = os.urandom(512)
+    times: list[float] = []
+    with (directory / "loop").open("wb", buffering=0) as file:
+        file.write(bytes(8 << 20))
+        os.fsync(file.fileno())
+        for number in range(1000):
+            begin = time.perf_counter()
+            os.pwrite(file.fileno(), data, number * len(data))
+            os.fdatasync(file.fileno())
+            times.append(time.perf_counter() - begin)
+    return median(times)
 
 
-def unwind_on_signals() -> None:
-    """Turn termination signals into KeyboardInterrupt, so that cleanup runs; ignore a second signal."""
+def new_parser(description: str | None) -> argparse.ArgumentParser:
+    """Return a parser with the options of ``run``. Its help is a script's docstring."""
+    parser = argparse.ArgumentParser(
+        description=description, formatter_class=argparse.RawDescriptionHelpFormatter, allow_abbrev=False
+    )
+    text = "directory for the data, on the disk to measure (default: .)"
+    parser.add_argument("--folder", type=Path, default=Path.cwd(), metavar="DIR", help=text)
+    return parser
+
+
+def run(measure: Callable[[Path, argparse.Namespace], int | None], options: argparse.Namespace) -> NoReturn:
+    """Measure in a temporary directory and exit. However that ends, members stop and their data goes."""
     ending = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
     def interrupt(number: int, frame: object) -> None:
-        for ignored in ending:
+        for ignored in ending:  # a second signal must not cut the cleanup short
             signal.signal(ignored, signal.SIG_IGN)
         raise KeyboardInterrupt
 
     for number in ending:
         signal.signal(number, interrupt)
+    try:
+        with tempfile.TemporaryDirectory(prefix=".raftkv-bench-", dir=options.folder.absolute()) as directory:
+            sys.exit(measure(Path(directory), options))
+    except (BenchError, RaftKvError, OSError) as error:
+        sys.exit(f"{Path(sys.argv[0]).name}: {error}")
+    except KeyboardInterrupt:
+        sys.exit(130)
 
 
 @contextmanager
@@ -289,15 +327,16 @@ def add_comparison_arguments(parser: argparse.ArgumentParser) -> None:
     add("--rounds", type=_positive, default=3, metavar="K", help="default: 3")
     add("--seconds", type=_positive, default=5, metavar="S", help="duration of each run (default: 5)")
     add("--only", action="append", metavar="TEXT", help="only workloads with TEXT in their name; repeatable")
-    add("--goals", action="store_true", help="only workloads that have a goal")
     add("--baseline", type=_checkout, metavar="DIR", help="compare with another checkout of raftkv, not etcd")
     add("--json", type=Path, metavar="FILE", help="write all results to this file")
-    add("--folder", type=Path, default=Path.cwd(), metavar="DIR", help="directory for the data (default: .)")
 
 
-def is_selected(options: argparse.Namespace, name: str, *, has_goal: bool) -> bool:
-    """Return whether ``--only`` and ``--goals`` select a workload."""
-    return any(text in name for text in options.only or [""]) and (has_goal or not options.goals)
+def selected(options: argparse.Namespace, workloads: Sequence[Any]) -> list[Any]:
+    """Return the workloads whose name ``--only`` selects. Raises BenchError if there is none."""
+    found = [work for work in workloads if any(text in work.name for text in options.only or [""])]
+    if not found:
+        raise BenchError("--only selects no workload")
+    return found
 
 
 def _positive(text: str) -> int:

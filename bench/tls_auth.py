@@ -1,19 +1,12 @@
 """Overhead of TLS and of authentication: the same puts on clusters with either one and with neither.
 
-    .venv/bin/python bench/tls_auth.py [--rounds K] [--seconds S] [--json] [--folder DIR]
-
 All clusters have three members and run side by side. wrk loads all members over persistent connections, one
 cluster at a time; the result is the median of the per-round ratios. CPU time is that of the members. New
 connections are opened sequentially, for one read each. With authentication, requests carry the token of a
 user whose role permits them.
-
-Exit codes: 0 measured; 1 the run is invalid; 2 wrk is missing.
 """
 
 import argparse
-import json
-import shutil
-import sys
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack
@@ -21,9 +14,8 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-from generator import MISSING
-from put import put_load, temporary_directory, urls
-from systems import BenchError, cpu_seconds
+import generator
+from systems import cpu_seconds, new_parser, run
 
 from raftkv.client import SyncClient
 from raftkv.lab.cluster import LocalCluster, free_ports
@@ -58,6 +50,12 @@ def start(directory: Path, protection: str) -> ProtectedCluster:
     return ProtectedCluster(cluster, enable_auth(cluster) if protection == "users" else "")
 
 
+def urls(cluster: LocalCluster) -> list[str]:
+    """Return the client URLs of all members, the leader's first."""
+    view = cluster.wait_healthy()
+    return [one.client_url for one in sorted(view.members, key=lambda one: one.name != view.leader)]
+
+
 def enable_auth(cluster: LocalCluster) -> str:
     """Enable authentication; return the token of a user whose role may read and write all keys."""
     client = SyncClient(urls(cluster)[:1])
@@ -81,15 +79,14 @@ def cluster_cpu_seconds(cluster: LocalCluster) -> float:
     return sum(cpu_seconds(process.pid) for process in cluster.processes() if process.pid is not None)
 
 
-def puts(protected: ProtectedCluster, connections: int, seconds: int, tag: str) -> Round:
+def puts(protected: ProtectedCluster, connections: int, seconds: int, seed: int) -> Round:
     cluster, token = protected
     before = cluster_cpu_seconds(cluster)
-    load = put_load(
-        "puts", urls(cluster)[: min(connections, MEMBERS)], connections, seconds, tag, token=token
+    targets = urls(cluster)[:connections]
+    load = generator.load(
+        targets, "put", connections, seconds, value=256, keys=10_000, seed=seed, token=token
     )
-    if not load.acknowledged:
-        raise BenchError(f"no put completed in {seconds} s")
-    return Round(load.rate, (cluster_cpu_seconds(cluster) - before) / load.acknowledged * 1e6)
+    return Round(load.rate, (cluster_cpu_seconds(cluster) - before) / (load.rate * seconds) * 1e6)
 
 
 def connect(protected: ProtectedCluster) -> float:
@@ -121,9 +118,9 @@ def measure(directory: Path, rounds: int, seconds: int) -> list[dict[str, object
         for protection in PROTECTIONS:
             clusters.append(start(directory / protection, protection))
             stack.callback(clusters[-1].cluster.down)
-        for place, connections in enumerate(CONNECTIONS):
+        for connections in CONNECTIONS:
             found = [
-                [puts(cluster, connections, seconds, f"{place}{number:02x}") for cluster in clusters]
+                [puts(cluster, connections, seconds, 10 * number) for cluster in clusters]
                 for number in range(rounds)
             ]
             name = f"{connections} connections" if connections > 1 else "1 connection"
@@ -135,36 +132,15 @@ def measure(directory: Path, rounds: int, seconds: int) -> list[dict[str, object
     return rows
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description="Measure the overhead of TLS and of authentication.")
-    parser.add_argument("--rounds", type=int, default=5, metavar="K", help="rounds (default: 5)")
-    parser.add_argument(
-        "--seconds", type=int, default=4, metavar="S", help="duration of each run (default: 4)"
-    )
-    parser.add_argument("--json", action="store_true", help="print JSON")
-    parser.add_argument("--folder", type=Path, default=Path(), metavar="DIR", help="directory for the data")
-    arguments = parser.parse_args()
-    if shutil.which("wrk") is None:
-        print(MISSING, file=sys.stderr)
-        return 2
-    try:
-        with temporary_directory(arguments.folder.absolute()) as directory:
-            rows = measure(directory, arguments.rounds, arguments.seconds)
-    except BenchError as error:
-        print(error, file=sys.stderr)
-        return 1
-    if arguments.json:
-        print(json.dumps(rows, indent=2, ensure_ascii=False))
-        return 0
-    print(
-        f"| | {PROTECTIONS[0]} | {' | '.join(f'{name}, ratio' for name in PROTECTIONS[1:])} |",
-        "|---|---|---|---|",
-        sep="\n",
-    )
-    for one in rows:
+def main(directory: Path, options: argparse.Namespace) -> None:
+    print(f"| | {PROTECTIONS[0]} | {' | '.join(f'{name}, ratio' for name in PROTECTIONS[1:])} |")
+    print("|---|---|---|---|")
+    for one in measure(directory, options.rounds, options.seconds):
         print(f"| {' | '.join(map(str, one.values()))} |")
-    return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    parser = new_parser(__doc__)
+    parser.add_argument("--rounds", type=int, default=5, metavar="K", help="default: 5")
+    parser.add_argument("--seconds", type=int, default=4, metavar="S", help="of each run (default: 4)")
+    run(main, parser.parse_args())

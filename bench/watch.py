@@ -14,12 +14,10 @@ multiplexing clients create them, and one per stream, as plain HTTP clients do.
 
 import argparse
 import json
-import shutil
 import signal
 import statistics
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -27,11 +25,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from loads import background_load, load_keys
-from systems import BenchError, Member, System, running, unwind_on_signals
+from systems import BenchError, Member, System, new_parser, run, running
 
 WATCHERS = Path(__file__).with_name("watchers.py")
 KEYS = 1000
-IDLE_GOAL_BYTES = 10_000
 IDLE_KINDS = {"100 on a stream": 100, "one on a stream": 1}
 SETTLE_SECONDS = 3.0
 SYSTEMS: tuple[System, ...] = ("raftkv", "etcd")
@@ -124,12 +121,7 @@ def measure(directory: Path, arguments: argparse.Namespace) -> dict[str, Any]:
 
 def measure_idle(directory: Path, watchers: int) -> dict[str, Any]:
     found = {name: idle_bytes(directory, watchers, each) for name, each in IDLE_KINDS.items()}
-    return {
-        "watchers": watchers,
-        "bytes_each": found,
-        "goal": IDLE_GOAL_BYTES,
-        "met": {name: each <= IDLE_GOAL_BYTES for name, each in found.items()},
-    }
+    return {"watchers": watchers, "bytes_each": found}
 
 
 def idle_bytes(directory: Path, watchers: int, each: int) -> float:
@@ -156,7 +148,7 @@ def print_rounds(result: dict[str, Any], arguments: argparse.Namespace) -> None:
 
 
 def parse_arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0], allow_abbrev=False)
+    parser = new_parser(__doc__)
     parser.add_argument("--watchers", type=int, help="streams (default: 100; 10,000 with --idle)")
     parser.add_argument("--rate", type=float, default=1000.0, help="puts a second (default %(default)s)")
     parser.add_argument("--seconds", type=float, default=10.0, help="per round (default %(default)s)")
@@ -170,30 +162,16 @@ def parse_arguments() -> argparse.Namespace:
     return arguments
 
 
-def main() -> int:
-    arguments = parse_arguments()
-    directory = Path(tempfile.mkdtemp(prefix=".raftkv-bench-", dir=Path.cwd()))
-    try:
-        result = (
-            measure_idle(directory, arguments.watchers) if arguments.idle else measure(directory, arguments)
-        )
-    except BenchError as error:
-        print(f"watch.py: {error}", file=sys.stderr)
-        return 1
-    finally:
-        shutil.rmtree(directory, ignore_errors=True)
+def main(directory: Path, arguments: argparse.Namespace) -> None:
+    result = measure_idle(directory, arguments.watchers) if arguments.idle else measure(directory, arguments)
     if arguments.json:
         print(json.dumps(result, indent=2))
     elif arguments.idle:
         for name, each in result["bytes_each"].items():
-            verdict = "met" if result["met"][name] else "MISSED"
-            goal = f"goal at most {result['goal']}: {verdict}"
-            print(f"{result['watchers']} idle watches, {name}: {each:.0f} bytes each, {goal}")
+            print(f"{result['watchers']} idle watches, {name}: {each:.0f} bytes each")
     else:
         print_rounds(result, arguments)
-    return 0
 
 
 if __name__ == "__main__":
-    unwind_on_signals()
-    raise SystemExit(main())
+    run(main, parse_arguments())

@@ -33,5 +33,5 @@ def test_the_benchmark_measures_both_systems_and_leaves_nothing_behind(tmp_path:
         assert 1 < result["restart"][system]["restarted_mb"] < 1000
     assert result["join"]["failed"] == 0
     assert f"{KEYS:,} keys of 256 bytes" in done.stdout
-    assert "seconds until an empty follower has caught up: " in done.stdout
+    assert "- caught up after " in done.stdout
     assert list(directory.iterdir()) == []

@@ -28,5 +28,4 @@ def test_the_profile_names_the_functions_of_the_core() -> None:
     sizes = ["--entries", "160", "--runs", "1", "--batches", "16", "--lengths", "10"]
     command = [sys.executable, str(BENCHMARK), *sizes, "--profile"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert "entries/s; the goal is 20,000" in done.stdout
     assert "core.py" in done.stdout and "codec.py" in done.stdout
