@@ -42,7 +42,7 @@ pip() { # a progress message, then pip's arguments; pip's output is shown only i
     die "pip could not install it (log: $venv/install.log). Is the package index reachable from here?"
 }
 
-# $1 is "run", or the dependency group "quick" or "test". A stamp file holds the checksum of what was installed,
+# $1 is "run", "quick" or "test". A stamp file holds the checksum of what was installed,
 # so this does nothing until pyproject.toml or requirements.txt changes. Runtime dependencies are installed only
 # with the versions and hashes in requirements.txt. That file includes setuptools, so that building raftkv
 # fetches nothing else, and cryptography, so that `up --tls` and `certs` work on a fresh clone.
@@ -53,10 +53,12 @@ install() {
     make_venv
     pip "installing what raftkv needs" --require-hashes --requirement "$here/requirements.txt"
     pip "installing raftkv" --no-deps --no-build-isolation --editable "$here"
-    if [ "$1" != run ]; then
+    # Compiling only what the tests import, when they import it, is faster.
+    if [ "$1" = test ]; then
+        pip "installing the test tools" --no-compile --editable "${here}[test]"
+    elif [ "$1" = quick ]; then
         pip "upgrading pip, for dependency groups" 'pip>=25.1'
-        # Compiling only what the tests import, when they import it, is faster.
-        pip "installing the test tools" --no-compile --group "$here/pyproject.toml:$1"
+        pip "installing the test tools" --no-compile --group "$here/pyproject.toml:quick"
     fi
     printf '%s' "$wanted" | tee "$venv/.installed-run" >"$stamp"
     if [ "$1" = test ]; then cp "$stamp" "$venv/.installed-quick"; fi # "test" includes "quick"
@@ -80,8 +82,9 @@ all_tests() {
     for check in "ruff check ." "ruff format --check ." mypy lint-imports; do step $check; done
     wait "$compiling" || true # the real run reports collection errors
     trap - EXIT
-    # tests/conftest.py decides which tests share a worker.
-    step pytest --numprocesses 2 --dist loadgroup --no-loadscope-reorder -o "faulthandler_timeout=$hung" "$@"
+    # tests/conftest.py decides how many workers there are, and which tests share one.
+    step pytest --numprocesses auto --dist loadgroup --no-loadscope-reorder -o "faulthandler_timeout=$hung" \
+        ${CI:+--durations=50} "$@"
 }
 
 if [ "${1-}" = test ]; then

@@ -1,4 +1,4 @@
-# The documentation as a site: mkdocs build --strict (the packages: pip install --group docs, or raftkv[docs]).
+# The documentation as a site: mkdocs build --strict (the packages: pip install raftkv[docs]).
 # The site loads no fonts, scripts or analytics from other hosts.
 site_name: raftkv
 site_description: A replicated key-value store in pure Python that speaks etcd's API

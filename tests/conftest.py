@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from raftkv.platform import usable_cores
 from tests import examples, guardian
 from tests.programs import SKIP_PREFIX, how_to_install
 
@@ -27,14 +28,14 @@ QUICK = (
 ALLOWED_SKIP = "git does not have commit"
 """The only reason to skip a test in CI: the upgrade tests run the release, which a shallow clone lacks."""
 
-PROCESSES = dict.fromkeys(
-    (
-        *("lab/chaos", "e2e", "lab/faults", "lab/cluster", "testing", "page"),
-        *("tools/openapi", "tools/test_killing.py", "tools/test_full_disk.py"),
-    ),
-    "processes",
-) | {"client": "client"}
-"""Suites whose tests run clusters of real processes -> their group. A group runs on one worker."""
+PROCESSES = (
+    *("lab/chaos", "e2e", "lab/cluster", "page", "lab/faults", "testing"),
+    *("tools/openapi", "tools/test_killing.py", "tools/test_full_disk.py"),
+)
+"""Suites whose tests run clusters of real processes. At most every second worker runs these."""
+
+MAX_WORKERS = 16
+"""Beyond this many workers the longest suite decides, and each worker imports all tests."""
 
 LAST = ("differential", "test_docs.py", "release", "cli")
 """Tests that start processes but tolerate load. They run last, a module at a time, to balance the workers."""
@@ -45,6 +46,11 @@ _skip_reasons: dict[str, str] = {}
 def pytest_addoption(parser):
     parser.addoption("--quick", action="store_true", help="run only the fast in-process tests of the store")
     parser.addoption("--long", action="store_true", help="add the tests marked long, and try many more seeds")
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_auto_num_workers():
+    return min(max(2, usable_cores()), MAX_WORKERS)
 
 
 def pytest_configure(config):
@@ -90,13 +96,16 @@ def group_of(item):
     suite = suite_of(item)
     if suite in LAST and suite != item.path.name:
         return f"module {suite}.{item.path.stem}"
-    return PROCESSES.get(suite)
+    if suite in PROCESSES:
+        groups = max(1, int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1")) // 2)
+        return f"processes {PROCESSES.index(suite) % groups}"
+    return suite if suite == "client" else None
 
 
 def queue_position(item):
-    """Return a sort key that starts the longest group first, and puts ``LAST`` at the end."""
+    """Return a sort key that starts the longest groups first, and puts ``LAST`` at the end."""
     suite = suite_of(item)
-    return LAST.index(suite) + 2 if suite in LAST else int(PROCESSES.get(suite) != "processes")
+    return LAST.index(suite) + 2 if suite in LAST else int(suite not in PROCESSES)
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -9,7 +9,6 @@ import tarfile
 import tomllib
 import venv
 import zipfile
-from collections.abc import Iterator
 from email.parser import BytesParser
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -175,12 +174,6 @@ def test_everything_that_is_imported_is_a_dependency_or_in_an_extra() -> None:
     )
 
 
-def test_extras_match_the_dependency_groups_of_the_same_name() -> None:
-    extras, groups = PROJECT["project"]["optional-dependencies"], PROJECT["dependency-groups"]
-
-    def members(group: str) -> Iterator[str]:
-        for one in groups[group]:
-            yield from members(one["include-group"]) if isinstance(one, dict) else [one]
-
-    for group in ("docs", "test"):
-        assert sorted(members(group)) == sorted(extras[group]), f"[{group}] and the group {group} differ"
+def test_the_extra_for_tests_includes_the_smaller_sets() -> None:
+    extras = PROJECT["project"]["optional-dependencies"]
+    assert {*extras["docs"], *PROJECT["dependency-groups"]["quick"]} <= set(extras["test"])
