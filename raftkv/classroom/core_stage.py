@@ -56,11 +56,9 @@ class CoreStage:
 
     @property
     def lines(self) -> list[str]:
-        """See ``Stage``."""
         return self.schedule.lines
 
     def do(self, command: str) -> None:
-        """See ``Stage``."""
         with as_claims():
             if command != SETTLE:
                 self.schedule.do(command)

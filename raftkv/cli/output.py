@@ -141,7 +141,6 @@ class Summary:
         self._cells = cells
 
     def simple(self) -> Iterable[bytes]:
-        """See ``Printable``."""
         return [line.encode("utf-8", "surrogateescape") for line in self._lines]
 
     def fields(self) -> Iterable[Field]:
@@ -152,11 +151,9 @@ class Summary:
                 yield "", None
 
     def as_json(self) -> object:
-        """See ``Printable``."""
         return self._values
 
     def table(self) -> Table:
-        """See ``Printable``."""
         rows = self._rows()
         names = list(rows[0]) if rows else []
         header = [name.replace("_", " ").upper() for name in names]

@@ -47,7 +47,6 @@ class Periodic:
         self._pauses_left = kept
 
     def begin(self, revision: int) -> None:
-        """See ``Policy``."""
         self._revisions.append(revision)
 
     def due(self, revision: int) -> int | None:
@@ -56,7 +55,6 @@ class Periodic:
         return self._revisions[0] if self._pauses_left == 0 else None
 
     def done(self) -> None:
-        """See ``Policy``."""
         self._pauses_left = CHECKS_PER_PERIOD
 
 
@@ -73,12 +71,10 @@ class ByRevision:
         """See ``Policy``. This policy has nothing to record."""
 
     def due(self, revision: int) -> int | None:
-        """See ``Policy``."""
         self._wanted = revision - self._retention
         return self._wanted if self._wanted > 0 and self._wanted != self._done else None
 
     def done(self) -> None:
-        """See ``Policy``."""
         self._done = self._wanted
 
 

@@ -79,7 +79,6 @@ class _Handshake(ssl.SSLObject):
     _failure: ssl.SSLError | None = None
 
     def do_handshake(self) -> None:
-        """See ``ssl.SSLObject``."""
         if self._failure is not None:
             raise self._failure
         context = self.context
@@ -117,7 +116,6 @@ class Context(ssl.SSLContext):
         return "True"
 
     def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, *more: Any, **options: Any) -> Any:
-        """See ``ssl.SSLContext``."""
         made = super().wrap_bio(incoming, outgoing, *more, **options)
         assert isinstance(made, _Handshake)
         made.outgoing = outgoing

@@ -25,22 +25,18 @@ class HistoryPrinter:
         self._changes = changes
 
     def simple(self) -> Iterable[bytes]:
-        """See ``Answer``."""
         for change in self._changes:
             yield f"revision {change.pair.mod_revision}: {_value(change)}".encode()
 
     def fields(self) -> Iterable[Field]:
-        """See ``Answer``."""
         for change in self._changes:
             yield "Type", change.type
             yield from change.pair.fields()
 
     def as_json(self) -> dict[str, object]:
-        """See ``Answer``."""
         return {"key": bytes_to_json(self._key), "changes": [change.as_json() for change in self._changes]}
 
     def table(self) -> Table:
-        """See ``Answer``."""
         rows = [(one.pair.mod_revision, one.pair.version or None, _value(one)) for one in self._changes]
         return Table(("REVISION", "VERSION", "VALUE"), rows)
 
@@ -133,7 +129,6 @@ class DiffPrinter:
                     yield f"{sign}{printable_text(pair.key)}: {printable_text(pair.value)}".encode()
 
     def fields(self) -> Iterable[Field]:
-        """See ``Answer``."""
         for one in self._found:
             yield "Key", Quoted(one.key)
             for name, pair in (("Before", one.before), ("After", one.after)):
@@ -141,7 +136,6 @@ class DiffPrinter:
                     yield name, Quoted(pair.value)
 
     def as_json(self) -> dict[str, object]:
-        """See ``Answer``."""
         changes = [
             {
                 "key": bytes_to_json(one.key),
@@ -153,7 +147,6 @@ class DiffPrinter:
         return {"from": self._revisions[0], "to": self._revisions[1], "changes": changes}
 
     def table(self) -> Table:
-        """See ``Answer``."""
         rows: list[Any] = [
             (printable_text(one.key), *(printable_text(pair.value) if pair else None for pair in one))
             for one in self._found

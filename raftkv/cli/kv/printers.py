@@ -30,7 +30,6 @@ class RangePrinter:
         self._value_only = getattr(arguments, "print_value_only", False)
 
     def simple(self) -> Iterable[bytes]:
-        """See ``Printable``."""
         if self._count_only:
             return [str(self._count).encode("ascii")]
         return (
@@ -40,7 +39,6 @@ class RangePrinter:
         )
 
     def fields(self) -> Iterable[Field]:
-        """See ``Printable``."""
         pairs = (field for pair in self.pairs for field in pair.fields())
         return [*header_fields(self._response), *pairs, ("More", self._more), ("Count", self._count)]
 
@@ -55,7 +53,6 @@ class RangePrinter:
         return {"header": header, "kvs": kvs, "count": self._count, "more": self._more}
 
     def table(self) -> Table:
-        """See ``Printable``."""
         if self._count_only:
             return Table(("COUNT",), [(self._count,)])
         return Table(KEY_VALUE_COLUMNS, [pair.row() for pair in self.pairs])
@@ -70,20 +67,16 @@ class PutPrinter:
         self._hex = arguments.hex
 
     def simple(self) -> Iterable[bytes]:
-        """See ``Printable``."""
         return [b"OK", *(self._previous.simple(hexadecimal=self._hex) if self._previous else ())]
 
     def fields(self) -> Iterable[Field]:
-        """See ``Printable``."""
         return [*header_fields(self._response), *(self._previous.fields("Prev") if self._previous else ())]
 
     def as_json(self) -> dict[str, object]:
-        """See ``Printable``."""
         previous = {"prev_kv": self._previous.as_json()} if self._previous else {}
         return {"header": header_json(self._response), **previous}
 
     def table(self) -> Table:
-        """See ``Printable``."""
         value = printable_text(self._previous.value) if self._previous else None
         return Table(("REVISION", "PREVIOUS VALUE"), [(revision_of(self._response), value)])
 
@@ -98,22 +91,18 @@ class DeletePrinter:
         self._hex = arguments.hex
 
     def simple(self) -> Iterable[bytes]:
-        """See ``Printable``."""
         pairs = (line for pair in self._previous for line in pair.simple(hexadecimal=self._hex))
         return [str(self.count).encode("ascii"), *pairs]
 
     def fields(self) -> Iterable[Field]:
-        """See ``Printable``."""
         pairs = (field for pair in self._previous for field in pair.fields("Prev"))
         return [*header_fields(self._response), ("Deleted", self.count), *pairs]
 
     def as_json(self) -> dict[str, object]:
-        """See ``Printable``."""
         previous = [pair.as_json() for pair in self._previous]
         return {"header": header_json(self._response), "deleted": self.count, "prev_kvs": previous}
 
     def table(self) -> Table:
-        """See ``Printable``."""
         if self._previous:
             return Table(KEY_VALUE_COLUMNS, [pair.row() for pair in self._previous])
         return Table(("DELETED", "REVISION"), [(self.count, revision_of(self._response))])
@@ -128,26 +117,22 @@ class TxnPrinter:
         self._parts = [_part(operation, arguments) for operation in response.get("responses", [])]
 
     def simple(self) -> Iterable[bytes]:
-        """See ``Printable``."""
         yield b"SUCCESS" if self.succeeded else b"FAILURE"
         for _, part in self._parts:
             yield b""
             yield from part.simple()
 
     def fields(self) -> Iterable[Field]:
-        """See ``Printable``."""
         yield from header_fields(self._response)
         yield "Succeeded", self.succeeded
         for _, part in self._parts:
             yield from part.fields()
 
     def as_json(self) -> dict[str, object]:
-        """See ``Printable``."""
         parts = [{name: part.as_json()} for name, part in self._parts]
         return {"header": header_json(self._response), "succeeded": self.succeeded, "responses": parts}
 
     def table(self) -> Table:
-        """See ``Printable``."""
         rows = [(name, printable_text(b"; ".join(part.simple()))) for name, part in self._parts]
         return Table(("SUCCESS" if self.succeeded else "FAILURE", "ANSWER"), rows)
 

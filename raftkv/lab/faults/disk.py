@@ -44,31 +44,24 @@ class FaultyDisk:
         self._changed = asyncio.Event()
 
     async def list(self, directory: str) -> list[str]:
-        """See ``Disk``."""
         return await self.serialized(lambda: self._disk.list(directory))
 
     async def make_directories(self, path: str) -> None:
-        """See ``Disk``."""
         await self.serialized(lambda: self._disk.make_directories(path))
 
     async def create(self, path: str) -> File:
-        """See ``Disk``."""
         return FaultyFile(self, path, await self.serialized(lambda: self._disk.create(path)))
 
     async def open(self, path: str) -> File:
-        """See ``Disk``."""
         return FaultyFile(self, path, await self.serialized(lambda: self._disk.open(path)))
 
     async def rename(self, source: str, target: str) -> None:
-        """See ``Disk``."""
         await self.serialized(lambda: self._disk.rename(source, target))
 
     async def remove(self, path: str) -> None:
-        """See ``Disk``."""
         await self.serialized(lambda: self._disk.remove(path))
 
     async def sync_directory(self, path: str) -> None:
-        """See ``Disk``."""
 
         async def sync() -> None:
             self.maybe_fail_sync(path)
@@ -78,15 +71,12 @@ class FaultyDisk:
         await self.serialized(sync)
 
     async def lock(self, path: str) -> Lock:
-        """See ``Disk``."""
         return await self.serialized(lambda: self._disk.lock(path))
 
     async def nonce(self) -> bytes:
-        """See ``Disk``."""
         return await self._disk.nonce()
 
     async def close(self) -> None:
-        """See ``Disk``."""
         await self.serialized(self._disk.close)
 
     # ---------------------------------------------------------------- used by FaultyFile
@@ -144,11 +134,9 @@ class FaultyFile:
         self._file.syncs = syncs
 
     async def size(self) -> int:
-        """See ``File``."""
         return await self._run(self._file.size)
 
     async def read(self, offset: int, size: int) -> bytes:
-        """See ``File``."""
         return await self._run(lambda: self._file.read(offset, size))
 
     async def write(self, offset: int, data: bytes, *, sync: bool) -> None:
@@ -166,7 +154,6 @@ class FaultyFile:
         await self._run(write)
 
     async def preallocate(self, size: int) -> None:
-        """See ``File``."""
 
         async def preallocate() -> None:
             await self._disk.refuse_growth("preallocate", self._path, self._file, size)
@@ -175,7 +162,6 @@ class FaultyFile:
         await self._run(preallocate)
 
     async def sync(self) -> None:
-        """See ``File``."""
 
         async def sync() -> None:
             self._maybe_fail_sync()
@@ -185,7 +171,6 @@ class FaultyFile:
         await self._run(sync)
 
     async def close(self) -> None:
-        """See ``File``."""
         await self._disk.serialized(self._file.close)
 
     def _maybe_fail_sync(self) -> None:

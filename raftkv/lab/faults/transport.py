@@ -57,16 +57,13 @@ class FaultyTransport:
     # ---------------------------------------------------------------- Transport
 
     def start(self, receiver: Receiver) -> None:
-        """See ``Transport``."""
         self._receiver = receiver
         self._transport.start(_FaultyReceiver(receiver, self))
 
     def set_peers(self, peers: Mapping[int, Sequence[str]]) -> None:
-        """See ``Transport``."""
         self._transport.set_peers(peers)
 
     def send(self, messages: Sequence[Message]) -> None:
-        """See ``Transport``."""
         for message in messages:
             link = self.links.get((self._member_id, message.target))
             if link is None:
@@ -75,7 +72,6 @@ class FaultyTransport:
                 link.carry(message)
 
     async def fetch_snapshot(self, peer: int, index: int, term: int, offset: int) -> SnapshotChunk:
-        """See ``Transport``."""
         deadline = asyncio.get_running_loop().time() + FETCH_SECONDS
         return await self._request(
             peer, deadline, lambda _: self._transport.fetch_snapshot(peer, index, term, offset)
@@ -87,12 +83,10 @@ class FaultyTransport:
         return None if link is not None and link.fault.cut else self._transport.connection(peer)
 
     async def call(self, peer: int, request: bytes, seconds: float) -> bytes:
-        """See ``Transport``."""
         deadline = asyncio.get_running_loop().time() + seconds
         return await self._request(peer, deadline, lambda left: self._transport.call(peer, request, left))
 
     async def close(self) -> None:
-        """See ``Transport``."""
         self._receiver = None
         for link in self.links.values():
             link.drop_held()

@@ -49,7 +49,6 @@ class SimpleTokens:
         self._expires_at: dict[str, float] = {}
 
     async def make(self, user: str, revision: int, grant: Grant) -> str:
-        """See ``Tokens``."""
         return await grant(Principal(user, revision))
 
     def principal_of(self, token: str, revision: int) -> Principal:
@@ -61,7 +60,6 @@ class SimpleTokens:
         return Principal(user, revision)
 
     def is_not_yet_applied(self, token: str) -> bool:
-        """See ``Tokens``."""
         index = token.rpartition(".")[2]
         return bool(_INDEX.fullmatch(index)) and int(index) > self._machine.applied_index
 

@@ -71,7 +71,6 @@ class PeerTransport:
         return await self._server.listen(urls)
 
     def start(self, receiver: Receiver) -> None:
-        """See ``Transport``."""
         assert self._session is None, "a transport is started once"
         self._receiver = receiver
         self._session = aiohttp.ClientSession(
@@ -87,30 +86,25 @@ class PeerTransport:
         self._connect_peers()
 
     def set_peers(self, peers: Mapping[int, Sequence[str]]) -> None:
-        """See ``Transport``."""
         assert self._context.member_id not in peers, "a member is not its own peer"
         self._urls = {peer: tuple(urls) for peer, urls in peers.items() if urls}
         if self._session is not None:
             self._connect_peers()
 
     def send(self, messages: Sequence[Message]) -> None:
-        """See ``Transport``."""
         for message in messages:
             if (peer := self._peers.get(message.target)) is not None:
                 peer.send(message)
 
     async def fetch_snapshot(self, peer: int, index: int, term: int, offset: int) -> SnapshotChunk:
-        """See ``Transport``."""
         client, urls = self._client_for(peer)
         return await fetch(client, peer, urls, ChunkRequest(index, term, offset), self._context.timing.stall)
 
     def connection(self, peer: int) -> Connection | None:
-        """See ``Transport``."""
         sender = self._peers.get(peer)
         return None if sender is None else sender.connection
 
     async def call(self, peer: int, request: bytes, seconds: float) -> bytes:
-        """See ``Transport``."""
         client, urls = self._client_for(peer)
         return await call(client, peer, urls, request, seconds)
 
@@ -134,7 +128,6 @@ class PeerTransport:
         return 0 if sender is None else sender.waiting_bytes
 
     async def close(self) -> None:
-        """See ``Transport``."""
         self._remotes = {}
         self.set_peers({})
         if self._prober is not None:

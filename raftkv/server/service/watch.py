@@ -103,11 +103,9 @@ class Watch(Watcher):
         self.is_compacted = False
 
     def take(self, changes: EventBatch) -> bool:
-        """See ``Watcher``."""
         return self.stream.take(self, changes)
 
     def fall_behind(self) -> None:
-        """See ``Watcher``."""
         self.stream.fall_behind(self)
 
 
@@ -291,17 +289,14 @@ class WatchStream:
 
     @property
     def watching(self) -> int:
-        """See ``WatchCounts``."""
         return len(self._watches)
 
     @property
     def behind(self) -> int:
-        """See ``WatchCounts``."""
         return len(self._unsynced)
 
     @property
     def queued(self) -> int:
-        """See ``WatchCounts``."""
         return len(self._queue)
 
     # ---------------------------------------------------------------- called by the watches

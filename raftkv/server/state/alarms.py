@@ -113,7 +113,6 @@ class Alarms:
         return CopiedDump([pack_block(*self.content())])
 
     def load(self, data: bytes) -> None:
-        """See ``Section``."""
         for alarm in unpack_block(data):
             match alarm:
                 case (int(kind), int()) if kind in (AlarmType.NOSPACE, AlarmType.CORRUPT):

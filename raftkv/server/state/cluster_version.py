@@ -55,7 +55,6 @@ class FeatureLevel:
         self.number = max(self.number, number)
 
     def content(self) -> Iterable[int]:
-        """See ``Section``."""
         return (self.number,)
 
     def dump(self) -> CopiedDump:

@@ -125,7 +125,6 @@ class Leases:
         return LeasesDump(self._granted.copy(), self._granted_at.copy(), self._remaining.copy())
 
     def load(self, data: bytes) -> None:
-        """See ``Section``."""
         for lease in unpack_block(data):
             match lease:
                 case (int(number), int(seconds), int(remaining), int(index)) if (

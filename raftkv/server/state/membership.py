@@ -209,7 +209,6 @@ class Membership:
             self._members[request.id] = member._replace(name=request.name, client_urls=urls)
 
     def content(self) -> list[MemberInfo]:
-        """See ``Section``."""
         return self.members()
 
     def dump(self) -> CopiedDump:
@@ -217,7 +216,6 @@ class Membership:
         return CopiedDump([encode_members(self.members())])
 
     def load(self, data: bytes) -> None:
-        """See ``Section``."""
         self.apply_bootstrap(data)
 
     def finish_load(self) -> bool:

@@ -68,7 +68,6 @@ class CopiedDump:
         self._blocks = blocks
 
     def blocks(self) -> Iterator[bytes]:
-        """See ``Dump``."""
         return iter(self._blocks)
 
     def close(self) -> None:

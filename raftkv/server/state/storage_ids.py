@@ -40,7 +40,6 @@ class StorageIds:
         return CopiedDump([pack_block(*self.content())])
 
     def load(self, data: bytes) -> None:
-        """See ``Section``."""
         for row in unpack_block(data):
             match row:
                 case (int(member), int(storage_id)):

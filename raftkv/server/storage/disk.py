@@ -143,48 +143,38 @@ class FileDisk:
         self._average_seconds = SLOW_SYNC_SECONDS  # moving average of synced writes
 
     async def list(self, directory: str) -> list[str]:
-        """See ``Disk``."""
         return await self._run("list", directory, lambda: _list(directory))
 
     async def make_directories(self, path: str) -> None:
-        """See ``Disk``."""
         await self._run("make directory", path, lambda: _make_directories(Path(path)))
 
     async def create(self, path: str) -> File:
-        """See ``Disk``."""
         flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC
         return _OpenFile(
             self, path, await self._acquire("create", path, lambda: files.open_file(path, flags))
         )
 
     async def open(self, path: str) -> File:
-        """See ``Disk``."""
         flags = self._open_flags
         return _OpenFile(self, path, await self._acquire("open", path, lambda: files.open_file(path, flags)))
 
     async def rename(self, source: str, target: str) -> None:
-        """See ``Disk``."""
         await self._run("rename", source, lambda: files.replace(source, target))
 
     async def remove(self, path: str) -> None:
-        """See ``Disk``."""
         await self._run("remove", path, lambda: Path(path).unlink(missing_ok=True))
 
     async def sync_directory(self, path: str) -> None:
-        """See ``Disk``."""
         await self._run("sync", path, lambda: files.sync_directory(path))
 
     async def lock(self, path: str) -> Lock:
-        """See ``Disk``."""
         take = _lock if self._open_flags == os.O_RDWR else _lock_shared
         return _FileLock(self, path, await self._acquire("lock", path, lambda: take(path)))
 
     async def nonce(self) -> bytes:
-        """See ``Disk``."""
         return secrets.token_bytes(7) + b"\xa5"
 
     async def close(self) -> None:
-        """See ``Disk``."""
         await self._run("close", "disk", lambda: None)
         self._worker.shutdown()
 

@@ -54,14 +54,12 @@ class Hub(HubWithoutRules):
     """The reference implementation that failure reports compare with."""
 
     def publish(self, changes: Sequence[Change]) -> None:
-        """See ``HubWithoutRules``."""
         for watcher, since in list(self.live.items()):
             wanted = [change for change in changes if change.revision >= since and watcher.wants(change)]
             if wanted and not watcher.take(wanted):
                 del self.live[watcher]
 
     def resume(self, watcher: Watcher, revision: int) -> None:
-        """See ``HubWithoutRules``."""
         self.live.pop(watcher, None)
         if revision < self.oldest:
             raise Compacted

@@ -58,7 +58,6 @@ class Recorder(Observer):
         observations.append(Began())
 
     def observe(self, step: Step) -> None:
-        """See ``Observer``."""
         if len(self._observations) >= MAX_OBSERVATIONS:
             raise Impossible("the run is too long")
         delta = self._encoders[step.node_id].encode(step.after)

@@ -25,7 +25,6 @@ class TracedCores:
         self.parts = frozenset(parts_of(make))
 
     def __call__(self, *disk: Any, emit: Emit, **options: Any) -> Consensus:
-        """See ``CoreMaker``."""
         return TracedCore(self._make(*disk, emit=discard, **options), emit)
 
 

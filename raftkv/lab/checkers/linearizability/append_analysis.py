@@ -36,7 +36,6 @@ class AppendAnalysis(Analysis):
         ]
 
     def unwritten_read(self) -> Refutation | None:
-        """See ``Analysis``."""
         for read in self._unwritten:
             return Refutation(f"no operation could have written {show(read.output)}", (), read)
         return None

@@ -48,7 +48,6 @@ class CustomModel:
         self.initial = self._hashable(user.initial, "initial is")
 
     def step(self, state: Hashable, operation: Operation) -> Hashable:
-        """See ``Model``."""
         f, _, value = operation.input
         result = _thawed(operation.output) if operation.outcome is Outcome.OK else UNKNOWN
         try:

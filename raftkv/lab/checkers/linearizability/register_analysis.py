@@ -41,7 +41,6 @@ class RegisterAnalysis(Analysis):
         return None
 
     def stale_read(self) -> Refutation | None:
-        """See ``Analysis``."""
         for operation, value in self._observed:
             write = self._overwriter(value, returned(operation))
             if write is not None and returned(write) < operation.call:

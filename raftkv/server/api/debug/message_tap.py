@@ -38,34 +38,27 @@ class MessageTap:
     # ---------------------------------------------------------------- Transport
 
     def start(self, receiver: Receiver) -> None:
-        """See ``Transport``."""
         self._transport.start(_TappedReceiver(receiver, self))
 
     def set_peers(self, peers: Mapping[int, Sequence[str]]) -> None:
-        """See ``Transport``."""
         self._transport.set_peers(peers)
 
     def send(self, messages: Sequence[Message]) -> None:
-        """See ``Transport``."""
         if self._observers:
             for message in messages:
                 self.notify(message)
         self._transport.send(messages)
 
     async def fetch_snapshot(self, peer: int, index: int, term: int, offset: int) -> SnapshotChunk:
-        """See ``Transport``."""
         return await self._transport.fetch_snapshot(peer, index, term, offset)
 
     def connection(self, peer: int) -> Connection | None:
-        """See ``Transport``."""
         return self._transport.connection(peer)
 
     async def call(self, peer: int, request: bytes, seconds: float) -> bytes:
-        """See ``Transport``."""
         return await self._transport.call(peer, request, seconds)
 
     async def close(self) -> None:
-        """See ``Transport``."""
         await self._transport.close()
 
 

@@ -308,7 +308,6 @@ class Exchange:
         self._task.add_done_callback(self._clean_up)
 
     def data_received(self, data: bytes) -> None:
-        """See ``Receiver``."""
         if self._missing is not None:
             self._missing -= len(data)
             if self._missing < 0:
@@ -317,18 +316,15 @@ class Exchange:
         self._body.feed(data)
 
     def ended(self) -> None:
-        """See ``Receiver``."""
         if self._missing:
             self._abort(ErrorCode.PROTOCOL_ERROR)
         else:
             self._body.feed(b"")
 
     def lost(self) -> None:
-        """See ``Receiver``."""
         self._abort(ErrorCode.CANCEL)
 
     def interrupt(self, status: Status) -> None:
-        """See ``Receiver``."""
         self._abort(ErrorCode.CANCEL)
 
     def _abort(self, code: ErrorCode) -> None:

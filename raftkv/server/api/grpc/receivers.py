@@ -57,7 +57,6 @@ class UnaryCall:
         self._task: asyncio.Task[None] | None = None
 
     def data_received(self, data: bytes) -> None:
-        """See ``Receiver``."""
         if self._task is not None:
             return  # anything after the request is ignored
         if self._reader is None:
@@ -69,7 +68,6 @@ class UnaryCall:
         self._take(self._reader)
 
     def ended(self) -> None:
-        """See ``Receiver``."""
         if self._task is None:
             if self._reader is not None:
                 self._take(self._reader)
@@ -77,14 +75,12 @@ class UnaryCall:
                 self._begin(CallFailed("unexpected EOF"))
 
     def lost(self) -> None:
-        """See ``Receiver``."""
         if self._reader is not None:
             self._reader.release()
         if self._task is not None:
             self._task.cancel()
 
     def interrupt(self, status: Status) -> None:
-        """See ``Receiver``."""
         self.lost()
         _fail(self._stream, status)
 
@@ -121,19 +117,15 @@ class StreamCall:
         self._task.add_done_callback(lambda _: self._reader.release())
 
     def data_received(self, data: bytes) -> None:
-        """See ``Receiver``."""
         self._reader.data_received(data)
 
     def ended(self) -> None:
-        """See ``Receiver``."""
         self._reader.ended()
 
     def lost(self) -> None:
-        """See ``Receiver``."""
         self._task.cancel()
 
     def interrupt(self, status: Status) -> None:
-        """See ``Receiver``."""
         self.lost()
         _fail(self._stream, status)
 

@@ -261,7 +261,6 @@ class AuthStore:
     # ---------------------------------------------------------------- snapshot section
 
     def content(self) -> Iterable[Any]:
-        """See ``Section``."""
         yield [self.enabled, self.revision]
         yield from ([name, *user] for name, user in sorted(self.users.items()))
         yield from ([name, _pack_permissions(perms)] for name, perms in sorted(self.roles.items()))
@@ -275,7 +274,6 @@ class AuthStore:
         return CopiedDump([pack_block(self.enabled, self.revision, users, roles)])
 
     def load(self, data: bytes) -> None:
-        """See ``Section``."""
         match unpack_block(data):
             case (bool(enabled), int(revision), (*users,), (*roles,)) if revision > FIRST_REVISION:
                 self.enabled, self.revision = enabled, revision

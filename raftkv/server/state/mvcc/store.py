@@ -120,7 +120,6 @@ class Store:
         finish(self.delete_attached_in_slices(lease, SLICE_KEYS))
 
     def delete_attached_in_slices(self, lease: int, slice_keys: int) -> Sliced[None]:
-        """See ``delete_attached``."""
         writer = self._writer(slice_keys, is_awaited=False)
         yield from writer.delete_attached(lease)
         self.revision = writer.revision
@@ -146,7 +145,6 @@ class Store:
     def open_txn_in_slices(
         self, request: TxnRequest, slice_keys: int, *, is_awaited: bool
     ) -> Sliced[TxnResponse | OpenTxn]:
-        """See ``open_txn``."""
         plan = yield from plan_txn(self.table, request, self.revision, slice_keys)
         plan.check(self.table, self._leases, self._check_revision)
         writer = self._writer(slice_keys, is_awaited=is_awaited)
@@ -314,13 +312,11 @@ class Store:
         return StoreDump(self.table, revision, self.compact_revision, unpin)
 
     def load(self, data: bytes) -> None:
-        """See ``Section``."""
         if self._loader is None:
             self._loader = StoreLoader(self.table)
         self._loader.add(data)
 
     def finish_load(self) -> bool:
-        """See ``Section``."""
         assert self._loader is not None, "nothing was loaded"
         if self._loader.finish_step():
             return True
