@@ -7,7 +7,7 @@ import pytest
 from raftkv.errors import ConfigError
 from raftkv.lab.core_adapter import AdaptedMaker
 from raftkv.lab.rafttest.schedules import Schedule, play, random_choices
-from raftkv.lab.rafttest.script import Story
+from raftkv.lab.rafttest.script import Interpreter
 from raftkv.raft import Configuration, HardState, Snapshot, make_core
 from raftkv.raft.figure2 import Figure2
 
@@ -15,8 +15,8 @@ ADAPTED = AdaptedMaker(Figure2)
 
 
 def output_of(commands, make=ADAPTED):
-    story = Story(make)
-    return [line for command in commands.split("; ") for line in story.tell(command)]
+    story = Interpreter(make)
+    return [line for command in commands.split("; ") for line in story.run_or_refuse(command)]
 
 
 @pytest.mark.parametrize("size", [1, 2, 3, 4, 5])

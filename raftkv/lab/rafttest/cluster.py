@@ -720,6 +720,3 @@ class CoreCluster:
                 self.tracer.lost(message, "the link is cut")
             else:
                 self.links[link].append(message)
-
-
-Group = CoreCluster

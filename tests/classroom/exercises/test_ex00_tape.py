@@ -8,7 +8,7 @@ import pytest
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.exercises.ex00_tape import QUESTIONS, TRACE
 from raftkv.cli.main import main
-from raftkv.lab.rafttest.script import Story
+from raftkv.lab.rafttest.script import Interpreter
 from raftkv.raft import EntryKind
 
 RUN = """
@@ -54,11 +54,11 @@ heal
 """
 
 
-def recorded() -> tuple[Story, list[str]]:
+def recorded() -> tuple[Interpreter, list[str]]:
     """Run the script, and return the cluster and the trace."""
-    story, tape = Story(), list[str]()
+    story, tape = Interpreter(), list[str]()
     for command in RUN.strip().splitlines():
-        tape += [command[2:]] if command.startswith("#") else story.tell(command)
+        tape += [command[2:]] if command.startswith("#") else story.run_or_refuse(command)
     return story, [line.removesuffix(", for the leader") for line in tape]
 
 

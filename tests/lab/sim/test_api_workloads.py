@@ -1,8 +1,6 @@
 """The workloads ``api`` and ``sessions``: what they draw, and which bugs their reference model finds."""
 
-import inspect
 import sys
-import textwrap
 from dataclasses import replace
 from random import Random
 
@@ -34,6 +32,7 @@ from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.mvcc.txn import TxnPlan
 from raftkv.server.state.mvcc.version_table import Attachments, VersionTable
 from raftkv.server.state.watch.watchers import Watcher, Watches
+from tests.lab.mutation import mutate
 
 # ---------------------------------------------------------------- generation
 
@@ -144,12 +143,8 @@ def script(lines, heal=4, nodes=1, options=()):
 
 def break_method(monkeypatch, method, old, new):
     """Replace a piece of a method's source."""
-    source = textwrap.dedent(inspect.getsource(method))
-    assert old in source
-    module, defined = sys.modules[method.__module__], {}
-    exec(source.replace(old, new), vars(module), defined)
     owner, name = method.__qualname__.split(".")
-    monkeypatch.setattr(getattr(module, owner), name, defined[name])
+    mutate(monkeypatch, getattr(sys.modules[method.__module__], owner), name, old, new)
 
 
 USERS = (

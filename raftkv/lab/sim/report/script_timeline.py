@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from raftkv.lab.invariants.ledger import Started, Step
-from raftkv.lab.rafttest.cluster import Group, Link
+from raftkv.lab.rafttest.cluster import CoreCluster, Link
 from raftkv.lab.sim.report.timeline import Timeline
 from raftkv.lab.sim.scenario import member_name
 from raftkv.raft import Entry, EntryKind, Message
@@ -23,7 +23,7 @@ MAX_LABEL_BYTES = 12
 class ScriptTimeline(Timeline):
     """Records a test cluster as a timeline with chapters. ``now`` is its position on the time axis."""
 
-    def __init__(self, group: Group) -> None:
+    def __init__(self, group: CoreCluster) -> None:
         super().__init__(_entry_row)
         self.clock = lambda: self.now
         self.now = 0.0
