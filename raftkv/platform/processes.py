@@ -251,16 +251,8 @@ def port_holder(port: int, pids: Iterable[int] | None = None) -> int | None:
     """
     import psutil
 
-    found: list[tuple[int | None, Any]] = []
-    if pids is None:
-        with _if_visible():  # macOS shows the whole table only to root
-            found = [(one.pid, one) for one in psutil.net_connections("tcp")]
-    for pid in pids if pids is not None else () if found else psutil.pids():
-        with _if_visible():
-            found += [(pid, one) for one in psutil.Process(pid).net_connections("tcp")]
-    holders = [
-        (one.status != psutil.CONN_LISTEN, pid) for pid, one in found if pid and one.laddr[1:] == (port,)
-    ]
+    found = _tcp_sockets(psutil.pids() if pids is None else pids)
+    holders = [(remote != 0, pid) for pid, local, remote, _ in found if local == port]
     return min(holders)[1] if holders else None
 
 
@@ -272,6 +264,39 @@ def is_port_closing(port: int) -> bool:
         states = {one.status for one in psutil.net_connections("tcp") if one.laddr[1:] == (port,)}
         return states == {psutil.CONN_TIME_WAIT}
     return False
+
+
+def connected_ports(pids: Iterable[int]) -> set[int]:
+    """Return the remote ports of the established TCP connections of these processes."""
+    return {remote for _, _, remote, is_established in _tcp_sockets(pids) if is_established}
+
+
+def _tcp_sockets(pids: Iterable[int]) -> list[tuple[int, int, int, bool]]:
+    """Return the pid, the local and remote port, and whether it is established, for each TCP socket.
+
+    On Linux, psutil would parse the system's table again for each process, which delays a proxy too long.
+    """
+    import psutil
+
+    table: dict[str, tuple[int, int, bool]] = {}
+    for name in ("net/tcp", "net/tcp6") if _has_proc() else ():
+        with suppress(OSError):
+            for fields in map(str.split, (_PROC / name).read_text("ascii").splitlines()[1:]):
+                table[f"socket:[{fields[9]}]"] = (
+                    int(fields[1][-4:], 16),
+                    int(fields[2][-4:], 16),
+                    fields[3] == "01",
+                )
+    found: list[tuple[int, int, int, bool]] = []
+    for pid in pids:
+        with _if_visible():
+            for link in (_PROC / f"{pid}/fd").iterdir() if table else ():
+                with suppress(OSError, KeyError):
+                    found.append((pid, *table[str(link.readlink())]))
+            for one in () if table else psutil.Process(pid).net_connections("tcp"):
+                local, remote = (address[1] if address else 0 for address in (one.laddr, one.raddr))
+                found.append((pid, local, remote, one.status == psutil.CONN_ESTABLISHED))
+    return found
 
 
 @contextmanager

@@ -1,7 +1,6 @@
 """The chaos harness on real processes: its faults take effect, and it cleans up afterwards."""
 
 import asyncio
-import signal
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from pathlib import Path
@@ -11,7 +10,10 @@ from typing import Any
 import pytest
 
 from raftkv.client import Client, OutcomeUnknown
+from raftkv.lab.chaos.clients.traffic import Traffic
+from raftkv.lab.chaos.interface import Effect, Fault
 from raftkv.lab.chaos.nemesis import targets
+from raftkv.lab.chaos.nemesis.catalogue import kinds_for
 from raftkv.lab.chaos.nemesis.disk_and_clock import FailingDisk, FullDisk, SlowDisk
 from raftkv.lab.chaos.nemesis.maintenance import Compact, Snapshot, Transfer
 from raftkv.lab.chaos.nemesis.members import Learner, Replace
@@ -19,9 +21,8 @@ from raftkv.lab.chaos.nemesis.partitions import Partition, leader_alone
 from raftkv.lab.chaos.nemesis.processes import Kill, Pause, RollingRestart
 from raftkv.lab.chaos.nemesis.schedule import Schedule
 from raftkv.lab.chaos.nemesis.torn import TornKill
-from raftkv.lab.chaos.systems.builtin import make_system
+from raftkv.lab.chaos.systems.etcd.build import make_system
 from raftkv.lab.chaos.systems.etcd.cluster import Cluster
-from raftkv.lab.chaos.systems.interface import Effect, Fault
 from raftkv.lab.cluster.layout import HOST
 from raftkv.lab.cluster.ports import is_free
 
@@ -40,13 +41,13 @@ async def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterat
     """A running cluster. Teardown checks that no process, port or data directory remains."""
     system = make_system(request.param, 3, tmp_path)
     assert isinstance(system, Cluster)
-    await system.start()
+    await system.setup()
     seen = list(system.by_name.values())
     yield system
     assert system.crashes == []
     seen += [node for node in system.by_name.values() if node not in seen]
-    await system.stop()
-    await system.stop()
+    await system.teardown()
+    await system.teardown()
     for node in seen:
         assert not node.runs
         assert not node.config.data.parent.exists()
@@ -89,8 +90,8 @@ async def happened(cluster: Cluster, fault: Fault, seed: int = 1) -> dict[str, f
 @etcd_only_if_long
 async def test_isolated_leader_is_replaced_and_rejoins_as_follower(cluster: Cluster) -> None:
     await put(cluster, "before")
-    old = await targets.leader_of(cluster)
-    fault = Partition("partition-leader", leader_alone)
+    old = await cluster.leader()
+    fault = Partition(leader_alone)
     assert (await fault.begin(cluster, Random(1)))[0] == (old,)
     await until(cluster, lambda states: any(one.role == "leader" and one.name != old for one in states))
     effects = dict(await fault.end())
@@ -102,7 +103,7 @@ async def test_isolated_leader_is_replaced_and_rejoins_as_follower(cluster: Clus
 
 @etcd_only_if_long
 async def test_processes_are_killed_paused_and_restarted(cluster: Cluster) -> None:
-    kill = Kill("kill-all", targets.everyone)
+    kill = Kill(targets.everyone)
     await kill.begin(cluster, Random(1))
     for node in cluster.by_name.values():
         for url in (node.config.advertise_client_url, node.config.advertise_peer_url):
@@ -110,7 +111,7 @@ async def test_processes_are_killed_paused_and_restarted(cluster: Cluster) -> No
                 await asyncio.open_connection(HOST, int(url.rpartition(":")[2]))
     assert dict(await kill.end()) == {"processes killed": 3}
     await whole(cluster)
-    assert (await happened(cluster, Pause("pause-leader", targets.the_leader)))["seconds stopped"] >= 0.3
+    assert (await happened(cluster, Pause(targets.the_leader)))["seconds stopped"] >= 0.3
     await whole(cluster)
     assert await happened(cluster, RollingRestart()) == {"processes restarted": 3}
     await whole(cluster)
@@ -130,7 +131,7 @@ async def test_replaced_and_promoted_members_have_the_data(cluster: Cluster) -> 
         found = await client.get("key")
     assert found is not None
     assert found.value == b"key"
-    assert await happened(cluster, Kill("kill-all", targets.everyone)) == {"processes killed": 3}
+    assert await happened(cluster, Kill(targets.everyone)) == {"processes killed": 3}
     await whole(cluster)
 
 
@@ -138,7 +139,7 @@ async def test_compaction_snapshot_and_transfer_take_effect(cluster: Cluster) ->
     cluster.safe_revision = lambda: 5
     for number in range(6):
         await put(cluster, f"{number}")
-    old = await targets.leader_of(cluster)
+    old = await cluster.leader()
     assert (await happened(cluster, Compact()))["revisions compacted"] == 5
     assert (await happened(cluster, Snapshot()))["stores rewritten"] >= 1
     assert (await happened(cluster, Transfer()))["leadership transfers"] >= 1
@@ -164,21 +165,20 @@ async def test_torn_slow_full_and_failing_disks_take_effect(cluster: Cluster) ->
 
 @pytest.mark.parametrize("cluster", ["raftkv"], indirect=True)
 async def test_crashed_nodes_are_reported_and_a_schedule_ends_with_all_nodes_up(cluster: Cluster) -> None:
-    node = cluster.node("n2")
+    node = cluster.by_name["n2"]
     assert node.process is not None
-    node.process.send(signal.SIGKILL)
+    node.process.kill()
     assert await cluster.wait_exited("n2", SECONDS)
     assert [cluster.record_crashes(), cluster.record_crashes()] == [["n2"], []]
-    other = cluster.node("n3")
+    other = cluster.by_name["n3"]
     assert other.process is not None
-    other.process.send(signal.SIGKILL)
+    other.process.kill()
     assert await cluster.wait_exited("n3", SECONDS)
-    assert await cluster.end(["n3"]) == 0, "killing a crashed node must not hide the crash"
+    assert await cluster.kill(["n3"]) == 0, "killing a crashed node must not hide the crash"
     assert [name for name, _ in cluster.crashes] == ["n2", "n3"]
     cluster.crashes.clear()
-    clock = asyncio.get_running_loop().time
-    schedule = Schedule(cluster, "kill,partition", 5, clock=clock, safe_revision=lambda: 0)
-    await schedule.heal()
+    schedule = Schedule(cluster, kinds_for("kill,partition", cluster), Traffic(cluster.clock), 5)
+    await cluster.heal()
     await schedule.run(6)
     assert schedule.records
     assert all(one.role in ("leader", "follower") for one in await cluster.poll())
@@ -190,7 +190,7 @@ async def test_an_external_system_is_left_alone(cluster: Cluster, tmp_path: Path
     external = make_system(
         "external", 0, tmp_path, endpoints=[cluster.direct_url(name) for name in cluster.nodes]
     )
-    await external.start()
+    await external.setup()
     try:
         roles = ["follower", "follower", "leader"]
         async with asyncio.timeout(SECONDS):  # not all nodes may know the leader yet
@@ -198,10 +198,7 @@ async def test_an_external_system_is_left_alone(cluster: Cluster, tmp_path: Path
                 await asyncio.sleep(0.05)
         async with Client([external.client_url("e1")], timeout=SECONDS) as client:
             assert (await client.put("key", "value")).revision == 2
-        schedule = Schedule(
-            external, "all", 1, clock=asyncio.get_running_loop().time, safe_revision=lambda: 0
-        )
-        assert {kind.group for kind in schedule.kinds} == {"client-links"}
+        assert {kind.group for kind in kinds_for("all", external)} == {"client-links"}
     finally:
-        await external.stop()
+        await external.teardown()
     await whole(cluster)

@@ -10,14 +10,15 @@ from typing import Any, NamedTuple
 from raftkv.classroom.project.stages import SAFETY, STAGES, Stage
 from raftkv.classroom.project.trial import NotLinearizable, Trial
 from raftkv.lab.chaos.checks.coverage import Thresholds, measure
+from raftkv.lab.chaos.checks.verdict import verdict_of
+from raftkv.lab.chaos.errors import Violation
 from raftkv.lab.chaos.options import RunOptions
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report.report import JUNIT, PAGE
 from raftkv.lab.chaos.report.run_dir import make_run_directory
-from raftkv.lab.chaos.run import verdict_of
 from raftkv.lab.chaos.systems.maelstrom.clients import Clients
 from raftkv.lab.chaos.systems.maelstrom.history import LIN_KV
-from raftkv.lab.chaos.systems.maelstrom.network import Network, Violation
+from raftkv.lab.chaos.systems.maelstrom.network import Network
 from raftkv.lab.chaos.systems.maelstrom.node import parse_command
 from raftkv.lab.chaos.systems.maelstrom.run import TIMEOUT_SECONDS, new_record, record_run, watched
 from raftkv.lab.checkers.linearizability.models import CasRegister

@@ -5,9 +5,12 @@ from typing import NamedTuple
 
 from raftkv.classroom.project.trial import Trial
 from raftkv.lab import partitions
-from raftkv.lab.chaos.nemesis.partitions import Cut
-from raftkv.lab.chaos.systems.maelstrom.faults import BadLinks, Kill, Partition, Pause, all_nodes, the_leader
-from raftkv.lab.chaos.systems.maelstrom.network import Conditions, Violation
+from raftkv.lab.chaos.errors import Violation
+from raftkv.lab.chaos.nemesis import targets
+from raftkv.lab.chaos.nemesis.links import Degraded, all_links
+from raftkv.lab.chaos.nemesis.partitions import Cut, Partition
+from raftkv.lab.chaos.nemesis.processes import Kill, Pause
+from raftkv.lab.chaos.systems.maelstrom.network import Conditions
 from raftkv.lab.chaos.systems.maelstrom.protocol import KEY_DOES_NOT_EXIST, PRECONDITION_FAILED
 from raftkv.lab.checkers.history import Outcome
 
@@ -33,11 +36,11 @@ def _split(*sides: Sequence[str]) -> Partition:
         way for n, side in enumerate(sides) for other in sides[:n] for way in partitions.between(side, other)
     ]
     cut = Cut(tuple(ways), tuple(sides[0]), " | ".join(", ".join(side) for side in sides))
-    return Partition("partition", lambda *_: cut)
+    return Partition(lambda *_: cut)
 
 
 def _pause(name: str) -> Pause:
-    return Pause("pause", lambda *_: [name])
+    return Pause(targets.named(name))
 
 
 async def _one_node(trial: Trial) -> None:
@@ -122,7 +125,7 @@ async def _unreliable_network(trial: Trial) -> None:
         trial.situation = "after old messages were delivered again"
         await trial.insist({"type": "read", "key": key}, order)
         trial.check()
-    async with trial.under(BadLinks("unreliable-network", UNRELIABLE)):
+    async with trial.under(Degraded(all_links, UNRELIABLE), "unreliable-network"):
         await trial.serve(trial.nodes, 40)
         async with trial.under(_pause(leader := trial.network.likely_leader())):
             await trial.serve(trial.without(leader))
@@ -131,11 +134,11 @@ async def _unreliable_network(trial: Trial) -> None:
 
 
 async def _crash_and_restart(trial: Trial) -> None:
-    for choose in (all_nodes, the_leader, the_leader, all_nodes):
+    for choose in (targets.everyone, targets.the_leader, targets.the_leader, targets.everyone):
         await trial.insist(trial.write(trial.new_key()), trial.nodes)
         async with trial.clients.working(6, trial.nodes):  # so that the crash interrupts requests
             await trial.clients.progress(5, ("read", "write"), trial.situation)
-            async with trial.under(Kill("crash", choose)):
+            async with trial.under(Kill(choose), "crash"):
                 if survivors := list(trial.network.running):
                     await trial.insist(trial.write(trial.new_key()), survivors)
         await trial.read_back(trial.nodes)

@@ -7,7 +7,7 @@ from itertools import count, cycle
 from random import Random
 
 from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.systems.interface import Fault, FaultRecord
+from raftkv.lab.chaos.interface import Fault, FaultRecord
 from raftkv.lab.chaos.systems.maelstrom.clients import PAUSE_SECONDS, POLL_SECONDS, Clients
 from raftkv.lab.chaos.systems.maelstrom.history import Call
 from raftkv.lab.chaos.systems.maelstrom.protocol import Body
@@ -95,16 +95,17 @@ class Trial:
         self.check()
 
     @asynccontextmanager
-    async def under(self, fault: Fault) -> AsyncIterator[None]:
-        """Inject a fault for the duration of the block."""
-        clock = self.network.clock
+    async def under(self, fault: Fault, kind: str = "") -> AsyncIterator[None]:
+        """Inject a fault for the duration of the block. ``kind`` is its name, by default its class's."""
+        clock, group = self.network.clock, type(fault).__name__.lower()
+        kind = kind or group
         begun = clock()
         targets, detail = await fault.begin(self.network, self._random)
-        record = FaultRecord(fault.kind, fault.group, targets, detail, begun, begun)
-        self.situation = f"during the fault {fault.kind} ({detail})"
+        record = FaultRecord(kind, group, targets, detail, begun, begun)
+        self.situation = f"during the fault {kind} ({detail})"
         try:
             yield
             record = record._replace(effects=tuple(await fault.end()))
-            self.situation = f"after the end of the fault {fault.kind} ({detail})"
+            self.situation = f"after the end of the fault {kind} ({detail})"
         finally:
             self._faults.append(record._replace(ended=clock()))

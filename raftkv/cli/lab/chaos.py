@@ -3,7 +3,6 @@
 import argparse
 import asyncio
 import json
-import shlex
 import shutil
 import signal
 import sys
@@ -13,24 +12,25 @@ from typing import Any, TypeVar
 
 from raftkv.cli.args import parse_seconds
 from raftkv.cli.exits import Exit
+from raftkv.cli.lab.chaos_options import run_options, shared_options
 from raftkv.cli.output import print_json, print_stderr, print_table, print_verdict
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos import matrix
-from raftkv.lab.chaos.checks import recheck as check
-from raftkv.lab.chaos.checks.coverage import MIN_OPS
+from raftkv.lab.chaos.checks.coverage import speaks_etcd
+from raftkv.lab.chaos.execute import execute
 from raftkv.lab.chaos.failover import FailoverTimes, measure_failover
-from raftkv.lab.chaos.options import RunOptions, execute, is_custom
+from raftkv.lab.chaos.recheck import check_again
 from raftkv.lab.chaos.record import Record, RunVerdict
+from raftkv.lab.chaos.report import wording
 from raftkv.lab.chaos.report.report_data import repeat_command
 from raftkv.lab.chaos.report.run_dir import DIAGRAM, finding_object, make_run_directory, new_run_directory
 from raftkv.lab.chaos.run import Progress
-from raftkv.lab.chaos.systems.etcd.credentials import Security
-from raftkv.lab.chaos.systems.maelstrom import run as maelstrom
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.workloads.port import Finding
-from raftkv.lab.workloads.record import operation_text
-from raftkv.server.main import loop_factory
+from raftkv.platform import console
+from raftkv.platform.network import loop_factory
+from raftkv.platform.signals import on_stop
 
 MAX_FINDING_CHARS = 2000
 """The text of a finding is truncated to this many characters."""
@@ -63,21 +63,21 @@ def run_with_cleanup(work: Coroutine[Any, Any, T]) -> T:
     async def main() -> T:
         loop, task = asyncio.get_running_loop(), asyncio.ensure_future(work)
         loop.set_exception_handler(_ignore_handshake_errors)
+        signalled = asyncio.Event()
 
         def end() -> None:
+            if signalled.is_set():
+                raise KeyboardInterrupt
+            signalled.set()
             print_stderr("stopping ...")
             task.cancel()
-            for number in (signal.SIGINT, signal.SIGTERM):
-                loop.remove_signal_handler(number)
-                signal.signal(number, signal.default_int_handler)
 
-        for number in (signal.SIGINT, signal.SIGTERM):
-            loop.add_signal_handler(number, end)
+        on_stop(loop, end)
         return await task
 
     handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
     try:
-        with asyncio.Runner(loop_factory=loop_factory()) as runner:
+        with asyncio.Runner(loop_factory=loop_factory(subprocesses=True)) as runner:
             return runner.run(main())
     except asyncio.CancelledError:
         raise KeyboardInterrupt from None
@@ -101,74 +101,26 @@ def _ignore_handshake_errors(loop: asyncio.AbstractEventLoop, context: dict[str,
 
 
 def _run(arguments: argparse.Namespace) -> int:
-    out = new_run_directory() if arguments.out is None else Path(arguments.out)
-    order = _order(arguments, _workload(arguments), arguments.faults, parse_seconds(arguments.time), out)
     check_junit_path(arguments.junit)
-    record = run_with_cleanup(_execute(order._replace(model=arguments.model), arguments))
-    _print_run(record, order.out, as_json=arguments.json)
-    if arguments.junit:
-        shutil.copyfile(order.out / "junit.xml", arguments.junit)
-    return EXITS[record.verdict]
-
-
-def _workload(arguments: argparse.Namespace) -> str:
-    """Return the workload. The default, ``mixed``, needs etcd's API, so other systems get their own."""
-    workload: str = arguments.workload
-    if workload == "mixed" and arguments.node is not None:
-        return "lin-kv"
-    if workload == "mixed" and is_custom(arguments.system):
-        return "custom" if arguments.model else "register"
-    return workload
+    verdicts = []
+    for number in range(arguments.test_count):
+        out = new_run_directory() if arguments.out is None else Path(arguments.out)
+        out = out / f"run-{number + 1}" if arguments.out and arguments.test_count > 1 else out
+        options = run_options(arguments, out)._replace(seed=arguments.seed + number)
+        record = run_with_cleanup(execute(options, _print_progress))
+        _print_run(record, out, as_json=arguments.json)
+        if arguments.junit:
+            shutil.copyfile(out / "junit.xml", arguments.junit)
+        verdicts.append(record.verdict)
+        if record.verdict in (RunVerdict.FAILED, RunVerdict.ERROR):
+            break
+    return EXITS[matrix.worst(verdicts)]
 
 
 def check_junit_path(path: str | None) -> None:
     """Raise ``ConfigError`` if ``--junit`` is given and its directory does not exist."""
     if path and not Path(path).absolute().parent.is_dir():
         raise ConfigError(f"--junit {path}: its directory does not exist")
-
-
-def _execute(order: RunOptions, arguments: argparse.Namespace) -> Coroutine[Any, Any, Record]:
-    if arguments.node is None:
-        if order.nodes not in (3, 5):
-            raise ConfigError(f"--nodes {order.nodes}: choose 3 or 5")
-        if arguments.timeout is not None:
-            raise ConfigError("--timeout applies only to --node")
-        return execute(order, _print_progress)
-    defaults = {"system": "raftkv", "through": "http", "tls": False, "auth": False, "core": ""}
-    if order.model:
-        raise ConfigError("--model cannot be combined with --node")
-    for name, default in defaults.items():
-        if getattr(arguments, name) != default:
-            raise ConfigError(f"--{name} cannot be combined with --node")
-    timeout = maelstrom.TIMEOUT_SECONDS
-    if arguments.timeout is not None:
-        timeout = parse_seconds(arguments.timeout, "--timeout")
-    return maelstrom.execute(order, arguments.node, timeout, _print_progress)
-
-
-def _order(
-    arguments: argparse.Namespace, workload: str, faults: str, seconds: float, out: Path
-) -> RunOptions:
-    endpoints = [url for text in arguments.endpoints for url in text.split(",") if url]
-    if (arguments.system == "external") != bool(endpoints):
-        raise ConfigError("--endpoints and --system external must be given together")
-    if endpoints and (arguments.tls or arguments.auth):
-        raise ConfigError("--tls and --auth apply only to nodes that the run starts, not to external ones")
-    return RunOptions(
-        arguments.system,
-        arguments.nodes,
-        workload,
-        faults,
-        seconds,
-        arguments.seed,
-        out,
-        endpoints,
-        arguments.through,
-        arguments.clients or 0,
-        Security(tls=arguments.tls, auth=arguments.auth),
-        arguments.core,
-        arguments.min_ops or MIN_OPS,
-    )
 
 
 def _print_progress(state: Progress) -> None:
@@ -211,9 +163,10 @@ def _matrix(arguments: argparse.Namespace) -> int:
         seconds = parse_seconds(arguments.time)
     out = Path(arguments.out)
     orders = [
-        _order(arguments, cell.workload, cell.faults, seconds, out / f"{cell.workload}-{cell.faults}")
+        shared_options(arguments, cell.workload, cell.faults, seconds, out / f"{cell.workload}-{cell.faults}")
         for cell in cells
     ]
+    orders = [one._replace(clients=arguments.clients or 0) for one in orders]
     make_run_directory(out)
     results = run_with_cleanup(matrix.run_all(orders, _print_progress, _print_cell))
     if arguments.json:
@@ -240,7 +193,7 @@ def _check(arguments: argparse.Namespace) -> int:
     verdicts, found = [], []
     for name in arguments.directories:
         directory = Path(name)
-        record = check.check_again(directory, arguments.min_ops)
+        record = check_again(directory, arguments.min_ops)
         verdicts.append(record.verdict)
         found.append(_as_object(record, directory))
         if not arguments.json:
@@ -280,17 +233,20 @@ def state_text(state: Progress) -> str:
 
 
 def figures_text(record: Record) -> str:
-    """Format a run's throughput, faults and leader changes as one line."""
+    """Format a run's operations, faults and leader changes as one line."""
     figures = record.figures
     if not figures or not figures["operations"]:
         return "no operations ran"
-    last = f"{figures['leader_changes']} leader changes"
+    parts = [f"{figures['per_second']:.0f} ops/s", f"{figures['unknown_share']:.1%} unknown"]
+    if count := sum(figures["fired"].values()):
+        parts.append(f"{count} fault{'s' * (count != 1)} for {figures['fault_share']:.0%} of the time")
+    else:
+        parts.append("no faults")
     if messages := record.facts.get("messages"):
-        last = f"{messages['per_operation']} messages per operation"
-    return (
-        f"{figures['per_second']:.0f} ops/s, {figures['unknown_share']:.1%} unknown, "
-        f"{sum(figures['fired'].values())} faults for {figures['fault_share']:.0%} of the time, {last}"
-    )
+        parts.append(f"{messages['per_operation']} messages per operation")
+    elif speaks_etcd(record.facts):
+        parts.append(f"{figures['leader_changes']} leader changes")
+    return ", ".join(parts)
 
 
 def verdict_lines(record: Record, directory: Path) -> Iterator[str]:
@@ -301,24 +257,25 @@ def verdict_lines(record: Record, directory: Path) -> Iterator[str]:
     if record.error:
         yield f"  aborted: {record.error}"
     for finding in record.findings:
-        if finding.verdict.validity is not Validity.VALID:
-            yield from (text.replace("\n", "\n      ") for text in _finding_lines(finding))
-    ended_early = "node" in facts and record.verdict is RunVerdict.FAILED
-    for reason in () if ended_early or record.verdict is RunVerdict.ERROR else record.reasons:
-        yield f"  inconclusive: {reason}"
+        if finding.verdict.validity is Validity.INVALID:
+            yield from (text.replace("\n", "\n      ") for text in _finding_lines(finding, record))
+    yield from (f"  inconclusive: {reason}" for reason in wording.reasons(record))
+    yield from (f"  {note}" for note in wording.notes(record))
     yield f"  report: {directory / 'report.html'}"
     if (directory / DIAGRAM).exists():
         yield f"  message diagram: {directory / DIAGRAM}"
     if record.verdict is not RunVerdict.PASSED:
         yield f"  run it again: {repeat_command(record)}"
-        yield f"  check it again: {command_hint(shlex.join(['chaos', 'check', str(directory)]))}"
+        yield f"  check it again: {command_hint(console.join(['chaos', 'check', str(directory)]))}"
 
 
-def _finding_lines(finding: Finding) -> Iterator[str]:
+def _finding_lines(finding: Finding, record: Record) -> Iterator[str]:
     verdict = finding.verdict
-    yield f"  {finding.model}: {verdict.validity.value}: {verdict.reason[:MAX_FINDING_CHARS]}"
+    yield f"  {wording.check_title(finding.model)}: invalid: {verdict.reason[:MAX_FINDING_CHARS]}"
+    if sentence := wording.check_sentence(finding.model, record):
+        yield f"    the check: {sentence}"
     for operation in verdict.refused[:MAX_REFUSED]:
-        yield f"    could not be placed: {operation_text(operation)[:MAX_FINDING_CHARS]}"
+        yield f"    could not be placed: {wording.operation_text(operation)[:MAX_FINDING_CHARS]}"
     for anomaly in verdict.anomalies:
         if anomaly.text != verdict.reason:
             yield f"    {anomaly.name}: {anomaly.text[:MAX_FINDING_CHARS]}"

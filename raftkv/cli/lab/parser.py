@@ -1,6 +1,8 @@
 """Arguments of the test lab's subcommands: ``sim``, ``chaos`` and ``history check``."""
 
-from argparse import ArgumentParser
+from argparse import ArgumentParser, ArgumentTypeError
+from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from raftkv.cli.args import JSON, Later, Parser, nested, parent, positive, subcommand
@@ -34,6 +36,7 @@ _NODES = parent("--nodes", type=int, choices=(3, 5), default=3, help="initial nu
 _CORE = parent(
     "--core", default="", metavar="FILE:CLASS", help="consensus core to run instead of the built-in one"
 )
+_SEED = parent("--seed", type=int, default=0, metavar="N", help="seed for the random choices (default: 0)")
 _PROFILE = parent(
     "--profile",
     default="default",
@@ -57,7 +60,7 @@ _SCENARIO = (_PROFILE, _SIM_NODES, _CORE, JSON)
 
 
 def add_subcommands(subparsers: Any) -> None:
-    """Add ``sim`` and ``chaos``."""
+    """Add ``sim``, ``chaos`` and ``test``."""
     text = "test the store in a deterministic simulation with faults"
     sim = nested(subparsers, "sim", text, "A seed determines a whole run, so every run can be replayed.")
     _add_sim_run(sim)
@@ -65,7 +68,7 @@ def add_subcommands(subparsers: Any) -> None:
     _add_sim_mutants(sim)
     text = "test real raftkv or etcd processes under faults, and check the history that their clients saw"
     chaos = nested(subparsers, "chaos", text)
-    _add_chaos_run(chaos)
+    _add_maelstrom_test(subparsers, _add_chaos_run(chaos))
     _add_chaos_matrix(chaos)
     _add_chaos_check(chaos)
     _add_chaos_failover(chaos)
@@ -126,30 +129,98 @@ def _add_sim_mutants(sim: Any) -> None:
 # ---------------------------------------------------------------- chaos
 
 
-def _add_chaos_run(chaos: Any) -> None:
+def _add_chaos_run(chaos: Any) -> Any:
     text = "run one workload under faults"
-    parser = subcommand(chaos, "run", text, Later("lab.chaos.run", "run"), JSON, _CORE)
+    parser = subcommand(chaos, "run", text, Later("lab.chaos.run", "run"), JSON, _CORE, _SEED)
     add = parser.add_argument
-    text = "initial number of nodes: 3 or 5, or 1 to 25 with --node (default: 3)"
-    add("--nodes", type=positive, default=3, metavar="N", help=text)
     text = "test your own program: the command that starts one node, which speaks Maelstrom's protocol"
     add("--node", metavar="COMMAND", help=text)
-    text = "with --node, how long nodes may take to start or to make progress without faults (default: 30s)"
-    add("--timeout", metavar="DURATION", help=text)
-    text = "the clients' workload (default: mixed, which means lin-kv with --node)"
-    add("--workload", default="mixed", metavar="NAME", help=text)
-    text = "all, none, or fault groups such as kill,pause (default: all)"
-    add("--faults", default="all", metavar="LIST", help=text)
-    add("--time", default="60s", metavar="DURATION", help="how long the workload runs (default: 60s)")
-    add("--out", metavar="DIR", help="a new directory for the results (default: chaos-run-N)")
-    add("--junit", metavar="FILE", help="also write the JUnit report to this file")
     add("--model", default="", metavar="FILE.py:CLASS", help="your own checker model, for your own --system")
     _add_run_options(parser, own_system=True)
+    _add_test_options(parser)
+    return parser
+
+
+def _add_maelstrom_test(subparsers: Any, chaos_run: Any) -> None:
+    text = "test a node with the options of `maelstrom test`; the same as `chaos run --bin`"
+    parser = subcommand(subparsers, "test", text, Later("lab.chaos.run", "run"), JSON, _SEED)
+    _add_test_options(parser, needs_bin=True)
+    own = {action.dest for action in parser.arguments()}
+    parser.set_defaults(**{one.dest: one.default for one in chaos_run.arguments() if one.dest not in own})
+
+
+def _add_test_options(parser: ArgumentParser, *, needs_bin: bool = False) -> None:
+    """Add the options of ``chaos run`` that ``test`` has too. Some have a second name, Maelstrom's."""
+    add = parser.add_argument
+    text = (
+        "a node's program; selects Maelstrom's defaults: 5 nodes, 1n clients, rate 5, no faults, interval 10"
+    )
+    add("--bin", required=needs_bin, metavar="FILE", help=text)
+    add("words", nargs="*", default=[], metavar="ARGUMENT", help="arguments for the program of --bin")
+    text = "the clients' workload (default: mixed, which means lin-kv with --node or --bin)"
+    add("--workload", "-w", default="mixed", metavar="NAME", help=text)
+    text = "3 or 5 nodes, or 1 to 25 of your own; with --node or --bin, also a list of names (default: 3)"
+    add("--nodes", metavar="N", help=text)
+    add("--node-count", type=positive, metavar="N", help="the number of nodes, named from n0 and not from n1")
+    text = (
+        "number of clients, or per node as in 2n (default: 16n; 2n for locks, elections and your own system)"
+    )
+    add("--clients", "--concurrency", metavar="N", help=text)
+    add(
+        "--rate",
+        type=_number,
+        metavar="N",
+        help="requests per second of all clients together (default: no limit)",
+    )
+    text = "how long the workload runs (default: 60s)"
+    add("--time", "--time-limit", default="60s", metavar="DURATION", help=text)
+    text = "all, none, or fault groups such as kill,pause (default: all)"
+    add("--faults", "--nemesis", metavar="LIST", help=text)
+    text = "inject one fault at a time; each, and each pause, lasts about this long (default: faults overlap)"
+    add("--nemesis-interval", metavar="DURATION", help=text)
+    text = (
+        "the isolation level that transactions claim, such as read-committed (default: strict-serializable)"
+    )
+    add("--consistency", "--consistency-models", default="", metavar="LEVEL", help=text)
+    text = "fail unless this fraction of the operations succeeds; total means 1"
+    add("--availability", type=_fraction, default=0.0, metavar="FRACTION", help=text)
+    for flag, text in (
+        ("--key-count", "keys in use at a time (default: 3)"),
+        ("--max-txn-length", "steps in a transaction (default: 4)"),
+        ("--max-writes-per-key", "writes after which a key is replaced (default: 50)"),
+    ):
+        add(flag, type=positive, default=0, metavar="N", help=f"for your own system or node: {text}")
+    text = "with --node or --bin, the mean delay of messages between nodes (default: 0)"
+    add("--latency", type=partial(_number, zero=True), default=0.0, metavar="MS", help=text)
+    text = "the distribution of that delay (default: constant)"
+    add("--latency-dist", choices=("constant", "uniform", "exponential"), default="constant", help=text)
+    text = "with --node or --bin, how long nodes may take to start, or to make progress (default: 30s)"
+    add("--timeout", metavar="DURATION", help=text)
+    text = "repeat the run with the following seeds, until it fails or has run N times (default: 1)"
+    add("--test-count", type=positive, default=1, metavar="N", help=text)
+    text = "has no effect: the nodes' logs are always kept, and a failed run draws their messages"
+    add("--log-stderr", "--log-net-send", "--log-net-recv", action="store_true", help=text)
+    add("--out", metavar="DIR", help="a new directory for the results (default: chaos-run-N)")
+    add("--junit", metavar="FILE", help="also write the JUnit report to this file")
+
+
+def _number(text: str, *, zero: bool = False) -> float:
+    """Parse a positive number, or with ``zero`` one that is not negative."""
+    with suppress(ValueError):
+        if 1e-3 <= float(text) < 1e9 or (zero and float(text) == 0):
+            return float(text)
+    raise ArgumentTypeError(f"{text!r} is not a positive number")
+
+
+def _fraction(text: str) -> float:
+    if (number := 1.0 if text == "total" else _number(text, zero=True)) > 1:
+        raise ArgumentTypeError(f"{text!r} is not total, or a number from 0 to 1")
+    return number
 
 
 def _add_chaos_matrix(chaos: Any) -> None:
     text = "run every workload under every fault group"
-    parser = subcommand(chaos, "matrix", text, Later("lab.chaos.run", "matrix"), JSON, _NODES, _CORE)
+    parser = subcommand(chaos, "matrix", text, Later("lab.chaos.run", "matrix"), JSON, _NODES, _CORE, _SEED)
     add = parser.add_argument
     add("--workloads", default="all", metavar="LIST", help="run only these workloads (default: all)")
     text = "use only these fault groups (default: each group alone, then none and all)"
@@ -157,6 +228,8 @@ def _add_chaos_matrix(chaos: Any) -> None:
     add("--time", default="20s", metavar="DURATION", help="duration of each run (default: 20s)")
     add("--total", metavar="DURATION", help="duration of all runs together, such as 1h; overrides --time")
     add("--out", required=True, metavar="DIR", help="a new directory, which gets a subdirectory per run")
+    text = "number of clients (default: 16 per node, or 2 per node if they all queue, as for a lock)"
+    add("--clients", type=positive, metavar="N", help=text)
     _add_run_options(parser)
 
 
@@ -174,15 +247,12 @@ def _add_run_options(parser: ArgumentParser, *, own_system: bool = False) -> Non
     )
     add("--tls", action="store_true", help="use TLS for nodes and clients")
     add("--auth", action="store_true", help="enable authentication, so that every client needs a token")
-    add("--seed", type=int, default=0, metavar="N", help="seed for the random choices (default: 0)")
     add(
         "--through",
         choices=("http", "client"),
         default="http",
         help="http: each client uses one node and never retries; client: raftkv.client (default: http)",
     )
-    text = "number of clients (default: 16 per node, or 2 per node if they all queue, as for a lock)"
-    add("--clients", type=positive, metavar="N", help=text)
     _add_min_ops(parser, "10")
 
 

@@ -1,4 +1,4 @@
-"""Errors of the harness itself. Misbehaviour of the system under test is a finding, not an error."""
+"""The exceptions of a run. Only ``Violation`` is held against the system under test."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -13,6 +13,18 @@ class ChaosError(RaftKvError):
 
 class NotApplicable(RaftKvError):
     """A fault cannot be injected in the system's current state, but may be later."""
+
+
+class FaultFailed(RaftKvError):
+    """A stopped node answered, or traffic crossed a cut link. The text says which, and what to change."""
+
+
+class Violation(RaftKvError):
+    """The system failed the check named ``check``, in a way that no history shows."""
+
+    def __init__(self, check: str, text: str) -> None:
+        super().__init__(text)
+        self.check = check
 
 
 @contextmanager

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.chaos.systems.builtin import make_system
+from raftkv.lab.chaos.systems.etcd.build import make_system
 from raftkv.lab.chaos.systems.etcd.cluster import Cluster
 from raftkv.lab.chaos.systems.etcd.ports import HttpPort
 from raftkv.schema.kv import PutRequest
@@ -50,8 +50,8 @@ async def measure_failover(
                 cluster = make_system(name, NODES, Path(directory, name))
                 if not isinstance(cluster, Cluster):
                     raise ChaosError(f"cannot kill the leader of {name!r}")
-                stack.push_async_callback(cluster.stop)
-                await cluster.start()
+                stack.push_async_callback(cluster.teardown)
+                await cluster.setup()
                 clusters.append(cluster)
             times: dict[str, list[float]] = {cluster.name: [] for cluster in clusters}
             for number in range(runs):
@@ -77,8 +77,8 @@ async def _fail_once(cluster: Cluster, *, pause: bool) -> float:
         await asyncio.gather(*map(_write, ports))  # open the connections in advance
         signalled = perf_counter()  # the loop's clock may have only milliseconds, and is cached per iteration
         if pause:
-            cluster.pause(leader)
-        ending = asyncio.create_task(cluster.end([] if pause else [leader]))
+            cluster.pause([leader], paused=True)
+        ending = asyncio.create_task(cluster.kill([] if pause else [leader]))
         try:
             acknowledged = await asyncio.wait_for(_first_write(ports), TIMEOUT_SECONDS)
         except TimeoutError:
@@ -86,7 +86,7 @@ async def _fail_once(cluster: Cluster, *, pause: bool) -> float:
         finally:
             await ending
     if pause:
-        cluster.resume(leader)
+        cluster.pause([leader], paused=False)
     else:
         await cluster.launch(leader)
     return acknowledged - signalled

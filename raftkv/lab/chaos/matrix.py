@@ -6,11 +6,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftkv.errors import ConfigError
+from raftkv.lab.chaos.execute import execute
 from raftkv.lab.chaos.nemesis.catalogue import kinds_for
-from raftkv.lab.chaos.options import RunOptions, execute
+from raftkv.lab.chaos.options import RunOptions
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.run import Progress
-from raftkv.lab.chaos.systems.builtin import make_system
+from raftkv.lab.chaos.systems.etcd.build import make_system
 from raftkv.lab.workloads import NAMES
 from raftkv.lab.workloads.lock import UNFENCED
 

@@ -5,11 +5,17 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, NamedTuple
 
-from raftkv.lab.chaos.systems.interface import FaultRecord, NodeState
+from raftkv.lab.chaos.interface import FaultRecord, NodeState
 from raftkv.lab.checkers.report import Report
 from raftkv.lab.workloads.port import Finding
+from raftkv.lab.workloads.record import MAX_CLIENTS
 
 FORMAT = "raftkv-chaos/1"
+
+
+def client_name(process: int) -> str:
+    """Return the name in reports of the client that had this process number."""
+    return f"c{process % MAX_CLIENTS}"
 
 
 class RunVerdict(StrEnum):
@@ -72,7 +78,7 @@ class FinalState(NamedTuple):
 class Record:
     """Everything recorded about a run. ``facts`` are its system, version, workload, seed and other options.
 
-    ``changes`` holds the lines of changes.jsonl (see ``analysis.change_log``). ``histories`` holds, by model,
+    ``changes`` holds the lines of changes.jsonl (see ``etcd.change_log``). ``histories`` holds, by model,
     the lines that ``raftkv history check`` reads. ``findings`` has one entry for each check, including those
     that passed. ``reasons`` explain an inconclusive run, and ``error`` an aborted one.
     """

@@ -16,8 +16,7 @@ from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads import make
 from raftkv.lab.workloads.kv import KvWorkload
 from raftkv.lab.workloads.lease import MAX_TTL_SECONDS
-from raftkv.lab.workloads.outcomes import WrongAnswer
-from raftkv.lab.workloads.port import Client, Workload
+from raftkv.lab.workloads.port import Client, Workload, WrongAnswer
 from raftkv.schema.election import LeaderRequest, LeaderResponse
 from raftkv.schema.watch import WatchCreateRequest, WatchResponse
 

@@ -8,17 +8,28 @@ another transaction.
 A list is stored as one value, so a long list is replaced by a new key.
 """
 
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from random import Random
 from typing import Any
 
-from raftkv.errors import ConfigError, RaftKvError
-from raftkv.lab.checkers.elle.check import check_list_append
-from raftkv.lab.checkers.formats.records import LIST_APPEND, write_records
+from raftkv.errors import ConfigError
+from raftkv.lab.checkers.elle.check import check_list_append, check_rw_register
+from raftkv.lab.checkers.elle.levels import STRICT
+from raftkv.lab.checkers.formats.records import LIST_APPEND, RW_REGISTER, write_records
 from raftkv.lab.checkers.history import Outcome
-from raftkv.lab.workloads.messages import answers_of, clear, found_in, get, number_in, put, txn, unchanged
+from raftkv.lab.workloads.messages import (
+    answers_of,
+    clear,
+    commit,
+    found_in,
+    get,
+    number_in,
+    put,
+    txn,
+    unchanged,
+)
 from raftkv.lab.workloads.port import Finding, Port, Truth, Words
-from raftkv.lab.workloads.record import Group, Recorder
+from raftkv.lab.workloads.record import MAX_CLIENTS, BaseWorkload, Recorder, read_first, unknown_operation
 
 PREFIX = "a"
 
@@ -53,41 +64,44 @@ class Lists:
         return tuple(done), longer
 
 
-class AppendClient(Recorder):
-    """One client of the append workload."""
+class Registers(Lists):
+    """A snapshot of registers, which are stored as lists of one number."""
 
-    async def run(self, words: Words, port: Port) -> Outcome:
-        """Implement the ``Client`` protocol."""
-        items, begun = _items(words), port.now()
+    def play(self, items: Items) -> tuple[Items, dict[str, str]]:
+        values = {key: found[0] if found else None for key, found in self._lists.items()}
+        done = []
+        for name, key, number in items:
+            values[key] = values[key] if name == "r" else number
+            done.append((name, key, values[key]))
+        return tuple(done), {key: str(number) for name, key, number in items if name == "w"}
+
+
+class AppendClient(Recorder):
+    """One client of the append or the rw-register workload."""
+
+    def __init__(self, number: int, snapshot: type[Lists] = Lists) -> None:
+        super().__init__(number)
+        self._snapshot = snapshot
+
+    async def perform(self, words: Words, port: Port) -> Hashable:
+        items = _items(words)
         keys = list(dict.fromkeys(key for _, key, _ in items))
         read = txn([], [get(key) for key in keys])
-        request = ("txn", items)
         if all(name == "r" for name, _, _ in items):
-            response = await self.attempt(port, read, request, begun)
-            if isinstance(response, Outcome):
-                return response
-            done, _ = Lists(keys, answers_of(read, response)[1]).play(items)
-            return self.record(request, begun, port.now(), done, Outcome.OK)
-        try:
-            seen = Lists(keys, answers_of(read, await port.call(read))[1])
-        except RaftKvError:
-            return Outcome.FAIL  # no write was sent
-        done, longer = seen.play(items)
+            self.invoke(("txn", items))
+            return self._snapshot(keys, answers_of(read, await port.call(read))[1]).play(items)[0]
+        seen = self._snapshot(keys, answers_of(read, await read_first(port, read))[1])
+        done, changed = seen.play(items)
         compares = [unchanged(key, seen.revisions[key]) for key in keys]
-        write = txn(compares, [put(key, value) for key, value in longer.items()])
-        response = await self.attempt(port, write, request, begun)
-        if isinstance(response, Outcome):
-            return response
-        succeeded, _ = answers_of(write, response)
-        if not succeeded:
-            return self.record(request, begun, port.now(), None, Outcome.FAIL)
-        return self.record(request, begun, port.now(), done, Outcome.OK)
+        self.invoke(("txn", items))
+        outcome = await commit(port, compares, [put(key, value) for key, value in changed.items()])
+        return done if outcome is Outcome.OK else outcome
 
 
 def _items(words: Words) -> Items:
     verb, *texts = words
     if verb != "txn" or not texts:
-        raise ConfigError(f"unknown operation {' '.join(words)!r}")
+        raise unknown_operation(words)
     found: list[tuple[Any, ...]] = []
     for one in texts:
         match one.split(":"):
@@ -95,31 +109,34 @@ def _items(words: Words) -> Items:
                 found.append(("r", key, None))
             case ["a", key, number] if number.isdecimal():
                 found.append(("append", key, int(number)))
+            case ["w", key, number] if number.isdecimal():
+                found.append(("w", key, int(number)))
             case _:
                 raise ConfigError(f"{one!r}: use r:KEY or a:KEY:NUMBER")
     return tuple(found)
 
 
-class AppendWorkload(Group[AppendClient]):
+class AppendWorkload(BaseWorkload[AppendClient]):
     """Clients that share a few lists at a time. The keys start with ``a``."""
 
     name = "append"
+    consistency = STRICT
+    _model, _write, _snapshot = LIST_APPEND, "a", Lists
 
     def __init__(self, clients: int, *, lists: int = 4, max_txn_items: int = 4) -> None:
-        super().__init__(clients, AppendClient)
+        super().__init__(clients, lambda number: AppendClient(number, self._snapshot))
         self._max_txn_items = max_txn_items
         self._generated = 0
         self._names = [f"{PREFIX}{number}" for number in range(1, lists + 1)]
         self._next = lists + 1
         self._appends = dict.fromkeys(self._names, 0)
 
-    @staticmethod
-    def generate(clients: int, random: Random) -> "AppendWorkload":
+    @classmethod
+    def generate(cls, clients: int, random: Random) -> "AppendWorkload":
         """Create the workload with random parameters."""
-        return AppendWorkload(clients, lists=random.choice((2, 4, 8)), max_txn_items=random.choice((2, 4)))
+        return cls(clients, lists=random.choice((2, 4, 8)), max_txn_items=random.choice((2, 4)))
 
     def draw(self, random: Random, number: int) -> Words:
-        """Implement the ``Workload`` protocol."""
         reads_only = random.random() < 0.3
         items = []
         for _ in range(random.randint(1, self._max_txn_items)):
@@ -127,7 +144,7 @@ class AppendWorkload(Group[AppendClient]):
             if reads_only or random.random() < 0.4:
                 items.append(f"r:{self._names[place]}")
             else:
-                items.append(f"a:{self._name_to_append(place)}:{self._generated}")
+                items.append(f"{self._write}:{self._name_to_append(place)}:{self._generated}")
                 self._generated += 1
         return ("txn", *items)
 
@@ -139,6 +156,9 @@ class AppendWorkload(Group[AppendClient]):
             self._next += 1
         self._appends[name] = self._appends.get(name, 0) + 1
         return name
+
+    def draw_read(self, random: Random, number: int) -> Words | None:
+        return ("txn", *(f"r:{name}" for name in random.choices(self._names, k=self._max_txn_items)))
 
     async def prepare(self, port: Port) -> None:
         """Delete all lists."""
@@ -152,10 +172,17 @@ class AppendWorkload(Group[AppendClient]):
         return [("txn", *(f"r:{key}" for key in mine[at : at + 8])) for at in range(0, len(mine), 8)]
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """Implement the ``Workload`` protocol."""
         history = self.operations()
-        return [Finding(LIST_APPEND, check_list_append(history), len(history))]
+        check = check_list_append if self._model == LIST_APPEND else check_rw_register
+        return [Finding(self._model, check(history, self.consistency), len(history))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """Implement the ``Workload`` protocol."""
-        return {LIST_APPEND: list(write_records(self.operations(), LIST_APPEND))}
+        header = {"consistency": self.consistency, "process_stride": MAX_CLIENTS}
+        return {self._model: list(write_records(self.operations(), self._model, **header))}
+
+
+class RwRegisterWorkload(AppendWorkload):
+    """The same transactions on registers, with ``w:KEY:NUMBER`` for a write (model ``rw-register``)."""
+
+    name = "rw-register"
+    _model, _write, _snapshot = RW_REGISTER, "w", Registers

@@ -7,16 +7,16 @@
 =======================  ==================================================
 """
 
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from random import Random
 
-from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.checkers.bank import check_bank
 from raftkv.lab.checkers.formats.records import BANK, write_records
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.workloads.messages import (
     absent,
     answers_of,
+    commit,
     expect_type,
     found_in,
     get,
@@ -27,7 +27,7 @@ from raftkv.lab.workloads.messages import (
     unchanged,
 )
 from raftkv.lab.workloads.port import Finding, Port, Truth, Words
-from raftkv.lab.workloads.record import Group, Recorder
+from raftkv.lab.workloads.record import BaseWorkload, Recorder, read_first, unknown_operation
 from raftkv.schema.kv import RangeResponse
 
 PREFIX = "b"
@@ -44,65 +44,41 @@ NAMES = tuple(f"{PREFIX}{number}" for number in range(1, ACCOUNTS + 1))
 class BankClient(Recorder):
     """One client of the bank."""
 
-    async def run(self, words: Words, port: Port) -> Outcome:
-        """Implement the ``Client`` protocol."""
+    async def perform(self, words: Words, port: Port) -> Hashable:
         match words:
             case ("transfer", source, target, amount) if source != target and amount.isdecimal():
                 return await self._transfer(source, target, int(amount), port)
             case ("read",):
-                return await self._read(port)
+                self.invoke(words)
+                kvs = expect_type(RangeResponse, await port.call(get_all(PREFIX))).kvs
+                return tuple((kv.key.decode(), number_in(kv.value)) for kv in kvs)
             case ("audit",):
-                return await self._audit(port)
-        raise ConfigError(f"unknown operation {' '.join(words)!r}")
+                self.invoke(("read",))
+                message = txn([], [get(name) for name in NAMES])
+                found = map(found_in, answers_of(message, await port.call(message))[1], NAMES)
+                return tuple(
+                    zip(NAMES, (None if kv is None else number_in(kv.value) for kv in found), strict=True)
+                )
+        raise unknown_operation(words)
 
     async def _transfer(self, source: str, target: str, amount: int, port: Port) -> Outcome:
         """Read both accounts, then write both unless either has changed."""
-        request, begun = ("transfer", source, target, amount), port.now()
         read = txn([], [get(source), get(target)])
-        try:
-            _, answers = answers_of(read, await port.call(read))
-        except RaftKvError:
-            return Outcome.FAIL  # no write was sent
+        _, answers = answers_of(read, await read_first(port, read))
         found = [found_in(answer, name) for answer, name in zip(answers, (source, target), strict=True)]
         balances = [0 if kv is None else number_in(kv.value) for kv in found]
+        self.invoke(("transfer", source, target, amount))
         if balances[0] < amount:
-            return self.record(request, begun, port.now(), None, Outcome.FAIL)
+            return Outcome.FAIL
         compares = [
             unchanged(name, 0 if kv is None else kv.mod_revision)
             for kv, name in zip(found, (source, target), strict=True)
         ]
         puts = [put(source, str(balances[0] - amount)), put(target, str(balances[1] + amount))]
-        message = txn(compares, puts)
-        response = await self.attempt(port, message, request, begun)
-        if isinstance(response, Outcome):
-            return response
-        succeeded, _ = answers_of(message, response)
-        return self.record(request, begun, port.now(), None, Outcome.OK if succeeded else Outcome.FAIL)
-
-    async def _read(self, port: Port) -> Outcome:
-        request, begun = ("read",), port.now()
-        response = await self.attempt(port, get_all(PREFIX), request, begun)
-        if isinstance(response, Outcome):
-            return response
-        kvs = expect_type(RangeResponse, response).kvs
-        return self._balances([(kv.key.decode(), number_in(kv.value)) for kv in kvs], begun, port)
-
-    async def _audit(self, port: Port) -> Outcome:
-        request, begun = ("read",), port.now()
-        message = txn([], [get(name) for name in NAMES])
-        response = await self.attempt(port, message, request, begun)
-        if isinstance(response, Outcome):
-            return response
-        _, answers = answers_of(message, response)
-        found = [(name, found_in(answer, name)) for name, answer in zip(NAMES, answers, strict=True)]
-        balances = [(name, None if kv is None else number_in(kv.value)) for name, kv in found]
-        return self._balances(balances, begun, port)
-
-    def _balances(self, balances: Sequence[tuple[str, int | None]], begun: float, port: Port) -> Outcome:
-        return self.record(("read",), begun, port.now(), tuple(balances), Outcome.OK)
+        return await commit(port, compares, puts)
 
 
-class BankWorkload(Group[BankClient]):
+class BankWorkload(BaseWorkload[BankClient]):
     """Clients of one bank. Its keys begin with ``b``."""
 
     name = "bank"
@@ -117,11 +93,13 @@ class BankWorkload(Group[BankClient]):
         return BankWorkload(clients, accounts=random.choice((2, 3, ACCOUNTS)))
 
     def draw(self, random: Random, number: int) -> Words:
-        """Implement the ``Workload`` protocol."""
         if random.random() < 0.4:
             return ("read",) if random.random() < 0.5 else ("audit",)
         source, target = random.sample(self._names, 2)
         return ("transfer", source, target, str(random.randint(1, BALANCE // 2)))
+
+    def draw_read(self, random: Random, number: int) -> Words | None:
+        return ("read",) if random.random() < 0.5 else ("audit",)
 
     async def prepare(self, port: Port) -> None:
         """Create all accounts in one txn, unless an earlier attempt did."""
@@ -129,16 +107,13 @@ class BankWorkload(Group[BankClient]):
         await port.call(txn(compares, [put(name, str(BALANCE)) for name in NAMES]))
 
     def last_words(self, number: int) -> Sequence[Words]:
-        """Implement the ``Workload`` protocol."""
         return [("read",)]
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """Implement the ``Workload`` protocol."""
         history = self.operations()
         verdict = check_bank(history, total=TOTAL, accounts=NAMES)
         return [Finding(BANK, verdict, len(history))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """Implement the ``Workload`` protocol."""
         lines = write_records(self.operations(), BANK, total=TOTAL, accounts=list(NAMES))
         return {BANK: list(lines)}

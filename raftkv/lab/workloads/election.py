@@ -11,20 +11,27 @@
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Hashable, Sequence
 from contextlib import suppress
 from random import Random
 from typing import Any
 
 from raftkv.client.errors import Refused
-from raftkv.errors import ConfigError, ElectionNoLeader, ElectionNotLeader, RaftKvError
+from raftkv.errors import ElectionNoLeader, ElectionNotLeader, RaftKvError
 from raftkv.lab.checkers.etcd.election import ElectionRun, check_elections
 from raftkv.lab.checkers.formats.runs_jsonl import write_elections
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.workloads.messages import clear, expect_type, revision_of, token_of
-from raftkv.lab.workloads.outcomes import WrongAnswer, is_definite, left_nothing
-from raftkv.lab.workloads.port import Finding, Port, Truth, Words
-from raftkv.lab.workloads.record import Group, Recorder, Request
+from raftkv.lab.workloads.port import (
+    Finding,
+    Port,
+    Truth,
+    Words,
+    WrongAnswer,
+    left_nothing,
+    outcome_of,
+)
+from raftkv.lab.workloads.record import BaseWorkload, Recorder, Request, unknown_operation
 from raftkv.schema.election import (
     CampaignRequest,
     CampaignResponse,
@@ -58,59 +65,49 @@ class ElectionClient(Recorder):
         super().__init__(number)
         self._leads: LeaderKey | None = None
 
-    async def run(self, words: Words, port: Port) -> Outcome:
-        """Implement the ``Client`` protocol."""
-        try:
-            match words:
-                case ("campaign", value, ttl):
-                    return await self._campaign(value.encode(), int(ttl), port)
-                case ("proclaim", value):
-                    return await self._proclaim(value.encode(), port)
-                case ("keep",):
-                    return await self._keep(port)
-                case ("resign",):
-                    return await self._resign(port)
-                case ("leader",):
-                    return await self._leader(port)
-                case ("observe", seconds):
-                    return await self._observe(float(seconds), port)
-        except RaftKvError as error:  # from a request that is not part of the history
-            return Outcome.FAIL if is_definite(error) else Outcome.UNKNOWN
-        raise ConfigError(f"unknown operation {' '.join(words)!r}")
+    async def perform(self, words: Words, port: Port) -> Hashable:
+        match words:
+            case ("campaign", value, ttl):
+                return await self._campaign(value.encode(), int(ttl), port)
+            case ("proclaim", value):
+                return await self._proclaim(value.encode(), port)
+            case ("keep",):
+                return await self._keep(port)
+            case ("resign",):
+                return await self._resign(port)
+            case ("leader",):
+                return await self._ask(port, ("leader", NAME), LeaderRequest(NAME), _led)
+            case ("observe", seconds):
+                return await self._observe(float(seconds), port)
+        raise unknown_operation(words)
 
-    async def _campaign(self, value: bytes, ttl: int, port: Port) -> Outcome:
+    async def _campaign(self, value: bytes, ttl: int, port: Port) -> Hashable:
         """Campaign, and verify the key once elected.
 
         As in etcd, a campaign also returns if its own key expired before it became the leader.
         """
-        await self._resign(port)
+        await self.run(("resign",), port)
         begun = port.now()
         granted = expect_type(LeaseGrantResponse, await port.call(LeaseGrantRequest(TTL=ttl)))
-        request = ("campaign", NAME, value)
-        self._sent, self._output_of_last = request, None
-        try:
-            answer = expect_type(CampaignResponse, await port.call(CampaignRequest(NAME, granted.ID, value)))
-        except RaftKvError as error:
-            outcome = Outcome.FAIL if left_nothing(error) else Outcome.UNKNOWN
-            return self.record(request, begun, port.now(), None, outcome)
+        self.invoke(("campaign", NAME, value), begun, left_nothing)
+        answer = expect_type(CampaignResponse, await port.call(CampaignRequest(NAME, granted.ID, value)))
         leader = answer.leader
         if leader is None:
             raise WrongAnswer(f"elected without a key: {plain(answer)}")
         token = await token_of(port, leader.key)
         if token != leader.rev:
-            return self.record(request, begun, port.now(), None, Outcome.UNKNOWN)
+            return Outcome.UNKNOWN
         self._leads = leader
-        return self.record(request, begun, port.now(), (leader.key, leader.rev), Outcome.OK)
+        return leader.key, leader.rev
 
-    async def _proclaim(self, value: bytes, port: Port) -> Outcome:
+    async def _proclaim(self, value: bytes, port: Port) -> Hashable:
         if self._leads is None:
             return Outcome.FAIL
         leader = self._leads
         request, message = ("proclaim", NAME, leader.rev, value), ProclaimRequest(leader, value)
-        outcome = await self._ask(port, request, message, _proclaimed)
-        if self._output_of_last == NOT_LEADER:
+        if (output := await self._ask(port, request, message, _proclaimed)) == NOT_LEADER:
             self._leads = None
-        return outcome
+        return output
 
     async def _keep(self, port: Port) -> Outcome:
         if self._leads is None:
@@ -124,34 +121,31 @@ class ElectionClient(Recorder):
         leader, self._leads = self._leads, None
         if leader is None:
             return Outcome.OK
-        outcome = await self._ask(port, ("resign", NAME, leader.rev), ResignRequest(leader), _resigned)
-        if outcome is Outcome.OK:
-            with suppress(RaftKvError):  # otherwise the lease expires
-                await port.call(LeaseRevokeRequest(ID=leader.lease))
-        return outcome
+        self.complete(
+            await self._ask(port, ("resign", NAME, leader.rev), ResignRequest(leader), _resigned), port
+        )
+        with suppress(RaftKvError):  # otherwise the lease expires
+            await port.call(LeaseRevokeRequest(ID=leader.lease))
+        return Outcome.OK
 
-    async def _leader(self, port: Port) -> Outcome:
-        return await self._ask(port, ("leader", NAME), LeaderRequest(NAME), _led)
-
-    async def _ask(self, port: Port, request: Request, message: Any, read: Any) -> Outcome:
+    async def _ask(
+        self, port: Port, request: Request, message: Any, read: Callable[[Any], Hashable]
+    ) -> Hashable:
         """Send a request for which some errors, such as "not leader", are valid responses."""
-        begun = port.now()
-        self._sent, self._output_of_last = request, None
+        self.invoke(request)
         try:
-            output = read(await port.call(message))
+            return read(await port.call(message))
         except RaftKvError as error:
-            output = _output_for(error)
-            if output is None:
-                outcome = Outcome.FAIL if is_definite(error) else Outcome.UNKNOWN
-                return self.record(request, begun, port.now(), None, outcome)
-        return self.record(request, begun, port.now(), output, Outcome.OK)
+            if (output := _output_for(error)) is None:
+                raise
+            return output
 
-    async def _observe(self, seconds: float, port: Port) -> Outcome:
+    async def _observe(self, seconds: float, port: Port) -> Hashable:
         """Observe the leaders for some seconds, and record them however the stream ends.
 
         If the stream did not open in time, the outcome is unknown.
         """
-        begun, seen, outcome = port.now(), [], Outcome.UNKNOWN
+        seen, outcome = [], Outcome.UNKNOWN
         try:
             async with asyncio.timeout(seconds), port.observe(LeaderRequest(NAME)) as leaders:
                 outcome = Outcome.OK
@@ -161,10 +155,11 @@ class ElectionClient(Recorder):
             pass
         except RaftKvError as error:
             if not seen:
-                outcome = Outcome.FAIL if is_definite(error) else Outcome.UNKNOWN
-        if outcome is Outcome.OK:
-            return self.record(("observe", NAME), begun, port.now(), tuple(seen), Outcome.OK)
-        return outcome
+                outcome = outcome_of(error)
+        if outcome is not Outcome.OK:
+            return outcome
+        self.invoke(("observe", NAME))
+        return tuple(seen)
 
 
 NOT_LEADER = (0, False)
@@ -199,7 +194,7 @@ def _kv(kv: KeyValue | None) -> tuple[bytes, int, int, bytes]:
     return kv.key, kv.create_revision, kv.mod_revision, kv.value
 
 
-class ElectionWorkload(Group[ElectionClient]):
+class ElectionWorkload(BaseWorkload[ElectionClient]):
     """Clients of one election. Two out of three are candidates, and the others observe."""
 
     name = "election"
@@ -216,7 +211,6 @@ class ElectionWorkload(Group[ElectionClient]):
         return ElectionWorkload(clients, seconds=random.choice((0.2, 1.0, 2.0)))
 
     def draw(self, random: Random, number: int) -> Words:
-        """Implement the ``Workload`` protocol."""
         self._generated += 1
         value, left = f"c{number}.{self._generated}", self._left.get(number, 0)
         if number % 3 == 2 or (left == 0 and random.random() < 0.3):
@@ -231,21 +225,21 @@ class ElectionWorkload(Group[ElectionClient]):
             return ("resign",) if random.random() < 0.8 else ("keep",)
         return ("keep",) if random.random() < 0.25 else ("proclaim", value)
 
+    def draw_read(self, random: Random, number: int) -> Words | None:
+        return ("leader",)
+
     async def prepare(self, port: Port) -> None:
         """Delete all candidates."""
         await clear(port, NAME.decode())
 
     def last_words(self, number: int) -> Sequence[Words]:
-        """Implement the ``Workload`` protocol."""
         return [("resign",)]
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """Implement the ``Workload`` protocol."""
         run = self._run(truth)
         return [Finding(self.name, check_elections(run), len(run.operations))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """Implement the ``Workload`` protocol."""
         return {self.name: list(write_elections(self._run(truth)))}
 
     def _run(self, truth: Truth | None) -> ElectionRun:

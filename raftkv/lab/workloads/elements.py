@@ -9,16 +9,16 @@
 Elements are numbers, and each is added once.
 """
 
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from random import Random
 
-from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.checkers.formats.records import SET, write_records
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.sets import check_set
 from raftkv.lab.workloads.messages import (
     answers_of,
     clear,
+    commit,
     expect_type,
     found_in,
     get,
@@ -29,7 +29,7 @@ from raftkv.lab.workloads.messages import (
     unchanged,
 )
 from raftkv.lab.workloads.port import Finding, Port, Truth, Words
-from raftkv.lab.workloads.record import Group, Recorder
+from raftkv.lab.workloads.record import BaseWorkload, Recorder, read_first, unknown_operation
 from raftkv.schema.kv import KeyValue, PutResponse, RangeResponse
 
 PREFIX = "s/"
@@ -42,58 +42,32 @@ MAX_SHARED_ELEMENTS = 200
 class SetClient(Recorder):
     """One client of the set."""
 
-    async def run(self, words: Words, port: Port) -> Outcome:
-        """Implement the ``Client`` protocol."""
+    async def perform(self, words: Words, port: Port) -> Hashable:
         match words:
             case ("add", element) if element.isdecimal():
-                return await self._add(element, port)
+                self.invoke(("add", int(element)))
+                expect_type(PutResponse, await port.call(put(PREFIX + element, element)))
+                return Outcome.OK
             case ("insert", element) if element.isdecimal():
-                return await self._insert(element, port)
+                kv = found_in(await read_first(port, get(SHARED)), SHARED)
+                elements = f"{kv.value.decode()} {element}" if kv is not None else element
+                compare = unchanged(SHARED, kv.mod_revision if kv is not None else 0)
+                self.invoke(("add", int(element)))
+                return await commit(port, [compare], [put(SHARED, elements)])
             case ("read",):
-                return await self._read(port)
-        raise ConfigError(f"unknown operation {' '.join(words)!r}")
-
-    async def _add(self, element: str, port: Port) -> Outcome:
-        request, begun = ("add", int(element)), port.now()
-        response = await self.attempt(port, put(PREFIX + element, element), request, begun)
-        if isinstance(response, Outcome):
-            return response
-        expect_type(PutResponse, response)
-        return self.record(request, begun, port.now(), None, Outcome.OK)
-
-    async def _insert(self, element: str, port: Port) -> Outcome:
-        """Add an element to the shared key. It definitely fails if another client wrote first."""
-        request, begun = ("add", int(element)), port.now()
-        try:
-            kv = found_in(await port.call(get(SHARED)), SHARED)
-        except RaftKvError:
-            return Outcome.FAIL  # no write was sent
-        elements = f"{kv.value.decode()} {element}" if kv is not None else element
-        compare = unchanged(SHARED, kv.mod_revision if kv is not None else 0)
-        message = txn([compare], [put(SHARED, elements)])
-        response = await self.attempt(port, message, request, begun)
-        if isinstance(response, Outcome):
-            return response
-        succeeded, _ = answers_of(message, response)
-        return self.record(request, begun, port.now(), None, Outcome.OK if succeeded else Outcome.FAIL)
-
-    async def _read(self, port: Port) -> Outcome:
-        request, begun = ("read",), port.now()
-        message = txn([], [get_all(PREFIX), get(SHARED)])
-        response = await self.attempt(port, message, request, begun)
-        if isinstance(response, Outcome):
-            return response
-        _, (own, shared) = answers_of(message, response)
-        elements = [number_in(kv.value) for kv in expect_type(RangeResponse, own).kvs]
-        elements += _shared(found_in(shared, SHARED))
-        return self.record(request, begun, port.now(), tuple(elements), Outcome.OK)
+                self.invoke(words)
+                message = txn([], [get_all(PREFIX), get(SHARED)])
+                _, (own, shared) = answers_of(message, await port.call(message))
+                added = [number_in(kv.value) for kv in expect_type(RangeResponse, own).kvs]
+                return (*added, *_shared(found_in(shared, SHARED)))
+        raise unknown_operation(words)
 
 
 def _shared(kv: KeyValue | None) -> list[int]:
     return [] if kv is None else [number_in(one) for one in kv.value.split()]
 
 
-class SetWorkload(Group[SetClient]):
+class SetWorkload(BaseWorkload[SetClient]):
     """Clients of one set. Its keys begin with ``s``."""
 
     name = "set"
@@ -121,14 +95,11 @@ class SetWorkload(Group[SetClient]):
         await clear(port, "s")
 
     def last_words(self, number: int) -> Sequence[Words]:
-        """Implement the ``Workload`` protocol."""
         return [("read",)]
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """Implement the ``Workload`` protocol."""
         history = self.operations()
         return [Finding(SET, check_set(history), len(history))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """Implement the ``Workload`` protocol."""
         return {SET: list(write_records(self.operations(), SET))}

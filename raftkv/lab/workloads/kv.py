@@ -18,22 +18,34 @@ The value ``V*900`` is V padded to 900 characters.
 """
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from random import Random
 from typing import Any
 
-from raftkv.errors import ConfigError, RaftKvError
+from raftkv.errors import ConfigError
 from raftkv.lab.checkers.formats.history_jsonl import write_history
 from raftkv.lab.checkers.history import Outcome
-from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
-from raftkv.lab.workloads.compactions import Compactions
+from raftkv.lab.checkers.linearizability.mvcc_kv import Kv, MvccKv
 from raftkv.lab.workloads.kv_checks import PastRead, judge, with_others
-from raftkv.lab.workloads.kv_messages import ALL_KEYS, as_txn, filled, fits, result_of, to_message
-from raftkv.lab.workloads.messages import clear, found_in, revision_of
-from raftkv.lab.workloads.outcomes import WrongAnswer, is_definite
-from raftkv.lab.workloads.port import Finding, Port, Truth, Words
-from raftkv.lab.workloads.record import Group, Recorder, Request
-from raftkv.schema.kv import RangeRequest
+from raftkv.lab.workloads.messages import clear, found_in, get, put, revision_of, txn, unchanged
+from raftkv.lab.workloads.port import Finding, Port, Truth, Words, WrongAnswer
+from raftkv.lab.workloads.record import (
+    BaseWorkload,
+    Compactions,
+    Recorder,
+    Request,
+    unknown_operation,
+)
+from raftkv.schema.kv import (
+    DeleteRangeRequest,
+    DeleteRangeResponse,
+    KeyValue,
+    PutResponse,
+    RangeRequest,
+    RangeResponse,
+    ResponseOp,
+    TxnResponse,
+)
 from raftkv.text.values import plain
 
 REMEMBERED = 5
@@ -48,6 +60,9 @@ SIZES = ("", "", "", "*100", "*900")
 
 STYLES = ("register", "mixed", "mixed")
 
+ALL_KEYS = RangeRequest(key=b"k", range_end=b"l")
+"""A range over all keys of the workload. The probe key starts with another letter."""
+
 
 class Session(Recorder):
     """One client: its history, and the mod revision at which it last saw each key."""
@@ -60,44 +75,23 @@ class Session(Recorder):
         self._revisions = deque([1], maxlen=REMEMBERED)
         self.past: list[PastRead] = []
 
-    async def run(self, words: Words, port: Port) -> Outcome:
-        """Implement the ``Client`` protocol."""
+    async def perform(self, words: Words, port: Port) -> Hashable:
         if words[0] == "compact":
-            return await self._compact(port)
-        if words[0] == "past":
-            return await self._read_past(words[1], port)
-        request, begun = self._request(words), port.now()
-        message = ALL_KEYS if words[0] == "list" else to_message(request)
-        response = await self.attempt(port, message, request, begun)
-        if isinstance(response, Outcome):
-            return response
+            return await self._compactions.compact(port, self._revision)  # it must not change any response
+        if words[0] == "past":  # kept apart from the history, because the model has only the current state
+            revision, key = self._revisions[0], words[1]
+            kv = found_in(await port.call(RangeRequest(key=key.encode(), revision=revision)), key)
+            self.past.append(PastRead(revision, key, None if kv is None else kv.value.decode()))
+            return Outcome.OK
+        self.invoke(request := self._request(words))
+        response = await port.call(ALL_KEYS if words[0] == "list" else to_message(request))
         if words[0] == "list":
             response = as_txn(words, response)
         if not fits(request, response):
             raise WrongAnswer(f"{plain(words)} was answered with {plain(response)}")
         output = (revision_of(response), result_of(request, response))
         self._learn(request, output)
-        return self.record(request, begun, port.now(), output, Outcome.OK)
-
-    async def _compact(self, port: Port) -> Outcome:
-        """Compact. This is not recorded, because a compaction must not change any response."""
-        self._output_of_last = None
-        return await self._compactions.compact(port, self._revision)
-
-    async def _read_past(self, key: str, port: Port) -> Outcome:
-        """Read at an older revision.
-
-        The result is kept separately, because the model has only the current state.
-        """
-        self._output_of_last = None
-        revision = self._revisions[0]
-        try:
-            response = await port.call(RangeRequest(key=key.encode(), revision=revision))
-        except RaftKvError as error:
-            return Outcome.FAIL if is_definite(error) else Outcome.UNKNOWN
-        kv = found_in(response, key)
-        self.past.append(PastRead(revision, key, None if kv is None else kv.value.decode()))
-        return Outcome.OK
+        return output
 
     def _request(self, words: Words) -> Request:
         match words:
@@ -112,7 +106,7 @@ class Session(Recorder):
                 return ("txn", (self._as_seen(source),), then, (("get", source), ("get", target)))
             case ("scan" | "list", *keys) if keys:
                 return ("txn", (), tuple(("get", key) for key in keys), ())
-        raise ConfigError(f"unknown operation {' '.join(words)!r}")
+        raise unknown_operation(words)
 
     def _as_seen(self, key: str) -> tuple[str, int]:
         return key, self.seen.get(key, 0)
@@ -138,7 +132,7 @@ class Session(Recorder):
                 self.seen[request[1]] = 0
 
 
-class KvWorkload(Group[Session]):
+class KvWorkload(BaseWorkload[Session]):
     """Clients that share a few keys, and the key ``probe``, which is written at the end.
 
     ``prefix`` is the prefix of the workload's keys; with "", it owns only ``probe``. ``alone`` means that no
@@ -175,7 +169,6 @@ class KvWorkload(Group[Session]):
         return KvWorkload(clients, keys=keys, style=style, size=size, compactions=compactions)
 
     def draw(self, random: Random, number: int) -> Words:
-        """Implement the ``Workload`` protocol."""
         value = f"c{number}.{self._generated}{self._size}"
         self._generated += 1
         key, chance = random.choice(self._keys), random.random()
@@ -197,13 +190,15 @@ class KvWorkload(Group[Session]):
             return ("scan" if random.random() < 0.5 else "list", *self._keys)
         return ("compact",)
 
+    def draw_read(self, random: Random, number: int) -> Words | None:
+        return ("get", random.choice(self._keys)) if random.random() < 0.9 else ("list", *self._keys)
+
     async def prepare(self, port: Port) -> None:
         """Delete the workload's keys."""
         await clear(port, self._probe)
         self._initial_revision = await clear(port, PREFIX)
 
     def last_words(self, number: int) -> Sequence[Words]:
-        """Implement the ``Workload`` protocol."""
         seen = (key for session in self.sessions for key in session.seen if key.startswith(PREFIX))
         keys = dict.fromkeys((*self._keys, *seen))
         return [("put", self._probe, f"p{number}"), ("scan", *keys, self._probe)]
@@ -213,14 +208,12 @@ class KvWorkload(Group[Session]):
         return self._alone or own or key == self._probe
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """Implement the ``Workload`` protocol."""
         history = self.operations()
         past = [one for session in self.sessions for one in session.past]
         verdict = judge(history, past, truth, self._owns, self._initial_revision)
         return [Finding(MvccKv.name, verdict, len(history))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """Implement the ``Workload`` protocol."""
         history = with_others(self.operations(), truth, self._owns, self._initial_revision)
         return {MvccKv.name: list(write_history(history, MvccKv(self._initial_revision)))}
 
@@ -228,3 +221,89 @@ class KvWorkload(Group[Session]):
 def key_names(count: int) -> list[str]:
     """Return the names of ``count`` keys."""
     return [f"k{number}" for number in range(1, count + 1)]
+
+
+# ---------------------------------------------------------------- requests and responses
+
+
+def as_txn(words: tuple[str, ...], response: Any) -> TxnResponse:
+    """Convert the response to a range of all keys into the response to a txn of gets. Raises WrongAnswer."""
+    if type(response) is not RangeResponse:
+        raise WrongAnswer(f"{plain(words)} was answered with {plain(response)}")
+    found = {kv.key: kv for kv in response.kvs}
+    if list(found) != sorted(found) or response.count != len(response.kvs) or response.more:
+        raise WrongAnswer(
+            f"{plain(words)}: keys {plain(list(found))}, count {response.count}, more {plain(response.more)}"
+        )
+    answers = (found.get(key.encode()) for key in words[1:])
+    ranges = [RangeResponse(kvs=[kv] if kv is not None else []) for kv in answers]
+    return TxnResponse(
+        header=response.header,
+        succeeded=True,
+        responses=[ResponseOp(response_range=one) for one in ranges],
+    )
+
+
+def filled(value: str) -> str:
+    """Expand ``V*900`` to V padded to 900 characters. Raises ConfigError."""
+    text, star, size = value.partition("*")
+    if star and not size.isdecimal():
+        raise ConfigError(f"value {value!r}: use V*900 for V padded to 900 characters")
+    return text.ljust(int(size), ".") if star else value
+
+
+def to_message(request: Request) -> Any:
+    """Convert a request of the model to an API request."""
+    match request:
+        case ("txn", compares, then, orelse):
+            branches = ([to_message(one) for one in branch] for branch in (then, orelse))
+            return txn([unchanged(*compare) for compare in compares], *branches)
+        case ("get", key):
+            return get(key)
+        case ("put", key, value):
+            return put(key, value)
+        case ("delete", key):
+            return DeleteRangeRequest(key=key.encode())
+    raise AssertionError(f"not a request of the model: {request}")
+
+
+_RESPONSES: dict[str, type] = {
+    "get": RangeResponse,
+    "put": PutResponse,
+    "delete": DeleteRangeResponse,
+    "txn": TxnResponse,
+}
+
+
+def fits(request: Request, response: Any) -> bool:
+    """Return whether a response has the shape that the request calls for, including a txn's branch."""
+    if type(response) is not _RESPONSES[request[0]]:
+        return False
+    if not isinstance(response, TxnResponse):
+        return True
+    branch = request[2] if response.succeeded else request[3]
+    parts = [
+        one.response_range or one.response_put or one.response_delete_range for one in response.responses
+    ]
+    return len(parts) == len(branch) and all(map(fits, branch, parts))
+
+
+def result_of(request: Request, response: Any) -> Any:
+    """Convert an API response to the model's result."""
+    match request[0]:
+        case "get":
+            return _kv(response.kvs[0]) if response.kvs else None
+        case "put":
+            return None
+        case "delete":
+            return response.deleted
+    branch = request[2] if response.succeeded else request[3]
+    results = tuple(
+        result_of(one, answer.response_range or answer.response_put or answer.response_delete_range)
+        for one, answer in zip(branch, response.responses, strict=True)
+    )
+    return (response.succeeded, results)
+
+
+def _kv(found: KeyValue) -> Kv:
+    return Kv(found.value.decode(), found.create_revision, found.mod_revision, found.version)

@@ -15,18 +15,23 @@ Most leases are eventually abandoned and must expire. Clients delete only every 
 only have disappeared with their lease, even if a delete was indeterminate.
 """
 
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from random import Random
 from typing import Any
 
-from raftkv.errors import ConfigError, RaftKvError
+from raftkv.errors import RaftKvError
 from raftkv.lab.checkers.etcd.lease import LeaseRun, check_leases
 from raftkv.lab.checkers.formats.runs_jsonl import write_leases
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.workloads.messages import clear, expect_type, found_in, get, put, revision_of
-from raftkv.lab.workloads.outcomes import is_definite, no_lease
-from raftkv.lab.workloads.port import Finding, Port, Truth, Words
-from raftkv.lab.workloads.record import MAX_CLIENTS, Group, Recorder, Request
+from raftkv.lab.workloads.port import Finding, Port, Truth, Words, no_lease
+from raftkv.lab.workloads.record import (
+    MAX_CLIENTS,
+    BaseWorkload,
+    Recorder,
+    Request,
+    unknown_operation,
+)
 from raftkv.schema.kv import DeleteRangeRequest, DeleteRangeResponse
 from raftkv.schema.lease import (
     LeaseGrantRequest,
@@ -65,22 +70,18 @@ class LeaseClient(Recorder):
         super().__init__(number)
         self.rested_at: float | None = None
 
-    async def run(self, words: Words, port: Port) -> Outcome:
-        """Implement the ``Client`` protocol."""
+    async def perform(self, words: Words, port: Port) -> Hashable:
         if words[0] == "rest":
             self.rested_at = port.now() if self.rested_at is None else self.rested_at
             await port.sleep(float(words[1]))
             return Outcome.OK
-        request, begun = _request(words), port.now()
-        self._sent, self._output_of_last = request, None
+        self.invoke(request := _request(words))
         try:
-            response = await port.call(_message(request))
+            return _output(request, await port.call(_message(request)))
         except RaftKvError as error:
-            if no_lease(error) and (not_found := NOT_FOUND.get(request[0])):
-                return self.record(request, begun, port.now(), not_found, Outcome.OK)
-            outcome = Outcome.FAIL if is_definite(error) else Outcome.UNKNOWN
-            return self.record(request, begun, port.now(), None, outcome)
-        return self.record(request, begun, port.now(), _output(request, response), Outcome.OK)
+            if no_lease(error) and request[0] in NOT_FOUND:
+                return NOT_FOUND[request[0]]
+            raise
 
 
 NOT_FOUND: dict[str, tuple[int, ...]] = {"revoke": (0,), "put": (0,)}
@@ -99,7 +100,7 @@ def _request(words: Words) -> Request:
             return ("put", key.encode(), value.encode(), int(lease))
         case ("get" | "delete", key):
             return (words[0], key.encode())
-    raise ConfigError(f"unknown operation {' '.join(words)!r}")
+    raise unknown_operation(words)
 
 
 def _message(request: Request) -> Any:
@@ -138,7 +139,7 @@ def _output(request: Request, response: Any) -> tuple[Any, ...]:
     return (revision,)
 
 
-class LeaseWorkload(Group[LeaseClient]):
+class LeaseWorkload(BaseWorkload[LeaseClient]):
     """Clients that grant leases, keep some alive for a while, and attach keys to them.
 
     Keys start with ``t``. A lease id combines the operation's sequence number with the client's number.
@@ -160,7 +161,6 @@ class LeaseWorkload(Group[LeaseClient]):
         return LeaseWorkload(clients, keys=keys, keep_probability=random.choice((0.8, 0.9, 0.98)))
 
     def draw(self, random: Random, number: int) -> Words:
-        """Implement the ``Workload`` protocol."""
         self._generated += 1
         lease, key, chance = self._held.get(number), random.choice(self._keys), random.random()
         if lease is None or chance > self._keep_probability:
@@ -180,6 +180,9 @@ class LeaseWorkload(Group[LeaseClient]):
             return ("delete", key) if key in self._keys[1::2] else ("get", key)
         del self._held[number]
         return ("revoke", str(lease))
+
+    def draw_read(self, random: Random, number: int) -> Words | None:
+        return ("get", random.choice(self._keys))
 
     async def prepare(self, port: Port) -> None:
         """Delete the workload's keys."""
@@ -220,10 +223,8 @@ class LeaseWorkload(Group[LeaseClient]):
         )
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """Implement the ``Workload`` protocol."""
         run = self._run(truth)
         return [Finding(self.name, check_leases(run), len(run.operations))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """Implement the ``Workload`` protocol."""
         return {self.name: list(write_leases(self._run(truth)))}

@@ -13,13 +13,13 @@ than its lease and then writes overwrites the next holder's value. No lock servi
 ``unfenced`` is expected to fail under pauses.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from math import inf, nextafter
 from random import Random
 from typing import Any, NamedTuple
 
-from raftkv.errors import ConfigError, RaftKvError
+from raftkv.errors import RaftKvError
 from raftkv.lab.checkers.etcd.lock import LockRun, check_locks
 from raftkv.lab.checkers.formats.runs_jsonl import write_locks
 from raftkv.lab.checkers.history import Operation, Outcome
@@ -35,9 +35,8 @@ from raftkv.lab.workloads.messages import (
     token_of,
     txn,
 )
-from raftkv.lab.workloads.outcomes import is_definite, left_nothing
-from raftkv.lab.workloads.port import Finding, Port, Truth, Words
-from raftkv.lab.workloads.record import Group, Recorder
+from raftkv.lab.workloads.port import Finding, Port, Truth, Words, left_nothing
+from raftkv.lab.workloads.record import BaseWorkload, Recorder, unknown_operation
 from raftkv.schema.lease import (
     LeaseGrantRequest,
     LeaseGrantResponse,
@@ -73,87 +72,64 @@ class LockClient(Recorder):
         self._lock = name.encode()
         self._held: Held | None = None
 
-    async def run(self, words: Words, port: Port) -> Outcome:
-        """Implement the ``Client`` protocol."""
-        try:
-            match words:
-                case ("acquire", ttl):
-                    return await self._acquire(int(ttl), port)
-                case ("update", value, seconds):
-                    return await self._update(value, float(seconds), port)
-                case ("keep",):
-                    return await self._keep(port)
-                case ("release",):
-                    return await self._release(port)
-        except RaftKvError as error:  # from a request that is not part of the history
-            return Outcome.FAIL if is_definite(error) else Outcome.UNKNOWN
-        raise ConfigError(f"unknown operation {' '.join(words)!r}")
+    async def perform(self, words: Words, port: Port) -> Hashable:
+        match words:
+            case ("acquire", ttl):
+                return await self._acquire(int(ttl), port)
+            case ("update", value, seconds):
+                return await self._update(value, float(seconds), port)
+            case ("keep",):
+                return await self._keep(port)
+            case ("release",):
+                return await self._release(port)
+        raise unknown_operation(words)
 
-    def _message(self, key: bytes, lease: int) -> LockRequest:
-        return LockRequest(name=key, lease=lease)
-
-    async def _acquire(self, ttl: int, port: Port) -> Outcome:
+    async def _acquire(self, ttl: int, port: Port) -> Hashable:
         """Acquire the lock, then read its key for the token."""
-        await self._release(port)
+        await self.run(("release",), port)
         begun = port.now()
         granted = expect_type(LeaseGrantResponse, await port.call(LeaseGrantRequest(TTL=ttl)))
-        request = ("acquire", self._lock)
-        self._sent, self._output_of_last = request, None
-        try:
-            answer = expect_type(LockResponse, await port.call(self._message(self._lock, granted.ID)))
-        except RaftKvError as error:
-            outcome = Outcome.FAIL if left_nothing(error) else Outcome.UNKNOWN
-            return self.record(request, begun, port.now(), None, outcome)
+        self.invoke(("acquire", self._lock), begun, left_nothing)
+        answer = expect_type(LockResponse, await port.call(LockRequest(name=self._lock, lease=granted.ID)))
         token = await token_of(port, answer.key)
         output = (revision_of(answer), answer.key, token)
         if token != UNSEEN:  # otherwise the lock is already lost, and the change log supplies the token
             self._held = Held(answer.key, token, granted.ID)
-        return self.record(request, begun, port.now(), output, Outcome.OK)
+        return output
 
-    async def _update(self, value: str, seconds: float, port: Port) -> Outcome:
+    async def _update(self, value: str, seconds: float, port: Port) -> Hashable:
         held, key = self._held, f"{self._name}-data"
         if held is None:
             return Outcome.FAIL
         kv = found_in(await port.call(get(key)), key)
         seen = 0 if kv is None else kv.mod_revision
         await port.sleep(seconds)
-        begun = port.now()
-        compares = [created_at(held.key, held.token)] if self._name == FENCED else []
-        message = txn(compares, [put(key, value)])
-        request = ("update", self._lock, held.token, key.encode(), seen, value.encode())
-        response = await self.attempt(port, message, request, begun)
-        if isinstance(response, Outcome):
-            return response
-        succeeded, _ = answers_of(message, response)
+        message = txn([created_at(held.key, held.token)] if self._name == FENCED else [], [put(key, value)])
+        self.invoke(("update", self._lock, held.token, key.encode(), seen, value.encode()), port.now())
+        succeeded, _ = answers_of(message, response := await port.call(message))
         if not succeeded:
             self._held = None
-        output = (revision_of(response), succeeded)
-        return self.record(request, begun, port.now(), output, Outcome.OK)
+        return revision_of(response), succeeded
 
-    async def _keep(self, port: Port) -> Outcome:
+    async def _keep(self, port: Port) -> Hashable:
         """Keep the lease alive, or learn that it is gone."""
-        if self._held is None:
+        if (held := self._held) is None:
             return Outcome.FAIL
-        held = self._held
         answer = expect_type(LeaseKeepAliveResponse, await port.call(LeaseKeepAliveRequest(ID=held.lease)))
-        if answer.TTL <= 0:
-            self._held = None
-            moment = port.now()
-            return self.record(("lost", self._lock, held.token), moment, moment, (), Outcome.OK)
-        return Outcome.OK
+        if answer.TTL > 0:
+            return Outcome.OK
+        self._held = None
+        self.invoke(("lost", self._lock, held.token), port.now())
+        return ()
 
     async def _release(self, port: Port) -> Outcome:
         """Release the lock, and revoke the lease so that the next client need not wait for it."""
         held, self._held = self._held, None
-        if held is None:
-            return Outcome.OK
-        request, begun = ("release", self._lock, held.token), port.now()
-        response = await self.attempt(port, UnlockRequest(key=held.key), request, begun)
-        if isinstance(response, Outcome):
-            return response
-        self.record(request, begun, port.now(), (revision_of(response),), Outcome.OK)
-        with suppress(RaftKvError):  # otherwise the lease expires
-            await port.call(LeaseRevokeRequest(ID=held.lease))
+        if held is not None:
+            self.invoke(("release", self._lock, held.token))
+            self.complete((revision_of(await port.call(UnlockRequest(key=held.key))),), port)
+            with suppress(RaftKvError):  # otherwise the lease expires
+                await port.call(LeaseRevokeRequest(ID=held.lease))
         return Outcome.OK
 
 
@@ -171,7 +147,7 @@ def _with_token(operation: Operation, tokens: Mapping[bytes, int]) -> Iterator[O
         yield Operation(operation.process, moment, moment, ("lost", operation.input[1], token), ())
 
 
-class LockWorkload(Group[LockClient]):
+class LockWorkload(BaseWorkload[LockClient]):
     """Clients that compete for one lock, which is named after the workload."""
 
     def __init__(self, clients: int, *, name: str = FENCED, max_pause_seconds: float = 0.5) -> None:
@@ -209,7 +185,6 @@ class LockWorkload(Group[LockClient]):
         await clear(port, self.name)
 
     def last_words(self, number: int) -> Sequence[Words]:
-        """Implement the ``Workload`` protocol."""
         return [("release",)]
 
     def _run(self, truth: Truth | None) -> LockRun:
@@ -219,10 +194,8 @@ class LockWorkload(Group[LockClient]):
         return LockRun(operations, self.name == FENCED, None if truth is None else changes)
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """Implement the ``Workload`` protocol."""
         run = self._run(truth)
         return [Finding(FENCED, check_locks(run), len(run.operations))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """Implement the ``Workload`` protocol."""
         return {FENCED: list(write_locks(self._run(truth)))}

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from typing import Any, TypeVar
 
 from raftkv.errors import RaftKvError
-from raftkv.lab.workloads.outcomes import WrongAnswer
-from raftkv.lab.workloads.port import Port
+from raftkv.lab.checkers.history import Outcome
+from raftkv.lab.workloads.port import Port, WrongAnswer
 from raftkv.schema.kv import (
     Compare,
     CompareResult,
@@ -130,6 +130,13 @@ def answers_of(request: TxnRequest, response: Any) -> tuple[bool, list[Any]]:
     if list(map(type, found)) != wanted:
         raise WrongAnswer(f"{plain(request)} was answered with {plain(response)}")
     return answer.succeeded, found
+
+
+async def commit(port: Port, compares: Sequence[Compare], then: Sequence[TxnPart]) -> Outcome:
+    """Send a txn that has definitely failed unless its compares hold. Raises what the port raises."""
+    message = txn(compares, then)
+    succeeded, _ = answers_of(message, await port.call(message))
+    return Outcome.OK if succeeded else Outcome.FAIL
 
 
 def _part(one: RequestOp) -> Any:

@@ -11,15 +11,14 @@ from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
 from raftkv.lab.workloads.append import AppendWorkload
 from raftkv.lab.workloads.bank import BankWorkload
-from raftkv.lab.workloads.compactions import Compactions
 from raftkv.lab.workloads.counter import CounterWorkload
 from raftkv.lab.workloads.election import ElectionWorkload
 from raftkv.lab.workloads.elements import SetWorkload
 from raftkv.lab.workloads.kv import KvWorkload
 from raftkv.lab.workloads.lease import LeaseWorkload
 from raftkv.lab.workloads.lock import LockWorkload
-from raftkv.lab.workloads.port import Client, Finding, Port, Truth, Words, Workload
-from raftkv.lab.workloads.record import NO_CHANGE_LOG
+from raftkv.lab.workloads.port import ChaosWorkload, Client, Finding, Port, Truth, Words
+from raftkv.lab.workloads.record import NO_CHANGE_LOG, Compactions
 from raftkv.lab.workloads.register import RegisterWorkload
 from raftkv.lab.workloads.watch import WatchWorkload
 
@@ -38,15 +37,12 @@ class MixedClient:
         self._last: Client | None = None
 
     async def run(self, words: Words, port: Port) -> Outcome:
-        """Implement the ``Client`` protocol."""
         return await self._client(words).run(words[1:], port)
 
     def give_up(self, words: Words, begun: float) -> None:
-        """Implement the ``Client`` protocol."""
         self._client(words).give_up(words[1:], begun)
 
     def answer(self) -> object:
-        """Implement the ``Client`` protocol."""
         return self._last.answer() if self._last is not None else None
 
     def _client(self, words: Words) -> Client:
@@ -65,7 +61,7 @@ class MixedWorkload:
     def __init__(self, clients: int, random: Random) -> None:
         self.clients = clients
         compactions = Compactions()
-        parts: list[Workload] = [
+        parts: list[ChaosWorkload] = [
             KvWorkload.generate(clients, random, compactions),
             RegisterWorkload.generate(clients, random),
             AppendWorkload.generate(clients, random),
@@ -81,7 +77,6 @@ class MixedWorkload:
         self._used: dict[str, dict[int, None]] = {}
 
     def client(self, number: int) -> MixedClient:
-        """Implement the ``Workload`` protocol."""
         return MixedClient(lambda name: self._client_of(name, number))
 
     def _client_of(self, name: str, number: int) -> Client:
@@ -97,17 +92,22 @@ class MixedWorkload:
         return TURNS[number % self.clients :: self.clients]
 
     def draw(self, random: Random, number: int) -> Words:
-        """Implement the ``Workload`` protocol."""
         name = random.choice(self._turns(number))
         return (name, *self._parts[name].draw(random, number))
 
+    def draw_read(self, random: Random, number: int) -> Words | None:
+        name = random.choice(self._turns(number))
+        return (words := self._parts[name].draw_read(random, number)) and (name, *words)
+
+    def draw_edge(self, random: Random, number: int) -> Words | None:
+        name = random.choice(self._turns(number))
+        return (words := self._parts[name].draw_edge(random, number)) and (name, *words)
+
     async def prepare(self, port: Port) -> None:
-        """Implement the ``Workload`` protocol."""
         for part in self._parts.values():
             await part.prepare(port)
 
     def last_words(self, number: int) -> Sequence[Words]:
-        """Implement the ``Workload`` protocol."""
         names = [name for name, numbers in self._used.items() if number in numbers]
         return [(name, *words) for name in names for words in self._parts[name].last_words(number)]
 
@@ -119,7 +119,6 @@ class MixedWorkload:
         return [one._replace(verdict=NO_CHANGE_LOG) if one.model == MvccKv.name else one for one in found]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """Implement the ``Workload`` protocol."""
         found: dict[str, Sequence[str]] = {}
         for name in self._used:
             found |= self._parts[name].histories(truth)

@@ -1,10 +1,17 @@
-"""The interfaces between workloads and the harness that runs them: the simulator or a chaos run."""
+"""The interfaces between workloads and the harness that runs them: the simulator or a chaos run.
+
+This includes the classification of a port's errors by whether their request may have taken effect.
+"""
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AbstractAsyncContextManager
 from random import Random
 from typing import Any, NamedTuple, Protocol
 
+from raftkv import errors
+from raftkv.client import errors as outcome
+from raftkv.client.retry import Effect, effect_of
+from raftkv.errors import RaftKvError
 from raftkv.lab.checkers.history import Change, Outcome
 from raftkv.lab.checkers.verdict import Verdict
 from raftkv.schema.election import LeaderRequest, LeaderResponse
@@ -122,3 +129,47 @@ class Workload(Protocol):
         workloads that share the store.
         """
         ...
+
+
+class ChaosWorkload(Workload, Protocol):
+    """A workload with the extra operations that chaos runs use. Both methods return None if it has none."""
+
+    def draw_read(self, random: Random, number: int) -> Words | None:
+        """Generate an operation that changes nothing."""
+        ...
+
+    def draw_edge(self, random: Random, number: int) -> Words | None:
+        """Generate an operation with values that programs get wrong: empty, zero or repeated."""
+        ...
+
+
+class NotSent(RaftKvError):
+    """No connection could be made, so the request certainly had no effect."""
+
+
+class WrongAnswer(Exception):
+    """A response does not have the shape that its request calls for."""
+
+
+def is_definite(error: RaftKvError) -> bool:
+    """Return whether an error, from a member or a client, means that the request definitely had no effect."""
+    own = NotSent | errors.RequestError | errors.ProposalDropped | errors.NoSpace
+    return isinstance(error, own) or effect_of(error) is Effect.NOT_DONE
+
+
+def left_nothing(error: RaftKvError) -> bool:
+    """Return whether a failed lock or campaign request definitely left no key in the queue.
+
+    Most errors can come after the key was written, including those that are definite for other requests.
+    """
+    return isinstance(error, NotSent | outcome.Unreachable) or no_lease(error)
+
+
+def no_lease(error: RaftKvError) -> bool:
+    """Return whether the error means that the lease does not exist."""
+    return isinstance(error, errors.LeaseNotFound | errors.SessionExpired | outcome.LeaseNotFound)
+
+
+def outcome_of(error: RaftKvError) -> Outcome:
+    """Return the outcome of a request that ended with this error."""
+    return Outcome.FAIL if is_definite(error) else Outcome.UNKNOWN

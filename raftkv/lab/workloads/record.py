@@ -1,15 +1,17 @@
 """Base classes for the clients and workloads, which record the history."""
 
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable
 from math import inf, nextafter
+from random import Random
 from typing import Any, Generic, TypeVar
 
-from raftkv.errors import RaftKvError
+from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.checkers.formats.reader import is_null_read
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.verdict import Validity, Verdict
-from raftkv.lab.workloads.outcomes import is_definite
-from raftkv.lab.workloads.port import Port, Words
+from raftkv.lab.workloads.port import NotSent, Port, Words, is_definite, outcome_of
+from raftkv.schema.kv import CompactionRequest
 from raftkv.text.values import plain
 
 MAX_CLIENTS = 1000
@@ -22,20 +24,19 @@ Request = tuple[Any, ...]
 """An operation's input, in its model's shape."""
 
 
-def operation_text(operation: Operation) -> str:
-    """Return an operation for a report: its process, request, response and outcome."""
+def operation_text(operation: Operation, client: str = "") -> str:
+    """Return an operation for a report: its ``client`` or process, request, response and outcome."""
     request = " ".join(plain(one) for one in operation.input if one is not None)
     response = "" if operation.output is None else f" -> {plain(operation.output)}"
     if is_null_read(operation):
         response = " -> null"
-    return f"process {operation.process}: {request}{response} ({operation.outcome.value})"
+    return f"{client or f'process {operation.process}'}: {request}{response} ({operation.outcome.value})"
 
 
-class Recorder:
-    """One client's history. As in Jepsen, the process number changes after an indeterminate operation.
+class Recorder(ABC):
+    """Base class of a client. It records the history, so a subclass only has to ``perform`` operations.
 
-    The request that decides an operation goes through ``attempt``, so that the operation is still recorded if
-    the harness cancels it.
+    As in Jepsen, the process number changes after an indeterminate operation.
     """
 
     def __init__(self, number: int) -> None:
@@ -43,53 +44,92 @@ class Recorder:
         self.history: list[Operation] = []
         self._process = number
         self._free = -inf
+        self._begun = 0.0
         self._sent: Request | None = None
-        self._output_of_last: object = None
+        self._is_definite: Callable[[RaftKvError], bool] = is_definite
+        self._last_output: object = None
+
+    @abstractmethod
+    async def perform(self, words: Words, port: Port) -> Hashable:
+        """Run an operation, and return its output or else its ``Outcome``. It may raise the port's errors.
+
+        The operation enters the history only if this calls ``invoke``, before the request that decides it.
+        """
+
+    def invoke(
+        self,
+        request: Request,
+        begun: float | None = None,
+        definite: Callable[[RaftKvError], bool] = is_definite,
+    ) -> None:
+        """Say what the current operation is, and when it began if that was after the call of ``perform``.
+
+        ``definite`` says which errors mean that it had no effect.
+        """
+        self._sent, self._is_definite = request, definite
+        self._begun = self._begun if begun is None else begun
+
+    async def run(self, words: Words, port: Port) -> Outcome:
+        """Perform an operation and record it. A ``perform`` may use this for an operation within another."""
+        self._begun, self._sent, self._is_definite, self._last_output = port.now(), None, is_definite, None
+        try:
+            result = await self.perform(words, port)
+        except ConfigError:
+            raise
+        except RaftKvError as error:
+            result = Outcome.FAIL if self._is_definite(error) else Outcome.UNKNOWN
+        return self.complete(result, port)
+
+    def complete(self, result: Hashable, port: Port) -> Outcome:
+        """Record the current operation. A ``perform`` calls this itself only if it sends more afterwards."""
+        outcome, output = (result, None) if isinstance(result, Outcome) else (Outcome.OK, result)
+        return (
+            outcome
+            if self._sent is None
+            else self.record(self._sent, self._begun, port.now(), output, outcome)
+        )
 
     def give_up(self, words: Words, begun: float) -> None:
         """Record a cancelled operation as indeterminate, unless its deciding request was never sent."""
-        sent, self._sent = self._sent, None
-        if sent is not None:
-            self.record(sent, begun, None, None, Outcome.UNKNOWN)
+        if self._sent is not None:
+            self.record(self._sent, begun, None, None, Outcome.UNKNOWN)
 
     def answer(self) -> object:
-        """Implement the ``Client`` protocol."""
-        return self._output_of_last
+        return self._last_output
 
     def record(
         self, request: Request, begun: float, ended: float | None, output: Hashable, outcome: Outcome
     ) -> Outcome:
         """Add an operation to the history; return its outcome."""
         known = outcome is not Outcome.UNKNOWN
-        begun = max(
-            begun, nextafter(self._free, inf)
-        )  # a client's own operations must not touch, which would make them concurrent
+        # A client's own operations must not touch, which would make them concurrent.
+        begun = max(begun, nextafter(self._free, inf))
         ended = None if ended is None or not known else max(begun, ended)
         self.history.append(Operation(self._process, begun, ended, request, output, outcome))
-        self._sent, self._output_of_last = None, output
+        self._sent, self._last_output = None, output
         self._free = begun if ended is None else ended
         if not known:
             self._process += MAX_CLIENTS
         return outcome
 
-    async def attempt(self, port: Port, message: Any, request: Request, begun: float) -> Any:
-        """Send the request that decides an operation, and return the response.
 
-        After an error the operation is recorded, and its ``Outcome`` is returned. After a response the caller
-        must record it; if the response turns out to be invalid, ``give_up`` does.
-        """
-        self._sent, self._output_of_last = request, None
-        try:
-            return await port.call(message)
-        except RaftKvError as error:
-            outcome = Outcome.FAIL if is_definite(error) else Outcome.UNKNOWN
-            return self.record(request, begun, port.now(), None, outcome)
+async def read_first(port: Port, message: Any) -> Any:
+    """Send the read that precedes an operation's write. If it fails, the operation definitely has too."""
+    try:
+        return await port.call(message)
+    except RaftKvError as error:
+        raise NotSent(f"the write was not sent: {error}") from error
+
+
+def unknown_operation(words: Words) -> ConfigError:
+    """Return the error for words that a client does not understand."""
+    return ConfigError(f"unknown operation {' '.join(words)!r}")
 
 
 R = TypeVar("R", bound=Recorder)
 
 
-class Group(Generic[R]):
+class BaseWorkload(Generic[R]):
     """Base class of a workload. ``begin`` creates a client from its number."""
 
     def __init__(self, clients: int, begin: Callable[[int], R]) -> None:
@@ -98,10 +138,15 @@ class Group(Generic[R]):
         self._begin = begin
 
     def client(self, number: int) -> R:
-        """Implement the ``Workload`` protocol."""
         session = self._begin(number)
         self.sessions.append(session)
         return session
+
+    def draw_read(self, random: Random, number: int) -> Words | None:
+        return None
+
+    def draw_edge(self, random: Random, number: int) -> Words | None:
+        return None
 
     def is_first(self, number: int) -> bool:
         """Return whether this is the client that runs the operations which are needed only once."""
@@ -110,3 +155,21 @@ class Group(Generic[R]):
     def operations(self) -> list[Operation]:
         """Return the operations of all clients."""
         return [one for session in self.sessions for one in session.history]
+
+
+class Compactions:
+    """The highest revision for which a compaction was requested, and the highest that was acknowledged."""
+
+    def __init__(self) -> None:
+        self.asked = 0
+        self.done = 0
+
+    async def compact(self, port: Port, revision: int) -> Outcome:
+        """Compact the history below a revision."""
+        self.asked = max(self.asked, revision)
+        try:
+            await port.call(CompactionRequest(revision=revision))
+        except RaftKvError as error:
+            return outcome_of(error)
+        self.done = max(self.done, revision)
+        return Outcome.OK

@@ -6,16 +6,16 @@
 ``cas R V``     write a register if it still has the value that this client saw last
 ==============  ================================================================================
 
-Values are unique, so a value identifies its writer. Registers are replaced regularly, because each
-indeterminate operation makes the rest of its register's history more expensive to search.
+Apart from those of ``draw_edge``, values are unique, so a value identifies its writer. Registers are replaced
+regularly, because each indeterminate operation makes the rest of its register's history more expensive to
+search.
 """
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from random import Random
 from typing import Any
 
-from raftkv.errors import ConfigError
 from raftkv.lab.checkers.formats.history_jsonl import write_history
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.linearizability.check import check
@@ -24,9 +24,8 @@ from raftkv.lab.checkers.linearizability.timeline import NEVER
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.kv_checks import MAX_CHECK_STEPS, text
 from raftkv.lab.workloads.messages import absent, clear, get, has_value, put, txn
-from raftkv.lab.workloads.outcomes import WrongAnswer
-from raftkv.lab.workloads.port import Finding, Port, Truth, Words
-from raftkv.lab.workloads.record import Group, Recorder, Request
+from raftkv.lab.workloads.port import Finding, Port, Truth, Words, WrongAnswer
+from raftkv.lab.workloads.record import BaseWorkload, Recorder, Request, unknown_operation
 from raftkv.schema.kv import PutResponse, RangeResponse, TxnResponse
 from raftkv.text.values import plain
 
@@ -34,6 +33,9 @@ PREFIX = "r"
 
 ROUND = 120
 """Operations generated per register before the registers are replaced by new ones."""
+
+EDGE_VALUES, EDGE_ROUND = ("", "0", "null"), 12
+"""The values of ``draw_edge``, and its operations per register."""
 
 NOWHERE = -1
 """Position of an operation that does not reveal where it belongs among the writes."""
@@ -48,14 +50,10 @@ class RegisterClient(Recorder):
         super().__init__(number)
         self.seen: Seen = {}
 
-    async def run(self, words: Words, port: Port) -> Outcome:
-        """Implement the ``Client`` protocol."""
-        request, begun = self._request(words), port.now()
-        response = await self.attempt(port, _message(request), request, begun)
-        if isinstance(response, Outcome):
-            return response
-        output = self._read(request, response)
-        return self.record(request, begun, port.now(), output, Outcome.OK)
+    async def perform(self, words: Words, port: Port) -> Hashable:
+        self.invoke(request := self._request(words))
+        output: Hashable = self._read(request, await port.call(_message(request)))
+        return output
 
     def _request(self, words: Words) -> Request:
         match words:
@@ -63,7 +61,7 @@ class RegisterClient(Recorder):
                 return words
             case ("cas", register, value):
                 return ("cas", register, self.seen.get(register), value)
-        raise ConfigError(f"unknown operation {' '.join(words)!r}")
+        raise unknown_operation(words)
 
     def _read(self, request: Request, response: Any) -> Any:
         """Return the operation's output, and remember the register's value. Raises WrongAnswer."""
@@ -99,7 +97,7 @@ def _message(request: Request) -> Any:
     return txn([compare], [put(register, new)], [get(register)])
 
 
-class RegisterWorkload(Group[RegisterClient]):
+class RegisterWorkload(BaseWorkload[RegisterClient]):
     """Clients that share a few registers at a time. The keys start with ``r``."""
 
     name = "register"
@@ -107,7 +105,7 @@ class RegisterWorkload(Group[RegisterClient]):
     def __init__(self, clients: int, *, registers: int = 3) -> None:
         super().__init__(clients, RegisterClient)
         self._registers = registers
-        self._generated = 0
+        self._generated = self._edges = 0
 
     @staticmethod
     def generate(clients: int, random: Random) -> "RegisterWorkload":
@@ -115,14 +113,26 @@ class RegisterWorkload(Group[RegisterClient]):
         return RegisterWorkload(clients, registers=random.choice((1, 3, 5)))
 
     def draw(self, random: Random, number: int) -> Words:
-        """Implement the ``Workload`` protocol."""
-        first = self._generated // (ROUND * self._registers) * self._registers
-        register = f"{PREFIX}{first + random.randint(1, self._registers)}"
+        register = self._register(random)
         value, chance = f"c{number}.{self._generated}", random.random()
         self._generated += 1
         if chance < 0.4:
             return ("read", register)
         return ("write", register, value) if chance < 0.6 else ("cas", register, value)
+
+    def draw_read(self, random: Random, number: int) -> Words | None:
+        return ("read", self._register(random))
+
+    def draw_edge(self, random: Random, number: int) -> Words | None:
+        """Use a register of its own, with few operations, because repeated values need a longer search."""
+        self._edges += 1
+        register = f"{PREFIX}-{self._edges // EDGE_ROUND}"
+        verb = random.choice(("read", "write", "cas"))
+        return (verb, register) if verb == "read" else (verb, register, random.choice(EDGE_VALUES))
+
+    def _register(self, random: Random) -> str:
+        first = self._generated // (ROUND * self._registers) * self._registers
+        return f"{PREFIX}{first + random.randint(1, self._registers)}"
 
     async def prepare(self, port: Port) -> None:
         """Delete all registers."""
@@ -134,7 +144,6 @@ class RegisterWorkload(Group[RegisterClient]):
         return [("read", register) for register in list(seen)[-self._registers :]]
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """Implement the ``Workload`` protocol."""
         history = self._history(truth)
         verdict = _verdict(history, truth)
         if verdict.validity is Validity.VALID and truth is not None and (found := misplaced(history, truth)):
@@ -142,7 +151,6 @@ class RegisterWorkload(Group[RegisterClient]):
         return [Finding(CasRegister.name, verdict, len(history))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """Implement the ``Workload`` protocol."""
         return {CasRegister.name: list(write_history(self._history(truth), CasRegister()))}
 
     def _history(self, truth: Truth | None) -> list[Operation]:
@@ -165,7 +173,10 @@ def narrowed(history: Sequence[Operation], truth: Truth) -> list[Operation]:
     A linearization of the result is also one of the original. If the order contradicts the times, the history
     is returned unchanged.
     """
-    places = {(text(one.key), text(one.value or b"")): one.revision for one in truth.changes}
+    places: dict[tuple[str, str], int] = {}
+    for change in truth.changes:
+        written = text(change.key), text(change.value or b"")
+        places[written] = NOWHERE if written in places else change.revision
     found: list[tuple[int, Operation]] = []
     for register in dict.fromkeys(operation.input[1] for operation in history):
         ours = [operation for operation in history if operation.input[1] == register]
@@ -215,8 +226,7 @@ def settled(history: Sequence[Operation], truth: Truth) -> list[Operation]:
 
     An operation whose value another one also writes stays indeterminate.
     """
-    written = _written(truth)
-    writers = Counter((one.input[1], one.input[-1]) for one in history if one.input[0] != "read")
+    written, writers = _written(truth), _writers(history)
     found = []
     for operation in history:
         name, register, value = operation.input[0], operation.input[1], operation.input[-1]
@@ -230,7 +240,7 @@ def settled(history: Sequence[Operation], truth: Truth) -> list[Operation]:
 
 def misplaced(history: Sequence[Operation], truth: Truth) -> Anomaly | None:
     """Return the first write that was acknowledged but never made, or failed but was made, or None."""
-    written = _written(truth)
+    written, writers = _written(truth), _writers(history)
     for operation in history:
         name, register, value = operation.input[0], operation.input[1], operation.input[-1]
         if name == "read":
@@ -240,10 +250,18 @@ def misplaced(history: Sequence[Operation], truth: Truth) -> Anomaly | None:
             return Anomaly(
                 "durability", f"{plain(operation.input)} was acknowledged, and never written", (operation,)
             )
-        if operation.outcome is Outcome.FAIL and (register, value) in written:
+        if (
+            operation.outcome is Outcome.FAIL
+            and (register, value) in written
+            and writers[register, value] == 1
+        ):
             message = f"{plain(operation.input)} had failed, and was written"
             return Anomaly("exactly once", message, (operation,))
     return None
+
+
+def _writers(history: Sequence[Operation]) -> Counter[tuple[Any, Any]]:
+    return Counter((one.input[1], one.input[-1]) for one in history if one.input[0] != "read")
 
 
 def _written(truth: Truth) -> set[tuple[str, str]]:

@@ -15,7 +15,7 @@ may be split), ``noput``, ``nodelete``, and ``slow`` (pause after each response)
 
 import asyncio
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from random import Random
 from typing import NamedTuple
 
@@ -23,11 +23,16 @@ from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.checkers.etcd.watch import WatchEvent, WatchReply, WatchRun, WatchStream, check_watches
 from raftkv.lab.checkers.formats.runs_jsonl import write_watches
 from raftkv.lab.checkers.history import Outcome
-from raftkv.lab.workloads.compactions import Compactions
 from raftkv.lab.workloads.messages import answers_of, clear, end_of, put, revision_of, txn
-from raftkv.lab.workloads.outcomes import WrongAnswer, is_definite
-from raftkv.lab.workloads.port import Finding, Port, Truth, Words
-from raftkv.lab.workloads.record import MAX_CLIENTS, NO_CHANGE_LOG, Group, Recorder
+from raftkv.lab.workloads.port import Finding, Port, Truth, Words, WrongAnswer, is_definite, outcome_of
+from raftkv.lab.workloads.record import (
+    MAX_CLIENTS,
+    NO_CHANGE_LOG,
+    BaseWorkload,
+    Compactions,
+    Recorder,
+    unknown_operation,
+)
 from raftkv.schema.kv import DeleteRangeRequest, PutRequest
 from raftkv.schema.watch import Event, EventType, FilterType, WatchCreateRequest, WatchResponse
 from raftkv.text.values import plain
@@ -190,8 +195,7 @@ class WatchClient(Recorder):
         self._revisions = deque([1], maxlen=REMEMBERED)
         self._last: dict[str, WatchRecord] = {}
 
-    async def run(self, words: Words, port: Port) -> Outcome:
-        """Implement the ``Client`` protocol."""
+    async def perform(self, words: Words, port: Port) -> Hashable:
         match words:
             case ("change", *items) if items:
                 return await self._change(items, port)
@@ -203,14 +207,11 @@ class WatchClient(Recorder):
                 return await self._watch(watched, request, port, WatchLimits(float(seconds), rest))
             case ("catch-up", watched):
                 return await self._catch_up(watched, port)
-        raise ConfigError(f"unknown operation {' '.join(words)!r}")
+        raise unknown_operation(words)
 
     def watched(self) -> list[str]:
         """Return the ranges that this client watched."""
         return list(self._last)
-
-    def give_up(self, words: Words, begun: float) -> None:
-        """Do nothing: a watch's responses are recorded as they arrive."""
 
     # ---------------------------------------------------------------- changes
 
@@ -219,7 +220,7 @@ class WatchClient(Recorder):
         try:
             response = await port.call(request)
         except RaftKvError as error:
-            return Outcome.FAIL if is_definite(error) else Outcome.UNKNOWN
+            return outcome_of(error)
         answers_of(request, response)
         self._revisions.append(max(revision_of(response), self._revisions[-1]))
         if any("=" in item for item in items):
@@ -302,7 +303,7 @@ class WatchClient(Recorder):
         try:
             written = revision_of(await port.call(put(key, f"c{self.number}")))
         except RaftKvError as error:
-            return Outcome.FAIL if is_definite(error) else Outcome.UNKNOWN
+            return outcome_of(error)
         request = self._request(watched, "resume", ("prev",))
         if not request.start_revision:
             request.start_revision = written
@@ -321,7 +322,7 @@ def _change_of(item: str) -> PutRequest | DeleteRangeRequest:
     return put(key, value) if equals else DeleteRangeRequest(key=key.encode())
 
 
-class WatchWorkload(Group[WatchClient]):
+class WatchWorkload(BaseWorkload[WatchClient]):
     """Clients that share a few keys, which start with ``w``. Some watch more than they write."""
 
     name = "watch"
@@ -342,7 +343,6 @@ class WatchWorkload(Group[WatchClient]):
         return WatchWorkload(clients, keys=keys, seconds=seconds, compactions=compactions)
 
     def draw(self, random: Random, number: int) -> Words:
-        """Implement the ``Workload`` protocol."""
         chance = random.random()
         if chance < 0.02:
             return ("compact",)
@@ -370,6 +370,9 @@ class WatchWorkload(Group[WatchClient]):
         seconds = round(random.uniform(0.05, self._seconds), 3)
         return ("watch", watched, begin, f"{seconds:g}", *flags)
 
+    def draw_read(self, random: Random, number: int) -> Words | None:
+        return self._draw_watch(random)
+
     async def prepare(self, port: Port) -> None:
         """Delete the workload's keys."""
         await clear(port, PREFIX)
@@ -386,7 +389,6 @@ class WatchWorkload(Group[WatchClient]):
         return WatchRun(streams, truth.changes, last, compacted)
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """Implement the ``Workload`` protocol."""
         streams = sum(len(session.watches) for session in self.sessions)
         if truth is None:
             return [Finding(self.name, NO_CHANGE_LOG, streams)]

@@ -9,9 +9,9 @@ import pytest
 from raftkv.classroom.answer import Answer
 from raftkv.classroom.card import Card
 from raftkv.classroom.exercises.ex14_cluster import LINEARIZABLE, live
+from raftkv.lab.chaos.checks.verdict import violation
 from raftkv.lab.chaos.options import RunOptions
 from raftkv.lab.chaos.record import ClientOperation, Record, RunVerdict
-from raftkv.lab.chaos.run import violation
 
 DONE = ClientOperation(0.0, 1.0, 0, "n1", "register", "write 1", "ok")
 LOST = DONE._replace(outcome="unknown")

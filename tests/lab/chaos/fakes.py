@@ -4,13 +4,12 @@ import asyncio
 import io
 from collections.abc import Sequence
 from pathlib import Path
-from typing import NamedTuple
 
 from raftkv.client.endpoint import Endpoint, Endpoints
 from raftkv.client.http import Http
 from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.run import Clock, Progress
-from raftkv.lab.chaos.systems.interface import Capability, Effect, FaultRecord, NodeState
+from raftkv.lab.chaos.interface import Capability, Effect, FaultRecord, NodeState, System
+from raftkv.lab.chaos.run import Progress
 from raftkv.lab.cluster import free_ports
 from raftkv.lab.member import build
 from raftkv.schema.maintenance import StatusRequest, StatusResponse
@@ -18,7 +17,7 @@ from raftkv.server.config import Config
 from raftkv.server.main import EventLog, Server
 
 
-class InProcess:
+class InProcess(System):
     """raftkv nodes in this event loop, without proxies."""
 
     name = "in process"
@@ -26,6 +25,7 @@ class InProcess:
     capabilities = frozenset({Capability.PROCESSES})
 
     def __init__(self, directory: Path, nodes: int = 3) -> None:
+        super().__init__()
         ports = free_ports(2 * nodes)
         self._urls = {f"n{i + 1}": f"http://127.0.0.1:{ports[i]}" for i in range(nodes)}
         peers = {f"n{i + 1}": f"http://127.0.0.1:{ports[nodes + i]}" for i in range(nodes)}
@@ -52,7 +52,7 @@ class InProcess:
     def nodes(self) -> Sequence[str]:
         return tuple(self._configs)
 
-    async def start(self) -> None:
+    async def setup(self) -> None:
         for name in self._configs:
             await self.start_node(name)
         while not any(node.role == "leader" for node in await self.poll()):
@@ -68,7 +68,7 @@ class InProcess:
         server.stop()
         await task
 
-    async def stop(self) -> None:
+    async def teardown(self) -> None:
         for name in list(self._running):
             await self.stop_node(name)
 
@@ -99,15 +99,10 @@ class InProcess:
         return {}
 
 
-class Kind(NamedTuple):
-    name: str
-    group: str
-
-
 class NoFaults:
     """A fault source that injects nothing."""
 
-    kinds: Sequence[Kind] = ()
+    kinds = ()
     active: Sequence[str] = ()
 
     def __init__(self) -> None:
@@ -120,12 +115,12 @@ class NoFaults:
 class Restarts(NoFaults):
     """A fault source that restarts one node after another."""
 
-    kinds = (Kind("stop", "restart"),)
+    kinds = (("stop", "restart"),)
 
-    def __init__(self, system: InProcess, clock: Clock) -> None:
+    def __init__(self, system: InProcess) -> None:
         super().__init__()
         self._system = system
-        self._clock = clock
+        self._clock = system.clock
 
     async def run(self, seconds: float) -> None:
         while self._clock() < seconds:

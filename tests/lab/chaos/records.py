@@ -3,8 +3,8 @@
 import base64
 from typing import Any
 
+from raftkv.lab.chaos.interface import Effect, FaultRecord, NodeState
 from raftkv.lab.chaos.record import ClientOperation, FinalState, Record, RunVerdict, Sample
-from raftkv.lab.chaos.systems.interface import Effect, FaultRecord, NodeState
 from raftkv.lab.checkers.etcd.lock import LockRun, check_locks
 from raftkv.lab.checkers.formats.history_jsonl import write_history
 from raftkv.lab.checkers.formats.runs_jsonl import write_locks

@@ -6,10 +6,10 @@ import pytest
 
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos.checks.coverage import Thresholds
+from raftkv.lab.chaos.checks.verdict import judge, violation
 from raftkv.lab.chaos.matrix import HEADER, Result, as_markdown, cells, rows, worst
 from raftkv.lab.chaos.options import RunOptions
 from raftkv.lab.chaos.record import RunVerdict
-from raftkv.lab.chaos.run import judge, violation
 from raftkv.lab.workloads import NAMES
 from tests.lab.chaos.records import a_record
 

@@ -7,7 +7,8 @@ import pytest
 
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.chaos.options import RunOptions, execute
+from raftkv.lab.chaos.execute import execute
+from raftkv.lab.chaos.options import RunOptions
 
 FIGURE = "raftkv.raft.figure2:Figure2"
 
@@ -30,7 +31,7 @@ def test_custom_core_is_passed_to_the_nodes(
         given.append(flags)
         raise ChaosError("that is enough")
 
-    monkeypatch.setattr("raftkv.lab.chaos.options.make_system", stop)
+    monkeypatch.setattr("raftkv.lab.chaos.systems.etcd.build.make_system", stop)
     options = RunOptions("raftkv", 3, "register", "none", 1.0, 0, tmp_path / "run", core=core)
     with pytest.raises(ChaosError):
         asyncio.run(execute(options, lambda _: None))

@@ -5,47 +5,46 @@ import json
 from collections.abc import Callable
 from itertools import pairwise
 from pathlib import Path
-from random import Random
 from typing import Any
 
 import pytest
 
-from raftkv.lab.chaos import run as runner
 from raftkv.lab.chaos.clients.workers import OPERATION_SECONDS
+from raftkv.lab.chaos.clock import Clock
 from raftkv.lab.chaos.errors import ChaosError
+from raftkv.lab.chaos.options import RunOptions, run_facts
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report.run_dir import RunDirectory, write_run_directory
-from raftkv.lab.chaos.run import Clock, Components, Run, Settings
+from raftkv.lab.chaos.run import Run
+from raftkv.lab.chaos.systems.etcd import replicas
+from raftkv.lab.chaos.systems.etcd.build import components
 from raftkv.lab.chaos.systems.etcd.change_log import NodeWatcher
 from raftkv.lab.checkers.registry import MODELS, examine_file
 from raftkv.lab.checkers.verdict import Validity
-from raftkv.lab.workloads import make
 from raftkv.server.config import Config
 from tests.client.fake import Member, answers
 from tests.lab.chaos.fakes import InProcess, NoFaults, Restarts, ignore_progress
 
-SETTINGS = Settings(seconds=1.0, seed=7, clients=6)
+SETTINGS = RunOptions("raftkv", 3, "kv", "none", 1.0, 7, Path(), clients=6)
 
 
-def a_run(
-    system: InProcess,
-    workload: str = "kv",
-    faults: Callable[[InProcess, Clock], Any] = lambda system, clock: NoFaults(),
-    settings: Settings = SETTINGS,
-) -> Run:
-    clock = Clock()
-    made = make(workload, clients=settings.clients, random=Random(settings.seed))
-    parts = Components(system, made, faults(system, clock), clock, ignore_progress)
-    facts = {"system": "raftkv", "nodes": 3, "workload": workload, "seed": settings.seed}
-    return Run(parts, settings, Record(facts))
+class WholeRun(Run):
+    def __init__(self, system, workload="kv", faults=lambda system: NoFaults(), settings=SETTINGS):
+        options, self.nemesis = settings._replace(workload=workload), faults(system)
+        super().__init__(
+            components(system, options), Record(run_facts(options) | {"kinds": self.nemesis.kinds})
+        )
+
+    async def run(self):
+        await super().run(self.under_faults(self.nemesis, ignore_progress))
 
 
-@pytest.mark.parametrize("workload", ["kv", "register"])
+@pytest.mark.parametrize("workload", ["kv", "register", "rw-register"])
 @pytest.mark.parametrize("through", ["http", "client"])
 async def test_correct_system_has_no_violation_and_valid_history_files(
     workload: str, through: str, tmp_path: Path
 ) -> None:
-    run = a_run(InProcess(tmp_path), workload, settings=SETTINGS._replace(through=through))
+    run = WholeRun(InProcess(tmp_path), workload, settings=SETTINGS._replace(through=through))
     await run.run()
     record = run.record
     assert record.verdict in (RunVerdict.PASSED, RunVerdict.INCONCLUSIVE), record.findings
@@ -62,7 +61,7 @@ async def test_correct_system_has_no_violation_and_valid_history_files(
 
 
 async def test_restarting_nodes_causes_no_violation(tmp_path: Path) -> None:
-    run = a_run(InProcess(tmp_path), faults=Restarts, settings=SETTINGS._replace(seconds=2.0))
+    run = WholeRun(InProcess(tmp_path), faults=Restarts, settings=SETTINGS._replace(seconds=2.0))
     await run.run()
     assert run.record.verdict in (RunVerdict.PASSED, RunVerdict.INCONCLUSIVE), run.record.findings
     assert run.record.figures["fired"]["stop"] >= 1
@@ -73,9 +72,9 @@ async def test_restarting_nodes_causes_no_violation(tmp_path: Path) -> None:
 
 async def test_interrupted_run_stops_its_system_and_keeps_its_record(tmp_path: Path) -> None:
     system = InProcess(tmp_path)
-    run = a_run(system, settings=SETTINGS._replace(seconds=600.0))
+    run = WholeRun(system, settings=SETTINGS._replace(seconds=600.0))
     task = asyncio.create_task(run.run())
-    while len(run.record.operations) < 20:
+    while len(run._clients.operations) < 20:
         await asyncio.sleep(0.01)
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
@@ -91,10 +90,10 @@ async def test_interrupted_run_stops_its_system_and_keeps_its_record(tmp_path: P
 
 async def test_a_system_that_does_not_start_is_an_error(tmp_path: Path) -> None:
     class Broken(InProcess):
-        async def start(self) -> None:
+        async def setup(self) -> None:
             raise ChaosError("n1 ended at once")
 
-    run = a_run(Broken(tmp_path))
+    run = WholeRun(Broken(tmp_path))
     with pytest.raises(ChaosError):
         await run.run()
     assert run.record.verdict is RunVerdict.ERROR
@@ -111,21 +110,21 @@ async def test_failing_background_task_aborts_the_run(tmp_path: Path) -> None:
                 raise ValueError("no eyes")
             return await super().poll()
 
-    run = a_run(Blind(tmp_path), settings=SETTINGS._replace(seconds=600.0))
+    run = WholeRun(Blind(tmp_path), settings=SETTINGS._replace(seconds=600.0))
     with pytest.raises(ChaosError, match="no eyes"):
         await run.run()
     assert run.record.verdict is RunVerdict.ERROR
 
 
 async def test_some_clients_wait_longer_than_the_server_request_timeout(tmp_path: Path) -> None:
-    run = a_run(InProcess(tmp_path), "register", settings=SETTINGS._replace(seconds=0.3))
-    make_port, timeouts = run._workers.make_port, list[float]()
+    run = WholeRun(InProcess(tmp_path), "register", settings=SETTINGS._replace(seconds=0.3))
+    make_port, timeouts = run._clients.make_port, list[float]()
 
     def noting(node: str, seconds: float) -> Any:
         timeouts.append(seconds)
         return make_port(node, seconds)
 
-    run._workers.make_port = noting
+    run._clients.make_port = noting
     await run.run()
     assert max(timeouts) > Config().request_timeout > min(timeouts)
     assert max(timeouts) < OPERATION_SECONDS
@@ -133,7 +132,7 @@ async def test_some_clients_wait_longer_than_the_server_request_timeout(tmp_path
 
 async def test_malformed_responses_fail_the_run(tmp_path: Path) -> None:
     system = InProcess(tmp_path)
-    run = a_run(system)
+    run = WholeRun(system)
     async with Member(answers('{"header": 7}')).serving() as member:
         system.client_urls["n3"] = member.url
         await run.run()
@@ -150,8 +149,8 @@ async def test_node_that_withholds_watch_events_fails_the_run(
 
     watch = NodeWatcher.watch
     monkeypatch.setattr(NodeWatcher, "watch", withholds)
-    monkeypatch.setattr(runner, "WATCHER_SECONDS", 0.5)
-    run = a_run(InProcess(tmp_path))
+    monkeypatch.setattr(replicas, "WATCHER_SECONDS", 0.5)
+    run = WholeRun(InProcess(tmp_path))
     await run.run()
     assert run.record.verdict is RunVerdict.FAILED
     [found] = [one for one in run.record.findings if one.verdict.validity is not Validity.VALID]
@@ -164,7 +163,7 @@ async def test_failing_watcher_aborts_the_run(tmp_path: Path, monkeypatch: pytes
         raise ValueError("no ears")
 
     monkeypatch.setattr(NodeWatcher, "take", breaks)
-    run = a_run(InProcess(tmp_path), settings=SETTINGS._replace(seconds=600.0))
+    run = WholeRun(InProcess(tmp_path), settings=SETTINGS._replace(seconds=600.0))
     with pytest.raises(ChaosError, match="no ears"):
         await run.run()
     assert run.record.verdict is RunVerdict.ERROR
@@ -177,8 +176,8 @@ async def test_harness_bug_is_reported_as_an_error(
     def breaks(*_: Any) -> Any:
         raise ValueError("no hands")
 
-    run = a_run(InProcess(tmp_path), settings=SETTINGS._replace(seconds=0.3))
-    monkeypatch.setattr(run._parts.workload, {"client": "draw", "check": "check"}[part], breaks)
+    run = WholeRun(InProcess(tmp_path), settings=SETTINGS._replace(seconds=0.3))
+    monkeypatch.setattr(run._clients.workload, {"client": "draw", "check": "check"}[part], breaks)
     with pytest.raises(ValueError, match="no hands"):
         await run.run()
     assert run.record.verdict is RunVerdict.ERROR

@@ -17,7 +17,7 @@ from raftkv.lab.sim.scenario import Fault, Heal, Operation, Scenario, parse_scen
 from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 from raftkv.lab.sim.world.disk import SimFile
 from raftkv.lab.sim.world.world import World
-from raftkv.lab.workloads.kv_messages import filled
+from raftkv.lab.workloads.kv import filled
 from raftkv.raft import ReadState, Snapshot
 from raftkv.raft.core import Raft
 from raftkv.server.state.machine import Machine

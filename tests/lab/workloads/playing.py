@@ -12,8 +12,7 @@ from raftkv.lab.sim.checks.final import Replay
 from raftkv.lab.sim.clients import SimPort
 from raftkv.lab.sim.scenario import Scenario
 from raftkv.lab.workloads import make
-from raftkv.lab.workloads.outcomes import WrongAnswer
-from raftkv.lab.workloads.port import Finding, Port, Truth, Words, Workload
+from raftkv.lab.workloads.port import Finding, Port, Truth, Words, Workload, WrongAnswer
 from raftkv.schema.election import LeaderRequest, LeaderResponse
 from raftkv.schema.watch import WatchCreateRequest, WatchResponse
 from tests.lab.sim.cluster import SimCluster

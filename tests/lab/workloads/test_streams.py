@@ -10,10 +10,9 @@ import pytest
 from raftkv.client.errors import OutcomeUnknown
 from raftkv.errors import NoLeader, RaftKvError
 from raftkv.lab.checkers.history import Outcome
-from raftkv.lab.workloads.compactions import Compactions
 from raftkv.lab.workloads.election import ElectionClient
-from raftkv.lab.workloads.outcomes import NotSent
-from raftkv.lab.workloads.port import Words
+from raftkv.lab.workloads.port import NotSent, Words
+from raftkv.lab.workloads.record import Compactions
 from raftkv.lab.workloads.watch import WatchClient
 from raftkv.schema.election import LeaderRequest, LeaderResponse
 from raftkv.schema.kv import KeyValue, ResponseHeader

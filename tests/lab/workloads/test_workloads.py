@@ -1,6 +1,7 @@
 """Every workload finds a correct cluster valid, and is deterministic."""
 
 from random import Random
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -54,7 +55,7 @@ def test_operations_can_be_written_in_a_scenario(name: str) -> None:
 @pytest.mark.parametrize("name", RIGHT)
 def test_unknown_operation_is_named(name: str) -> None:
     workload = make(name, clients=1, random=Random(1))
-    attempt: Any = workload.client(0).run(("fly", "away"), None)  # type: ignore[arg-type]
+    attempt: Any = workload.client(0).run(("fly", "away"), SimpleNamespace(now=float))
     with pytest.raises(ConfigError, match="fly"):
         attempt.send(None)
 

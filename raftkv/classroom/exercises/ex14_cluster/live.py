@@ -8,7 +8,8 @@ from tempfile import mkdtemp
 from raftkv.classroom.answer import Answer
 from raftkv.classroom.card import Card
 from raftkv.classroom.claims import Claim
-from raftkv.lab.chaos.options import RunOptions, execute
+from raftkv.lab.chaos.execute import execute
+from raftkv.lab.chaos.options import RunOptions
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.run import Progress
 from raftkv.lab.checkers.verdict import Validity

@@ -1,1 +1,1 @@
-"""The verdict of a run, from its findings and its coverage."""
+"""The checks of a run as a whole. Those of a history are in ``lab.checkers``."""

@@ -17,14 +17,14 @@ kinds, rounded down, and the kill of all nodes only from 30 s on. The other thre
 import re
 from bisect import bisect_left, bisect_right
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise
 from math import inf
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Self
 
+from raftkv.lab.chaos.interface import FaultRecord
 from raftkv.lab.chaos.record import ClientOperation, Sample
-from raftkv.lab.chaos.systems.interface import FaultRecord
 
 MIN_OPS = 10
 """The default of ``--min-ops``."""
@@ -58,6 +58,7 @@ class Thresholds(NamedTuple):
     ``recovery`` is False for a run that was recorded by a version whose clients stopped with the last fault.
     The last faults of such a run had no chance to be covered, so they only need to have had an effect.
     ``leaders`` is False if leader changes are not required: the system hides its roles, or elects no leader.
+    ``spaced`` means that the user chose the time between faults, so one covered fault is enough.
     """
 
     kinds: tuple[tuple[str, str], ...]
@@ -65,6 +66,24 @@ class Thresholds(NamedTuple):
     min_ops: int = MIN_OPS
     recovery: bool = True
     leaders: bool = True
+    spaced: bool = False
+
+    @classmethod
+    def of(cls, facts: Mapping[str, Any], min_ops: int | None = None) -> Self:
+        """Return the thresholds for a run's facts. ``min_ops`` overrides the run's own."""
+        return cls(
+            tuple((str(name), str(group)) for name, group in facts.get("kinds", ())),
+            float(facts["time"]),
+            min_ops or int(facts.get("min_ops", MIN_OPS)),
+            recovery="min_ops" in facts,
+            leaders=speaks_etcd(facts),
+            spaced=bool(facts.get("interval")),
+        )
+
+
+def speaks_etcd(facts: Mapping[str, Any]) -> bool:
+    """Return whether the system was raftkv or etcd, whose terms and change log the harness can read."""
+    return "node" not in facts and "custom" not in facts
 
 
 class FaultCoverage(NamedTuple):
@@ -78,7 +97,10 @@ class FaultCoverage(NamedTuple):
 
 
 class Statistics(NamedTuple):
-    """Statistics of a run. Times are in seconds, and shares are fractions between 0 and 1."""
+    """Statistics of a run. Times are in seconds, and shares are fractions between 0 and 1.
+
+    The operations are all that the clients ran. Only ``per_second`` leaves out those after ``seconds``.
+    """
 
     seconds: float
     operations: int
@@ -107,19 +129,19 @@ def measure(
     thresholds: Thresholds,
     logs: Iterable[Path] = (),
 ) -> Statistics:
-    """Compute the statistics for the workload phase, which starts at time 0."""
+    """Compute the statistics. The workload starts at time 0."""
     seconds = thresholds.seconds
     within = [one for one in operations if one.call < seconds]
-    outcomes = Counter(one.outcome for one in within)
+    outcomes = Counter(one.outcome for one in operations)
     possible = outcomes["ok"] + outcomes["unknown"]
     effective = [one for one in faults if one.effects and not one.error]
     return Statistics(
         seconds,
-        len(within),
+        len(operations),
         outcomes["ok"],
         outcomes["fail"],
         outcomes["unknown"],
-        outcomes["ok"] / seconds,
+        sum(one.outcome == "ok" for one in within) / seconds,
         outcomes["unknown"] / possible if possible else 1.0,
         covered([(one.begun, one.ended) for one in faults], seconds) / seconds,
         dict(Counter(one.kind for one in effective)),
@@ -194,15 +216,15 @@ def unavailable(operations: Sequence[ClientOperation], seconds: float) -> list[t
 def shortcomings(statistics: Statistics, thresholds: Thresholds) -> list[str]:
     """Return the reasons why a run with these statistics is inconclusive, or [] if it is not."""
     reasons = []
-    if statistics.acknowledged < thresholds.min_ops:
+    if (in_time := round(statistics.per_second * statistics.seconds)) < thresholds.min_ops:
         reasons.append(
-            f"{statistics.acknowledged} acknowledged operations; "
-            f"at least {thresholds.min_ops} needed (--min-ops)"
+            f"{in_time} acknowledged operations in {statistics.seconds:g} s; "
+            f"at least {thresholds.min_ops} needed (--min-ops); raise --time"
         )
     if statistics.unknown_share >= MAX_UNKNOWN_SHARE:
         reasons.append(
             f"{statistics.unknown_share:.0%} of the operations have an unknown outcome; "
-            f"must be under {MAX_UNKNOWN_SHARE:.0%}"
+            f"must be under {MAX_UNKNOWN_SHARE:.0%}; choose fewer --faults, or refuse what cannot be served"
         )
     if thresholds.kinds:
         reasons += _fault_shortcomings(statistics, thresholds)
@@ -210,20 +232,22 @@ def shortcomings(statistics: Statistics, thresholds: Thresholds) -> list[str]:
 
 
 def _fault_shortcomings(statistics: Statistics, thresholds: Thresholds) -> list[str]:
+    if thresholds.spaced:
+        return _uncovered_kinds(statistics, thresholds)
     share, reasons = min(1.0, thresholds.seconds / FULL_RUN_SECONDS), []
     if statistics.fault_share < MIN_FAULT_SHARE:
         reasons.append(
             f"a fault was active for {statistics.fault_share:.0%} of the time; "
-            f"at least {MIN_FAULT_SHARE:.0%} needed"
+            f"at least {MIN_FAULT_SHARE:.0%} needed; add --faults, or space them with --nemesis-interval"
         )
     reasons += _uncovered_kinds(statistics, thresholds)
     changes = int(MIN_LEADER_CHANGES * share)
     deposes = any(group in DEPOSING_GROUPS for _, group in thresholds.kinds)
     if deposes and thresholds.leaders and statistics.leader_changes < changes:
-        reasons.append(f"{statistics.leader_changes} leader changes; at least {changes} needed")
+        reasons.append(f"{statistics.leader_changes} leader changes; at least {changes} needed; raise --time")
     kills_all = any(kind == KILLS_ALL for kind, _ in thresholds.kinds)
     if kills_all and thresholds.seconds >= KILL_ALL_FROM_SECONDS and not statistics.whole_cluster_kills:
-        reasons.append("the whole cluster was never killed at once")
+        reasons.append("the whole cluster was never killed at once; raise --time")
     return reasons
 
 
@@ -234,15 +258,19 @@ def kinds_needed(chosen: int, seconds: float) -> int:
 
 def _uncovered_kinds(statistics: Statistics, thresholds: Thresholds) -> list[str]:
     """Return the reason why too few kinds of fault were covered, or nothing."""
-    needed = kinds_needed(len(thresholds.kinds), thresholds.seconds)
+    needed = 1 if thresholds.spaced else kinds_needed(len(thresholds.kinds), thresholds.seconds)
     covered_kinds = {one.kind for one in statistics.coverage if one.covered}
     missing = sorted(kind for kind, _ in thresholds.kinds if kind not in covered_kinds)
     count = len(thresholds.kinds) - len(missing)
     if count >= needed:
         return []
     parts = [f"{count} of {len(thresholds.kinds)} kinds of fault were covered; at least {needed} needed"]
-    if absent := [kind for kind in missing if not statistics.fired.get(kind)]:
-        parts.append(f"never injected, or without effect: {', '.join(absent)}")
+    tried = {one.kind for one in statistics.coverage}
+    if absent := [kind for kind in missing if kind not in tried]:
+        parts.append(f"never injected (raise --time): {', '.join(absent)}")
+    if futile := [kind for kind in missing if kind in tried and not statistics.fired.get(kind)]:
+        advice = "leave their group out of --faults if the system has no such traffic"
+        parts.append(f"without effect ({advice}): {', '.join(futile)}")
     if idle := [kind for kind in missing if statistics.fired.get(kind)]:
         parts.append(
             f"fewer than {thresholds.min_ops} operations (--min-ops) during and after: {', '.join(idle)}"

@@ -1,1 +1,1 @@
-"""Clients that run workloads against the system under test."""
+"""The clients of a run: ``workers`` for systems with etcd's API, and ``keyed`` for all others."""

@@ -1,31 +1,74 @@
-"""The operations of the workloads for a user's system, and the results that they allow."""
+"""The workloads for a user's system or node: their operations, and the results that these allow.
 
-import json
-from collections.abc import Callable, Mapping, Sequence
+An operation has the shape of a request in Maelstrom's protocol, such as ``{"type": "read", "key": 3}``.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Mapping
+from itertools import count
 from random import Random
 from typing import Any, NamedTuple
 
-from raftkv.errors import ConfigError
-from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.checkers.linearizability.custom import CUSTOM, CustomModel
-from raftkv.lab.core_loader import in_words
+Request = dict[str, Any]
+Key = int | str
 
-Request = tuple[str, str | None, Any]
-"""An operation as ``perform`` receives it: f, key and value."""
+SMALL_VALUES = (0, 1, 2, 3, 4)
+"""The values of Maelstrom's clients. They include 0, and they repeat."""
+
+LARGE_VALUE = 2**31 - 1
 
 
-class Turn(NamedTuple):
-    """The input for one operation. ``unique`` is new each time; ``seen`` is what the client knows, by key."""
+class Mix(NamedTuple):
+    """The parameters of a generator.
 
-    random: Random
-    client: int
-    unique: int
-    keys: Sequence[str]
-    seen: Mapping[str | None, Any]
+    ``keys`` are in use at a time, and each is replaced after ``max_writes_per_key``, which keeps the check
+    fast. One register gets the ``repeated`` values, which programs get wrong. The others get new values,
+    which reveal more of the order of writes. With a ``prefix``, keys are strings such as k7, and otherwise
+    numbers.
+    """
 
-    def reads(self) -> bool:
-        """Choose whether to read. Every second client always does, so reads go on while writes hang."""
-        return self.client % 2 == 1 or self.random.random() < 0.25
+    keys: int = 3
+    max_txn_length: int = 4
+    max_writes_per_key: int = 50
+    repeated: tuple[int, ...] = ()
+    prefix: str = ""
+
+
+class Source:
+    """Supplies keys and values. ``seen`` has each register's last known value, and each client's locks."""
+
+    def __init__(self, random: Random, mix: Mix) -> None:
+        self.random = random
+        self.mix = mix
+        self.seen: dict[Any, Any] = {}
+        self._keys = [self._name(number) for number in range(mix.keys)]
+        self._names = map(self._name, count(mix.keys))
+        self._writes = Counter[Key]()
+        self._numbers = count(len(SMALL_VALUES))
+
+    def key(self) -> Key:
+        """Choose one of the current keys."""
+        return self.random.choice(self._keys)
+
+    def unique(self) -> int:
+        """Return a positive number that has never been used."""
+        return next(self._numbers)
+
+    def written(self, key: Key) -> int:
+        """Count a write of a key, and return how many it had before: a value that is new for this key."""
+        self._writes[key] += 1
+        if self._writes[key] >= self.mix.max_writes_per_key and key in self._keys:
+            self._keys[self._keys.index(key)] = next(self._names)
+        return self._writes[key] - 1
+
+    def value(self, key: Key) -> int:
+        """Count a write of a register, and return its value."""
+        is_repeated = self.mix.repeated and key == self._keys[0]
+        self.written(key)
+        return self.random.choice(self.mix.repeated) if is_repeated else self.unique()
+
+    def _name(self, number: int) -> Key:
+        return f"{self.mix.prefix}{number}" if self.mix.prefix else number
 
 
 class Expected(NamedTuple):
@@ -36,102 +79,128 @@ class Expected(NamedTuple):
 
 
 class Generator(NamedTuple):
-    """A workload: its model, its operations, and its final read of a key.
+    """A workload. ``write`` generates an operation for a client, and ``read``, if there is one, reads a key.
 
     ``results`` has each operation whose result is recorded; that of the others is ignored.
     """
 
     model: str
-    draw: Callable[[Turn], Request]
-    results: Mapping[str, Expected]
-    final: Callable[[str], Request] | None = None
+    write: Callable[[Source, int], Request]
+    read: Callable[[Key], Request] | None = None
+    results: Mapping[str, Expected] = {}
+
+    def draw_read(self, source: Source) -> Request | None:
+        """Generate an operation that changes nothing, or return None if the workload has none."""
+        if self.read is _read_txn:
+            length = source.random.randint(1, source.mix.max_txn_length)
+            return {"type": "txn", "txn": [["r", source.key(), None] for _ in range(length)]}
+        return None if self.read is None else self.read(source.key())
 
 
-def _register(turn: Turn) -> Request:
-    key = turn.random.choice(turn.keys)
-    if turn.reads():
-        return _read(key)
-    if turn.random.random() < 0.5 or turn.seen.get(key) is None:
-        return "write", key, turn.unique
-    return "cas", key, [turn.seen[key], turn.unique]
+def _read(key: Key) -> Request:
+    return {"type": "read", "key": key}
 
 
-def _read_write(turn: Turn) -> Request:
-    return _register(turn._replace(seen={}))
+def _read_txn(key: Key) -> Request:
+    return {"type": "txn", "txn": [["r", key, None]]}
 
 
-def _set(turn: Turn) -> Request:
-    key = turn.random.choice(turn.keys)
-    return _read(key) if turn.reads() else ("add", key, turn.unique)
+def _write(source: Source, client: int) -> Request:
+    key = source.key()
+    return {"type": "write", "key": key, "value": source.value(key)}
 
 
-def _counter(turn: Turn) -> Request:
-    key = turn.random.choice(turn.keys)
-    return _read(key) if turn.reads() else ("add", key, turn.random.randint(1, 5))
+def _write_or_cas(source: Source, client: int) -> Request:
+    write = _write(source, client)
+    key, choice = write["key"], source.random.random()
+    if choice < 0.5:
+        return write
+    is_guess = choice < 0.6 or type(source.seen.get(key)) is not int
+    old = source.random.choice(SMALL_VALUES) if is_guess else source.seen[key]
+    return {"type": "cas", "key": key, "from": old, "to": write["value"]}
 
 
-def _append(turn: Turn) -> Request:
-    keys = turn.random.choices(turn.keys, k=turn.random.randint(1, 4))
-    steps = [
-        turn.random.choice([["r", key, None], ["append", key, turn.unique * 10 + number]])
-        for number, key in enumerate(keys)
-    ]
-    return "txn", None, steps
+def _add_element(source: Source, client: int) -> Request:
+    key = source.key()
+    return {"type": "add", "key": key, "value": source.written(key)}
 
 
-def _mutex(turn: Turn) -> Request:
-    key = turn.random.choice(turn.keys)
-    return "release" if turn.seen.get(key) else "acquire", key, turn.client
+def _add_amount(source: Source, client: int) -> Request:
+    return _add_element(source, client) | {"value": source.random.choice(SMALL_VALUES)}
 
 
-def _read(key: str) -> Request:
-    return "read", key, None
+def _append(source: Source, client: int) -> Request:
+    steps: list[list[Any]] = []
+    for _ in range(source.random.randint(1, source.mix.max_txn_length)):
+        key = source.key()
+        steps.append(
+            ["r", key, None] if source.random.random() < 0.45 else ["append", key, source.written(key)]
+        )
+    return {"type": "txn", "txn": steps}
+
+
+def _read_and_write(source: Source, client: int) -> Request:
+    """Generate a transaction on registers. A read before a write reveals the order of writes."""
+    steps: list[list[Any]] = []
+    for _ in range(source.random.randint(1, source.mix.max_txn_length)):
+        unwritten = [key for f, key, _ in steps if all(step[0] == "r" for step in steps if step[1] == key)]
+        if source.random.random() < (0.3 if unwritten else 0.85) and source.mix.max_txn_length > 1:
+            steps.append(["r", source.key(), None])
+        else:
+            key = source.random.choice(unwritten) if unwritten else source.key()
+            steps.append(["w", key, source.written(key)])
+    return {"type": "txn", "txn": steps}
+
+
+def _lock_or_unlock(source: Source, client: int) -> Request:
+    source.written(key := source.key())
+    return {"type": "release" if source.seen.get((client, key)) else "acquire", "key": key, "value": client}
+
+
+def _echo(source: Source, client: int) -> Request:
+    return {"type": "echo", "echo": f"Please echo {source.unique()}"}
+
+
+def _is_integer(value: Any) -> bool:
+    return value is None or type(value) is int
 
 
 def _is_integers(value: Any) -> bool:
     return value is None or (isinstance(value, list) and all(type(one) is int for one in value))
 
 
-def _is_steps(value: Any) -> bool:
-    return isinstance(value, list) and all(
-        isinstance(step, list) and len(step) == 3 and (step[0] == "append" or _is_integers(step[2]))
-        for step in value
-    )
+def _steps(words: str, is_read: Callable[[Any], bool]) -> Expected:
+    def accepts(value: Any) -> bool:
+        return isinstance(value, list) and all(
+            isinstance(step, list) and len(step) == 3 and (step[0] != "r" or is_read(step[2]))
+            for step in value
+        )
+
+    return Expected(f"its steps, with {words} in each read", accepts)
 
 
-_INTEGER = Expected("an integer or None", lambda value: value is None or type(value) is int)
+_INTEGER = Expected("an integer or None", _is_integer)
 _BOOLEAN = Expected("True or False", lambda value: type(value) is bool)
-_STEPS = Expected("its steps, with a list of integers in each read", _is_steps)
 
 GENERATORS = {
-    "register": Generator("cas-register", _register, {"read": _INTEGER, "cas": _BOOLEAN}, _read),
-    "read-write": Generator("cas-register", _read_write, {"read": _INTEGER}, _read),
-    "set": Generator("set", _set, {"read": Expected("a list of integers", _is_integers)}, _read),
-    "counter": Generator("counter", _counter, {"read": _INTEGER}, _read),
+    "register": Generator("cas-register", _write_or_cas, _read, {"read": _INTEGER, "cas": _BOOLEAN}),
+    "read-write": Generator("cas-register", _write, _read, {"read": _INTEGER}),
+    "set": Generator("set", _add_element, _read, {"read": Expected("a list of integers", _is_integers)}),
+    "counter": Generator("counter", _add_amount, _read, {"read": _INTEGER}),
     "append": Generator(
-        "list-append", _append, {"txn": _STEPS}, lambda key: ("txn", None, [["r", key, None]])
+        "list-append", _append, _read_txn, {"txn": _steps("a list of integers", _is_integers)}
     ),
-    "mutex": Generator("mutex", _mutex, {"acquire": _BOOLEAN, "release": _BOOLEAN}),
+    "rw-register": Generator(
+        "rw-register", _read_and_write, _read_txn, {"txn": _steps("an integer", _is_integer)}
+    ),
+    "mutex": Generator("mutex", _lock_or_unlock, None, {"acquire": _BOOLEAN, "release": _BOOLEAN}),
 }
+"""The workloads of ``--system FILE.py:CLASS``."""
 
-
-def generator_for(workload: str, model: CustomModel | None) -> Generator:
-    """Return a workload by name, or ``custom`` for the model's own operations. Raises ``ConfigError``."""
-    if model is not None and workload == CUSTOM:
-        if not callable(getattr(model.user, "generate", None)):
-            raise ConfigError("--model needs a method generate(self, random, unique), or give --workload")
-        return Generator(CUSTOM, lambda turn: _generated(model, turn), {})
-    if workload not in GENERATORS:
-        raise ConfigError(
-            f"there is no workload {workload!r} for your own system; use {', '.join(GENERATORS)}"
-        )
-    return GENERATORS[workload] if model is None else GENERATORS[workload]._replace(model=CUSTOM)
-
-
-def _generated(model: CustomModel, turn: Turn) -> Request:
-    try:
-        f, value = model.user.generate(turn.random, turn.unique)
-        json.dumps(value, allow_nan=False)
-    except Exception as error:
-        raise ChaosError(f"the model's generate must return (f, a JSON value): {in_words(error)}") from error
-    return str(f), turn.random.choice(turn.keys), value
+MAELSTROM_GENERATORS = {
+    "lin-kv": GENERATORS["register"],
+    "txn-list-append": GENERATORS["append"],
+    "txn-rw-register": GENERATORS["rw-register"],
+    "echo": Generator("echo", _echo),
+}
+"""The workloads of ``--node``, under Maelstrom's names."""

@@ -1,4 +1,4 @@
-"""The client workers of a run. Each sends one operation at a time to its node, and records the result."""
+"""The clients of a system with etcd's API. Each sends one operation at a time to its node."""
 
 import asyncio
 from collections.abc import Callable
@@ -6,22 +6,28 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from random import Random
 from typing import Protocol
 
+from raftkv.lab.chaos.clients.traffic import (
+    BACKOFF_SECONDS,
+    FINAL_OPERATIONS,
+    FINAL_SECONDS,
+    MAX_THINK_SECONDS,
+    WAIT_SECONDS,
+    Traffic,
+    backoff,
+    together,
+)
 from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.chaos.record import ClientOperation
-from raftkv.lab.chaos.systems.etcd.ports import CALL_SECONDS, ClientPort, HttpPort, SeenRevision
-from raftkv.lab.chaos.systems.interface import System
+from raftkv.lab.chaos.interface import System
+from raftkv.lab.chaos.record import ClientOperation, Record
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.mixed import TURNS
-from raftkv.lab.workloads.outcomes import WrongAnswer
-from raftkv.lab.workloads.port import Client, Finding, Port, Words, Workload
+from raftkv.lab.workloads.port import ChaosWorkload, Client, Finding, Port, Truth, Words, WrongAnswer
+from raftkv.lab.workloads.record import MAX_CLIENTS
 from raftkv.text.values import plain
 
 MODEL = "answers"
 """Name of the check that every response matches its request."""
-
-LIVENESS = "last words"
-"""Name of the check that clients are served again after all faults have ended."""
 
 OPERATION_SECONDS = 8.0
 """Timeout in seconds for one operation, including any wait for a lock. After it the outcome is unknown."""
@@ -32,15 +38,13 @@ LONG_CALL_SECONDS = 7.5
 etcd responds "timed out" after 7 s, and some clients have to wait long enough to receive that response.
 """
 
-BACKOFF_SECONDS = 0.05
-MAX_BACKOFF_SECONDS = 1.0
-"""Back-off in seconds after a failed operation: doubled for each consecutive failure, up to the maximum."""
+CALL_SECONDS = 3.0
+"""Request timeout in seconds of the other clients. After it the outcome is unknown."""
 
-MAX_THINK_SECONDS = 0.004
-"""Longest pause in seconds between two operations. Without a pause the clients would use all CPUs."""
+PREPARE_SECONDS = 30.0
 
-PROCESS_STEP = 1000
-"""Step between one client's process numbers. As in Jepsen, an unknown outcome retires a number."""
+EDGE_SHARE = 0.1
+"""The share of operations with values that programs get wrong, in a workload that has such operations."""
 
 MAX_ANSWER_CHARS = 200
 
@@ -56,75 +60,68 @@ PortFactory = Callable[[str, float], AbstractAsyncContextManager[CountingPort]]
 """Creates a port from the name of the node to try first and a request timeout in seconds."""
 
 
-def port_factory(name: str, system: System, clock: Callable[[], float], seen: SeenRevision) -> PortFactory:
-    """Return the port factory for ``--port_factory``: ``http`` (one node each) or ``client`` (``Client``)."""
-    if name == "http":
-        return lambda node, timeout: HttpPort(system.client_url(node), clock, timeout, seen)
-
-    def by_client(node: str, timeout: float) -> ClientPort:
-        others = [other for other in system.nodes if other != node]
-        return ClientPort([system.client_url(one) for one in (node, *others)], clock, timeout, seen)
-
-    return by_client
-
-
 class Workers:
-    """All clients of a run.
+    """The ``Clients`` of a system with etcd's API.
 
     ``operations`` records what they did, ``anomalies`` the responses that did not match their requests, and
-    ``unserved`` the final operations that never succeeded.
+    ``unserved`` the final operations that never succeeded. ``change_log`` returns the reference for the
+    checks.
     """
 
     def __init__(
-        self, system: System, workload: Workload, make_port: PortFactory, clock: Callable[[], float]
+        self,
+        system: System,
+        workload: ChaosWorkload,
+        make_port: PortFactory,
+        traffic: Traffic,
+        *,
+        count: int,
+        seed: int,
     ) -> None:
         self.operations: list[ClientOperation] = []
         self.anomalies: list[str] = []
         self.unserved: list[str] = []
+        self.change_log: Callable[[Record], Truth | None] = lambda record: None
         self.system = system
         self.workload = workload
         self.make_port = make_port
-        self.clock = clock
+        self.traffic = traffic
+        self.count = count
+        self.clock = system.clock
+        self._seed = seed
+        self._pool: list[_Worker] = []
 
-    async def prepare(self, seconds: float) -> None:
+    async def prepare(self) -> None:
         """Write the workload's initial data. Raises ``ChaosError`` and the port's errors."""
+        problem = "the workload's initial data could not be written"
         try:
-            async with asyncio.timeout(seconds), self.make_port(self.system.nodes[0], CALL_SECONDS) as port:
+            async with (
+                asyncio.timeout(PREPARE_SECONDS),
+                self.make_port(self.node_of(0), CALL_SECONDS) as port,
+            ):
                 await self.workload.prepare(port)
         except TimeoutError:
-            raise ChaosError(f"the workload's initial data could not be written in {seconds:g} s") from None
+            raise ChaosError(f"{problem} in {PREPARE_SECONDS:g} s") from None
         except WrongAnswer as wrong:
-            raise ChaosError(f"the workload's initial data could not be written: {wrong}") from wrong
+            raise ChaosError(f"{problem}: {wrong}") from wrong
 
-    async def work(self, count: int, seed: int, until: float, longer: Callable[[], bool] = bool) -> None:
-        """Run ``count`` clients until the run's clock reaches ``until``, and then while ``longer()``."""
+    async def work(self, keep_going: Callable[[], bool]) -> None:
+        self._pool = [_Worker(self, self.workload.client(number), number) for number in range(self.count)]
+        await together(one.work(Random(f"{self._seed}/{one.number}"), keep_going) for one in self._pool)  # noqa: S311
 
-        def keep_going() -> bool:
-            return self.clock() < until or longer()
-
-        self._count = count
-        pool = [_Worker(self, self.workload.client(number), number) for number in range(count)]
-        self._pool = pool
-        work = (one.work(Random(f"{seed}/{one.number}"), keep_going) for one in pool)  # noqa: S311
-        tasks = [asyncio.create_task(one) for one in work]
-        try:
-            await asyncio.gather(*tasks)
-        finally:
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
-
-    async def last_words(self, seconds: float) -> None:
+    async def finish(self) -> None:
         """Retry each client's final operations until they succeed, and add the rest to ``unserved``."""
-        until = self.clock() + seconds
-        await asyncio.gather(*(one.last_words(until) for one in self._pool))
+        until = self.clock() + FINAL_SECONDS
+        await together(one.finish(until) for one in self._pool)
 
-    def findings(self) -> list[Finding]:
-        """Return the findings that apply to every workload."""
-        count = len(self.operations)
-        return [
+    def conclude(self, record: Record) -> None:
+        truth, count = self.change_log(record), len(self.operations)
+        record.operations = sorted(self.operations, key=lambda done: done.call)
+        record.histories = self.workload.histories(truth)
+        record.findings[:0] = [
+            *self.workload.check(truth),
             _finding(MODEL, "wrong answer", self.anomalies, count),
-            _finding(LIVENESS, "liveness", self.unserved, count),
+            _finding(FINAL_OPERATIONS, "liveness", self.unserved, count),
         ]
 
     def node_of(self, number: int) -> str:
@@ -140,11 +137,6 @@ def _finding(model: str, name: str, texts: list[str], count: int) -> Finding:
     return Finding(model, verdict, count)
 
 
-def _backoff(failures: int) -> float:
-    """Return the back-off in seconds after this many consecutive failures."""
-    return min(BACKOFF_SECONDS * 2.0 ** min(failures - 1, 10), MAX_BACKOFF_SECONDS) if failures else 0.0
-
-
 class _Worker:
     """One client worker."""
 
@@ -156,21 +148,37 @@ class _Worker:
         # In `mixed`, every twelfth client has the same role. Unshifted, they would share one node of three.
         self._slot = number + number // len(TURNS)
         self._timeout = LONG_CALL_SECONDS if self._slot % 4 == 1 else CALL_SECONDS
+        # Every fourth round of clients only reads, so that reads go on while writes hang.
+        per_round = len(TURNS) if workers.workload.name == "mixed" else len(workers.system.nodes)
+        self._only_reads = number // per_round % 4 == 1
 
     async def work(self, random: Random, keep_going: Callable[[], bool]) -> None:
         workers = self._workers
         failures = 0
         async with _Connection(workers, self._timeout) as connection:
             while keep_going():
-                words = workers.workload.draw(random, self.number)
+                await workers.traffic.turn(random)
                 node = workers.node_of(self._slot)
+                if (words := self._draw(random, node)) is None:
+                    await asyncio.sleep(WAIT_SECONDS)
+                    continue
                 port = await connection.to(node)
                 outcome = await self._do(words, node, port)
                 if port.requests:
                     failures = 0 if outcome is Outcome.OK else failures + 1
-                await asyncio.sleep(random.uniform(0.0, MAX_THINK_SECONDS) + _backoff(failures))
+                await asyncio.sleep(random.uniform(0.0, MAX_THINK_SECONDS) + backoff(failures))
 
-    async def last_words(self, until: float) -> None:
+    def _draw(self, random: Random, node: str) -> Words | None:
+        """Return the next operation, or None if only reads are allowed now and the workload has none."""
+        workload = self._workers.workload
+        may_write = self._workers.traffic.may_write(node)
+        read = workload.draw_read(random, self.number) if self._only_reads or not may_write else None
+        if read or not may_write:
+            return read
+        edge = workload.draw_edge(random, self.number) if random.random() < EDGE_SHARE else None
+        return edge or workload.draw(random, self.number)
+
+    async def finish(self, until: float) -> None:
         workers = self._workers
         async with _Connection(workers, self._timeout) as connection:
             for words in workers.workload.last_words(self.number):
@@ -180,7 +188,7 @@ class _Worker:
                     if await self._do(words, node, await connection.to(node)) is Outcome.OK:
                         break
                     if workers.clock() >= until:
-                        workers.unserved.append(f"client {self.number}: {' '.join(words)!r} never succeeded")
+                        workers.unserved.append(f"c{self.number}: {' '.join(words)!r} never succeeded")
                         return
                     attempts += 1
                     await asyncio.sleep(BACKOFF_SECONDS)
@@ -225,8 +233,12 @@ class _Worker:
             result,
         )
         self._workers.operations.append(done)
+        if outcome is Outcome.OK:
+            self._workers.traffic.note_success(
+                is_write=False
+            )  # only the nemesis of other systems counts writes
         if outcome is Outcome.UNKNOWN:
-            self._process += PROCESS_STEP
+            self._process += MAX_CLIENTS
 
 
 class _Connection:

@@ -2,15 +2,18 @@
 
 from collections.abc import Callable
 from enum import StrEnum
-from random import Random
-from typing import NamedTuple
+from functools import partial
+from typing import Any, NamedTuple
 
 from raftkv.errors import ConfigError
-from raftkv.lab.chaos.nemesis import disk_and_clock, links, maintenance, members, partitions, targets
+from raftkv.lab.chaos.interface import Capability, Fault, System
+from raftkv.lab.chaos.nemesis import links, maintenance, members, partitions, targets
+from raftkv.lab.chaos.nemesis.disk_and_clock import FailingDisk, FullDisk, SlowDisk, WrongClock
+from raftkv.lab.chaos.nemesis.links import Degraded, FlappingLinks
+from raftkv.lab.chaos.nemesis.partitions import Partition
 from raftkv.lab.chaos.nemesis.processes import Kill, Pause, RollingRestart
 from raftkv.lab.chaos.nemesis.torn import TornKill
 from raftkv.lab.chaos.proxy.link import Impairment
-from raftkv.lab.chaos.systems.interface import Capability, Fault, System
 
 
 class Lane(StrEnum):
@@ -31,7 +34,8 @@ class Kind(NamedTuple):
     An ``outage`` leaves no quorum, so it is kept short. A kind that ``impairs`` disables or isolates some
     nodes, so two of them together may cause an outage. ``min_seconds`` is the shortest duration at which it
     has an effect, however many faults are still due. ``preferred_seconds`` is its minimum when the run has
-    time for its whole lane to run long.
+    time for its whole lane to run long. An ``idle`` kind begins after a moment without writes, and its
+    targets then get only reads.
     """
 
     name: str
@@ -43,6 +47,8 @@ class Kind(NamedTuple):
     impairs: bool = True
     min_seconds: float = 0.0
     preferred_seconds: float = 0.0
+    min_nodes: int = 1
+    idle: bool = False
 
     @property
     def needs_all(self) -> bool:
@@ -61,90 +67,70 @@ The request timeout is 7 s, as in etcd.
 """
 
 
-def _kill(name: str, choose: targets.Choose, *, outage: bool = False) -> Kind:
-    return Kind(name, "kill", Capability.PROCESSES, Lane.LIFECYCLE, lambda: Kill(name, choose), outage)
+def _group(group: str, needs: Capability, lane: Lane, **defaults: Any) -> Callable[..., Kind]:
+    """Return the constructor of a group's kinds. It takes a name, a fault class, and its arguments."""
+
+    def kind(name: str, make: Callable[..., Fault], *arguments: Any, **options: Any) -> Kind:
+        return Kind(name, group, needs, lane, partial(make, *arguments))._replace(**defaults | options)
+
+    return kind
 
 
-def _pause(name: str, choose: targets.Choose, *, outage: bool = False) -> Kind:
-    return Kind(name, "pause", Capability.PROCESSES, Lane.OTHER, lambda: Pause(name, choose), outage)
+_kill = _group("kill", Capability.PROCESSES, Lane.LIFECYCLE)
+_pause = _group("pause", Capability.PROCESSES, Lane.OTHER)
+_partition = _group("partition", Capability.LINKS, Lane.NETWORK, min_nodes=3)
+_links = _group("links", Capability.LINKS, Lane.NETWORK, impairs=False, min_nodes=2)
+_clients = _group("client-links", Capability.CLIENT_LINKS, Lane.NETWORK, impairs=False)
+_torn = _group("torn", Capability.DISKS, Lane.OTHER)
+_members = _group("members", Capability.MEMBERS, Lane.LIFECYCLE)
+_disk = _group("disk", Capability.DISKS, Lane.OTHER, impairs=False)
+_clock = _group("clock", Capability.CLOCKS, Lane.OTHER, impairs=False)
+_transfer = _group("transfer", Capability.TRANSFER, Lane.OTHER, impairs=False)
+_snapshot = _group("snapshot", Capability.SNAPSHOTS, Lane.OTHER, impairs=False)
+_compact = _group("compact", Capability.SNAPSHOTS, Lane.OTHER, impairs=False)
 
-
-def _partition(name: str, draw: partitions.Draw, *, outage: bool = False) -> Kind:
-    return Kind(
-        name, "partition", Capability.LINKS, Lane.NETWORK, lambda: partitions.Partition(name, draw), outage
-    )
-
-
-def _links(name: str, draw: Callable[[Random], Impairment] | None) -> Kind:
-    return _of_links(name, "links", Capability.LINKS, links.among_nodes, draw)
-
-
-def _client_links(name: str, draw: Callable[[Random], Impairment] | None) -> Kind:
-    return _of_links(name, "client-links", Capability.CLIENT_LINKS, links.of_all_clients, draw)
-
-
-def _of_links(
-    name: str,
-    group: str,
-    needs: Capability,
-    choose: links.Choose,
-    draw: Callable[[Random], Impairment] | None,
-) -> Kind:
-    def make() -> Fault:
-        if draw is None:
-            return links.FlappingLinks(name, group, needs, choose)
-        return links.Degraded(name, group, needs, choose, draw)
-
-    return Kind(name, group, needs, Lane.NETWORK, make, impairs=False)
-
-
-def _harmless(name: str, group: str, needs: Capability, make: Callable[[], Fault]) -> Kind:
-    return Kind(name, group, needs, Lane.OTHER, make, impairs=False)
-
+_TCP, _MESSAGES = Capability.CONNECTIONS, Capability.MESSAGES
 
 KINDS: tuple[Kind, ...] = (
-    _kill("kill-one", targets.one),
-    _kill("kill-leader", targets.the_leader),
-    _kill("kill-minority", targets.minority),
-    _kill("kill-majority", targets.majority, outage=True),
-    _kill("kill-all", targets.everyone, outage=True),
-    Kind("restart-rolling", "kill", Capability.PROCESSES, Lane.LIFECYCLE, RollingRestart),
-    _pause("pause-leader", targets.the_leader)._replace(min_seconds=ELECTION_SECONDS),
-    _pause("pause-follower", targets.a_follower),
-    _pause("pause-majority", targets.majority, outage=True),
-    _partition("partition-one", partitions.one_alone),
-    _partition("partition-leader", partitions.leader_alone)._replace(min_seconds=ELECTION_SECONDS),
-    _partition("partition-halves", partitions.halves),
-    _partition("partition-deaf", partitions.deaf)._replace(preferred_seconds=REQUEST_TIMEOUT_SECONDS),
-    _partition("partition-mute", partitions.mute),
-    _partition("partition-bridge", partitions.bridge),
-    _partition("partition-ring", partitions.ring, outage=True),
-    Kind(
-        "partition-flapping",
-        "partition",
-        Capability.LINKS,
-        Lane.NETWORK,
-        lambda: partitions.FlappingPartition("partition-flapping", partitions.one_alone),
+    _kill("kill-one", Kill, targets.one),
+    _kill("kill-leader", Kill, targets.the_leader, min_nodes=2),
+    _kill("kill-minority", Kill, targets.minority, min_nodes=3),
+    _kill("kill-majority", Kill, targets.majority, outage=True, min_nodes=3),
+    _kill("kill-all", Kill, targets.everyone, outage=True, min_nodes=2),
+    _kill("restart-rolling", RollingRestart, needs=Capability.SHUTDOWN),
+    _pause("pause-leader", Pause, targets.the_leader, min_seconds=ELECTION_SECONDS),
+    _pause("pause-follower", Pause, targets.a_follower, min_nodes=2),
+    _pause("pause-majority", Pause, targets.majority, outage=True, min_nodes=3),
+    _partition("partition-one", Partition, partitions.one_alone),
+    _partition("partition-leader", Partition, partitions.leader_alone, min_seconds=ELECTION_SECONDS),
+    _partition(
+        "partition-idle-leader", Partition, partitions.leader_alone, min_seconds=ELECTION_SECONDS, idle=True
     ),
-    _links("links-slow", links.slow),
-    _links("links-lossy", links.lossy),
-    _links("links-flapping", None),
-    _client_links("clients-slow", links.slow),
-    _client_links("clients-lossy", links.lossy),
-    _client_links("clients-flapping", None),
-    Kind(
-        "clients-cut", "client-links", Capability.CLIENT_LINKS, Lane.NETWORK, links.ClientsCut, impairs=False
-    ),
-    Kind("kill-torn", "torn", Capability.DISKS, Lane.OTHER, lambda: TornKill(targets.one)),
-    Kind("member-replace", "members", Capability.MEMBERS, Lane.LIFECYCLE, members.Replace),
-    Kind("member-learner", "members", Capability.MEMBERS, Lane.LIFECYCLE, members.Learner),
-    Kind("disk-eio", "disk", Capability.DISKS, Lane.OTHER, lambda: disk_and_clock.FailingDisk(targets.one)),
-    _harmless("disk-slow", "disk", Capability.DISKS, lambda: disk_and_clock.SlowDisk(targets.some)),
-    _harmless("disk-full", "disk", Capability.DISKS, lambda: disk_and_clock.FullDisk(targets.one)),
-    _harmless("clock-wrong", "clock", Capability.CLOCKS, lambda: disk_and_clock.WrongClock(targets.some)),
-    _harmless("transfer-leader", "transfer", Capability.TRANSFER, maintenance.Transfer),
-    _harmless("snapshot-forced", "snapshot", Capability.SNAPSHOTS, maintenance.Snapshot),
-    _harmless("compact", "compact", Capability.SNAPSHOTS, maintenance.Compact),
+    _partition("partition-halves", Partition, partitions.halves),
+    _partition("partition-deaf", Partition, partitions.deaf, preferred_seconds=REQUEST_TIMEOUT_SECONDS),
+    _partition("partition-mute", Partition, partitions.mute),
+    _partition("partition-bridge", Partition, partitions.bridge),
+    _partition("partition-ring", Partition, partitions.ring, outage=True),
+    _partition("partition-flapping", partial(Partition, flapping=True), partitions.one_alone, needs=_TCP),
+    _links("links-slow", Degraded, links.among_nodes, links.slow),
+    _links("links-lossy", Degraded, links.among_nodes, links.lossy),
+    _links("links-flapping", FlappingLinks, links.among_nodes, needs=_TCP),
+    _links("links-duplicating", Degraded, links.all_links, Impairment(duplication=0.2), needs=_MESSAGES),
+    _links("links-reordering", Degraded, links.all_links, Impairment(reordering=0.2), needs=_MESSAGES),
+    _clients("clients-slow", Degraded, links.of_all_clients, links.slow),
+    _clients("clients-lossy", Degraded, links.of_all_clients, links.lossy),
+    _clients("clients-flapping", FlappingLinks, links.of_all_clients),
+    _clients("clients-cut", links.ClientsCut),
+    _torn("kill-torn", TornKill, targets.one),
+    _members("member-replace", members.Replace),
+    _members("member-learner", members.Learner),
+    _disk("disk-eio", FailingDisk, targets.one, impairs=True),
+    _disk("disk-slow", SlowDisk, targets.some),
+    _disk("disk-full", FullDisk, targets.one),
+    _clock("clock-wrong", WrongClock, targets.some),
+    _transfer("transfer-leader", maintenance.Transfer),
+    _snapshot("snapshot-forced", maintenance.Snapshot),
+    _compact("compact", maintenance.Compact),
 )
 
 GROUPS = tuple(dict.fromkeys(kind.group for kind in KINDS))
@@ -152,17 +138,21 @@ GROUPS = tuple(dict.fromkeys(kind.group for kind in KINDS))
 
 
 def kinds_for(text: str, system: System) -> tuple[Kind, ...]:
-    """Return the kinds for ``--faults TEXT``: ``all`` that the system supports, ``none``, or listed groups.
+    """Return the kinds for ``--faults TEXT``: ``none``, or a list of groups and ``all``.
 
-    Raises ``ConfigError`` for an unknown or unsupported group.
+    Raises ``ConfigError`` for a group that is unknown, or that the system does not support.
     """
-    able = [kind for kind in KINDS if kind.needs in system.capabilities]
-    if text in ("all", "none"):
-        return tuple(able) if text == "all" else ()
-    groups = [word.strip() for word in text.split(",")]
-    for group in groups:
-        if group not in GROUPS:
-            raise ConfigError(f"unknown fault group {group!r}; choose from: all, none, {', '.join(GROUPS)}")
-        if not any(kind.group == group for kind in able):
-            raise ConfigError(f"{system.name} does not support the fault group {group}")
-    return tuple(kind for kind in able if kind.group in groups)
+    supported = [kind for kind in KINDS if kind.needs in system.capabilities]
+    able = [kind for kind in supported if kind.min_nodes <= len(system.nodes)]
+    choices = list(dict.fromkeys(kind.group for kind in able))
+    chosen: set[str] = set()
+    for word in () if text == "none" else map(str.strip, text.split(",")):
+        if word == "all" or word in choices:
+            chosen |= {*choices} - system.on_request if word == "all" else {word}
+        elif sizes := [kind.min_nodes for kind in supported if kind.group == word]:
+            raise ConfigError(f"the fault group {word} needs at least {min(sizes)} nodes")
+        else:
+            problem = f"{system.name} does not support the fault group {word}"
+            problem = problem if word in GROUPS else f"unknown fault group {word!r}"
+            raise ConfigError(f"{problem}; choose from: all, none, {', '.join(choices)}")
+    return tuple(kind for kind in able if kind.group in chosen)

@@ -10,11 +10,9 @@ from typing import Any
 import aiohttp
 
 from raftkv.lab.chaos.errors import NotApplicable
-from raftkv.lab.chaos.nemesis.processes import restart
+from raftkv.lab.chaos.interface import Begun, Effect, cancel_and_wait
 from raftkv.lab.chaos.nemesis.targets import Choose, NodeFault
-from raftkv.lab.chaos.proxy.network import cancel_and_wait
 from raftkv.lab.chaos.systems.etcd.cluster import Cluster
-from raftkv.lab.chaos.systems.interface import Capability, Effect
 from raftkv.lab.cluster.fault_client import FaultRefused
 from raftkv.lab.faults.spec import LOG, SNAPSHOTS, ClockFault, DiskFault, FaultSpec
 
@@ -35,10 +33,6 @@ _REQUEST_ERRORS = (FaultRefused, aiohttp.ClientError, TimeoutError)
 class EndpointFault(ABC):
     """Base class for faults that one request sets and another clears. A restart also clears them."""
 
-    group = ""
-    kind = ""
-    needs = Capability.DISKS
-
     def __init__(self, choose: Choose) -> None:
         self._choose = choose
 
@@ -50,9 +44,8 @@ class EndpointFault(ABC):
         """Return the specification that clears the fault."""
         return FaultSpec(disks={LOG: DiskFault(), SNAPSHOTS: DiskFault()})
 
-    async def begin(self, system: Cluster, random: Random) -> tuple[tuple[str, ...], str]:
-        """See ``Fault``."""
-        self._cluster = system
+    async def begin(self, system: Cluster, random: Random) -> Begun:
+        self._system = system
         self._last: dict[str, dict[str, float]] = {}
         self._done = dict.fromkeys(EFFECTS, 0.0)
         spec, detail = self.generate(random)
@@ -63,16 +56,15 @@ class EndpointFault(ABC):
                 continue  # another fault has taken this node down
         if not self._last:
             raise NotApplicable("no node accepted the fault")
-        self._watching = system.network.spawn(self._watch())
+        self._watching = system.spawn(self._watch())
         return tuple(self._last), f"{detail}: {', '.join(self._last)}"
 
     async def end(self) -> Sequence[Effect]:
-        """See ``Fault``."""
         await cancel_and_wait(self._watching)
         for name in self._last:
-            if name in self._cluster.by_name:
+            if name in self._system.by_name:
                 with suppress(*_REQUEST_ERRORS):
-                    self._note(name, await self._cluster.fault_client(name).order(self.clearing()))
+                    self._note(name, await self._system.fault_client(name).order(self.clearing()))
         return [Effect(EFFECTS[what], amount) for what, amount in self._done.items() if amount]
 
     async def _watch(self) -> None:
@@ -80,9 +72,9 @@ class EndpointFault(ABC):
         while True:
             await asyncio.sleep(POLL_SECONDS)
             for name in self._last:
-                if name in self._cluster.by_name:
+                if name in self._system.by_name:
                     with suppress(*_REQUEST_ERRORS):
-                        self._note(name, await self._cluster.fault_client(name).look())
+                        self._note(name, await self._system.fault_client(name).look())
 
     def _note(self, name: str, response: Mapping[str, Any]) -> None:
         now, last = effect_totals(response), self._last[name]
@@ -94,11 +86,7 @@ class EndpointFault(ABC):
 class SlowDisk(EndpointFault):
     """Delays every fsync."""
 
-    kind = "disk-slow"
-    group = "disk"
-
     def generate(self, random: Random) -> tuple[FaultSpec, str]:
-        """See ``EndpointFault``."""
         fault = DiskFault(slow_fsync_ms=random.choice((10.0, 50.0, 200.0)), seconds=EXPIRY_SECONDS)
         return FaultSpec(
             disks={LOG: fault, SNAPSHOTS: fault}
@@ -108,22 +96,17 @@ class SlowDisk(EndpointFault):
 class FullDisk(EndpointFault):
     """Fails every attempt to extend a file with ENOSPC."""
 
-    kind = "disk-full"
-    group = "disk"
-
     def generate(self, random: Random) -> tuple[FaultSpec, str]:
-        """See ``EndpointFault``."""
         fault = DiskFault(full=True, seconds=EXPIRY_SECONDS)
         return FaultSpec(disks={LOG: fault, SNAPSHOTS: fault}), "the disk is full"
 
-    async def begin(self, system: Cluster, random: Random) -> tuple[tuple[str, ...], str]:
-        """See ``Fault``. Also request snapshots, because the WAL's reserved space would last a while."""
+    async def begin(self, system: Cluster, random: Random) -> Begun:
+        """Also request snapshots, because the WAL's reserved space would last a while."""
         begun = await super().begin(system, random)
-        self._snapshots = system.network.spawn(self._take_snapshots(begun[0]))
+        self._snapshots = system.spawn(self._take_snapshots(begun[0]))
         return begun
 
     async def end(self) -> Sequence[Effect]:
-        """See ``Fault``."""
         effects = await super().end()
         await cancel_and_wait(self._snapshots)
         return effects
@@ -131,50 +114,40 @@ class FullDisk(EndpointFault):
     async def _take_snapshots(self, names: Sequence[str]) -> None:
         for name in names:
             with suppress(*_REQUEST_ERRORS):
-                await self._cluster.fault_client(name).snapshot()
+                await self._system.fault_client(name).snapshot()
 
 
 class WrongClock(EndpointFault):
     """Makes the wall clock jump or drift."""
 
-    kind = "clock-wrong"
-    group = "clock"
-    needs = Capability.CLOCKS
-
     def generate(self, random: Random) -> tuple[FaultSpec, str]:
-        """See ``EndpointFault``."""
         jump = random.choice((-1, 1)) * 10 ** random.uniform(2, 8)
         drift = random.choice((0.0, random.uniform(-500_000, 500_000)))
         clock = ClockFault(round(jump), round(drift), EXPIRY_SECONDS)
         return FaultSpec(clock=clock), f"the wall clock jumps {jump / 1000:+.1f} s and drifts {drift:.0f} ppm"
 
     def clearing(self) -> FaultSpec:
-        """See ``EndpointFault``."""
         return FaultSpec(clock=ClockFault())
 
 
-class FailingDisk(NodeFault):
+class FailingDisk(NodeFault[Cluster]):
     """Fails one fsync of the WAL with EIO, which stops the node. The node is restarted afterwards."""
-
-    kind = "disk-eio"
-    group = "disk"
-    needs = Capability.DISKS
 
     async def _inject(self, random: Random) -> str:
         spec = FaultSpec(disks={LOG: DiskFault(fail_fsyncs=1, seconds=EXPIRY_SECONDS)})
         try:
             for name in self._names:
-                self._cluster.node(name).down = True  # its exit is expected, not a crash
-                await self._cluster.fault_client(name).order(spec)
+                self._system.by_name[name].down = True  # its exit is expected, not a crash
+                await self._system.fault_client(name).order(spec)
         except _REQUEST_ERRORS as error:
             raise NotApplicable(f"no node accepted the fault: {error}") from error
         return f"the next fsync of the log fails: {', '.join(self._names)}"
 
     async def _recover(self) -> Sequence[Effect]:
-        cluster = self._cluster
+        cluster = self._system
         gone = [name for name in self._names if await cluster.wait_exited(name, EXIT_SECONDS)]
-        await cluster.end(self._names)
-        await restart(cluster, self._names)
+        await cluster.kill(self._names)
+        await cluster.start(self._names)
         return [Effect("nodes stopped by a failed fsync", len(gone))] if gone else []
 
 

@@ -1,14 +1,13 @@
 """Slow, lossy and flapping links, between nodes or between clients and nodes."""
 
+import asyncio
+from collections import Counter
 from collections.abc import Callable, Sequence
 from random import Random
 
-from raftkv.lab.chaos.nemesis.partitions import Flapping, proof
-from raftkv.lab.chaos.proxy.link import Impairment
-from raftkv.lab.chaos.proxy.network import CLIENTS, Hold, Way, since
-from raftkv.lab.chaos.systems.builtin import External
-from raftkv.lab.chaos.systems.etcd.cluster import Cluster
-from raftkv.lab.chaos.systems.interface import Capability, Effect
+from raftkv.lab.chaos.interface import Begun, Capability, Effect, System, cancel_and_wait
+from raftkv.lab.chaos.proxy.link import Impairment, Way
+from raftkv.lab.chaos.proxy.network import CLIENTS
 from raftkv.lab.partitions import between
 
 Choose = Callable[[Random, Sequence[str]], tuple[tuple[str, ...], tuple[Way, ...]]]
@@ -36,103 +35,121 @@ def of_all_clients(random: Random, nodes: Sequence[str]) -> tuple[tuple[str, ...
     return tuple(nodes), between([CLIENTS], nodes)
 
 
-def slow(random: Random) -> Impairment:
-    """Generate a random delay or bandwidth limit."""
+def all_links(random: Random, nodes: Sequence[str]) -> tuple[tuple[str, ...], tuple[Way, ...]]:
+    """Choose all links between nodes."""
+    return tuple(nodes), tuple((a, b) for a in nodes for b in nodes if a != b)
+
+
+def slow(random: Random, system: System) -> Impairment:
+    """Generate a delay or a bandwidth limit. Nodes that exchange messages may have very short timeouts."""
+    if Capability.MESSAGES in system.capabilities:
+        return Impairment(delay=0.05)
     if random.random() < 0.3:
         return Impairment(rate=random.uniform(20_000, 100_000))
     delay = random.uniform(0.02, 0.15)
     return Impairment(delay=delay, jitter=delay * random.random())
 
 
-def lossy(random: Random) -> Impairment:
-    """Generate a random packet loss rate, with occasional connection resets."""
+def lossy(random: Random, system: System) -> Impairment:
+    """Generate a packet loss rate, with occasional resets if there are connections."""
+    if Capability.MESSAGES in system.capabilities:
+        return Impairment(loss=0.1)
     return Impairment(loss=random.uniform(0.02, 0.15), reset=random.choice((0.0, 0.002, 0.01)))
 
 
 def describe(impairment: Impairment) -> str:
     """Describe an impairment for the report."""
+    jitter = f" +- {impairment.jitter * 1000:.0f}" if impairment.jitter else ""
     words = [
-        f"{impairment.delay * 1000:.0f} ms +- {impairment.jitter * 1000:.0f}" if impairment.delay else "",
+        f"{impairment.delay * 1000:.0f} ms{jitter}" if impairment.delay else "",
         f"{impairment.rate / 1000:.0f} kB/s" if impairment.rate else "",
         f"{impairment.loss:.0%} packet loss" if impairment.loss else "",
         f"{impairment.reset:.1%} connection resets" if impairment.reset else "",
+        f"{impairment.duplication:.0%} duplicates" if impairment.duplication else "",
+        f"{impairment.reordering:.0%} reordered" if impairment.reordering else "",
     ]
     return ", ".join(word for word in words if word)
 
 
 class Degraded:
-    """Delay, bandwidth limit or packet loss on some links."""
+    """Impairs some links. ``draw`` is an impairment, or generates one."""
 
-    def __init__(
-        self, kind: str, group: str, needs: Capability, choose: Choose, draw: Callable[[Random], Impairment]
-    ) -> None:
-        self.kind = kind
-        self.group = group
-        self.needs = needs
+    def __init__(self, choose: Choose, draw: Impairment | Callable[[Random, System], Impairment]) -> None:
         self._choose = choose
         self._draw = draw
 
-    async def begin(self, system: Cluster | External, random: Random) -> tuple[tuple[str, ...], str]:
-        """See ``Fault``."""
+    async def begin(self, system: System, random: Random) -> Begun:
         targets, ways = self._choose(random, system.nodes)
-        self._network, self._impairment = system.network, self._draw(random)
-        self._hold: Hold = system.network.degrade(ways, self._impairment)
-        return targets, f"{describe(self._impairment)}: {', '.join(targets)}"
+        impairment = self._draw if isinstance(self._draw, Impairment) else self._draw(random, system)
+        self._undo = system.degrade(ways, impairment)
+        return targets, f"{describe(impairment)}: {', '.join(targets)}"
 
     async def end(self) -> Sequence[Effect]:
-        """See ``Fault``."""
-        self._network.restore(self._hold, self._impairment)
-        counted = since(self._hold)
-        found = {
-            "bytes delayed": counted.delayed,
-            "chunks retransmitted": counted.stalls,
-            "connections reset": counted.resets,
-        }
-        return [Effect(what, amount) for what, amount in found.items() if amount]
+        return self._undo()
+
+
+class Blocked:
+    """Blocks some directions until ``end``: all the time, or in rapid alternation if ``flapping``."""
+
+    def __init__(
+        self, system: System, ways: Sequence[Way], random: Random, *, flapping: bool = False
+    ) -> None:
+        self._effects = Counter[str]()
+        self._task: asyncio.Task[None] | None = None
+        if flapping:
+            self.detail = ", flapping"
+            self._task = system.spawn(self._flap(system, ways, Random(random.random())))  # noqa: S311
+        else:
+            reset = random.random() < 0.5 and Capability.MESSAGES not in system.capabilities
+            self.detail = ", connections are reset at the end" if reset else ""
+            self._undo = system.block(ways, reset=reset)
+
+    async def end(self) -> Sequence[Effect]:
+        """Restore the links, and return the effects. Raises ``FaultFailed``."""
+        if self._task is None:
+            return self._undo()
+        await cancel_and_wait(self._task)
+        return [Effect(*one) for one in self._effects.items()]
+
+    async def _flap(self, system: System, ways: Sequence[Way], random: Random) -> None:
+        while True:
+            undo = system.block(ways, reset=random.random() < 0.3)
+            try:
+                await asyncio.sleep(random.uniform(0.05, 0.6))
+            finally:
+                if effects := undo():
+                    self._effects.update({"times cut": 1, **dict(effects)})
+            await asyncio.sleep(random.uniform(0.05, 0.6))
 
 
 class FlappingLinks:
     """Links that are repeatedly cut and restored."""
 
-    def __init__(self, kind: str, group: str, needs: Capability, choose: Choose) -> None:
-        self.kind = kind
-        self.group = group
-        self.needs = needs
+    def __init__(self, choose: Choose) -> None:
         self._choose = choose
 
-    async def begin(self, system: Cluster | External, random: Random) -> tuple[tuple[str, ...], str]:
-        """See ``Fault``."""
+    async def begin(self, system: System, random: Random) -> Begun:
         targets, ways = self._choose(random, system.nodes)
-        self._flapping = Flapping(Random(random.random()), system.network, ways)  # noqa: S311
+        self._blocked = Blocked(system, ways, random, flapping=True)
         return targets, f"flapping links: {', '.join(targets)}"
 
     async def end(self) -> Sequence[Effect]:
-        """See ``Fault``."""
-        return await self._flapping.end()
+        return await self._blocked.end()
 
 
 class ClientsCut:
     """Blocks the requests, the responses, or both, between the clients and some nodes."""
 
-    kind = "clients-cut"
-    group = "client-links"
-    needs = Capability.CLIENT_LINKS
-
-    async def begin(self, system: Cluster | External, random: Random) -> tuple[tuple[str, ...], str]:
-        """See ``Fault``."""
+    async def begin(self, system: System, random: Random) -> Begun:
         targets, ways = of_clients(random, system.nodes)
-        direction = random.choice(("both ways", "requests", "answers"))
+        direction = random.choice(("both ways", "requests", "responses"))
         chosen = [
             way
             for way in ways
             if direction == "both ways" or (way[0] == CLIENTS) == (direction == "requests")
         ]
-        self._network = system.network
-        self._reset = random.random() < 0.5
-        self._hold = system.network.hold(chosen)
+        self._blocked = Blocked(system, chosen, random)
         return targets, f"clients cut off from {', '.join(targets)} ({direction})"
 
     async def end(self) -> Sequence[Effect]:
-        """See ``Fault``."""
-        self._network.release(self._hold, reset=self._reset)
-        return proof(self._hold)
+        return await self._blocked.end()

@@ -13,32 +13,25 @@ import aiohttp
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.errors import NotApplicable
-from raftkv.lab.chaos.nemesis.targets import leader_of
-from raftkv.lab.chaos.proxy.network import cancel_and_wait
+from raftkv.lab.chaos.interface import Begun, Effect, cancel_and_wait
 from raftkv.lab.chaos.systems.etcd.cluster import Cluster
-from raftkv.lab.chaos.systems.interface import Capability, Effect
 
 
 class _Periodic(ABC):
     """Base class for an operation that repeats periodically. Failed attempts do not count as effects."""
 
-    kind = ""
-    group = ""
-    needs = Capability.PROCESSES
     what = ""
     detail = ""
     interval_seconds = 0.5
 
-    async def begin(self, system: Cluster, random: Random) -> tuple[tuple[str, ...], str]:
-        """See ``Fault``."""
-        self._cluster = system
+    async def begin(self, system: Cluster, random: Random) -> Begun:
+        self._system = system
         self._random = Random(random.random())  # noqa: S311  seeded on purpose
         self._amount = 0.0
-        self._task = system.network.spawn(self._repeat())
+        self._task = system.spawn(self._repeat())
         return tuple(system.nodes), self.detail
 
     async def end(self) -> Sequence[Effect]:
-        """See ``Fault``."""
         await cancel_and_wait(self._task)
         return [Effect(self.what, self._amount)] if self._amount else []
 
@@ -57,58 +50,49 @@ class _Periodic(ABC):
 class Transfer(_Periodic):
     """Transfers leadership to a follower."""
 
-    kind = "transfer-leader"
-    group = "transfer"
-    needs = Capability.TRANSFER
     what = "leadership transfers"
     detail = "leadership is transferred repeatedly"
     interval_seconds = 1.0
 
     async def once(self) -> float:
         """Transfer leadership once."""
-        leader = await leader_of(self._cluster)
-        others = [state for state in await self._cluster.poll() if state.role == "follower"]
+        leader = await self._system.leader()
+        others = [state for state in await self._system.poll() if state.role == "follower"]
         if not others:
             raise NotApplicable("there is no follower")
-        target = self._cluster.node(self._random.choice(others).name)
-        await self._cluster.api.transfer(self._cluster.direct_url(leader), target.member)
+        target = self._system.by_name[self._random.choice(others).name]
+        await self._system.api.transfer(self._system.direct_url(leader), target.member)
         return 1
 
 
 class Snapshot(_Periodic):
     """Makes a node rewrite its storage: raftkv takes a snapshot, and etcd defragments its database."""
 
-    kind = "snapshot-forced"
-    group = "snapshot"
-    needs = Capability.SNAPSHOTS
     what = "stores rewritten"
     detail = "nodes take snapshots"
 
     async def once(self) -> float:
         """Rewrite the storage of one random node."""
-        name = self._random.choice(self._cluster.nodes)
-        if self._cluster.has_fault_endpoint:
-            await self._cluster.fault_client(name).snapshot()
+        name = self._random.choice(self._system.nodes)
+        if self._system.has_fault_endpoint:
+            await self._system.fault_client(name).snapshot()
         else:
-            await self._cluster.api.defragment(self._cluster.direct_url(name))
+            await self._system.api.defragment(self._system.direct_url(name))
         return 1
 
 
 class Compact(_Periodic):
     """Compacts the history up to the revision that the run's watchers have recorded."""
 
-    kind = "compact"
-    group = "compact"
-    needs = Capability.SNAPSHOTS
     what = "revisions compacted"
     detail = "history is compacted"
 
     async def once(self) -> float:
         """Compact up to the safe revision, and return the number of revisions discarded."""
-        safe, last = self._cluster.safe_revision(), self._cluster.compacted
+        safe, last = self._system.safe_revision(), self._system.compacted
         if safe <= max(last, 1):
             return 0
-        url = self._cluster.direct_url(self._random.choice(self._cluster.nodes))
-        await self._cluster.api.compact(url, safe)
-        self._cluster.compacted = safe
+        url = self._system.direct_url(self._random.choice(self._system.nodes))
+        await self._system.api.compact(url, safe)
+        self._system.compacted = safe
         return safe - last

@@ -12,9 +12,9 @@ from random import Random
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.errors import ChaosError, NotApplicable
-from raftkv.lab.chaos.nemesis.targets import claim, leader_of, release
+from raftkv.lab.chaos.interface import Begun, Effect
+from raftkv.lab.chaos.nemesis.targets import claim, release
 from raftkv.lab.chaos.systems.etcd.cluster import Cluster, Node
-from raftkv.lab.chaos.systems.interface import Capability, Effect
 
 STEP_SECONDS = 60.0
 JOIN_SECONDS = 10.0
@@ -24,13 +24,9 @@ RETRY_SECONDS = 0.2
 class _Change(ABC):
     """A membership change, which runs to completion in its own task."""
 
-    group = "members"
-    needs = Capability.MEMBERS
-    kind = ""
-
-    async def begin(self, system: Cluster, random: Random) -> tuple[tuple[str, ...], str]:
-        """See ``Fault``. Starts only if all nodes are up and follow a leader."""
-        self._cluster = system
+    async def begin(self, system: Cluster, random: Random) -> Begun:
+        """Start only if all nodes are up and follow a leader."""
+        self._system = system
         self._old = random.choice(system.nodes)
         self._claimed = [self._old]
         self._done = 0
@@ -38,15 +34,14 @@ class _Change(ABC):
         if system.claims or not all(state.role in ("leader", "follower") for state in states):
             raise NotApplicable("a membership change needs all nodes to be up")
         claim(system, self._claimed)
-        self._task = system.network.spawn(self._change())
+        self._task = system.spawn(self._change())
         return (self._old,), self._plan()
 
     async def end(self) -> Sequence[Effect]:
-        """See ``Fault``."""
         try:
             await self._task
         finally:
-            release(self._cluster, self._claimed)
+            release(self._system, self._claimed)
         return [Effect("members changed", self._done)]
 
     @abstractmethod
@@ -63,18 +58,18 @@ class _Change(ABC):
 
         async def gone() -> bool:
             url = await self._url(without=node)
-            if all(node.member != member.ID for member in await self._cluster.api.members(url)):
+            if all(node.member != member.ID for member in await self._system.api.members(url)):
                 return True
-            await self._cluster.api.remove(url, node.member)
+            await self._system.api.remove(url, node.member)
             return True
 
         await self._until(gone, f"{node.name} is removed")
-        await self._cluster.forget(node.name)
+        await self._system.forget(node.name)
         self._done += 1
 
     async def _add(self, *, learner: bool) -> Node:
         """Add an empty member, start it, and wait until it responds."""
-        cluster = self._cluster
+        cluster = self._system
         node = cluster.create_node(joining=True)
         claim(cluster, [node.name])
         self._claimed.append(node.name)
@@ -101,10 +96,10 @@ class _Change(ABC):
     async def _promote(self, node: Node) -> None:
         async def promoted() -> bool:
             url = await self._url(without=node)
-            members = await self._cluster.api.members(url)
+            members = await self._system.api.members(url)
             if any(node.member == member.ID and not member.isLearner for member in members):
                 return True
-            await self._cluster.api.promote(url, node.member)
+            await self._system.api.promote(url, node.member)
             return True
 
         await self._until(promoted, f"{node.name} votes")
@@ -112,9 +107,9 @@ class _Change(ABC):
 
     async def _url(self, without: Node) -> str:
         """Return the leader's URL, or another member's if the leader is the node being changed."""
-        leader = await leader_of(self._cluster)
-        others = [name for name in self._cluster.nodes if name != without.name]
-        return self._cluster.direct_url(leader if leader in others else others[0])
+        leader = await self._system.leader()
+        others = [name for name in self._system.nodes if name != without.name]
+        return self._system.direct_url(leader if leader in others else others[0])
 
     async def _until(self, step: Callable[[], Awaitable[bool]], what: str) -> None:
         """Retry a step until it succeeds. Raises ``ChaosError`` on timeout."""
@@ -133,20 +128,16 @@ class _Change(ABC):
 class Replace(_Change):
     """Removes a member and wipes its data, then adds an empty member with a new name."""
 
-    kind = "member-replace"
-
     def _plan(self) -> str:
         return f"{self._old} is removed and wiped, an empty member joins"
 
     async def _change(self) -> None:
-        await self._remove(self._cluster.node(self._old))
+        await self._remove(self._system.by_name[self._old])
         await self._add(learner=False)
 
 
 class Learner(_Change):
     """Adds an empty learner and promotes it, then removes an old member."""
-
-    kind = "member-learner"
 
     def _plan(self) -> str:
         return f"a learner joins and is promoted, {self._old} is removed"
@@ -154,4 +145,4 @@ class Learner(_Change):
     async def _change(self) -> None:
         node = await self._add(learner=True)
         await self._promote(node)
-        await self._remove(self._cluster.node(self._old))
+        await self._remove(self._system.by_name[self._old])

@@ -10,14 +10,13 @@ import asyncio
 from collections.abc import Callable, Sequence
 from math import inf
 from random import Random
-from typing import Any
 
 from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.checks.coverage import kinds_needed
-from raftkv.lab.chaos.errors import ChaosError, NotApplicable
-from raftkv.lab.chaos.nemesis.catalogue import Kind, Lane, kinds_for
-from raftkv.lab.chaos.systems.etcd.cluster import Cluster
-from raftkv.lab.chaos.systems.interface import Effect, Fault, FaultRecord
+from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS, kinds_needed
+from raftkv.lab.chaos.clients.traffic import Traffic
+from raftkv.lab.chaos.errors import FaultFailed, NotApplicable
+from raftkv.lab.chaos.interface import FaultRecord, System
+from raftkv.lab.chaos.nemesis.catalogue import Kind, Lane
 
 MAX_FAULT_SECONDS = 6.0
 """Longest duration of a fault in seconds, unless its kind needs longer."""
@@ -49,44 +48,36 @@ OVERTIME_FAULT_SECONDS = 1.5
 """Duration of a fault in overtime, unless its kind needs longer to have an effect."""
 
 RETRY_SECONDS = 0.2
-HEAL_SECONDS = 60.0
 
-OnRecord = Callable[[FaultRecord], None]
+RECOVERY_REPLIES = 20
+"""Acknowledged operations after which a system that ``recovers_unseen`` counts as recovered."""
 
-
-def ignore(record: FaultRecord) -> None:
-    """Ignore a fault record."""
+FAILOVER_WRITES = 10
+"""Writes that such a system has to acknowledge without its leader to count as having replaced it."""
 
 
 class Schedule:
     """The faults of one run. ``records`` lists the finished faults, and ``active`` names the current ones.
 
-    ``faults`` is the value of ``--faults``, or kinds that act on ``system``. ``clock`` is the run's clock.
-    ``safe_revision`` returns the revision up to which the run has recorded all changes; compactions never
-    pass it. ``on_record`` receives each record.
-
-    Raises ``ConfigError`` for faults that the system does not support.
+    With an ``interval``, faults come one at a time, and they and the pauses between them last that many
+    seconds on average.
     """
 
     def __init__(
-        self,
-        system: Any,
-        faults: str | Sequence[Kind],
-        seed: int,
-        *,
-        clock: Callable[[], float],
-        safe_revision: Callable[[], int],
-        on_record: OnRecord = ignore,
+        self, system: System, kinds: Sequence[Kind], traffic: Traffic, seed: int, interval: float = 0.0
     ) -> None:
-        self.kinds: Sequence[Kind] = kinds_for(faults, system) if isinstance(faults, str) else faults
+        if system.recovers_unseen:  # so faults that disable nodes take turns
+            kinds = [
+                one._replace(lane=Lane.LIFECYCLE, impairs=False) if one.impairs else one for one in kinds
+            ]
+        self.kinds = kinds
         self.records: list[FaultRecord] = []
         self.active: list[str] = []
         self._system = system
+        self._traffic = traffic
         self._seed = seed
-        self._clock = clock
-        if isinstance(system, Cluster):
-            system.safe_revision = safe_revision
-        self._on_record = on_record
+        self._interval = interval
+        self._clock = system.clock
         self._reserved: Lane | None = None
         self._begun = 0.0
         self._has_time: dict[Lane, bool] = {}
@@ -100,47 +91,43 @@ class Schedule:
     async def run(self, seconds: float) -> None:
         """Inject faults for ``seconds``, end them, and wait until the system has recovered.
 
-        Raises ``ChaosError`` if it does not recover. If cancelled, it heals nothing.
+        Raises ``Violation`` if it does not recover. If cancelled, it heals nothing.
         """
         self._begun = self._clock()
         end = self._begun + seconds
         async with asyncio.TaskGroup() as lanes:
-            for lane in Lane:
-                kinds = [kind for kind in self.kinds if kind.lane == lane]
-                if kinds:
+            if self._interval and self.kinds:
+                lanes.create_task(self._run_spaced(end))
+            for lane in () if self._interval else Lane:
+                if kinds := [kind for kind in self.kinds if kind.lane == lane]:
                     lanes.create_task(self._run_lane(lane, kinds, end))
             await asyncio.sleep(seconds)
-        await self.heal()
-        await self._overtime(seconds, end + min(seconds, OVERTIME_SECONDS))
+        await self._system.heal()
+        needed = 1 if self._interval else kinds_needed(len(self.kinds), seconds)
+        await self._overtime(needed, end + min(seconds, OVERTIME_SECONDS))
 
-    async def _overtime(self, seconds: float, deadline: float) -> None:
-        """Inject the kinds that are missing for a conclusive run; each gets at most two attempts."""
+    async def _overtime(self, needed: int, deadline: float) -> None:
+        """Inject kinds until ``needed`` have had an effect; each gets at most two attempts."""
         random = Random(f"{self._seed}:faults:overtime")  # noqa: S311
-        may_be_missed = len(self.kinds) - kinds_needed(len(self.kinds), seconds)
         for kind in [*self.kinds, *self.kinds]:
-            if len(self.missed) <= may_be_missed or self._clock() >= deadline:
+            if len(self.kinds) - len(self.missed) >= needed or self._clock() >= deadline:
                 return
             if kind.name in self.missed:
                 await self._run_fault(kind, random, OVERTIME_FAULT_SECONDS, inf)
-                await self.heal()
+                await self._system.heal()
 
-    async def heal(self) -> None:
-        """Start every node, and wait until all respond and follow one leader. Raises ``ChaosError``."""
-        if not isinstance(self._system, Cluster):
-            return
-        cluster, end = self._system, self._clock() + HEAL_SECONDS
-        cluster.record_crashes()
-        for name in cluster.nodes:
-            await cluster.launch(name)
-        while True:
-            states = await cluster.poll()
-            leaders = {state.leader for state in states if state.role}
-            if len(leaders) == 1 and "" not in leaders and all(state.role for state in states):
-                return
-            if self._clock() > end:
-                ill = "; ".join(f"{state.name}: {state.role or 'no response'}" for state in states)
-                raise ChaosError(f"the cluster has not recovered {HEAL_SECONDS:g} s after the faults: {ill}")
-            await asyncio.sleep(RETRY_SECONDS)
+    async def _run_spaced(self, end: float) -> None:
+        """Alternate between pauses and faults. Those aimed at the leader go first, as few will fit."""
+        random = Random(f"{self._seed}:faults:spaced")  # noqa: S311
+        deck = sorted(
+            random.sample(self.kinds, len(self.kinds)), key=lambda kind: -kind.min_seconds - kind.idle
+        )
+        pause = min(self._interval, end - self._clock()) / 2
+        while self._clock() + pause < end:
+            await asyncio.sleep(pause)
+            deck.append(kind := deck.pop(0))
+            ran = await self._run_fault(kind, random, random.uniform(0.7, 1.65) * self._interval, end)
+            pause = random.uniform(0.25, 1.25) * self._interval if ran else RETRY_SECONDS
 
     # ---------------------------------------------------------------- one lane
 
@@ -199,41 +186,62 @@ class Schedule:
 
     def _has_spare_node(self) -> bool:
         """Return whether a majority would remain if one more node were disabled."""
-        if not isinstance(self._system, Cluster):
-            return True
-        return self._system.impaired < (len(self._system.nodes) - 1) // 2
+        system = self._system
+        return len(system.claims | set(system.cut_off)) < max(1, (len(system.nodes) - 1) // 2)
+
+    # ---------------------------------------------------------------- one fault
 
     async def _run_fault(self, kind: Kind, random: Random, seconds: float, end: float) -> bool:
         """Run one fault and the pause after it. Return False if it cannot be injected now."""
-        fault, begun = kind.make(), self._clock()
+        traffic, unseen = self._traffic, self._system.recovers_unseen and kind.lane is Lane.LIFECYCLE
+        if unseen:  # otherwise slow nodes would never have a leader to lose
+            needed = len(traffic.acknowledged) + RECOVERY_REPLIES
+            await self._wait(lambda: len(traffic.acknowledged) >= needed, end)
+            if self._clock() >= end:
+                return False
+        longest = min(seconds, MAX_OUTAGE_SECONDS) if kind.outage else seconds
+        preferred = kind.preferred_seconds if self._has_time.get(kind.lane) and not unseen else 0.0
+        lasting = max(MIN_FAULT_SECONDS, kind.min_seconds, preferred, random.uniform(0.7, 1.0) * longest)
+        try:
+            if kind.idle:
+                await traffic.let_idle(self._system.nodes)
+            if not await self._inject(kind, random, lasting, inf if kind.idle else end):
+                return False
+        finally:
+            if kind.idle:
+                traffic.read_only = ()
+        await asyncio.sleep(max(0.0, min(lasting * PAUSE_SHARE, end - self._clock())))
+        return True
+
+    async def _inject(self, kind: Kind, random: Random, seconds: float, end: float) -> bool:
+        fault, traffic, now = kind.make(), self._traffic, self._clock()
+        record = FaultRecord(kind.name, kind.group, (), "", now, now)
         try:
             targets, detail = await fault.begin(self._system, random)
         except NotApplicable:
             return False
         except RaftKvError as error:  # under faults, requests to the system are expected to fail
-            self._note(FaultRecord(kind.name, kind.group, (), "", begun, self._clock(), error=str(error)))
+            self.records.append(record._replace(ended=self._clock(), error=str(error)))
             return False
+        if kind.idle:
+            traffic.read_only = targets
         self.active.append(kind.name)
-        longest = min(seconds, MAX_OUTAGE_SECONDS) if kind.outage else seconds
-        min_seconds = max(
-            MIN_FAULT_SECONDS, kind.min_seconds, kind.preferred_seconds if self._has_time[kind.lane] else 0.0
-        )
-        lasting = max(min_seconds, random.uniform(0.7, 1.0) * longest)
-        await asyncio.sleep(max(0.0, min(lasting, end - self._clock())))
-        effects, problem = await self._end(fault)
+        needed = traffic.writes + FAILOVER_WRITES
+        await asyncio.sleep(max(0.0, min(seconds, end - self._clock())))
+        if self._system.recovers_unseen and kind.min_seconds and len(self._system.nodes) > 2:
+            await self._wait(lambda: traffic.writes >= needed, min(end, now + RECOVERY_SECONDS))
+        try:
+            record = record._replace(effects=tuple(effect for effect in await fault.end() if effect.amount))
+        except FaultFailed as error:
+            record = record._replace(leak=str(error))
+        except RaftKvError as error:
+            record = record._replace(error=str(error))
         self.active.remove(kind.name)
-        self._note(
-            FaultRecord(kind.name, kind.group, targets, detail, begun, self._clock(), tuple(effects), problem)
-        )
-        await asyncio.sleep(max(0.0, min(lasting * PAUSE_SHARE, end - self._clock())))
+        self.records.append(record._replace(targets=targets, detail=detail, ended=self._clock()))
         return True
 
-    async def _end(self, fault: Fault) -> tuple[Sequence[Effect], str]:
-        try:
-            return [effect for effect in await fault.end() if effect.amount], ""
-        except RaftKvError as error:
-            return (), str(error)
-
-    def _note(self, record: FaultRecord) -> None:
-        self.records.append(record)
-        self._on_record(record)
+    async def _wait(self, condition: Callable[[], bool], end: float) -> None:
+        """Wait for a condition until ``end``, but at most for ``RECOVERY_SECONDS``."""
+        deadline = min(end, self._clock() + RECOVERY_SECONDS)
+        while not condition() and self._clock() < deadline:  # noqa: ASYNC110
+            await asyncio.sleep(RETRY_SECONDS)

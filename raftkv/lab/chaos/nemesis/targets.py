@@ -3,84 +3,89 @@
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
 from random import Random
+from typing import Generic, TypeVar
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.errors import NotApplicable
-from raftkv.lab.chaos.systems.etcd.cluster import Cluster
-from raftkv.lab.chaos.systems.interface import Effect
+from raftkv.lab.chaos.interface import RUNNING, Begun, Effect, System
 
-Choose = Callable[[Cluster, Random], Awaitable[list[str]]]
+Choose = Callable[[System, Random], Awaitable[list[str]]]
 """Chooses nodes. Raises ``NotApplicable`` if no node qualifies."""
 
 
-async def leader_of(cluster: Cluster) -> str:
-    """Return the node that claims leadership in the highest term. Raises ``NotApplicable`` if none does."""
-    leaders = [state for state in await cluster.poll() if state.role == "leader"]
-    if not leaders:
-        raise NotApplicable("there is no leader")
-    return max(leaders, key=lambda state: state.term).name
+def named(*names: str) -> Choose:
+    """Return a choice of these nodes."""
+
+    async def choose(system: System, random: Random) -> list[str]:
+        return list(names)
+
+    return choose
 
 
-async def the_leader(cluster: Cluster, random: Random) -> list[str]:
+async def the_leader(system: System, random: Random) -> list[str]:
     """Choose the leader."""
-    return [await leader_of(cluster)]
+    return [await system.leader()]
 
 
-async def a_follower(cluster: Cluster, random: Random) -> list[str]:
+async def a_follower(system: System, random: Random) -> list[str]:
     """Choose a follower."""
-    followers = [state.name for state in await cluster.poll() if state.role == "follower"]
+    states, leader = await system.poll(), await system.leader()
+    followers = [one.name for one in states if one.role in ("follower", RUNNING) and one.name != leader]
     if not followers:
         raise NotApplicable("there is no follower")
     return [random.choice(followers)]
 
 
-async def one(cluster: Cluster, random: Random) -> list[str]:
+async def one(system: System, random: Random) -> list[str]:
     """Choose any node."""
-    return [random.choice(cluster.nodes)]
+    return [random.choice(system.nodes)]
 
 
-async def some(cluster: Cluster, random: Random) -> list[str]:
+async def some(system: System, random: Random) -> list[str]:
     """Choose any number of nodes."""
-    return random.sample(cluster.nodes, random.randint(1, len(cluster.nodes)))
+    return random.sample(system.nodes, random.randint(1, len(system.nodes)))
 
 
-async def minority(cluster: Cluster, random: Random) -> list[str]:
+async def minority(system: System, random: Random) -> list[str]:
     """Choose the largest number of nodes whose loss leaves a quorum."""
-    return random.sample(cluster.nodes, (len(cluster.nodes) - 1) // 2)
+    return random.sample(system.nodes, (len(system.nodes) - 1) // 2)
 
 
-async def majority(cluster: Cluster, random: Random) -> list[str]:
+async def majority(system: System, random: Random) -> list[str]:
     """Choose the smallest number of nodes whose loss leaves no quorum."""
-    return random.sample(cluster.nodes, len(cluster.nodes) // 2 + 1)
+    return random.sample(system.nodes, len(system.nodes) // 2 + 1)
 
 
-async def everyone(cluster: Cluster, random: Random) -> list[str]:
+async def everyone(system: System, random: Random) -> list[str]:
     """Choose all nodes."""
-    return list(cluster.nodes)
+    return list(system.nodes)
 
 
-def claim(cluster: Cluster, names: list[str]) -> None:
+def claim(system: System, names: list[str]) -> None:
     """Reserve nodes for one fault until ``release``. Raises ``NotApplicable`` if one is taken."""
-    taken = [name for name in names if name in cluster.claims or name not in cluster.by_name]
+    taken = [name for name in names if name in system.claims or name not in system.nodes]
     if taken:
         raise NotApplicable(f"another fault is using {', '.join(taken)}")
-    cluster.claims.update(names)
+    system.claims.update(names)
 
 
-def release(cluster: Cluster, names: list[str]) -> None:
+def release(system: System, names: list[str]) -> None:
     """Make nodes available to other faults again."""
-    cluster.claims.difference_update(names)
+    system.claims.difference_update(names)
 
 
-class NodeFault(ABC):
+S = TypeVar("S", bound=System)
+
+
+class NodeFault(ABC, Generic[S]):
     """Base class for faults that claim whole nodes, which other faults must then leave alone."""
 
     def __init__(self, choose: Choose) -> None:
         self._choose = choose
 
-    async def begin(self, system: Cluster, random: Random) -> tuple[tuple[str, ...], str]:
-        """See ``Fault``. If the injection fails partway, undo it and raise the error."""
-        self._cluster = system
+    async def begin(self, system: S, random: Random) -> Begun:
+        """Claim the nodes and inject the fault. If that fails partway, undo it and raise the error."""
+        self._system = system
         self._names = await self._choose(system, random)
         claim(system, self._names)
         try:
@@ -90,11 +95,10 @@ class NodeFault(ABC):
             raise
 
     async def end(self) -> Sequence[Effect]:
-        """See ``Fault``."""
         try:
             return await self._recover()
         finally:
-            release(self._cluster, self._names)
+            release(self._system, self._names)
 
     @abstractmethod
     async def _inject(self, random: Random) -> str:

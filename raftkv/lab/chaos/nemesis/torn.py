@@ -10,9 +10,9 @@ from pathlib import Path
 from random import Random
 
 from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.chaos.nemesis.processes import restart
+from raftkv.lab.chaos.interface import Effect
 from raftkv.lab.chaos.nemesis.targets import NodeFault
-from raftkv.lab.chaos.systems.interface import Capability, Effect
+from raftkv.lab.chaos.systems.etcd.cluster import Cluster
 from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.inspection import Inspection, inspect
 from raftkv.server.storage.records import BATCH_HEADER_BYTES, BatchHeader, encode_batch
@@ -23,26 +23,22 @@ TRUNCATION_LOG_TEXT = "cut an unfinished batch"
 MAX_PAYLOAD_BYTES = 2000
 
 
-class TornKill(NodeFault):
+class TornKill(NodeFault[Cluster]):
     """Kills the chosen nodes with SIGKILL, and appends a partial batch to each WAL before the restart."""
-
-    kind = "kill-torn"
-    group = "torn"
-    needs = Capability.DISKS
 
     async def _inject(self, random: Random) -> str:
         self._cut_before = self._times_cut()
-        await self._cluster.end(self._names)
-        torn = [await tear(self._cluster.node(name).config.data, random) for name in self._names]
+        await self._system.kill(self._names)
+        torn = [await tear(self._system.by_name[name].data, random) for name in self._names]
         return f"kill -9, {' and '.join(map(str, torn))} bytes of an unfinished batch"
 
     async def _recover(self) -> Sequence[Effect]:
-        await restart(self._cluster, self._names)
+        await self._system.start(self._names)
         found = self._times_cut() - self._cut_before
         return [Effect("torn tails truncated", found)] if found else []
 
     def _times_cut(self) -> int:
-        logs = self._cluster.logs()
+        logs = self._system.logs()
         return sum(
             logs[name].read_text("utf-8", "replace").count(TRUNCATION_LOG_TEXT) for name in self._names
         )

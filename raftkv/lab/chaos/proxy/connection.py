@@ -14,7 +14,7 @@ class Connection:
     The connection hangs, with no upstream, until its source is known and neither direction is held.
     ``identify`` maps the member id that the opener announced (0 for none) to a node name. ``links`` returns
     the links towards the node and back. ``done`` is called when the connection has closed. ``refused`` means
-    that the node was not listening.
+    that the node was not listening. ``port`` is the opener's port.
     """
 
     def __init__(
@@ -28,6 +28,7 @@ class Connection:
         self.refused = False
         self.member = 0
         self.source = ""
+        self.port = 0
         self._downstream: asyncio.Transport | None = downstream
         self._upstream: asyncio.Transport | None = None
         self._address = address

@@ -11,13 +11,17 @@ from random import Random
 RETRANSMISSION_SECONDS = 0.2
 """Seconds until TCP first retransmits a lost segment. Each further loss doubles it."""
 
+Way = tuple[str, str]
+"""The names of a source and a target."""
 
-@dataclass(slots=True)
+
+@dataclass(frozen=True, slots=True)
 class Impairment:
     """A link's extra ``delay`` and ``jitter`` in seconds, and its ``rate`` in bytes a second (0: unlimited).
 
     ``loss`` is the probability that a chunk is delayed by a retransmission, and ``reset`` the probability
-    that it resets its connection.
+    that it resets its connection. On links that carry single messages, ``loss``, ``duplication`` and
+    ``reordering`` are probabilities per message.
     """
 
     delay: float = 0.0
@@ -25,12 +29,19 @@ class Impairment:
     rate: float = 0.0
     loss: float = 0.0
     reset: float = 0.0
+    duplication: float = 0.0
+    reordering: float = 0.0
 
 
 @dataclass(slots=True)
 class Counters:
-    """A link's totals: bytes passed, held and delayed; chunks retransmitted; connections hung and reset."""
+    """A link's totals: bytes passed, held and delayed; chunks retransmitted; connections hung and reset.
 
+    ``chunks`` counts the chunks that passed, and ``sent`` those that arrived from the source without delay.
+    """
+
+    chunks: int = 0
+    sent: int = 0
     passed: int = 0
     held: int = 0
     delayed: int = 0

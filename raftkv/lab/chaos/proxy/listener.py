@@ -12,6 +12,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from raftkv.lab.cluster.layout import HOST
+from raftkv.platform.network import reuse_address
 
 BACKLOG = 512
 
@@ -87,7 +88,7 @@ def _bound(port: int) -> socket.socket:
     bound = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
     try:
         bound.setblocking(False)  # noqa: FBT003
-        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reuse_address(bound)
         bound.bind((HOST, port))
     except OSError:
         bound.close()

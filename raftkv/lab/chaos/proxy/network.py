@@ -1,12 +1,11 @@
 """The proxied network of a run: all links between nodes, and between the clients and each node."""
 
-import asyncio
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import fields
 from random import Random
 
 from raftkv.lab.chaos.proxy.connection import Connection
-from raftkv.lab.chaos.proxy.link import Counters, Impairment, Link
+from raftkv.lab.chaos.proxy.link import Counters, Impairment, Link, Way
 from raftkv.lab.chaos.proxy.proxy import Proxy
 
 CLIENTS = "clients"
@@ -14,9 +13,6 @@ CLIENTS = "clients"
 
 UNKNOWN = ""
 """The endpoint name for a peer connection whose opener is unknown."""
-
-Way = tuple[str, str]
-"""The names of a source and a target."""
 
 Owner = Callable[[int], str]
 
@@ -42,7 +38,6 @@ class Network:
         self._links: dict[Way, Link] = {}
         self._proxies: dict[str, list[Proxy]] = {}
         self._names: dict[int, str] = {}
-        self._tasks: set[asyncio.Task[None]] = set()
 
     def add_clients_proxy(self, node: str, at: int, host: str, port: int) -> None:
         """Start a proxy on port ``at`` for a node's client traffic."""
@@ -71,23 +66,8 @@ class Network:
         for proxy in self._proxies.pop(node, ()):
             await proxy.close()
 
-    def spawn(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
-        """Run a fault's background work in a task, until it finishes or ``cancel_tasks`` is called."""
-        task = asyncio.get_running_loop().create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        return task
-
-    async def cancel_tasks(self) -> None:
-        """Cancel the background work of all faults at the end of a run, without healing anything."""
-        tasks = list(self._tasks)
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
-
     async def close(self) -> None:
-        """Cancel all background work and close all proxies."""
-        await self.cancel_tasks()
+        """Close all proxies."""
         for node in list(self._proxies):
             await self.remove(node)
 
@@ -105,7 +85,6 @@ class Network:
     # ---------------------------------------------------------------- Topology
 
     def identify(self, member: int, port: int) -> str:
-        """See ``Ways``."""
         known = self._names.get(member, UNKNOWN)
         if known:
             return known
@@ -115,14 +94,12 @@ class Network:
         return owner
 
     def link(self, source: str, target: str) -> Link:
-        """See ``Ways``."""
         way = (source, target)
         if way not in self._links:
             self._links[way] = Link(source, target, self._random)
         return self._links[way]
 
     def holds(self, source: str, target: str) -> bool:
-        """See ``Ways``."""
         ends = (source,) if source else [node for node in self._proxies if node != target]
         ways = [way for end in ends for way in ((end, target), (target, end))]
         return any(way in self._links and self._links[way].is_held for way in ways)
@@ -131,6 +108,8 @@ class Network:
 
     def hold(self, ways: Iterable[Way]) -> Hold:
         """Block these directions until ``release``. New connections hang."""
+        # A node that has just started can connect before its process is known. It has to connect again.
+        self._reset(lambda one: one.source == UNKNOWN and bool(self._owner(one.port)))
         hold = Hold(self._with_unidentified(ways))
         for link in hold.links:
             link.hold(hold)
@@ -146,9 +125,17 @@ class Network:
             link.release(hold)
         self._regulate()
 
-    def counted(self, ways: Iterable[Way]) -> Hold:
-        """Return the links of these directions with their current counters, without affecting them."""
-        return Hold(self._with_unidentified(ways))
+    def unidentified(self, ways: Iterable[Way]) -> Hold:
+        """Return the links with unidentified peers that may be among ``ways``, and that no hold blocks."""
+        ends = [(source, target) for source, target in ways if CLIENTS not in (source, target)]
+        found = dict.fromkeys(
+            way for source, target in ends for way in ((UNKNOWN, target), (source, UNKNOWN))
+        )
+        return Hold([self.link(*way) for way in found if not self.link(*way).is_held])
+
+    def sent_by(self, node: str) -> int:
+        """Return the number of chunks that a node has sent through the proxies."""
+        return sum(link.counters.sent for (source, _), link in self._links.items() if source == node)
 
     def degrade(self, ways: Iterable[Way], impairment: Impairment) -> Hold:
         """Impair these directions until ``restore``."""
@@ -208,11 +195,3 @@ def since(hold: Hold) -> Counters:
     return Counters(
         **{one.name: getattr(now, one.name) - getattr(hold.before, one.name) for one in fields(now)}
     )
-
-
-async def cancel_and_wait(task: asyncio.Task[None]) -> None:
-    """Cancel a task and wait for it. Raises its exception, a bug in the harness, if it had already failed."""
-    task.cancel()
-    await asyncio.wait({task})
-    if not task.cancelled():
-        task.result()

@@ -31,6 +31,7 @@ class Pipe:
         self._timer: asyncio.TimerHandle | None = None
         self._sink_is_full = False
         self._is_reading = True
+        self._has_throttled = False
         self._ending: Callable[[], None] | None = None
         link.subscribe(id(self), self._flush)
 
@@ -55,6 +56,7 @@ class Pipe:
 
     def feed(self, data: bytes) -> None:
         """Forward or buffer bytes from the source."""
+        self._link.counters.sent += not self._has_throttled  # otherwise they may have waited in the kernel
         if self._link.is_clear and not self._waiting and self._sink is not None:
             self._write(data)
         else:
@@ -112,6 +114,7 @@ class Pipe:
         assert self._sink is not None
         if self._sink.is_closing():
             return
+        self._link.counters.chunks += 1
         self._link.counters.passed += len(data)
         self._sink.write(data)
 
@@ -123,4 +126,5 @@ class Pipe:
         if wanted:
             self._source.resume_reading()
         else:
+            self._has_throttled = True
             self._source.pause_reading()

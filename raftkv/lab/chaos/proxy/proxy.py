@@ -146,6 +146,7 @@ class Proxy:
             ),
             lambda: self._done(connection, over),
         )
+        connection.port = port
         self.connections.add(connection)
         if self._source:
             connection.begin(self._source)

@@ -1,15 +1,24 @@
 """Builds the JSON document that the report page draws. ``page`` describes its format."""
 
 import math
-import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from raftkv.lab.chaos.record import ClientOperation, Record, RunVerdict, Sample
+from raftkv.lab.chaos.checks.coverage import speaks_etcd
+from raftkv.lab.chaos.interface import FaultRecord, NodeState
+from raftkv.lab.chaos.record import ClientOperation, Record, RunVerdict, Sample, client_name
 from raftkv.lab.chaos.report.page import FORMAT
 from raftkv.lab.chaos.report.run_dir import DIAGRAM, HISTORY
-from raftkv.lab.chaos.systems.interface import FaultRecord, NodeState
+from raftkv.lab.chaos.report.wording import (
+    FAILED_OPERATIONS,
+    check_sentence,
+    check_title,
+    first_violation,
+    notes,
+    operation_text,
+    reasons,
+)
 from raftkv.lab.checkers.etcd.lock import Hold, holds_of
 from raftkv.lab.checkers.formats.runs_jsonl import read_locks
 from raftkv.lab.checkers.history import Operation
@@ -17,12 +26,12 @@ from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.workloads.lock import FENCED, UNFENCED
 from raftkv.lab.workloads.port import Finding
-from raftkv.lab.workloads.record import operation_text
+from raftkv.platform import console
 
 SENTENCES = {
     RunVerdict.PASSED: "No violation was found, and the run's coverage was sufficient.",
     RunVerdict.FAILED: "The system violated one of its guarantees.",
-    RunVerdict.INCONCLUSIVE: "No violation was found, but the run's coverage was too low to pass.",
+    RunVerdict.INCONCLUSIVE: "No violation was found, but the run tested too little to pass.",
     RunVerdict.ERROR: "The run was aborted and has no result.",
 }
 
@@ -62,14 +71,19 @@ def document(record: Record, directory: Path) -> dict[str, Any]:
         "verdict": record.verdict.value,
         "sentence": SENTENCES[record.verdict] + (f" {record.error}" if record.error else ""),
         "facts": _facts(record),
-        "reasons": [*record.reasons, *([NOTES[facts["workload"]]] if facts["workload"] in NOTES else [])],
+        "reasons": [
+            *reasons(record),
+            *notes(record),
+            *([NOTES[facts["workload"]]] if facts["workload"] in NOTES else []),
+        ],
         "commands": [
             ["run it again", repeat_command(record)],
-            ["check it again", command_hint(shlex.join(["chaos", "check", str(directory.absolute())]))],
+            ["check it again", command_hint(console.join(["chaos", "check", str(directory.absolute())]))],
         ],
         "work": work,
         "end": end,
-        "findings": [_finding(one) for one in record.findings],
+        "findings": [_finding(one, record) for one in record.findings],
+        "outcomes": FAILED_OPERATIONS,
         "faults": _faults(record),
         "series": series(record.operations, end),
         "points": latency_points(record.operations, end),
@@ -78,7 +92,7 @@ def document(record: Record, directory: Path) -> dict[str, Any]:
         "wrong": None if first is None else violation_context(record.operations, *first),
         "cycle": cycle(record.findings),
         "holds": overlapping_holds(_holds_of_broken_lock(record, directory), first[1] if first else ()),
-        "files": _files(directory) if "node" in facts else [],
+        "files": [] if speaks_etcd(facts) else _files(directory),
     }
 
 
@@ -88,7 +102,7 @@ def _files(directory: Path) -> list[dict[str, str]]:
     for log in sorted(directory.glob("logs/*.log")):
         text = log.read_bytes()[-MAX_TEXT_CHARS:].decode(errors="replace")
         text = "\n".join(text.splitlines()[-MAX_LOG_LINES:]) or "(empty)"
-        found.append({"title": f"stderr of {log.stem}", "path": f"logs/{log.name}", "text": text})
+        found.append({"title": f"log of {log.stem}", "path": f"logs/{log.name}", "text": text})
     return found
 
 
@@ -98,7 +112,7 @@ def repeat_command(record: Record) -> str:
     if "--out" in words:  # recorded by an older version
         place = words.index("--out")
         del words[place : place + 2]
-    return command_hint(shlex.join(words))
+    return command_hint(console.join(words))
 
 
 def _facts(record: Record) -> list[list[str]]:
@@ -111,29 +125,33 @@ def _facts(record: Record) -> list[list[str]]:
         ["time", f"{facts['time']:g} s"],
     ]
     if figures:
-        coverage = figures.get("coverage", ())
+        outcomes = ", ".join(f"{figures[name]} {name}" for name in ("acknowledged", "failed", "unknown"))
+        fired = sum(figures["fired"].values())
+        covered = sum(one["covered"] for one in figures.get("coverage", ()))
         found += [
-            ["acknowledged", f"{figures['acknowledged']}, {figures['per_second']:.0f} per second"],
-            ["unknown", f"{figures['unknown']}, {figures['unknown_share']:.1%}"],
-            ["failed", str(figures["failed"])],
+            ["operations", f"{figures['operations']}: {outcomes}"],
+            ["acknowledged per second", f"{figures['per_second']:.0f} in the first {figures['seconds']:g} s"],
+            [
+                "faults injected",
+                f"{len(record.faults)}: {fired} had an effect, {covered} covered",
+            ],
             ["under faults", f"{figures['fault_share']:.0%} of the time"],
-            ["faults covered", f"{sum(one['covered'] for one in coverage)} of {len(coverage)}"],
-            ["leader changes", str(figures["leader_changes"])],
-            ["kills of all nodes", str(figures["whole_cluster_kills"])],
         ]
-    if messages := facts.get("messages"):  # a run with --node, whose leaders are not known
-        found = [one for one in found if one[0] != "leader changes"]
+        if speaks_etcd(facts):  # the terms of other systems are not known
+            found.append(["leader changes", str(figures["leader_changes"])])
+    if messages := facts.get("messages"):
         found.append(["messages per operation", f"{messages['per_operation']} between nodes"])
     return [*found, ["started", str(facts.get("started", ""))], ["machine", str(facts.get("machine", ""))]]
 
 
-def _finding(finding: Finding) -> dict[str, Any]:
+def _finding(finding: Finding, record: Record) -> dict[str, Any]:
     verdict = finding.verdict
     texts = [verdict.reason, *(f"{one.name}: {one.text}" for one in verdict.anomalies)]
     texts += [f"could not be linearized: {operation_text(one)}" for one in verdict.refused[:10]]
     text = "\n".join(dict.fromkeys(one for one in texts if one))
     return {
-        "model": finding.model,
+        "model": check_title(finding.model),
+        "property": check_sentence(finding.model, record),
         "verdict": verdict.validity.value,
         "operations": finding.operations,
         "text": text[:MAX_TEXT_CHARS],
@@ -154,7 +172,7 @@ def _fault(fault: FaultRecord) -> dict[str, Any]:
         "begun": round(fault.begun, 3),
         "ended": round(fault.ended, 3),
         "effects": ", ".join(f"{one.what}: {one.amount:g}" for one in fault.effects),
-        "error": fault.error,
+        "error": fault.leak or fault.error,
     }
 
 
@@ -229,23 +247,10 @@ def lanes(samples: Sequence[Sample]) -> list[dict[str, Any]]:
 
 
 def _role(node: NodeState) -> str:
-    return (node.role or "silent") if node.up else "down"
+    return (node.role or "silent") if node.up else "paused" if node.paused else "down"
 
 
 # ---------------------------------------------------------------- violations
-
-
-def first_violation(findings: Iterable[Finding]) -> tuple[Finding, tuple[Operation, ...]] | None:
-    """Return the first invalid finding that names operations, with those operations."""
-    for finding in findings:
-        verdict = finding.verdict
-        if verdict.validity is not Validity.INVALID:
-            continue
-        for operations in (*(one.operations for one in verdict.anomalies), verdict.refused):
-            timed = tuple(one for one in operations if isinstance(one.call, float))
-            if timed:
-                return finding, timed
-    return None
 
 
 def violation_context(
@@ -258,9 +263,9 @@ def violation_context(
     near = [one for one in operations if one.call <= end and (one.returned or one.call) >= begin]
     middle = max(calls)
     near = sorted(sorted(near, key=lambda one: abs(one.call - middle))[:MAX_OPERATIONS])
-    rows = list(dict.fromkeys(sorted(f"{one.node} client {one.process % 1000}" for one in near)))
+    rows = sorted({client_name(one.process) for one in near}, key=lambda name: int(name[1:]))
     return {
-        "title": f"{finding.model}: operations around the violation",
+        "title": f"{check_title(finding.model)}: operations around the violation",
         "text": "\n".join(operation_text(one) for one in named[:20]),
         "begin": round(min([begin, *(one.call for one in near)]), 6)
         if len(near) < MAX_OPERATIONS
@@ -275,10 +280,10 @@ def _near(done: ClientOperation, rows: Sequence[str], named: Iterable[Operation]
     answer = f" -> {done.answer}" if done.answer else ""
     error = f" ({done.error})" if done.error else ""
     return {
-        "row": rows.index(f"{done.node} client {done.process % 1000}"),
+        "row": rows.index(client_name(done.process)),
         "call": round(done.call, 6),
         "returned": None if done.returned is None else round(done.returned, 6),
-        "text": f"{done.words}{answer}{error}",
+        "text": f"{done.words}{answer}{error}, at {done.node}",
         "outcome": done.outcome,
         "wrong": any(_is_same(done, one) for one in named),
     }

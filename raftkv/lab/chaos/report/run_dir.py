@@ -22,8 +22,8 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from raftkv.errors import ConfigError
+from raftkv.lab.chaos.interface import Effect, FaultRecord, NodeState
 from raftkv.lab.chaos.record import FORMAT, ClientOperation, FinalState, Record, RunVerdict, Sample
-from raftkv.lab.chaos.systems.interface import Effect, FaultRecord, NodeState
 from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
 from raftkv.lab.checkers.history import HistoryError, Operation
 from raftkv.lab.checkers.verdict import Validity

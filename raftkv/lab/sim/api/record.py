@@ -15,7 +15,7 @@ from raftkv.lab.sim.world.calls import Call, Duplex
 from raftkv.lab.sim.world.events import on
 from raftkv.lab.sim.world.members import Member, Startup
 from raftkv.lab.sim.world.world import World
-from raftkv.lab.workloads.outcomes import is_definite
+from raftkv.lab.workloads.port import is_definite
 from raftkv.raft import Role
 from raftkv.server.storage.snapshots import DRAFT_SUFFIX
 

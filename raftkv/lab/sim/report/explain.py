@@ -26,7 +26,7 @@ from raftkv.lab.sim.search.core_tier import run_schedule
 from raftkv.lab.sim.world import limits
 from raftkv.lab.sim.world.members import CoreFactory
 from raftkv.lab.sim.world.world import check_of
-from raftkv.lab.workloads.outcomes import is_definite
+from raftkv.lab.workloads.port import is_definite
 from raftkv.raft import Entry, EntryKind, make_core
 from raftkv.schema.kv import RangeRequest
 from raftkv.server.state.commands import decode_command

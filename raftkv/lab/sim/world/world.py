@@ -52,7 +52,7 @@ from raftkv.lab.sim.world.members import (
 )
 from raftkv.lab.sim.world.network import SimNetwork, SimTransport
 from raftkv.lab.sim.world.services import BLOCKING_REQUESTS, Stream, Streamed
-from raftkv.lab.workloads.outcomes import NotSent
+from raftkv.lab.workloads.port import NotSent
 from raftkv.raft import make_core
 from raftkv.server.config import Config
 from raftkv.server.node.node import Node

@@ -10,8 +10,8 @@ from raftkv.lab.chaos.checks.coverage import (
     shortcomings,
     unavailable,
 )
+from raftkv.lab.chaos.interface import Effect, FaultRecord, NodeState
 from raftkv.lab.chaos.record import ClientOperation, Sample
-from raftkv.lab.chaos.systems.interface import Effect, FaultRecord, NodeState
 
 THRESHOLDS = Thresholds((("kill-all", "kill"), ("split", "partition")), 60.0)
 
@@ -67,7 +67,7 @@ def test_too_few_acknowledged_operations():
     thresholds = THRESHOLDS._replace(kinds=())
     assert (
         only(reasons(OPERATIONS[:9], thresholds=thresholds))
-        == "9 acknowledged operations; at least 10 needed (--min-ops)"
+        == "9 acknowledged operations in 60 s; at least 10 needed (--min-ops); raise --time"
     )
     assert reasons(OPERATIONS[:10], thresholds=thresholds) == []
     assert reasons(OPERATIONS[:9], thresholds=thresholds._replace(min_ops=9)) == []
@@ -174,9 +174,9 @@ def test_short_run_needs_fewer_kinds_but_at_least_one() -> None:
     assert "at least 1" in only(reasons(OPERATIONS[: 250 * 5], SAMPLES, none, short))
 
 
-def test_events_after_the_workload_phase_are_not_counted() -> None:
+def test_events_after_the_workload_phase_count_in_totals_but_not_in_rates() -> None:
     found = measure([*OPERATIONS, done(61.0)], SAMPLES, [fault("split", "partition", 50.0, 90.0)], THRESHOLDS)
-    assert found.operations == len(OPERATIONS)
+    assert (found.operations, found.per_second) == (len(OPERATIONS) + 1, len(OPERATIONS) / 60)
     assert found.fault_share == pytest.approx(10 / 60)
 
 

@@ -9,13 +9,12 @@ from typing import Any, cast
 import pytest
 
 from raftkv.lab.chaos.checks.coverage import unavailable
+from raftkv.lab.chaos.clients.traffic import Traffic
 from raftkv.lab.chaos.clients.workers import CountingPort, Workers
-from raftkv.lab.chaos.systems.interface import System
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.workloads import make
 from raftkv.lab.workloads.mixed import TURNS
-from raftkv.lab.workloads.outcomes import NotSent
-from raftkv.lab.workloads.port import Words
+from raftkv.lab.workloads.port import NotSent, Words
 
 
 class DeadPort:
@@ -35,8 +34,9 @@ class DeadPort:
         raise NotSent(self.failure)
 
 
-class DeadSystem:
-    nodes = ("n1",)
+def workers_for(nodes, workload, make_port, clock, count):
+    system = SimpleNamespace(nodes=nodes, clock=clock)
+    return Workers(system, workload, make_port, Traffic(clock), count=count, seed=1)
 
 
 @pytest.mark.parametrize(
@@ -50,7 +50,7 @@ async def test_operation_without_a_request_is_not_recorded(
     monkeypatch: pytest.MonkeyPatch, workload: str, idle: list[Words], asks: Words
 ) -> None:
     """Releasing a lock that is not held contacts no node, so it is no evidence of availability."""
-    monkeypatch.setattr("raftkv.lab.chaos.clients.workers.MAX_BACKOFF_SECONDS", 0.0)
+    monkeypatch.setattr("raftkv.lab.chaos.clients.traffic.MAX_BACKOFF_SECONDS", 0.0)
     moments = iter(range(1_000_000))
 
     def clock() -> float:
@@ -62,8 +62,8 @@ async def test_operation_without_a_request_is_not_recorded(
 
     made, words = make(workload, clients=1, random=Random(1)), iter([*idle, asks, *idle * 100])
     monkeypatch.setattr(made, "draw", lambda random, number: next(words))
-    workers = Workers(cast("System", DeadSystem()), made, make_port, clock)
-    await workers.work(1, 1, 5.0)
+    workers = workers_for(("n1",), made, make_port, clock, 1)
+    await workers.work(lambda: clock() < 5.0)
     assert [(one.words, one.outcome) for one in workers.operations] == [(" ".join(asks), "fail")]
     assert unavailable(workers.operations, 5.0) == [(0.0, 5.0)]
 
@@ -90,8 +90,8 @@ async def test_clients_of_each_mixed_workload_are_spread_over_all_nodes(
 
     made = make("mixed", clients=clients, random=Random(1))
     monkeypatch.setattr(made, "client", lambda number: SimpleNamespace(run=run))
-    workers = Workers(cast("System", SimpleNamespace(nodes=nodes)), made, make_port, clock)
-    await workers.work(clients, 1, 1.0)
+    workers = workers_for(nodes, made, make_port, clock, clients)
+    await workers.work(lambda: clock() < 1.0)
     for done in workers.operations:
         requests[done.words.split()[0]].add(done.node)
     assert requests == {name: set(nodes) for name in TURNS}

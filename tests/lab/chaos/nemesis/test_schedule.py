@@ -4,12 +4,15 @@ import asyncio
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from random import Random
+from statistics import median
 from typing import Any
 
 import pytest
 
 from raftkv.errors import ConfigError, RequestTimedOut
+from raftkv.lab.chaos.clients.traffic import Traffic
 from raftkv.lab.chaos.errors import NotApplicable
+from raftkv.lab.chaos.interface import Capability, Effect, FaultRecord, System
 from raftkv.lab.chaos.nemesis.catalogue import (
     ELECTION_SECONDS,
     GROUPS,
@@ -19,24 +22,25 @@ from raftkv.lab.chaos.nemesis.catalogue import (
     Lane,
     kinds_for,
 )
-from raftkv.lab.chaos.nemesis.schedule import HEAL_SECONDS, MAX_OUTAGE_SECONDS, Schedule
-from raftkv.lab.chaos.systems.interface import Capability, Effect, FaultRecord
+from raftkv.lab.chaos.nemesis.schedule import MAX_OUTAGE_SECONDS, OVERTIME_SECONDS, Schedule
 from raftkv.lab.sim.world.loop import SimLoop
 from raftkv.server.config import Config
 
 
-class NoNodes:
-    """A system with every capability and no nodes."""
+class NoNodes(System):
+    """A system with every capability, whose nodes are only names."""
 
     name = "nothing"
     capabilities = frozenset(Capability)
+    nodes = ("n1", "n2", "n3")
+    setup = teardown = poll = None
 
 
 class Stub:
     """A stub fault that takes time to begin and to end. ``times`` counts the attempts of each kind."""
 
     def __init__(self, kind: Kind, times: dict[str, int]) -> None:
-        self.kind, self.group, self.needs = kind.name, kind.group, kind.needs
+        self.kind = kind.name
         self.times = times
 
     async def begin(self, system: Any, random: Random) -> tuple[tuple[str, ...], str]:
@@ -123,17 +127,17 @@ def loop() -> Iterator[SimLoop]:
     loop.close()
 
 
-def schedule(loop: SimLoop, seed: int, kinds: Sequence[Kind] = KINDS, fault: type[Stub] = Stub) -> Schedule:
-    made = Schedule(NoNodes(), "all", seed, clock=loop.time, safe_revision=lambda: 0)  # type: ignore[arg-type]
-    times: dict[str, int] = {}
-    made.kinds = [kind._replace(make=lambda kind=kind: fault(kind, times)) for kind in kinds]  # type: ignore[misc]
-    return made
+def schedule(loop, seed, kinds=KINDS, fault=Stub, interval=0.0):
+    system, times = NoNodes(), {}
+    system.clock = loop.time
+    kinds = [kind._replace(make=lambda kind=kind: fault(kind, times)) for kind in kinds]
+    return Schedule(system, kinds, Traffic(loop.time), seed, interval)
 
 
 def run(loop: SimLoop, made: Schedule, seconds: float) -> list[FaultRecord]:
     begun = loop.time()
     loop.run_until_complete(made.run(seconds))
-    assert begun + seconds <= loop.time() + 0.01 < begun + seconds + HEAL_SECONDS
+    assert begun + seconds <= loop.time() + 0.01 < begun + seconds + OVERTIME_SECONDS
     assert made.active == []
     return made.records
 
@@ -240,13 +244,13 @@ class Slow(Stub):
     """A fault on a machine where nodes are slow to restart."""
 
     async def end(self):
-        await asyncio.sleep(4)
+        await asyncio.sleep(3.5)
         return await super().end()
 
 
 @pytest.mark.parametrize("seed", range(3))
 def test_kinds_that_did_not_fit_in_the_time_follow_in_overtime(seed, loop):
-    made = schedule(loop, seed, fault=Slow)
+    made = schedule(loop, seed, [kind for kind in KINDS if kind.needs is not Capability.MESSAGES], Slow)
     records = run(loop, made, 60)
     assert made.missed == []
     late = [one.kind for one in records if one.begun > 60]
@@ -255,7 +259,7 @@ def test_kinds_that_did_not_fit_in_the_time_follow_in_overtime(seed, loop):
 
 
 def test_faults_none_injects_nothing(loop: SimLoop) -> None:
-    made = Schedule(NoNodes(), "none", 1, clock=loop.time, safe_revision=lambda: 0)  # type: ignore[arg-type]
+    made = schedule(loop, 1, ())
     assert run(loop, made, 10) == []
 
 
@@ -267,12 +271,42 @@ def test_groups_are_chosen_by_name_and_capability() -> None:
     assert {kind.group for kind in kinds_for("all", system)} == {"client-links"}
     with pytest.raises(ConfigError, match="nothing does not support the fault group kill"):
         kinds_for("kill", system)
-    with pytest.raises(ConfigError, match="choose from: all, none, kill, pause, partition"):
+    with pytest.raises(ConfigError, match="choose from: all, none, client-links"):
         kinds_for("killing", system)
 
 
-def test_every_kind_creates_a_fault_with_matching_attributes() -> None:
-    for kind in KINDS:
-        fault = kind.make()
-        assert (fault.kind, fault.group, fault.needs) == (kind.name, kind.group, kind.needs)
-    assert len({kind.name for kind in KINDS}) == len(KINDS)
+def test_every_kind_has_its_own_name_and_creates_a_fault() -> None:
+    assert len({kind.name for kind in KINDS if hasattr(kind.make(), "begin")}) == len(KINDS)
+
+
+def test_small_clusters_get_only_the_faults_that_can_affect_them():
+    system = NoNodes()
+    system.nodes = ("n1",)
+    assert not {"partition", "links"} & {kind.group for kind in kinds_for("all", system)}
+    with pytest.raises(ConfigError, match="partition needs at least 3 nodes"):
+        kinds_for("partition", system)
+
+
+def test_an_interval_spaces_the_faults_and_begins_with_the_idle_leader(loop):
+    made = schedule(loop, 1, [kind for kind in KINDS if kind.group == "partition"], interval=10)
+    records = run(loop, made, 600)
+    assert records[0].kind == "partition-idle-leader"
+    pauses = [two.begun - one.ended for one, two in pairwise(records)]
+    assert min(pauses) > 2
+    assert 8 < sum(pauses) / len(pauses) < 12
+    assert 8 < median(one.ended - one.begun for one in records) < 12
+
+
+def test_the_idle_leader_gets_no_write_from_before_its_isolation_until_the_end(loop):
+    class Watching(Stub):
+        async def begin(self, system, random):
+            seen.append([*made._traffic.read_only])
+            return ("n2",), ""
+
+        async def end(self):
+            seen.append([*made._traffic.read_only])
+            return await super().end()
+
+    seen, made = [], schedule(loop, 1, [kind for kind in KINDS if kind.idle], Watching)
+    run(loop, made, 1)
+    assert (seen, made._traffic.read_only) == ([["n1", "n2", "n3"], ["n2"]], ())

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from raftkv.lab.chaos.errors import ChaosError, NotApplicable
+from raftkv.lab.chaos.interface import Effect
 from raftkv.lab.chaos.nemesis.targets import NodeFault
-from raftkv.lab.chaos.systems.interface import Effect
 
 
 class StubFault(NodeFault):
@@ -37,7 +37,7 @@ async def first(cluster: Any, random: Random) -> list[str]:
 
 
 def a_cluster() -> Any:
-    return SimpleNamespace(claims=set(), by_name={"n1": None, "n2": None})
+    return SimpleNamespace(claims=set(), nodes=("n1", "n2"))
 
 
 async def test_claimed_node_is_unavailable_until_the_fault_ends() -> None:

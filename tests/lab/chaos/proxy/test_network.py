@@ -8,14 +8,16 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from random import Random
 from typing import Any
+from unittest.mock import ANY
 
 import pytest
 
-from raftkv.lab.chaos.nemesis.partitions import Flapping
+from raftkv.lab.chaos.nemesis.links import Blocked
 from raftkv.lab.chaos.proxy import listener
 from raftkv.lab.chaos.proxy.link import Counters, Impairment, Link
 from raftkv.lab.chaos.proxy.network import CLIENTS, Network, since
 from raftkv.lab.chaos.proxy.pipe import MAX_BUFFERED_BYTES, Pipe
+from raftkv.lab.chaos.systems.etcd.cluster import External
 from raftkv.lab.cluster import free_ports
 from raftkv.server.main import loop_factory
 from raftkv.server.peer.handshake import Hello
@@ -70,7 +72,9 @@ async def test_bytes_and_eof_pass_both_ways_and_are_counted() -> None:
         writer.write(b"two")
         writer.write_eof()
         assert await reader.read() == b"two"
-        assert wires.counters(TO_NODE) == wires.counters(FROM_NODE) == Counters(passed=6)
+        assert [wires.counters(TO_NODE), wires.counters(FROM_NODE)] == [
+            Counters(chunks=ANY, sent=ANY, passed=6)
+        ] * 2
 
 
 @pytest.mark.parametrize("way", [TO_NODE, FROM_NODE])
@@ -308,12 +312,14 @@ async def test_buffer_is_bounded_and_loses_nothing() -> None:
 
 async def test_flapping_links_end_restored() -> None:
     async with wired() as wires:
-        flapping = Flapping(Random(4), wires.network, [TO_NODE, FROM_NODE])
+        system = External([f"http://{HOST}:{wires.echo.port}"], Random(1))
+        system.network = wires.network
+        flapping = Blocked(system, [TO_NODE, FROM_NODE], Random(4), flapping=True)
         await asyncio.sleep(0)
         reader, writer = await wires.connect()
         writer.write(b"x")
-        await until(lambda: flapping.times >= 1)
-        await flapping.end()
+        await until(lambda: wires.counters(TO_NODE).held > 0)
+        assert dict(await flapping.end())["times cut"] >= 1
         assert wires.network.link(*TO_NODE).is_clear
         reader, writer = await wires.connect()
         writer.write(b"y")

@@ -9,11 +9,11 @@ from xml.etree import ElementTree
 
 import pytest
 
+from raftkv.lab.chaos.interface import NodeState
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report.page import render
 from raftkv.lab.chaos.report.report import junit, write_reports
 from raftkv.lab.chaos.report.report_data import document, lanes, latency_points, quantile, series
-from raftkv.lab.chaos.systems.interface import NodeState
 from raftkv.lab.checkers import Change, WatchRun, WatchStream, check_watches
 from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.verdict import Validity, Verdict

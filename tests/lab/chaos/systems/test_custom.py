@@ -226,8 +226,8 @@ def test_a_wrong_system_is_explained(tmp_path, words, code, message):
         ("s.py:Incomplete", "needs a method perform(self, node, f, key, value)"),
         ("s.py:Store --workload watch", "use register, read-write"),
         ("s.py:Store --faults compact", "does not support the fault group compact"),
-        ("s.py:Store --tls", "do not apply to your own --system"),
-        ("raftkv --model s.py:Swap", "--model needs your own system"),
+        ("s.py:Store --tls", "--tls applies only to raftkv and etcd"),
+        ("raftkv --model s.py:Swap", "--model applies only to --system FILE.py:CLASS"),
     ],
 )
 def test_bad_options_are_refused_before_anything_starts(tmp_path, words, message):

@@ -8,7 +8,7 @@ import pytest
 from raftkv.client.errors import OutcomeUnknown
 from raftkv.lab.sim.clients import SimPort
 from raftkv.lab.sim.world.services import WINDOW
-from raftkv.lab.workloads.outcomes import NotSent
+from raftkv.lab.workloads.port import NotSent
 from raftkv.schema.election import CampaignRequest, LeaderRequest
 from raftkv.schema.kv import PutRequest
 from raftkv.schema.lease import LeaseGrantRequest, LeaseKeepAliveRequest

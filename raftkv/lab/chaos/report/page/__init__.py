@@ -8,12 +8,13 @@ The data is a JSON document. Times are seconds since the clients started, and la
       "reasons": ["why the run is inconclusive, and other notes", ...],
       "commands": [[label, text], ...],                 how to repeat and re-check the run
       "work": 60.0, "end": 65.2,                        end of the workload phase, end of the last fault
-      "findings": [{"model", "verdict", "operations", "text"}, ...],
+      "findings": [{"model", "property", "verdict", "operations", "text"}, ...],
+      "outcomes": "why failed operations are no violation",
       "faults": [{"kind", "targets", "detail", "begun", "ended", "effects", "error",
                   "during", "after", "covered"}, ...],  acknowledged operations, and whether they suffice
       "series": [{"name", "ok", "fail", "unknown", "p50", "p99", "max"}, ...],   one value or null per second
       "points": [[call, latency or null, outcome, kind], ...],                   optional
-      "lanes": [{"name", "stretches": [[begin, end, role, term], ...]}, ...],    role "down": not running
+      "lanes": [{"name", "stretches": [[begin, end, role, term], ...]}, ...],    term 0: not known
       "unavailable": [[begin, end], ...],
       "files": [{"title", "path", "text"}, ...],        links into the run directory, each with an excerpt
       "wrong": {...} or null, "cycle": {...} or null,

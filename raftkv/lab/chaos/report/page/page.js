@@ -53,6 +53,7 @@ at("word").textContent = run.verdict === "weak" ? "inconclusive" : run.verdict;
 at("sentence").textContent = run.sentence;
 at("reasons").append(...run.reasons.map((text) => html("li", text)));
 pairs("facts", run.facts);
+at("outcomes").textContent = run.outcomes ?? "";
 pairs("commands", run.commands);
 for (const file of run.files ?? []) {
   const line = html("p");
@@ -62,8 +63,8 @@ for (const file of run.files ?? []) {
 }
 const KINDS = { valid: "valid", invalid: "invalid", unknown: "doubt" };
 const badFirst = [...run.findings].sort((a, b) => (a.verdict === "valid") - (b.verdict === "valid"));
-table("findings", ["check", "verdict", "operations", "details"], badFirst.map((one) =>
-  [[one.model], [one.verdict, KINDS[one.verdict]], [String(one.operations), "number"], [one.text, "text"]]));
+table("findings", ["check", "what it requires", "verdict", "operations", "details"], badFirst.map((one) =>
+  [[one.model], [one.property ?? ""], [one.verdict, KINDS[one.verdict]], [String(one.operations), "number"], [one.text, "text"]]));
 table("faults", ["fault", "targets", "from", "to", "ops during", "ops after", "covered", "description", "effects"], run.faults.map((one) =>
   [[one.kind], [one.targets], [`${one.begun.toFixed(1)} s`, "number"], [`${one.ended.toFixed(1)} s`, "number"],
     [String(one.during ?? ""), "number"], [String(one.after ?? ""), "number"], [one.covered ? "yes" : "no"],
@@ -162,15 +163,17 @@ function frame(svg, top, height, name, marks) {
   }
 }
 
+const ROLES = ["leader", "follower", "candidate", "learner", "running", "paused", "down", "silent"];
+
 function drawLanes(svg, top) {
   run.lanes.forEach((lane, i) => {
     const y = top + i * LANE;
     svg.append(draw("text", { x: 4, y: y + 12, class: "name" }, clipped(lane.name, 12)));
     for (const [begin, end, role, term] of lane.stretches) {
       const left = x(begin), long = Math.max(1, x(end) - left);
-      const known = ["leader", "follower", "candidate", "learner", "down", "silent"].includes(role) ? role : "silent";
-      svg.append(draw("rect", { x: left, y, width: long, height: LANE - 4, class: known }, undefined, `${lane.name}: ${role} in term ${term}, ${begin} s to ${end} s`));
-      const text = { leader: `leader ${term}`, candidate: "no leader", silent: "no response" }[known] ?? known;
+      const known = ROLES.includes(role) ? role : "silent";
+      svg.append(draw("rect", { x: left, y, width: long, height: LANE - 4, class: known }, undefined, `${lane.name}: ${role}${term ? ` in term ${term}` : ""}, ${begin} s to ${end} s`));
+      const text = { leader: term ? `leader ${term}` : "leader", candidate: "no leader", silent: "no response" }[known] ?? known;
       if (long > text.length * CHAR_PIXELS + 4) svg.append(draw("text", { x: left + 3, y: y + 12 }, text));
     }
   });
@@ -220,8 +223,9 @@ for (const one of run.series) at("kind").append(html("option", one.name));
 at("kind").addEventListener("change", paint);
 
 for (const [kind, text] of [["ok", "acknowledged"], ["unknown", "outcome unknown"], ["fail", "failed"], ["p50", "p50"], ["p99", "p99"],
-  ["leader", "leader, with its term"], ["follower", "follower"], ["candidate", "no leader"], ["learner", "learner"], ["down", "down"], ["silent", "no response"], ["gap", "nothing acknowledged for 1 s or more"],
+  ["leader", "leader, with its term if known"], ["follower", "follower"], ["candidate", "no leader"], ["learner", "learner"], ["running", "running, role unknown"], ["paused", "paused"], ["down", "down"], ["silent", "no response"], ["gap", "nothing acknowledged for 1 s or more"],
   ["fault nothing", "fault without effect"], ["work", "end of the workload"]]) {
+  if (ROLES.includes(kind) && !run.lanes.some((lane) => lane.stretches.some((stretch) => stretch[2] === kind))) continue;
   const item = html("li"), sample = draw("svg", { viewBox: "0 0 18 10" });
   sample.append(SYMBOLS[kind] ? draw("path", { d: `M9 5${SYMBOLS[kind]}`, class: `point ${kind}` }) : ["p50", "p99", "work"].includes(kind) ? line(0, 5, 18, 5, kind) : draw("rect", { x: 1, y: 1, width: 16, height: 8, class: kind }));
   item.append(sample, text);
@@ -234,7 +238,7 @@ function paintHolds() {
   if (!run.holds) return;
   const { begin, end, holds } = run.holds, [first, second] = holds, until = Math.min(first.end, second.end);
   at("holds-section").hidden = false;
-  at("holds-text").textContent = `Client ${second.client} got the lock at ${second.begin.toFixed(3)} s, while client ${first.client} still believed that it held it. `
+  at("holds-text").textContent = `Client c${second.client} got the lock at ${second.begin.toFixed(3)} s, while c${first.client} still believed that it held it. `
     + `Both held it for ${((until - second.begin) * 1000).toFixed(1)} ms. Each bar is one hold.`;
   const svg = at("holds"), clients = [...new Set(holds.map((one) => one.client))], row = 24, bottom = clients.length * row + 6;
   const place = (t) => GUTTER + ((Math.max(t, begin) - begin) / (end - begin)) * (width - GUTTER - RIGHT);
@@ -244,7 +248,7 @@ function paintHolds() {
   for (const [t, label] of ticks(begin, end, width - GUTTER)) {
     svg.append(line(place(t), 0, place(t), bottom, "grid"), draw("text", { x: place(t), y: bottom + 15, class: `dim ${place(t) > width - 30 ? "end" : "middle"}` }, label));
   }
-  clients.forEach((client, i) => svg.append(draw("text", { x: 4, y: 19 + i * row, class: "name" }, `client ${client}`)));
+  clients.forEach((client, i) => svg.append(draw("text", { x: 4, y: 19 + i * row, class: "name" }, `c${client}`)));
   holds.forEach((one, i) => {
     const left = place(one.begin), long = Math.max(2, place(one.end) - left), y = 5 + clients.indexOf(one.client) * row, label = `token ${one.token}`;
     svg.append(draw("rect", { x: left, y, width: long, height: row - 5, class: i < 2 ? "hold broken" : "hold" }, undefined, `${label}, ${one.begin} s to ${one.end} s`));

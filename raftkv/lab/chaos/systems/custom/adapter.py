@@ -3,6 +3,7 @@
 import asyncio
 import inspect
 import shutil
+import socket
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -16,21 +17,28 @@ from raftkv.lab.chaos.custom import Node
 from raftkv.lab.chaos.errors import ChaosError
 from raftkv.lab.core_loader import in_words, load_instance
 
+SETUP_SECONDS = 120.0
+"""Timeout in seconds of a set-up method. After it the run is aborted."""
+
 _METHODS = {"command": ("node",), "perform": ("node", "f", "key", "value"), "role": ("node",)}
+_METHODS |= {"setup_node": ("node",), "setup_data": ("node",)}
+_REQUIRED = ("command", "perform")
 
 
 class Adapter:
     """An instance of the class that ``--system`` names. Raises ``ConfigError`` if it is incomplete."""
 
     def __init__(self, name: str) -> None:
+        inet_ntop = socket.inet_ntop
         self.user = load_instance("--system", name)
+        socket.inet_ntop = inet_ntop  # importing PySyncObj replaces it with one that breaks psutil
         self.name = name.rpartition(":")[2]
         self.has_roles = hasattr(self.user, "role")
         self._jobs: SimpleQueue[tuple[Future[Any], Callable[[], Any]] | None] = SimpleQueue()
         self._idle = threading.Semaphore(0)
         self._threads = 0
         for method, parameters in _METHODS.items():
-            if method == "role" and not self.has_roles:
+            if method not in _REQUIRED and not hasattr(self.user, method):
                 continue
             try:
                 inspect.signature(getattr(self.user, method)).bind(*parameters)
@@ -52,6 +60,18 @@ class Adapter:
                 f"{self.name}.command: the program {program} was not found, or is not executable"
             )
         return [str(Path(found).absolute()), *arguments]
+
+    async def hook(self, name: str, node: Node) -> None:
+        """Call a set-up method, if the class has it. Raises ``ChaosError``."""
+        try:
+            if hasattr(self.user, name):
+                await self.call(getattr(self.user, name), node, seconds=SETUP_SECONDS)
+        except TimeoutError:
+            raise ChaosError(
+                f"{self.name}.{name} timed out for {node.name}; it has {SETUP_SECONDS:g} s"
+            ) from None
+        except Exception as error:
+            raise ChaosError(f"{self.name}.{name} failed for {node.name}: {in_words(error)}") from error
 
     async def call(self, method: Callable[..., Any], *arguments: Any, seconds: float) -> Any:
         """Call a blocking or ``async`` method. Raises what it raises, and ``TimeoutError``.

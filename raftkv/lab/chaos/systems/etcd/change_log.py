@@ -15,8 +15,7 @@ from typing import Any, NamedTuple, cast
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.systems.etcd.ports import HttpPort
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
-from raftkv.lab.workloads.outcomes import WrongAnswer
-from raftkv.lab.workloads.port import Change, Finding, Truth
+from raftkv.lab.workloads.port import Change, Finding, Truth, WrongAnswer
 from raftkv.schema.watch import Event, EventType, WatchCreateRequest, WatchResponse
 from raftkv.text.values import plain
 

@@ -10,8 +10,8 @@ from raftkv.client.errors import Refused, WrongAnswer
 from raftkv.client.http import Http
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.record import FinalState
+from raftkv.lab.chaos.systems.etcd.cluster import EtcdSystem
 from raftkv.lab.chaos.systems.etcd.credentials import connections
-from raftkv.lab.chaos.systems.interface import System
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.port import Finding
 from raftkv.schema import json_encode
@@ -27,7 +27,7 @@ DIFFER_SECONDS = 5.0
 NO_HASH = -1
 
 
-async def converge(system: System, seconds: float) -> tuple[list[FinalState], Finding]:
+async def converge(system: EtcdSystem, seconds: float) -> tuple[list[FinalState], Finding]:
     """Wait until all nodes hold the same data, and return their final states and the finding."""
     clock = asyncio.get_running_loop().time
     deadline, differ_since = clock() + seconds, 0.0
@@ -49,7 +49,7 @@ async def converge(system: System, seconds: float) -> tuple[list[FinalState], Fi
         await http.close()
 
 
-async def _fetch_states(http: Http, system: System) -> tuple[list[FinalState], str]:
+async def _fetch_states(http: Http, system: EtcdSystem) -> tuple[list[FinalState], str]:
     """Return the nodes' states, and the reason why they cannot be compared yet, or ""."""
     where = {name: Endpoint.parse(system.direct_url(name)) for name in system.nodes}
     results = await asyncio.gather(*(_state(http, node) for node in where.values()))

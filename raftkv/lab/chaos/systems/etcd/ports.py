@@ -17,8 +17,9 @@ from raftkv.client.endpoint import Endpoint
 from raftkv.client.errors import Compacted, NoAnswer, WatchCanceled
 from raftkv.client.http import Stream
 from raftkv.errors import RaftKvError
+from raftkv.lab.chaos.clients.workers import CALL_SECONDS
 from raftkv.lab.chaos.systems.etcd.credentials import client, connections
-from raftkv.lab.workloads.outcomes import NotSent, WrongAnswer
+from raftkv.lab.workloads.port import NotSent, WrongAnswer
 from raftkv.schema import election, kv, lease, lock
 from raftkv.schema.election import LeaderRequest, LeaderResponse
 from raftkv.schema.watch import Event, FilterType, WatchCreateRequest, WatchRequest, WatchResponse
@@ -112,9 +113,6 @@ async def delay_compaction(message: Any, seen: SeenRevision) -> None:
 
 M = TypeVar("M")
 
-CALL_SECONDS = 3.0
-"""Default request timeout in seconds. After it the outcome is unknown."""
-
 WAIT_SECONDS = 7.0
 """Timeout in seconds for requests that wait for other clients: a lock or a campaign."""
 
@@ -147,7 +145,8 @@ class HttpPort:
         self._clock = clock
 
     async def __aenter__(self) -> Self:
-        await asyncio.gather(self._http.open(), self._blocking.open())
+        await self._http.open()  # this does not suspend, so a cancellation cannot leave one pool open
+        await self._blocking.open()
         return self
 
     async def __aexit__(

@@ -1,58 +1,61 @@
-"""The clients of the ``echo`` and ``lin-kv`` workloads."""
+"""The clients of a run with ``--node``, whose operations are messages."""
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
-from itertools import count
-from random import Random
 
-from raftkv.lab.chaos.systems.maelstrom.history import ECHO, Call, check_echo, check_lin_kv
-from raftkv.lab.chaos.systems.maelstrom.network import Network, Violation
-from raftkv.lab.chaos.systems.maelstrom.protocol import Body
+from raftkv.lab.chaos.checks.coverage import MIN_OPS
+from raftkv.lab.chaos.clients.generators import MAELSTROM_GENERATORS
+from raftkv.lab.chaos.clients.keyed import KeyedClients, Plan
+from raftkv.lab.chaos.errors import Violation
+from raftkv.lab.chaos.interface import cancel_and_wait
+from raftkv.lab.chaos.record import Record
+from raftkv.lab.chaos.systems.maelstrom.history import ECHO, NO_CODE, Call, check_echo
+from raftkv.lab.chaos.systems.maelstrom.network import MAX_TRACED, Network
+from raftkv.lab.chaos.systems.maelstrom.protocol import Body, ProtocolError
 from raftkv.lab.checkers.history import Outcome
+from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.workloads.port import Finding
-from raftkv.lab.workloads.record import MAX_CLIENTS
 
 REPLY_SECONDS = 1.0
-"""Seconds after which a worker continues as a new client. A later reply still counts."""
+"""Seconds after which a client sends its next request, under a new name. A later reply still counts."""
 
 PAUSE_SECONDS = 0.05
-"""Mean pause between two requests of a worker."""
+"""Mean pause between two requests of a client, unless the run has a rate."""
 
 POLL_SECONDS = 0.02
 
-KEYS, REQUESTS_PER_ROUND = 2, 120
-"""Workers share this many keys, and move on to new ones after this many requests to keep the search short."""
+PROBE_KEY = 999_999
+"""The key with which the clients find out that the nodes are ready. It is not part of the history."""
 
 
-class Clients:
-    """The clients of one run, and their ``calls``. Every written value is a new positive integer."""
+class Clients(KeyedClients[Call]):
+    """The clients of one run. Without a ``plan``, a script drives them, and every value is new and positive.
 
-    def __init__(self, network: Network, workload: str, seed: int) -> None:
+    ``min_ops`` requests of each kind have to be acknowledged after the last fault.
+    """
+
+    def __init__(self, network: Network, workload: str, seed: int, plan: Plan | None = None) -> None:
+        super().__init__(network, plan or Plan(workload, MAELSTROM_GENERATORS[workload], seed))
         self.network = network
         self.workload = workload
-        self.calls: list[Call] = []
-        self._random = Random(f"{seed}:clients")  # noqa: S311
-        self._numbers = count(1)
-        self._generations = Counter[int]()
-        self._seen: dict[int, int] = {}
-
-    def check(self) -> Finding:
-        """Check the history so far."""
-        return (check_echo if self.workload == ECHO else check_lin_kv)(self.calls)
+        self.min_ops = MIN_OPS
+        self._kinds = {ECHO: (ECHO,), "lin-kv": ("read", "write")}.get(workload, ("txn",))
 
     async def call(self, worker: int, node: str, request: Body, seconds: float = REPLY_SECONDS) -> Call:
         """Send a request once, and wait up to ``seconds`` for its reply. ``worker`` is 1 or higher."""
         network, replied = self.network, asyncio.Event()
-        call = Call(worker + MAX_CLIENTS * self._generations[worker], node, request, network.clock())
+        call = Call(self._process(worker), node, request, network.clock())
         self.calls.append(call)
 
         def on_reply(reply: Body) -> None:
+            expected = self.plan.generator.results.get("txn")
+            if reply["type"] == "txn_ok" and expected is not None and not expected.accepts(reply["txn"]):
+                raise ProtocolError(f"must answer a txn with {expected.words}, or null for a missing key")
             call.complete(reply, network.clock())
-            value = call.written or call.output
-            if call.outcome is Outcome.OK and not call.error and type(value) is int and "key" in request:
-                self._seen[request["key"]] = value
+            if call.outcome is Outcome.OK:
+                self._note(call)
             replied.set()
 
         if not network.request(f"c{call.process}", node, request, on_reply):
@@ -60,7 +63,7 @@ class Clients:
             return call
         try:
             with suppress(TimeoutError):
-                async with asyncio.timeout(seconds):
+                async with asyncio.timeout(max(seconds, 10 * network.latency.seconds)):
                     await replied.wait()
         finally:
             self._generations[worker] += call.outcome is Outcome.UNKNOWN
@@ -68,40 +71,81 @@ class Clients:
 
     def new_number(self) -> int:
         """Return a value that has never been written."""
-        return next(self._numbers)
+        return self._source.unique()
 
-    def generate(self, *, read_only: bool = False) -> Body:
-        """Return a random request."""
-        number, choice = self.new_number(), self._random.random()
-        if self.workload == ECHO:
-            return {"type": "echo", "echo": f"Please echo {number}"}
-        key = number // REQUESTS_PER_ROUND * KEYS + self._random.randrange(KEYS)
-        if choice < 0.5 or read_only:
-            return {"type": "read", "key": key}
-        if choice < 0.8:
-            return {"type": "write", "key": key, "value": number}
-        return {"type": "cas", "key": key, "from": self._seen.get(key, 0), "to": number}
+    def check(self) -> Finding:
+        return check_echo(self.calls) if self.workload == ECHO else super().check()
 
     @asynccontextmanager
     async def working(
         self, workers: int, nodes: Sequence[str], *, read_only: bool = False
     ) -> AsyncIterator[None]:
         """Send random requests during the block. Each worker stays with one of ``nodes``."""
-
-        async def work(worker: int) -> None:
-            while True:
-                await self.call(worker + 1, nodes[worker % len(nodes)], self.generate(read_only=read_only))
-                await asyncio.sleep(self._random.uniform(0, 2 * PAUSE_SECONDS))
-
-        tasks = [asyncio.create_task(work(worker)) for worker in range(workers)]
+        task = asyncio.create_task(
+            self._work(workers, nodes, lambda: True, readers=False, read_only=read_only)
+        )
         try:
             yield
         finally:
-            for task in tasks:
-                task.cancel()
-            for result in await asyncio.gather(*tasks, return_exceptions=True):
-                if isinstance(result, Exception):
-                    raise result
+            await cancel_and_wait(task)
+
+    async def prepare(self) -> None:
+        """Wait until some node serves a request, and start the history afresh."""
+        read, network = self.plan.generator.read, self.network
+        probes = [self.plan.generator.write(self._source, 0) if read is None else read(PROBE_KEY)]
+        if "write" in self._kinds:  # a node may answer the read of a missing key with an indefinite error
+            probes.append({"type": "write", "key": PROBE_KEY, "value": 1})
+        deadline, turn = network.clock() + network.timeout, 0
+        while not any(call.outcome is Outcome.OK for call in self.calls):
+            if network.clock() > deadline:
+                raise self.stalled(" or ".join(self._kinds), "after the start", self.calls)
+            await asyncio.sleep(PAUSE_SECONDS if turn else 0)
+            request, turn = probes[turn % len(probes)], turn + 1
+            await asyncio.gather(*(self.call(n, node, request) for n, node in enumerate(network.nodes, 1)))
+        network.restart_clock()
+        self.calls.clear()
+        self.traffic.acknowledged.clear()
+
+    async def work(self, keep_going: Callable[[], bool]) -> None:
+        freezing = asyncio.create_task(self._freeze_trace())
+        try:
+            await super().work(keep_going)
+        finally:
+            await cancel_and_wait(freezing)
+
+    async def finish(self) -> None:
+        """Check that every node responds and that requests succeed again, then read every key."""
+        network, self.traffic.rate = self.network, 0.0
+        before = {node: node.lines for node in network.running.values()}
+        deadline = network.clock() + network.timeout
+        async with self.working(max(self.count, len(network.nodes)), network.nodes):
+            while silent := [node for node, lines in before.items() if node.lines == lines]:
+                if network.clock() > deadline:
+                    silent[0].fail(f"hangs: it got requests, but printed nothing for {network.timeout:g} s")
+                await asyncio.sleep(POLL_SECONDS)
+            await self.progress(self.min_ops, self._kinds, "after the last fault")
+        await super().finish()
+
+    def conclude(self, record: Record) -> None:
+        super().conclude(record)
+        between, of_clients = self.network.counts["node"], self.network.counts["client"]
+        record.facts["messages"] = {"between_nodes": between, "with_clients": of_clients}
+        record.facts["messages"]["per_operation"] = round(between / max(1, len(self.calls)), 1)
+        if count := sum(call.error.startswith(NO_CODE) for call in self.calls):
+            note = f'{count} errors had no integer "code", so their requests count as indefinite; send a code'
+            record.facts["notes"] = [note]
+
+    def _pause(self, failures: int) -> float:
+        return 0.0 if self.traffic.rate else self._random.uniform(0, 2 * PAUSE_SECONDS)
+
+    async def _freeze_trace(self) -> None:
+        """Stop tracing before a violation would drop out of the trace."""
+        network, checked = self.network, 0
+        while network.tracing:
+            await asyncio.sleep(1.0)
+            if network.counts["node"] > checked + MAX_TRACED // 2:
+                checked = network.counts["node"]
+                network.tracing = self.check().verdict.validity is not Validity.INVALID
 
     async def progress(self, needed: int, kinds: Sequence[str], situation: str) -> None:
         """Wait until ``needed`` new requests of each kind have been acknowledged.
@@ -112,7 +156,7 @@ class Clients:
         best, deadline = 0, clock() + self.network.timeout
         while True:
             calls = self.calls[first:]
-            done = Counter(call.request["type"] for call in calls if call.outcome is Outcome.OK)
+            done = Counter(call.f for call in calls if call.outcome is Outcome.OK)
             if not (missing := [kind for kind in kinds if done[kind] < needed]):
                 return
             if (total := sum(min(done[kind], needed) for kind in kinds)) > best:

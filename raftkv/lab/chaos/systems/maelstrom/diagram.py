@@ -4,13 +4,12 @@ from collections.abc import Sequence
 from operator import itemgetter
 from typing import Any
 
-from raftkv.lab.chaos.record import Record
-from raftkv.lab.chaos.report.report_data import first_violation
+from raftkv.lab.chaos.record import Record, client_name
+from raftkv.lab.chaos.report.wording import culprit, first_violation
 from raftkv.lab.chaos.systems.maelstrom.history import Call
 from raftkv.lab.chaos.systems.maelstrom.network import Network, Traced
 from raftkv.lab.chaos.systems.maelstrom.protocol import excerpt
 from raftkv.lab.checkers.verdict import Validity
-from raftkv.lab.workloads.record import MAX_CLIENTS
 from raftkv.viewer import FORMAT, Document
 
 BEFORE_SECONDS, AFTER_SECONDS = 3.0, 0.2
@@ -27,9 +26,9 @@ def diagram(record: Record, network: Network, calls: Sequence[Call], stopped: fl
     finding = next(one for one in record.findings if one.verdict.validity is Validity.INVALID)
     moment, lane, lanes = stopped, None, network.nodes
     if wrong := first_violation(record.findings):
-        finding, (operation, *_) = wrong
-        moment = operation.returned or operation.call
-        lane = next(lanes.index(call.node) for call in calls if call.sent == operation.call)
+        finding, operation = wrong[0], culprit(wrong[1])
+        moment = min(stopped, operation.returned or operation.call)
+        lane = next((lanes.index(call.node) for call in calls if call.sent == operation.call), None)
     end = min(stopped, moment + AFTER_SECONDS)
     traced = [one for one in network.trace if one.sent <= end][-MAX_MESSAGES:]
     calls = [call for call in calls if call.sent <= end][-MAX_CALLS:]
@@ -40,10 +39,13 @@ def diagram(record: Record, network: Network, calls: Sequence[Call], stopped: fl
     )
     traced = [one for one in traced if one.sent >= begin]
     calls = [call for call in calls if (call.returned or call.sent) >= begin]
-    detail, *context = finding.verdict.anomalies[0].text.splitlines()
+    detail, *context = next(
+        (one.text for one in finding.verdict.anomalies), finding.verdict.reason
+    ).splitlines()
     failure = {"t": moment, "lane": lane, "text": detail, "weight": 2}
+    notes = [{**one, "t": max(begin, one["t"])} for one in network.annotations if one["t"] <= end]
     steps = sorted(
-        [*_states(network, begin, end), *_arrivals(traced, lanes, end), failure], key=itemgetter("t")
+        [*_states(network, begin, end), *notes, *_arrivals(traced, lanes, end), failure], key=itemgetter("t")
     )
     spans = [
         {"lane": None, "kind": one.kind, "text": f"{one.kind}: {one.detail}", "begin": one.begun}
@@ -102,7 +104,7 @@ def _message(one: Traced, lanes: Sequence[str], end: float) -> dict[str, Any]:
 
 def _operation(call: Call, lanes: Sequence[str]) -> dict[str, Any]:
     return {
-        "client": f"c{call.process % MAX_CLIENTS} at {call.node}",
+        "client": client_name(call.process),
         "lane": lanes.index(call.node),
         "text": call.words,
         "begin": call.sent,

@@ -1,7 +1,6 @@
 """The network: starts the nodes, routes their messages under the current faults, and keeps a trace."""
 
 import asyncio
-import signal
 from collections import Counter, deque
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import contextmanager
@@ -12,8 +11,9 @@ from random import Random
 from tempfile import mkdtemp
 from typing import Any, NamedTuple
 
-from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.run import Clock
+from raftkv.lab.chaos.errors import Violation, as_chaos_error
+from raftkv.lab.chaos.interface import RUNNING, Capability, Effect, NodeState, System, Undo
+from raftkv.lab.chaos.proxy.link import Impairment, Way
 from raftkv.lab.chaos.systems.maelstrom.node import MAX_UNREAD_BYTES, Log, Node
 from raftkv.lab.chaos.systems.maelstrom.protocol import (
     MAX_EXCERPT_BYTES,
@@ -41,24 +41,20 @@ RECENT_MESSAGES = 40
 MAX_COPIES, MAX_COPY_BYTES = 1000, 16 << 10
 """``Network.copying`` keeps this many messages, the newest, and skips larger ones."""
 
+INIT_SECONDS = 1.0
+"""Other nodes' messages wait this long for a node to answer ``init``, unless it sends one first."""
+
+DISTRIBUTIONS: dict[str, Callable[[Random], float]] = {
+    "constant": lambda random: 1.0,
+    "uniform": lambda random: random.uniform(0, 2),
+    "exponential": lambda random: random.expovariate(1),
+}
+"""The values of ``--latency-dist``, each with a mean of 1."""
+
+Conditions = Impairment
+"""The state of the links between nodes."""
+
 Copies = deque[tuple[str, Message]]
-
-
-class Violation(RaftKvError):
-    """The nodes failed the check named ``check``, and the run cannot continue."""
-
-    def __init__(self, check: str, text: str) -> None:
-        super().__init__(text)
-        self.check = check
-
-
-class Conditions(NamedTuple):
-    """The state of all links between nodes: a delay in seconds, and three probabilities per message."""
-
-    delay: float = 0.0
-    loss: float = 0.0
-    duplication: float = 0.0
-    reordering: float = 0.0
 
 
 @dataclass(slots=True)
@@ -74,33 +70,62 @@ class Traced:
     lost: str = ""
 
 
-class Network:
-    """The nodes n1, n2, ... and the links between them. Clients always reach every running node.
+class Latency(NamedTuple):
+    """The usual delay of a message between nodes: its mean in seconds, and one of ``DISTRIBUTIONS``."""
 
-    Faults set ``cut`` and ``conditions``. ``counts`` has the number of messages by what happened to them.
-    ``timeout`` is the number of seconds that a node gets to answer ``init``.
+    seconds: float = 0.0
+    distribution: str = "constant"
+
+
+class Network(System):
+    """The nodes and the links between them. Clients always reach every running node.
+
+    ``nodes`` is their names, or their number for n1, n2, ... Faults set ``cut`` and ``conditions``.
+    ``counts`` has the number of messages by what happened to them. ``timeout`` is the number of seconds that
+    a node gets to answer ``init``. ``tap`` sees each message between nodes with its real sender, and drops it
+    by returning False. ``annotations`` are extra steps for the diagram. Without a ``watchdog``, the network
+    starts its own.
     """
 
+    capabilities = frozenset({Capability.PROCESSES, Capability.LINKS, Capability.MESSAGES})
+    on_request = frozenset({"kill"})  # a node written for Maelstrom keeps nothing on disk
+    recovers_unseen = True
+
     def __init__(
-        self, command: Sequence[str], size: int, out: Path, watchdog: Watchdog, *, seed: int, timeout: float
+        self,
+        command: Sequence[str],
+        nodes: int | Sequence[str],
+        out: Path,
+        watchdog: Watchdog | None = None,
+        *,
+        seed: int,
+        timeout: float,
     ) -> None:
-        self.nodes = [f"n{number}" for number in range(1, size + 1)]
-        self.clock = Clock()
+        super().__init__()
+        self._names = [f"n{number}" for number in range(1, nodes + 1)] if isinstance(nodes, int) else [*nodes]
+        self.name = " ".join(Path(word).name or word for word in command)
         self.clock.begin()
         self.timeout = timeout
-        self.cut: frozenset[tuple[str, str]] = frozenset()
+        self.latency = Latency()
+        self.cut: frozenset[Way] = frozenset()
         self.conditions = Conditions()
         self.counts = Counter[str]()
         self.trace = deque[Traced](maxlen=MAX_TRACED)
         self.tracing = True
+        self.tap: Callable[[str, Message], bool] | None = None
+        self.annotations: list[dict[str, Any]] = []
         self.states: list[tuple[float, str, str]] = []
         self.running: dict[str, Node] = {}
+        self.stopped = 0.0
         self._command = command
-        self._watchdog = watchdog
-        self._data = Path(mkdtemp(dir=watchdog.directory))
+        self._out = out
+        self._watchdog, self._owns_watchdog = watchdog, watchdog is None
         self._random = Random(f"{seed}:network")  # noqa: S311
-        self._logs = {name: Log(out / "logs" / f"{name}.log") for name in self.nodes}
-        self._held: dict[str, list[bytes]] = {}
+        self._logs: dict[str, Log] = {}
+        self._paused: set[str] = set()
+        self._degraded: Sequence[Way] | None = None
+        self._held: dict[str, list[tuple[bool, bytes]]] = {}
+        self._talkative: set[str] = set()
         self._held_bytes = Counter[str]()
         self._in_flight_bytes = Counter[str]()
         self._recent = deque[str](maxlen=RECENT_MESSAGES)
@@ -109,16 +134,31 @@ class Network:
         self._waiting: dict[tuple[str, int], tuple[Body, Callable[[Body], None]]] = {}
         self._violation: asyncio.Future[Violation] = asyncio.get_running_loop().create_future()
 
+    @property
+    def nodes(self) -> list[str]:
+        return self._names
+
     # ---------------------------------------------------------------- processes
 
-    async def run(self, work: Coroutine[Any, Any, None]) -> None:
-        """Start the nodes, run ``work``, and kill them. Raises ``Violation`` as soon as a node misbehaves."""
+    async def setup(self) -> None:
+        with as_chaos_error():
+            self._watchdog = self._watchdog or Watchdog("raftkv-nodes-")
+        self._data = Path(mkdtemp(dir=self._watchdog.directory))
+        self._logs = {name: Log(self._out / "logs" / f"{name}.log") for name in self.nodes}
+        await self.start(self.nodes)
 
-        async def start_and_work() -> None:
-            await self.start(self.nodes)
-            await work
+    async def teardown(self) -> None:
+        self.stopped = self.stopped or self.clock()
+        await self.cancel_tasks()
+        await self.kill(list(self.running))
+        while self._logs:
+            self._logs.popitem()[1].close()
+        if self._owns_watchdog and self._watchdog is not None:
+            await asyncio.to_thread(self._watchdog.close)  # noqa: TID251 - the harness is not simulated
 
-        task = asyncio.create_task(start_and_work())
+    async def guard(self, work: Coroutine[Any, Any, None]) -> None:
+        """Run ``work``. Raises ``Violation`` as soon as a node misbehaves."""
+        task = asyncio.create_task(work)
         try:
             await asyncio.wait((task, self._violation), return_when=asyncio.FIRST_COMPLETED)
             if self._violation.done():
@@ -127,14 +167,31 @@ class Network:
         finally:
             task.cancel()
             await asyncio.gather(task, return_exceptions=True)
+
+    async def run(self, work: Coroutine[Any, Any, None]) -> None:
+        """Start the nodes, run ``work``, and kill them. Raises ``Violation`` as soon as a node misbehaves."""
+        try:
+            await self.guard(self.setup())
+            await self.guard(work)
+        finally:
             work.close()
-            await self.kill(list(self.running))
-            for log in self._logs.values():
-                log.close()
+            await self.teardown()
+
+    async def poll(self) -> Sequence[NodeState]:
+        up = self.running.keys() - self._paused
+        return [
+            NodeState(name, name in up, RUNNING if name in up else "", paused=name in self._paused)
+            for name in self.nodes
+        ]
+
+    async def leader(self) -> str:
+        return self.likely_leader()
 
     async def start(self, names: Sequence[str]) -> None:
         """Start nodes and wait until they have answered ``init``."""
+        assert self._watchdog is not None
         self._held |= {name: [] for name in names}
+        self._talkative -= {*names}
         for name in names:
             directory = self._data / name
             directory.mkdir(parents=True, exist_ok=True)
@@ -150,12 +207,13 @@ class Network:
                 raise ProtocolError("answered init with an error")
             self.states.append((self.clock(), name, "up"))
             del self._held_bytes[name]
-            for line in self._held.pop(name):
+            for _, line in self._held.pop(name):
                 node.write(line)
             ready.set()
 
         init = {"type": "init", "node_id": name, "node_ids": self.nodes}
         node.write(self._numbered(self._expect("c0", name, init, on_reply)))
+        timer = asyncio.get_running_loop().call_later(INIT_SECONDS, self._admit_peers, name)
         try:
             async with asyncio.timeout(self.timeout):
                 await ready.wait()
@@ -163,20 +221,39 @@ class Network:
             advice = "end each message with a newline, and flush stdout"
             node.fail(f"did not answer init within {self.timeout:g} s; {advice}")
             raise await asyncio.shield(self._violation) from None
+        finally:
+            timer.cancel()
 
-    async def kill(self, names: Sequence[str]) -> None:
+    def _admit_peers(self, name: str) -> None:
+        """Deliver other nodes' messages to a node that may need them to answer ``init``."""
+        if name in self._held and name not in self._talkative:
+            self._talkative.add(name)
+            for line in [line for from_peer, line in self._held[name] if from_peer]:
+                self.running[name].write(line)
+            self._held[name] = [one for one in self._held[name] if not one[0]]
+
+    async def kill(self, names: Sequence[str], *, gently: bool = False) -> int:
         """Kill nodes at the same instant. Their directories remain."""
         nodes = [self.running[name] for name in names]
         self.states += [(self.clock(), name, "down") for name in names]
-        await asyncio.gather(*(node.kill(self._watchdog) for node in nodes))
+        await asyncio.gather(*(node.kill(self._watchdog) for node in nodes if self._watchdog))
         for name in names:
             del self.running[name]
+        self._paused -= {*names}
+        return len(nodes)
 
     def pause(self, names: Sequence[str], *, paused: bool) -> None:
         """Stop or continue nodes. Messages to a stopped node wait in its stdin."""
         for name in names:
-            self.running[name].send_signal(signal.SIGSTOP if paused else signal.SIGCONT)
+            self.running[name].pause(paused=paused)
+            (self._paused.add if paused else self._paused.discard)(name)
             self.states.append((self.clock(), name, "paused" if paused else "up"))
+
+    def is_paused(self, name: str) -> bool:
+        return name in self.running and self.running[name].is_paused()
+
+    def output(self, name: str) -> int:
+        return self.running[name].lines if name in self.running else 0
 
     def restart_clock(self) -> None:
         """Set the clock to 0 and forget the messages so far. All nodes must be up."""
@@ -192,6 +269,27 @@ class Network:
     def _fail(self, text: str) -> None:
         if not self._violation.done():
             self._violation.set_result(Violation("protocol", text))
+
+    # ---------------------------------------------------------------- faults of links
+
+    def block(self, ways: Sequence[Way], *, reset: bool = False) -> Undo:
+        self.cut, before = frozenset(ways), self.counts["cut off"]
+
+        def undo() -> Sequence[Effect]:
+            self.cut = frozenset()
+            return [Effect("messages dropped", self.counts["cut off"] - before)]
+
+        return undo
+
+    def degrade(self, ways: Sequence[Way], impairment: Impairment) -> Undo:
+        self.conditions, self._degraded, before = impairment, ways, self.counts.copy()
+
+        def undo() -> Sequence[Effect]:
+            self.conditions, self._degraded, counts = Conditions(), None, self.counts - before
+            whats = ("delayed", "lost", "duplicated", "reordered")
+            return [Effect(f"messages {what}", counts[what]) for what in whats if counts[what]]
+
+        return undo
 
     # ---------------------------------------------------------------- clients
 
@@ -213,7 +311,6 @@ class Network:
         if waiting := self._waiting.pop((message.dest, number), None):
             request, on_reply = waiting
             check_reply(request, message.body)
-            self.counts["ok"] += message.body["type"] != "error"
             on_reply(message.body)
 
     # ---------------------------------------------------------------- routing
@@ -225,26 +322,40 @@ class Network:
                 f"called Maelstrom's {message.dest} service, but raftkv has no built-in services; "
                 "the nodes must store the data themselves"
             )
-        for field, address in (("src", message.src), ("dest", message.dest)):
-            if address not in self.nodes and address not in self._last_ids:
-                raise ProtocolError(f'printed a message whose "{field}" is neither a node nor a client')
+        self._check_address("src", message.src)
+        self._check_address("dest", message.dest)
         if message.dest not in self.nodes:
             self._reply(message)
             return
         self.counts["node"] += 1
+        self._admit_peers(sender)
+        if self.tap is not None and not self.tap(sender, message):
+            self._send(sender, message, 0.0, lose=True)
+            return
         if message.src in self.nodes:
             self._recent.append(sender)
             if self._copies is not None and len(message.line) <= MAX_COPY_BYTES:
                 self._copies.append((sender, message))
-        conditions = self.conditions if sender != message.dest else Conditions()
+        is_degraded = self._degraded is None or (sender, message.dest) in self._degraded
+        conditions = self.conditions if is_degraded and sender != message.dest else Conditions()
         delay = conditions.delay
         self.counts["delayed"] += delay > 0
+        if self.latency.seconds:
+            delay += self.latency.seconds * DISTRIBUTIONS[self.latency.distribution](self._random)
         if self._happens("reordered", conditions.reordering):
             delay += self._random.uniform(0, LATE_SECONDS)
         self._send(sender, message, delay, lose=self._happens("lost", conditions.loss))
         # Maelstrom's own Raft nodes forward a request with the client as "src", and expect it at most once.
         if message.src in self.nodes and self._happens("duplicated", conditions.duplication):
             self._send(sender, message, delay + self._random.uniform(0, LATE_SECONDS), lose=False)
+
+    def _check_address(self, field: str, address: str) -> None:
+        if address not in self.nodes and address not in self._last_ids:
+            hint = "; with --node-count they start at n0, as in Maelstrom" if address == "n0" else ""
+            raise ProtocolError(
+                f'printed a message whose "{field}" is neither a node nor a client; '
+                f"the nodes are {', '.join(self.nodes)}{hint}"
+            )
 
     @contextmanager
     def copying(self) -> Iterator[Copies]:
@@ -292,14 +403,15 @@ class Network:
             traced.lost = f"{message.dest} is down or does not read its stdin"
 
     def _write(self, message: Message) -> bool:
-        """Give a message to its node, or hold it until the node has answered ``init``."""
+        """Give a message to its node, or hold it until the node is ready for it."""
         name, line = message.dest, self._numbered(message)
-        if name not in self._held:
+        from_peer = message.src in self.nodes
+        if name not in self._held or (from_peer and name in self._talkative):
             return name in self.running and self.running[name].write(line)
         self._held_bytes[name] += len(line)
         if self._held_bytes[name] > MAX_UNREAD_BYTES:
             return False
-        self._held[name].append(line)
+        self._held[name].append((from_peer, line))
         return True
 
     def _numbered(self, message: Message) -> bytes:

@@ -2,18 +2,18 @@
 
 import asyncio
 import os
-import shlex
 import shutil
-import signal
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import cast
 
 from raftkv.errors import ConfigError
-from raftkv.lab.chaos.errors import as_chaos_error
+from raftkv.lab.chaos.errors import ChaosError, as_chaos_error
 from raftkv.lab.chaos.systems.maelstrom.protocol import Message, ProtocolError, excerpt, parse, printable
 from raftkv.lab.cluster.watchdog import Watchdog
+from raftkv.platform import console
+from raftkv.platform.processes import DETACHED, ProcessTree, new_mark
 
 DATA_DIR = "NODE_DATA_DIR"
 """The environment variable that names a node's own directory, which survives restarts."""
@@ -33,14 +33,11 @@ BURST_LINES, LINES_PER_SECOND, LINES_PER_INPUT = 20_000, 1_000, 20
 EXIT_SECONDS = 2.0
 """Seconds to wait for the rest of an exited node's output. A detached child can hold the pipes open."""
 
-_GATE = ("/bin/sh", "-c", 'read -r _ && exec "$@"', "node")
-"""Runs its arguments after a first line of input, which is sent once the watchdog knows the process."""
-
 
 def parse_command(text: str) -> list[str]:
     """Split the value of ``--node`` into words. Raises ``ConfigError`` if it names no executable."""
     try:
-        words = shlex.split(text)
+        words = console.split(text)
     except ValueError as error:
         raise ConfigError(f"--node {text}: {str(error).lower()}") from None
     if not words:
@@ -53,6 +50,18 @@ def parse_command(text: str) -> list[str]:
             problem = f"{words[0]} is not executable; use chmod +x, or put its interpreter first"
         raise ConfigError(f"--node {text}: {problem}")
     return words
+
+
+def _interpreter(program: str) -> list[str]:
+    """Return the shell for an executable text file without a ``#!`` line, which ``exec`` refuses."""
+    with suppress(OSError), Path(program).open("rb") as file:
+        if (
+            not (start := file.read(256)).startswith(b"#!")
+            and b"\0" not in start
+            and Path(program).suffix.lower() not in (".bat", ".cmd")
+        ):
+            return ["sh"]
+    return []
 
 
 class Log:
@@ -84,7 +93,7 @@ class Log:
 
 
 class Node(asyncio.SubprocessProtocol):
-    """A node from one start to its exit. It has its own process group, so signals reach its children too.
+    """A node from one start to its exit. It is paused and killed as a whole process tree.
 
     ``on_message`` gets each line of stdout and may raise ``ProtocolError``. ``on_error`` gets the description
     of anything that the node does wrong. ``lines`` counts the lines of stdout.
@@ -102,25 +111,32 @@ class Node(asyncio.SubprocessProtocol):
         self._transport: asyncio.SubprocessTransport | None = None
         self._closed = asyncio.Event()
         self._silenced = False
-        self._exited = False
+        self._tree = ProcessTree(0, "", ())
         self._partial = bytearray()
         self._last_line = b""
         self._tokens, self._refilled = float(BURST_LINES), self._loop.time()
 
     async def start(self, command: Sequence[str], directory: Path, watchdog: Watchdog) -> None:
-        """Start the process. Raises ``ChaosError`` if the watchdog fails."""
-        environment = {**os.environ, DATA_DIR: str(directory)}
-        self._transport, _ = await self._loop.subprocess_exec(
-            lambda: self, *_GATE, *command, env=environment, start_new_session=True
-        )
+        """Start the process. Raises ``ChaosError``."""
+        self._tree = ProcessTree.of(0, new_mark())
+        await self._register(watchdog, running=True)  # first, so that it never runs unwatched
+        environment = {**os.environ, DATA_DIR: str(directory), self._tree.mark: "1"}
+        program = shutil.which(command[0]) or command[0]
+        words = [*_interpreter(program), program, *command[1:]]
+        try:
+            self._transport, _ = await self._loop.subprocess_exec(
+                lambda: self, *words, env=environment, **DETACHED
+            )
+        except OSError as error:
+            raise ChaosError(f"cannot start {command[0]}: {error.strerror}") from error
+        self._tree = ProcessTree.of(self._transport.get_pid(), self._tree.mark)
         await self._register(watchdog, running=True)
-        self.write(b"")
 
     async def kill(self, watchdog: Watchdog) -> None:
-        """Kill the process group with SIGKILL, and wait until it is gone."""
+        """Kill the process tree, and wait until it is gone."""
         self._silenced = True
+        self._tree.kill()
         if self._transport is not None:
-            self.send_signal(signal.SIGKILL)
             with suppress(TimeoutError):
                 async with asyncio.timeout(EXIT_SECONDS):
                     await self._closed.wait()
@@ -128,15 +144,16 @@ class Node(asyncio.SubprocessProtocol):
             await self._register(watchdog, running=False)
 
     async def _register(self, watchdog: Watchdog, *, running: bool) -> None:
-        assert self._transport is not None
         with as_chaos_error():
-            await asyncio.to_thread(watchdog.track_group, self._transport.get_pid(), running=running)  # noqa: TID251
+            await asyncio.to_thread(watchdog.track, self._tree, running=running)  # noqa: TID251
 
-    def send_signal(self, number: signal.Signals) -> None:
-        """Send a signal to the process group."""
-        if self._transport is not None and not self._exited:
-            with suppress(ProcessLookupError, PermissionError):  # macOS refuses to signal zombies
-                os.killpg(self._transport.get_pid(), number)
+    def pause(self, *, paused: bool) -> None:
+        """Stop or continue the process tree."""
+        (self._tree.pause if paused else self._tree.resume)()
+
+    def is_paused(self) -> bool:
+        """Return whether the operating system reports the process as stopped."""
+        return self._tree.is_stopped()
 
     def write(self, line: bytes) -> bool:
         """Write a line to stdin. Return False if the pipe is closed or too much is unread."""
@@ -190,8 +207,8 @@ class Node(asyncio.SubprocessProtocol):
 
     def process_exited(self) -> None:
         """Kill any children, and report the exit once the remaining output has been read."""
-        self.send_signal(signal.SIGKILL)
-        self._exited = True  # the group's id may be reused from now on
+        if not self._silenced:
+            self._tree.kill()
         self._loop.call_later(EXIT_SECONDS, self._report_exit)
 
     def connection_lost(self, exc: Exception | None) -> None:

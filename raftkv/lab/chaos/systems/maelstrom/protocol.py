@@ -60,12 +60,19 @@ def check_reply(request: Body, reply: Body) -> None:
     """Raise ``ProtocolError`` unless ``reply`` is an error or the response that ``request`` calls for."""
     kind = request["type"]
     if reply.get("type") == "error":
-        if type(reply.get("code")) is not int:
-            raise ProtocolError('sent an error without an integer "code"')
-    elif reply.get("type") != f"{kind}_ok":
+        return
+    if reply.get("type") != f"{kind}_ok":
         raise ProtocolError(f'answered {kind} with a "type" other than {kind}_ok or error')
-    elif (field := {"read": "value", "echo": "echo"}.get(kind)) and field not in reply:
+    if (field := {"read": "value", "echo": "echo", "txn": "txn"}.get(kind)) and field not in reply:
         raise ProtocolError(f'sent {kind}_ok without "{field}"')
+    if kind == "txn" and _without_reads(reply["txn"]) != request["txn"]:
+        raise ProtocolError(f"sent txn_ok with other steps than {json.dumps(request['txn'])}")
+
+
+def _without_reads(steps: Any) -> Any:
+    if not isinstance(steps, list) or not all(isinstance(step, list) and len(step) == 3 for step in steps):
+        return None
+    return [[f, key, None if f == "r" else value] for f, key, value in steps]
 
 
 def excerpt(line: bytes | bytearray) -> str:

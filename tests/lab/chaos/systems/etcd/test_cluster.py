@@ -17,10 +17,10 @@ async def test_clients_can_connect_as_soon_as_the_cluster_has_started(
     """This holds even if a node has a leader before its proxy has noticed that it listens."""
     monkeypatch.setattr("raftkv.lab.chaos.proxy.proxy.PROBE_SECONDS", 3.0)
     cluster = Cluster(raftkv_program(), 1, tmp_path, Random(1))
-    await cluster.start()
+    await cluster.setup()
     try:
         url = urlsplit(cluster.client_url("n1"))
         with socket.socket() as client:
             assert client.connect_ex((url.hostname, url.port)) == 0
     finally:
-        await cluster.stop()
+        await cluster.teardown()

@@ -10,7 +10,7 @@ from raftkv.client.errors import LeaseNotFound
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.systems.etcd.ports import ROUTES, ClientPort, HttpPort
 from raftkv.lab.cluster import free_ports
-from raftkv.lab.workloads.outcomes import NotSent, WrongAnswer, is_definite
+from raftkv.lab.workloads.port import NotSent, WrongAnswer, is_definite
 from raftkv.schema.election import LeaderRequest
 from raftkv.schema.kv import (
     CompactionRequest,

@@ -2,7 +2,8 @@
 
 import pytest
 
-from raftkv.lab.chaos.systems.maelstrom.history import Call, check_lin_kv
+from raftkv.lab.chaos.clients.calls import check_registers
+from raftkv.lab.chaos.systems.maelstrom.history import Call
 from raftkv.lab.chaos.systems.maelstrom.protocol import ProtocolError, check_reply, excerpt, parse
 from raftkv.lab.checkers import Validity
 
@@ -27,7 +28,7 @@ def read(value):
 
 
 def validity(*exchanges):
-    return check_lin_kv(history(*exchanges)).verdict.validity
+    return check_registers(history(*exchanges)).verdict.validity
 
 
 WRITTEN = (WRITE, {"type": "write_ok"})
@@ -52,7 +53,7 @@ def test_a_missing_key_and_a_failed_comparison_are_observations(exchange):
 
 @pytest.mark.parametrize("value", ["5", [5], {"value": 5}, True, None, 5.5, 1e999, "\ud800"])
 def test_a_value_of_another_type_is_a_wrong_answer(value):
-    verdict = check_lin_kv(history(WRITTEN, read(value))).verdict
+    verdict = check_registers(history(WRITTEN, read(value))).verdict
     assert verdict.validity is Validity.INVALID
     assert verdict.anomalies[0].text.isascii()
 
@@ -60,7 +61,7 @@ def test_a_value_of_another_type_is_a_wrong_answer(value):
 def test_the_earliest_wrong_answer_is_reported_with_its_context():
     other_key = ({"type": "read", "key": 2}, {"type": "read_ok", "value": 9})
     calls = history((other_key[0], 20), WRITTEN, (CAS, {"type": "cas_ok"}), read(5), read(77), other_key)
-    assert check_lin_kv(calls).verdict.anomalies[0].text.splitlines() == [
+    assert check_registers(calls).verdict.anomalies[0].text.splitlines() == [
         "3.000 s to 3.500 s, c3 asks n1: read key 1 -> 5",
         "other requests on that key:",
         "  1.000 s to 1.500 s, c1 asks n1: write key 1 value 5 -> ok",
@@ -87,11 +88,25 @@ def test_a_line_that_is_not_a_message_is_refused(line, problem):
 
 @pytest.mark.parametrize(
     "reply",
-    [{}, {"type": "write_ok"}, {"type": "read_ok"}, {"type": "error"}, {"type": "error", "code": "20"}],
+    [{}, {"type": "write_ok"}, {"type": "read_ok"}],
 )
 def test_a_reply_of_the_wrong_shape_is_refused(reply):
     with pytest.raises(ProtocolError):
         check_reply(READ, reply)
+
+
+@pytest.mark.parametrize("reply", [{"type": "error"}, {"type": "error", "code": "20"}])
+def test_an_error_without_a_code_is_indefinite(reply):
+    check_reply(WRITE, reply)
+    assert validity((WRITE, reply), (READ, 20), read(5)) is Validity.VALID
+
+
+@pytest.mark.parametrize("steps", [None, [], [["r", 1]], [["r", 2, None]], [["append", 1, 0]]])
+def test_a_txn_must_be_answered_with_its_own_steps(steps):
+    request = {"type": "txn", "txn": [["r", 1, None]]}
+    check_reply(request, {"type": "txn_ok", "txn": [["r", 1, [7]]]})
+    with pytest.raises(ProtocolError, match="other steps"):
+        check_reply(request, {"type": "txn_ok", "txn": steps})
 
 
 def test_an_excerpt_is_short_and_has_no_control_characters():

@@ -11,10 +11,11 @@ import pytest
 
 from raftkv.classroom.project import starter
 from raftkv.cli.main import main
-from raftkv.lab.chaos.checks.recheck import check_again
+from raftkv.lab.chaos.errors import Violation
+from raftkv.lab.chaos.nemesis.catalogue import kinds_for
+from raftkv.lab.chaos.recheck import check_again
 from raftkv.lab.chaos.systems.maelstrom import node
-from raftkv.lab.chaos.systems.maelstrom.faults import kinds_for
-from raftkv.lab.chaos.systems.maelstrom.network import Conditions, Network, Violation
+from raftkv.lab.chaos.systems.maelstrom.network import Conditions, Network
 from raftkv.lab.chaos.systems.maelstrom.run import watched
 from raftkv.lab.cluster.processes import command_line, wait_until
 from tests.classroom import raft_node
@@ -45,7 +46,7 @@ def test_an_echo_node_is_valid_and_the_report_has_its_stderr(tmp_path, capsys):
     code, output = chaos(capsys, tmp_path, echo(), "--nodes", "2")
     assert code in (0, 7), output  # a loaded machine may acknowledge nothing in 0.3 s
     report = page_data(tmp_path / "report.html")
-    assert [(one["model"], one["verdict"]) for one in report["findings"]] == [("echo", "valid")]
+    assert [(one["model"], one["verdict"]) for one in report["findings"][:1]] == [("echo", "valid")]
     assert [one["text"] for one in report["files"]] == ["n1 is ready", "n2 is ready"]
     assert ["messages per operation", "0.0 between nodes"] in report["facts"]
     assert check_again(tmp_path).verdict.label == output.partition(":")[0]
@@ -60,7 +61,7 @@ def test_unreplicated_nodes_fail_with_a_diagram_and_fail_again_when_rechecked(tm
     assert f"first wrong answer: {drawn['failure']['detail']}" in output
     assert drawn["begin"] <= drawn["steps"][drawn["failure"]["step"]]["t"] <= drawn["end"]
     assert page_data(out / "report.html")["files"][0]["path"] == "messages.html"
-    assert [one.verdict.validity.value for one in check_again(out).findings] == ["invalid"]
+    assert [one.verdict.validity.value for one in check_again(out).findings] == ["invalid", "valid"]
 
 
 @pytest.mark.parametrize(
@@ -132,11 +133,11 @@ def test_no_node_or_child_outlives_a_killed_harness(number, tmp_path):
         (["--node", "'open"], "no closing quotation"),
         (["--node", "./missing"], "there is no program ./missing"),
         (["--node", __file__], "is not executable"),
-        (["--node", "cat", "--workload", "bank"], "choose from: lin-kv, echo"),
-        (["--node", "cat", "--faults", "disk"], "no fault group 'disk'"),
+        (["--node", "cat", "--workload", "bank"], "choose from: lin-kv, txn-list-append"),
+        (["--node", "cat", "--faults", "disk"], "does not support the fault group disk"),
         (["--node", "cat", "--faults", "partition", "--nodes", "2"], "at least 3 nodes"),
         (["--node", "cat", "--nodes", "26"], "at most 25 nodes"),
-        (["--node", "cat", "--tls"], "--tls cannot be combined with --node"),
+        (["--node", "cat", "--tls"], "--tls applies only to raftkv and etcd"),
         (["--nodes", "4"], "choose 3 or 5"),
         (["--timeout", "1s"], "applies only to --node"),
     ],
@@ -147,9 +148,10 @@ def test_bad_options_are_refused_before_anything_is_written(options, expected, t
     assert not (tmp_path / "run").exists()
 
 
-def test_kill_is_only_injected_on_request():
-    assert {kind.group for kind in kinds_for("all", 3)} == {"partition", "links", "pause"}
-    assert {kind.group for kind in kinds_for("all,kill", 1)} == {"pause", "kill"}
+async def test_kill_is_only_injected_on_request(tmp_path):
+    three, one = (Network(["cat"], size, tmp_path, seed=0, timeout=1) for size in (3, 1))
+    assert {kind.group for kind in kinds_for("all", three)} == {"partition", "links", "pause"}
+    assert {kind.group for kind in kinds_for("all,kill", one)} == {"pause", "kill"}
 
 
 RELAY = """
@@ -207,4 +209,4 @@ def test_a_correct_raft_survives_every_fault(tmp_path, capsys):
     assert code in (0, 7), output
     run = json.loads(Path(tmp_path, "run.json").read_text())
     assert {one["group"] for one in run["faults_done"]} == {"partition", "links", "pause", "kill"}
-    assert [one.verdict.validity.value for one in check_again(tmp_path).findings] == ["valid"]
+    assert [one.verdict.validity.value for one in check_again(tmp_path).findings] == ["valid", "valid"]

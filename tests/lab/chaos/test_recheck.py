@@ -10,12 +10,13 @@ from typing import Any
 import pytest
 
 from raftkv.cli.main import main
-from raftkv.lab.chaos.checks.recheck import check_again
+from raftkv.lab.chaos.checks.verdict import unchecked, verdict_of, violation
+from raftkv.lab.chaos.recheck import check_again
 from raftkv.lab.chaos.record import FinalState, Record, RunVerdict
 from raftkv.lab.chaos.report.report_data import repeat_command
 from raftkv.lab.chaos.report.run_dir import RunDirectory, write_run_directory
-from raftkv.lab.chaos.run import INCOMPLETE_CHANGE_LOG, unchecked, verdict_of, violation
 from raftkv.lab.chaos.systems.etcd.convergence import MODEL, difference, finding
+from raftkv.lab.chaos.systems.etcd.replicas import INCOMPLETE_CHANGE_LOG
 from raftkv.lab.checkers.etcd.lock import LockRun
 from raftkv.lab.checkers.formats.runs_jsonl import write_locks
 from raftkv.lab.checkers.history import HistoryError, Operation
@@ -231,7 +232,7 @@ def test_convergence_compares_hashes_and_compactions_where_available() -> None:
 @pytest.fixture
 def released_run(tmp_path):
     """A run recorded by version 0.1.0, which reported no leader change although its logs show two leaders."""
-    return shutil.copytree(Path(__file__).parents[1] / "run-0.1.0", tmp_path / "run")
+    return shutil.copytree(Path(__file__).parent / "run-0.1.0", tmp_path / "run")
 
 
 def test_a_run_recorded_by_the_first_release_is_checked_again(released_run):

@@ -1,16 +1,17 @@
 """Re-checks a recorded run with the current checkers, from the files in its directory."""
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from raftkv.lab.chaos.checks.coverage import MIN_OPS, Thresholds
+from raftkv.lab.chaos.checks.coverage import Thresholds, speaks_etcd
+from raftkv.lab.chaos.checks.verdict import judge, with_times
 from raftkv.lab.chaos.record import Record
 from raftkv.lab.chaos.report.report import write_reports
 from raftkv.lab.chaos.report.run_dir import HISTORY, RUN, RunDirectory, corruption
-from raftkv.lab.chaos.run import INCOMPLETE_CHANGE_LOG, judge
 from raftkv.lab.chaos.systems.etcd import change_log, convergence
+from raftkv.lab.chaos.systems.etcd.replicas import INCOMPLETE_CHANGE_LOG
 from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
 from raftkv.lab.checkers.formats.reader import read_history
 from raftkv.lab.checkers.history import HistoryError, Operation
@@ -39,7 +40,7 @@ def check_again(path: Path, min_ops: int | None = None) -> Record:
     directory = RunDirectory(path)
     record = directory.record()
     try:
-        thresholds = _thresholds(record.facts, min_ops)
+        thresholds = Thresholds.of(record.facts, min_ops)
         recorded = {one["model"]: one for one in directory.run["findings"]}
     except (KeyError, TypeError, ValueError) as error:
         raise HistoryError(str(path / RUN), corruption(error)) from None
@@ -55,25 +56,12 @@ def check_again(path: Path, min_ops: int | None = None) -> Record:
     return record
 
 
-def _thresholds(facts: Mapping[str, Any], min_ops: int | None) -> Thresholds:
-    kinds = tuple((str(name), str(group)) for name, group in facts.get("kinds", ()))
-    threshold = min_ops or int(facts.get("min_ops", MIN_OPS))
-    return Thresholds(
-        kinds, float(facts["time"]), threshold, recovery="min_ops" in facts, leaders=_speaks_etcd(facts)
-    )
-
-
-def _speaks_etcd(facts: Mapping[str, Any]) -> bool:
-    """Return whether the system was raftkv or etcd, whose roles and change log the harness can read."""
-    return "node" not in facts and "custom" not in facts
-
-
 def _findings_from_files(directory: RunDirectory, record: Record) -> list[Finding]:
     """Return the findings that the files alone can produce."""
     observed = sorted(
         directory.read_lines("changes.jsonl", change_log.from_line), key=lambda one: one.revision
     )
-    has_log = _speaks_etcd(record.facts)
+    has_log = speaks_etcd(record.facts)
     is_usable = has_log and INCOMPLETE_CHANGE_LOG not in record.reasons
     changes = change_log.complete_change_log(observed) if is_usable else None
     found = []
@@ -163,20 +151,3 @@ def times_of(file: Path) -> list[float]:
                 return []
             times.append(float(event["time"]))
     return times
-
-
-def with_times(verdict: Verdict, times: Sequence[float]) -> Verdict:
-    """Replace the event positions in a verdict's operations with times in seconds."""
-
-    def timed(operations: tuple[Operation, ...]) -> tuple[Operation, ...]:
-        return tuple(
-            one._replace(call=_at(one.call, times), returned=_at(one.returned, times)) for one in operations
-        )
-
-    anomalies = tuple(one._replace(operations=timed(one.operations)) for one in verdict.anomalies)
-    return verdict._replace(refused=timed(verdict.refused), anomalies=anomalies)
-
-
-def _at(position: Any, times: Sequence[float]) -> Any:
-    known = isinstance(position, int) and 0 <= position < len(times)
-    return times[position] if known else position

@@ -1,0 +1,131 @@
+"""Turns the flags of ``chaos run`` and ``chaos matrix``, including Maelstrom's, into the options of a run."""
+
+import argparse
+import re
+from collections.abc import Sequence
+from pathlib import Path
+
+from raftkv.cli.args import parse_seconds
+from raftkv.errors import ConfigError
+from raftkv.lab.chaos.checks.coverage import MIN_OPS
+from raftkv.lab.chaos.execute import MAX_NODES
+from raftkv.lab.chaos.options import TIMEOUT_SECONDS, RunOptions, is_custom
+from raftkv.lab.checkers.elle.levels import level_named
+from raftkv.platform import console
+
+MAELSTROM_NODES, MAELSTROM_RATE, MAELSTROM_INTERVAL = 5, 5.0, 10.0
+"""Maelstrom's defaults, which apply with ``--bin``. It also has one client per node, and no faults."""
+
+
+def shared_options(
+    arguments: argparse.Namespace, workload: str, faults: str, seconds: float, out: Path
+) -> RunOptions:
+    """Return the options that ``chaos run`` and ``chaos matrix`` both have. Raises ``ConfigError``."""
+    endpoints = [url for text in arguments.endpoints for url in text.split(",") if url]
+    if (arguments.system == "external") != bool(endpoints):
+        raise ConfigError("--endpoints and --system external must be given together")
+    if endpoints and (arguments.tls or arguments.auth):
+        raise ConfigError("--tls and --auth apply only to nodes that the run starts, not to external ones")
+    return RunOptions(
+        arguments.system,
+        arguments.nodes,
+        workload,
+        faults,
+        seconds,
+        arguments.seed,
+        out,
+        endpoints,
+        arguments.through,
+        tls=arguments.tls,
+        auth=arguments.auth,
+        core=arguments.core,
+        min_ops=arguments.min_ops or MIN_OPS,
+    )
+
+
+def run_options(arguments: argparse.Namespace, out: Path) -> RunOptions:
+    """Return the options of ``chaos run``. Raises ``ConfigError``."""
+    as_maelstrom, node = arguments.bin is not None, _command(arguments)
+    count, names = _nodes(arguments, MAELSTROM_NODES if as_maelstrom else 3)
+    faults = arguments.faults or ("none" if as_maelstrom else "all")
+    options = shared_options(
+        arguments, _workload(arguments, node), faults, parse_seconds(arguments.time), out
+    )
+    interval = MAELSTROM_INTERVAL if as_maelstrom and faults != "none" else 0.0
+    if arguments.nemesis_interval is not None:
+        interval = parse_seconds(arguments.nemesis_interval, "--nemesis-interval")
+    return options._replace(
+        nodes=count,
+        node_names=names,
+        node=node,
+        model=arguments.model,
+        clients=_clients(arguments.clients or ("1n" if as_maelstrom else ""), count),
+        timeout=parse_seconds(arguments.timeout, "--timeout") if arguments.timeout else TIMEOUT_SECONDS,
+        consistency=_consistency(arguments.consistency),
+        rate=arguments.rate or (MAELSTROM_RATE if as_maelstrom else 0.0),
+        nemesis_interval=interval,
+        latency=arguments.latency,
+        latency_dist=arguments.latency_dist,
+        availability=arguments.availability,
+        key_count=arguments.key_count,
+        max_txn_length=arguments.max_txn_length,
+        max_writes_per_key=arguments.max_writes_per_key,
+    )
+
+
+def _command(arguments: argparse.Namespace) -> str | None:
+    """Return the command line of a node, from ``--node`` or from ``--bin`` and its arguments."""
+    if arguments.bin is None:
+        if arguments.words:
+            raise ConfigError(f"unexpected argument {arguments.words[0]!r}: only --bin takes arguments")
+        return None if arguments.node is None else str(arguments.node)
+    if arguments.node is not None:
+        raise ConfigError("give either --bin or --node")
+    if not Path(arguments.bin).is_file():
+        raise ConfigError(f"--bin {arguments.bin}: there is no such file; for a command line, use --node")
+    return console.join([str(Path(arguments.bin).absolute()), *arguments.words])
+
+
+def _nodes(arguments: argparse.Namespace, usual: int) -> tuple[int, Sequence[str]]:
+    """Return the number of nodes, and their names unless they are n1, n2, ..."""
+    text = arguments.nodes or str(usual)
+    if arguments.node_count:
+        return arguments.node_count, [f"n{number}" for number in range(min(arguments.node_count, MAX_NODES))]
+    if re.fullmatch(r"[1-9][0-9]{0,8}", text):
+        return int(text), ()
+    names = [name.strip() for name in text.split(",")]
+    if len(set(names)) < len(names) or not all(
+        re.fullmatch(r"(?!c\d+$)[A-Za-z][\w.-]{0,39}", one) for one in names
+    ):
+        raise ConfigError(f"--nodes {text}: give a positive number, or different names such as n1,n2,n3")
+    return len(names), names
+
+
+def _workload(arguments: argparse.Namespace, node: str | None) -> str:
+    """Return the workload. The default, ``mixed``, needs etcd's API, so other systems get their own."""
+    workload: str = arguments.workload
+    if workload == "mixed" and node is not None:
+        return "lin-kv"
+    if workload == "mixed" and is_custom(arguments.system):
+        return "custom" if arguments.model else "register"
+    return workload
+
+
+def _clients(text: str, nodes: int) -> int:
+    if not text:
+        return 0
+    if not (found := re.fullmatch(r"([1-9][0-9]{0,8})(n?)", text)):
+        raise ConfigError(f"--clients {text}: give a positive number, or a number per node such as 2n")
+    return int(found[1]) * (nodes if found[2] else 1)
+
+
+def _consistency(text: str) -> str:
+    """Return the level that implies all the listed ones, or "" if there are none."""
+    try:
+        levels = [level_named(word.strip()) for word in text.split(",")] if text else []
+    except ValueError as error:
+        raise ConfigError(f"--{error}") from None
+    strongest = [one for one in levels if all(other == one or one.implies(other) for other in levels)]
+    if levels and not strongest:
+        raise ConfigError(f"--consistency {text}: none of these implies the others; check one at a time")
+    return strongest[0].name if levels else ""

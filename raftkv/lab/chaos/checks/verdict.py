@@ -1,0 +1,68 @@
+"""The verdict of a run, from its findings, its faults and its coverage."""
+
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Any
+
+from raftkv.lab.chaos.checks.coverage import Thresholds, measure, shortcomings
+from raftkv.lab.chaos.record import Record, RunVerdict
+from raftkv.lab.checkers.history import Operation
+from raftkv.lab.checkers.linearizability.custom import CUSTOM
+from raftkv.lab.checkers.registry import MODELS
+from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
+from raftkv.lab.workloads.port import Finding
+
+
+def violation(model: str, name: str, text: str) -> Finding:
+    """Return a finding for a single violation that does not come from a history."""
+    return Finding(model, Verdict(Validity.INVALID, 1, text, anomalies=(Anomaly(name, text),)), 1)
+
+
+def judge(record: Record, thresholds: Thresholds, logs: Iterable[Path] = ()) -> None:
+    """Add the statistics, reasons and verdict to a record that has its findings."""
+    figures = measure(record.operations, record.samples, record.faults, thresholds, logs)
+    record.figures = figures.as_object()
+    leaks = {one.kind: one.leak for one in reversed(record.faults) if one.leak}
+    record.reasons += [f"the fault {kind} failed: {leak}" for kind, leak in sorted(leaks.items())]
+    record.reasons += shortcomings(figures, thresholds)
+    record.reasons += unchecked(record.findings)
+    record.reasons += [
+        f"{one.model}: the check was inconclusive: {one.verdict.reason}"
+        for one in record.findings
+        if one.verdict.validity is Validity.UNKNOWN
+    ]
+    record.verdict = verdict_of(record.findings, record.error, record.reasons)
+
+
+def unchecked(findings: Sequence[Finding]) -> list[str]:
+    """Return a reason for each empty history, which would be valid whatever the system did."""
+    of_histories = [one for one in findings if one.model in (*MODELS, "echo", CUSTOM)]
+    if not of_histories:
+        return ["no client history was checked"]
+    return [f"{one.model}: there was nothing to check" for one in of_histories if not one.operations]
+
+
+def verdict_of(findings: Sequence[Finding], error: str, reasons: Sequence[str]) -> RunVerdict:
+    """Return a run's verdict. A violation takes precedence over a harness error."""
+    if any(one.verdict.validity is Validity.INVALID for one in findings):
+        return RunVerdict.FAILED
+    if error:
+        return RunVerdict.ERROR
+    return RunVerdict.INCONCLUSIVE if reasons else RunVerdict.PASSED
+
+
+def with_times(verdict: Verdict, times: Sequence[float]) -> Verdict:
+    """Replace the event positions in a verdict's operations with times in seconds."""
+
+    def timed(operations: tuple[Operation, ...]) -> tuple[Operation, ...]:
+        return tuple(
+            one._replace(call=_at(one.call, times), returned=_at(one.returned, times)) for one in operations
+        )
+
+    anomalies = tuple(one._replace(operations=timed(one.operations)) for one in verdict.anomalies)
+    return verdict._replace(refused=timed(verdict.refused), anomalies=anomalies)
+
+
+def _at(position: Any, times: Sequence[float]) -> Any:
+    known = isinstance(position, int) and 0 <= position < len(times)
+    return times[position] if known else position

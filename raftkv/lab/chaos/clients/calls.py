@@ -1,0 +1,191 @@
+"""The operations of a user's system or node as they were recorded, and the check of their history."""
+
+import json
+from bisect import bisect_left
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from math import inf
+from typing import Any
+
+from raftkv.lab.chaos.clients.generators import Request
+from raftkv.lab.chaos.record import ClientOperation, client_name
+from raftkv.lab.checkers.formats.history_jsonl import event_type, write_events
+from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.linearizability.check import check
+from raftkv.lab.checkers.linearizability.custom import CUSTOM
+from raftkv.lab.checkers.linearizability.models import CasRegister
+from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
+from raftkv.lab.workloads.port import Finding
+from raftkv.lab.workloads.record import MAX_CLIENTS
+
+CONTEXT_CALLS = 5
+"""Number of earlier requests on the same key that are listed with a wrong answer."""
+
+MAX_TEXT_CHARS = 300
+"""Reports show only this much of a value."""
+
+
+@dataclass(slots=True)
+class Call:
+    """One operation. Its outcome is unknown until a reply arrives, however late. ``output`` is a JSON value.
+
+    With ``is_opaque``, a user's model defines the operation, and its name means nothing to the harness.
+    """
+
+    process: int
+    node: str
+    request: Request
+    sent: float
+    returned: float | None = None
+    outcome: Outcome = Outcome.UNKNOWN
+    output: Any = None
+    error: str = "no reply"
+    is_opaque: bool = False
+
+    @property
+    def f(self) -> str:
+        """The kind of operation."""
+        return str(self.request["type"])
+
+    @property
+    def key(self) -> Any:
+        """The key, or None for a transaction."""
+        return self.request.get("key")
+
+    @property
+    def value(self) -> Any:
+        """The argument: ``[old, new]`` for a cas, and the steps for a transaction."""
+        if "from" in self.request:
+            return [self.request["from"], self.request["to"]]
+        return self.request.get("value", self.request.get("txn"))
+
+    @property
+    def written(self) -> Any:
+        """The value that a write or cas stores if it succeeds."""
+        return self.request.get("value", self.request.get("to"))
+
+    @property
+    def keys_written(self) -> list[Any]:
+        """The keys that the operation may change."""
+        if "txn" in self.request:
+            return [key for f, key, _ in self.request["txn"] if f != "r"]
+        return [] if self.f == "read" and not self.is_opaque else [self.key]
+
+    @property
+    def known_outcome(self) -> Outcome:
+        """The outcome for the history. As in Jepsen, a read without a result has failed: it had no effect."""
+        return Outcome.FAIL if self.outcome is Outcome.UNKNOWN and not self.keys_written else self.outcome
+
+    @property
+    def words(self) -> str:
+        """The request as text, such as ``cas key 3 from 7 to 8``."""
+        fields = {name: as_text(value).strip('"') for name, value in self.request.items() if name != "type"}
+        return " ".join(
+            [self.f, *(text if name == self.f else f"{name} {text}" for name, text in fields.items())]
+        )
+
+    @property
+    def answer(self) -> str:
+        """The reply as text."""
+        is_plain = self.output is True or (self.output is None and self.f not in ("read", "echo"))
+        return self.error or ("ok" if is_plain else as_text(self.output))
+
+    def __str__(self) -> str:
+        span = f"{self.sent:.3f} s to " + ("the end" if self.returned is None else f"{self.returned:.3f} s")
+        return f"{span}, {client_name(self.process)} asks {self.node}: {self.words} -> {self.answer}"
+
+    def operation(self, until: float = inf) -> Operation:
+        """Return the request for the checker, as it was known at the time ``until``."""
+        request = tuple(self.request.values())
+        if self.returned is None or self.returned > until or self.outcome is Outcome.UNKNOWN:
+            return Operation(self.process, self.sent, None, request, None, Outcome.UNKNOWN)
+        return Operation(self.process, self.sent, self.returned, request, self.output, self.outcome)
+
+    def for_report(self, workload: str) -> ClientOperation:
+        """Return the request as a line of operations.jsonl."""
+        error, answer = ("", self.answer) if self.outcome is Outcome.OK else (self.error, "")
+        outcome = self.known_outcome.value
+        return ClientOperation(
+            self.sent, self.returned, self.process, self.node, workload, self.words, outcome, error, answer
+        )
+
+
+def as_text(value: Any) -> str:
+    """Return the start of a JSON value, as ASCII."""
+    try:
+        text = json.dumps(value)
+    except RecursionError:
+        return "a deeply nested value"
+    return text if len(text) <= MAX_TEXT_CHARS else f"{text[:MAX_TEXT_CHARS]}..."
+
+
+def history_lines(calls: Sequence[Call], header: Mapping[str, Any]) -> list[str]:
+    """Return the calls as a file for ``history check``. ``header`` names the model."""
+
+    def event(operation: Operation, *, completed: bool) -> dict[str, Any]:
+        f, key, value = operation.input
+        found = {"type": event_type(operation, completed=completed), "f": f, "key": key, "value": value}
+        if found["type"] == "fail":
+            return found | {"error": "failed"}  # without an error, a failed cas has compared unequal
+        if found["type"] != "ok":
+            return found
+        if header["model"] == CUSTOM or f in ("read", "txn"):
+            return found | {"value": operation.output}
+        return found | {"type": "fail"} if operation.output is False else found
+
+    operations = [
+        call.operation()._replace(
+            input=(call.f, call.key, call.value), returned=call.returned, outcome=call.known_outcome
+        )
+        for call in calls
+    ]
+    return list(write_events(operations, {**header, "process_stride": MAX_CLIENTS}, event))
+
+
+def check_registers(calls: Sequence[Call]) -> Finding:
+    """Check linearizability key by key. A violation names the earliest reply that no order explains."""
+    by_key: dict[int, list[Call]] = {}
+    for call in calls:
+        by_key.setdefault(call.key, []).append(call)
+    verdicts = [(_check(ours), ours) for ours in by_key.values()]
+    wrong = [(_first_wrong(ours), one, ours) for one, ours in verdicts if one.validity is Validity.INVALID]
+    if wrong:
+        call, verdict, ours = min(wrong, key=lambda found: _returned(found[0]))
+        anomaly = Anomaly("first wrong answer", _explain(call, ours), (call.operation(),))
+        reason = f"the replies for key {call.key} are not linearizable"
+        verdict = verdict._replace(reason=reason, anomalies=(anomaly,))
+    else:
+        valid = Verdict(Validity.VALID, sum(one.steps for one, _ in verdicts))
+        verdict = next((one for one, _ in verdicts if one.validity is Validity.UNKNOWN), valid)
+    return Finding(CasRegister.name, verdict, len(calls))
+
+
+def _check(calls: Sequence[Call], until: float = inf) -> Verdict:
+    return check([call.operation(until) for call in calls if call.sent <= until], CasRegister())
+
+
+def _returned(call: Call) -> float:
+    return inf if call.returned is None else call.returned
+
+
+def _first_wrong(calls: Sequence[Call]) -> Call:
+    """Return the reply that ends the shortest invalid prefix of an invalid history."""
+    replies = sorted((call for call in calls if call.outcome is not Outcome.UNKNOWN), key=_returned)
+
+    def is_invalid(call: Call) -> bool:
+        return _check(calls, _returned(call)).validity is Validity.INVALID
+
+    return replies[bisect_left(replies, True, hi=len(replies) - 1, key=is_invalid)]  # noqa: FBT003
+
+
+def _explain(wrong: Call, calls: Sequence[Call]) -> str:
+    """Describe a wrong answer, with the write of the value that it saw and the last replies before it."""
+    earlier = [one for one in calls if one.outcome is Outcome.OK and _returned(one) < _returned(wrong)]
+    earlier.sort(key=_returned)
+    changes = [one for one in earlier if one.f != "read" and one.output is not False]
+    value = wrong.request.get("from", wrong.output)
+    sources = [one for one in calls if one.written is not None and one.written == value]
+    sources = [one for one in sources if one.sent < _returned(wrong)] or sources
+    shown = [*sources[-1:], *changes[-2:], *earlier[-CONTEXT_CALLS:]]
+    lines = [f"  {one}" for one in calls if one in shown and one is not wrong]
+    return "\n".join([str(wrong), *(["other requests on that key:", *lines] if lines else [])])

@@ -1,0 +1,231 @@
+"""The clients of a user's system or node. A subclass says how an operation reaches a node."""
+
+import asyncio
+import json
+from abc import ABC, abstractmethod
+from collections import Counter
+from collections.abc import Callable, Sequence
+from random import Random
+from typing import Generic, NamedTuple, TypeVar
+
+from raftkv.lab.chaos.checks.verdict import violation, with_times
+from raftkv.lab.chaos.clients.calls import Call, check_registers, history_lines
+from raftkv.lab.chaos.clients.generators import Generator, Mix, Request, Source
+from raftkv.lab.chaos.clients.traffic import (
+    BACKOFF_SECONDS,
+    FINAL_OPERATIONS,
+    FINAL_SECONDS,
+    MAX_THINK_SECONDS,
+    WAIT_SECONDS,
+    Traffic,
+    backoff,
+    together,
+)
+from raftkv.lab.chaos.errors import Violation
+from raftkv.lab.chaos.interface import System
+from raftkv.lab.chaos.options import RunOptions
+from raftkv.lab.chaos.record import Record
+from raftkv.lab.checkers.elle.levels import STRICT
+from raftkv.lab.checkers.history import Outcome
+from raftkv.lab.checkers.linearizability.models import CasRegister, Model
+from raftkv.lab.checkers.registry import report_text
+from raftkv.lab.checkers.report import CheckOptions, Report
+from raftkv.lab.checkers.verdict import Validity, Verdict
+from raftkv.lab.workloads.port import Finding
+from raftkv.lab.workloads.record import MAX_CLIENTS
+
+CLIENTS_PER_NODE = 2
+
+READ_SHARE = 0.25
+"""The share of reads among the operations of a client that also writes."""
+
+OPERATIONS = "operations"
+"""Name of the check that each kind of operation succeeded at least once."""
+
+AVAILABILITY = "availability"
+"""Name of the check for ``--availability``."""
+
+C = TypeVar("C", bound=Call)
+
+
+class Plan(NamedTuple):
+    """What the clients do. ``consistency`` is the claim for transactions, and ``model`` a user's model."""
+
+    workload: str
+    generator: Generator
+    seed: int
+    clients: int = 0
+    mix: Mix = Mix()
+    seconds: float = 0.0
+    rate: float = 0.0
+    availability: float = 0.0
+    consistency: str = ""
+    model: Model | None = None
+
+    @staticmethod
+    def of(options: RunOptions, generator: Generator, usual: Mix) -> "Plan":
+        """Return the plan for a run's options, which override the ``usual`` mix."""
+        mix = usual._replace(
+            keys=options.key_count or usual.keys,
+            max_txn_length=options.max_txn_length or usual.max_txn_length,
+            max_writes_per_key=options.max_writes_per_key or usual.max_writes_per_key,
+        )
+        return Plan(
+            options.workload,
+            generator,
+            options.seed,
+            options.clients or CLIENTS_PER_NODE * options.nodes,
+            mix,
+            options.seconds,
+            options.rate,
+            options.availability,
+            options.consistency,
+        )
+
+
+class KeyedClients(ABC, Generic[C]):
+    """The ``Clients`` of a run, numbered from 1, and their ``calls``. Each client stays with one node."""
+
+    def __init__(self, system: System, plan: Plan) -> None:
+        self.system = system
+        self.plan = plan
+        self.count = plan.clients
+        self.traffic = Traffic(system.clock, plan.seconds, plan.rate)
+        self.calls: list[C] = []
+        self._random = Random(f"{plan.seed}:clients")  # noqa: S311
+        self._source = Source(self._random, plan.mix)
+        self._generations = Counter[int]()
+        self._report: Report | None = None
+
+    @abstractmethod
+    async def call(self, worker: int, node: str, request: Request) -> C:
+        """Send a request once, add it to ``calls``, and wait for its reply for a while."""
+
+    async def prepare(self) -> None:
+        """Do nothing: the nodes start empty."""
+        return
+
+    async def work(self, keep_going: Callable[[], bool]) -> None:
+        await self._work(self.count, self.system.nodes, keep_going, readers=True)
+
+    async def finish(self) -> None:
+        """Read every key that was written, so that a lost write shows."""
+        if (read := self.plan.generator.read) is None:
+            return
+        keys = list(
+            dict.fromkeys(key for call in self.calls if _succeeded(call) for key in call.keys_written)
+        )
+        nodes = self.system.nodes
+
+        async def read_all(worker: int) -> None:
+            turn = worker
+            for key in keys[worker :: self.count]:
+                deadline = self.system.clock() + FINAL_SECONDS
+                while not _succeeded(
+                    call := await self.call(worker + 1, nodes[turn % len(nodes)], read(key))
+                ):
+                    if self.system.clock() > deadline:
+                        raise Violation(FINAL_OPERATIONS, f"a read failed for {FINAL_SECONDS:g} s: {call}")
+                    turn += 1
+                    await asyncio.sleep(BACKOFF_SECONDS)
+
+        await together(map(read_all, range(self.count)))
+
+    def generate(self, worker: int = 0, *, read_only: bool = False) -> Request | None:
+        """Return a random request, or None if it must be a read and the workload has none."""
+        generator = self.plan.generator
+        if read_only or (generator.read is not None and self._random.random() < READ_SHARE):
+            return generator.draw_read(self._source)
+        return generator.write(self._source, worker)
+
+    def check(self) -> Finding:
+        """Check the history so far."""
+        model = self.plan.generator.model
+        if model == CasRegister.name:
+            return check_registers(self.calls)
+        if not self.calls:
+            return Finding(model, Verdict(Validity.VALID, 0), 0)
+        lines, options = self._lines(), CheckOptions(custom=self.plan.model)
+        self._report = report_text("\n".join(lines), f"history-{model}.jsonl", options, model)
+        times = [json.loads(line)["time"] for line in lines[1:]]
+        return Finding(model, with_times(self._report.examined.verdict, times), len(self.calls))
+
+    def conclude(self, record: Record) -> None:
+        record.operations = [call.for_report(self.plan.workload) for call in self.calls]
+        if self.calls and self.plan.generator.model != "echo":
+            record.histories = {self.plan.generator.model: self._lines()}
+        record.findings[:0] = [self.check(), *(self._check_outcomes() if self.count else ())]
+        record.report = self._report
+        if self._report is not None and "satisfies" in self._report.examined.facts:
+            record.facts["consistency"] = self.plan.consistency or STRICT
+            record.facts["anomaly_types"] = self._report.examined.facts["anomaly_types"]
+
+    async def _work(
+        self,
+        workers: int,
+        nodes: Sequence[str],
+        keep_going: Callable[[], bool],
+        *,
+        readers: bool,
+        read_only: bool = False,
+    ) -> None:
+        """Run clients. With ``readers``, every second client of a node only reads, even while writes hang."""
+
+        async def work(worker: int) -> None:
+            node, failures = nodes[worker % len(nodes)], 0
+            is_reader = readers and worker // len(nodes) % 2 == 1 and self.plan.generator.read is not None
+            while keep_going():
+                await self.traffic.turn(self._random)
+                only_reads = read_only or is_reader or not self.traffic.may_write(node)
+                if (request := self.generate(worker + 1, read_only=only_reads)) is None:
+                    await asyncio.sleep(WAIT_SECONDS)
+                    continue
+                call = await self.call(worker + 1, node, request)
+                failures = 0 if _succeeded(call) else failures + 1
+                await asyncio.sleep(self._pause(failures))
+
+        await together(map(work, range(workers)))
+
+    def _pause(self, failures: int) -> float:
+        """Return the seconds between two operations of a client."""
+        return self._random.uniform(0.0, MAX_THINK_SECONDS) + backoff(failures)
+
+    def _process(self, worker: int) -> int:
+        """Return a client's process number. As in Jepsen, an unknown outcome retires a number."""
+        return worker + MAX_CLIENTS * self._generations[worker]
+
+    def _note(self, call: C) -> None:
+        """Learn from an operation that has succeeded."""
+        self.traffic.note_success(is_write=bool(call.keys_written))
+        if call.f in ("read", "write") or (call.f == "cas" and call.output is True):
+            self._source.seen[call.key] = call.output if call.f == "read" else call.written
+
+    def _lines(self) -> list[str]:
+        claim = {"consistency": self.plan.consistency} if self.plan.consistency else {}
+        return history_lines(self.calls, {"model": self.plan.generator.model, **claim})
+
+    def _check_outcomes(self) -> list[Finding]:
+        """Check that each kind of operation has worked, and that enough operations have."""
+        count, worked = len(self.calls), {_kind(call) for call in self.calls if _had_effect(call)}
+        errors = {_kind(call): call.error or "it always returned False" for call in self.calls}
+        broken = [f"no {f} succeeded: {error}" for f, error in errors.items() if f not in worked]
+        validity = Validity.UNKNOWN if broken else Validity.VALID
+        found = [Finding(OPERATIONS, Verdict(validity, 0, "; ".join(broken)), count)]
+        if (succeeded := sum(map(_succeeded, self.calls))) < self.plan.availability * count:
+            text = f"{succeeded} of {count} operations succeeded, which is under {self.plan.availability:.1%}"
+            found.append(violation(AVAILABILITY, AVAILABILITY, text)._replace(operations=count))
+        elif self.plan.availability:
+            found.append(Finding(AVAILABILITY, Verdict(Validity.VALID, 0), count))
+        return found
+
+
+def _succeeded(call: Call) -> bool:
+    return call.outcome is Outcome.OK
+
+
+def _had_effect(call: Call) -> bool:
+    return _succeeded(call) and not (call.f in ("acquire", "release") and call.output is False)
+
+
+def _kind(call: Call) -> str:
+    return "txn that writes" if "txn" in call.request and call.keys_written else call.f

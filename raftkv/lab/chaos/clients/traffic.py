@@ -1,0 +1,91 @@
+"""What the clients of a run may send at each moment, and how much the system has acknowledged."""
+
+import asyncio
+from collections.abc import Callable, Coroutine, Iterable, Sequence
+from random import Random
+
+CYCLE_SECONDS = 15.0
+"""There is one quiet period in this many seconds, or in a shorter run."""
+
+SILENT_FROM, READS_FROM, QUIET_UNTIL = 0.45, 0.49, 0.58
+"""A quiet period, as fractions of the cycle: first without any request, then with reads only."""
+
+IDLE_SECONDS = 0.7
+"""Seconds without new writes after which a system counts as idle."""
+
+WAIT_SECONDS = 0.02
+"""Seconds for which a client waits if it may send nothing."""
+
+MAX_THINK_SECONDS = 0.004
+"""Longest pause in seconds between two operations. Without a pause the clients would use all CPUs."""
+
+BACKOFF_SECONDS = 0.05
+MAX_BACKOFF_SECONDS = 1.0
+"""Back-off in seconds after a failed operation: doubled for each consecutive failure, up to the maximum."""
+
+FINAL_SECONDS = 60.0
+"""Seconds that a healed system gets to serve the clients' final operations."""
+
+FINAL_OPERATIONS = "last words"
+"""Name of the check that it does. Files have this name; reports show another."""
+
+
+def backoff(failures: int) -> float:
+    """Return the back-off in seconds after this many consecutive failures."""
+    return min(BACKOFF_SECONDS * 2.0 ** min(failures - 1, 10), MAX_BACKOFF_SECONDS) if failures else 0.0
+
+
+async def together(clients: Iterable[Coroutine[None, None, None]]) -> None:
+    """Run clients concurrently. The first error cancels the others, and is raised as it is."""
+    tasks = [asyncio.create_task(one) for one in clients]
+    try:
+        await asyncio.gather(*tasks)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+
+class Traffic:
+    """Paces the clients, and counts for the nemesis and the run.
+
+    A system that is always busy hides the bugs of an idle one, so the first ``seconds`` have quiet periods.
+    ``rate`` limits the requests per second of all clients together (0: no limit). ``read_only`` names the
+    nodes that get no writes now. ``acknowledged`` has the time of each successful operation, and ``writes``
+    counts those that may have changed something.
+    """
+
+    def __init__(self, clock: Callable[[], float], seconds: float = 0.0, rate: float = 0.0) -> None:
+        self.rate = rate
+        self.read_only: Sequence[str] = ()
+        self.acknowledged: list[float] = []
+        self.writes = 0
+        self._clock = clock
+        self._seconds = seconds
+        self._last_turn = 0.0
+
+    async def turn(self, random: Random) -> None:
+        """Wait until a client may send its next request."""
+        if self.rate:
+            self._last_turn = max(self._clock(), self._last_turn + random.uniform(0, 2 / self.rate))
+            await asyncio.sleep(self._last_turn - self._clock())
+        while SILENT_FROM <= self._phase() < READS_FROM:  # noqa: ASYNC110
+            await asyncio.sleep(WAIT_SECONDS)
+
+    def may_write(self, node: str) -> bool:
+        """Return whether a node may get a write now."""
+        return node not in self.read_only and not SILENT_FROM <= self._phase() < QUIET_UNTIL
+
+    def note_success(self, *, is_write: bool) -> None:
+        """Count an acknowledged operation."""
+        self.acknowledged.append(self._clock())
+        self.writes += is_write
+
+    async def let_idle(self, nodes: Sequence[str]) -> None:
+        """Stop the writes to ``nodes``, and give those in flight time to finish."""
+        self.read_only = nodes
+        await asyncio.sleep(IDLE_SECONDS)
+
+    def _phase(self) -> float:
+        now = self._clock()
+        return now / min(CYCLE_SECONDS, self._seconds) % 1 if 0 < now < self._seconds else 0.0

@@ -1,0 +1,69 @@
+"""Executes a run: chooses the kind of system from the options, and runs it under the fault schedule."""
+
+from collections.abc import Callable, Collection
+from typing import NamedTuple
+
+from raftkv.errors import ConfigError
+from raftkv.lab.chaos.nemesis.catalogue import kinds_for
+from raftkv.lab.chaos.nemesis.schedule import Schedule
+from raftkv.lab.chaos.options import RunOptions, is_custom, run_facts
+from raftkv.lab.chaos.record import Record
+from raftkv.lab.chaos.report.run_dir import make_run_directory
+from raftkv.lab.chaos.run import Components, Progress, Run
+from raftkv.lab.chaos.systems.custom import build as custom
+from raftkv.lab.chaos.systems.etcd import build as etcd
+from raftkv.lab.chaos.systems.maelstrom import run as maelstrom
+from raftkv.lab.workloads.record import MAX_CLIENTS
+
+MAX_NODES = 25
+
+TRANSACTIONAL = ("append", "rw-register", "txn-list-append", "txn-rw-register")
+"""The workloads to which ``--consistency`` applies."""
+
+
+class _Subject(NamedTuple):
+    """A kind of system: how the user selects it, its builder, and the flags that not every kind takes."""
+
+    selector: str
+    build: Callable[[RunOptions], Components]
+    flags: Collection[str]
+
+
+_KEYED = ("--availability", "--key-count", "--max-txn-length", "--max-writes-per-key")
+_ETCD = _Subject("raftkv and etcd", etcd.build, ("--endpoints", "--through", "--tls", "--auth", "--core"))
+_CUSTOM = _Subject("--system FILE.py:CLASS", custom.build, ("--model", *_KEYED))
+_NODE = _Subject(
+    "--node", maelstrom.build, ("--node-names", "--timeout", "--latency", "--latency-dist", *_KEYED)
+)
+
+
+async def execute(options: RunOptions, on_progress: Callable[[Progress], None]) -> Record:
+    """Execute a run, and write its directory whatever the outcome. A harness error goes into the record.
+
+    Raises ``ConfigError`` or ``ChaosError``, before starting anything, if the options cannot be run.
+    """
+    subject = _NODE if options.node is not None else _CUSTOM if is_custom(options.system) else _ETCD
+    _validate(options, subject)
+    parts = subject.build(options)
+    kinds = kinds_for(options.faults, parts.system)
+    schedule = Schedule(parts.system, kinds, parts.clients.traffic, options.seed, options.nemesis_interval)
+    facts = {"clients": parts.clients.count, "kinds": [[kind.name, kind.group] for kind in kinds]}
+    run = Run(parts, Record(run_facts(options) | facts))
+    make_run_directory(options.out)
+    await run.run_into(options.out, run.under_faults(schedule, on_progress))
+    return run.record
+
+
+def _validate(options: RunOptions, subject: _Subject) -> None:
+    for flag in options.given():
+        takers = [one.selector for one in (_ETCD, _CUSTOM, _NODE) if flag in one.flags]
+        if takers and flag not in subject.flags:
+            what = "naming the nodes" if flag == "--node-names" else flag
+            raise ConfigError(f"{what} applies only to {' and '.join(takers)}")
+    if options.node is not None and options.system != "raftkv":
+        raise ConfigError("--system cannot be combined with --node")
+    if options.nodes > MAX_NODES or options.clients >= MAX_CLIENTS:
+        raise ConfigError(f"a run has at most {MAX_NODES} nodes and {MAX_CLIENTS - 1} clients")
+    if options.consistency and options.workload not in TRANSACTIONAL:
+        names = " or ".join(TRANSACTIONAL[2:] if subject is _NODE else TRANSACTIONAL[:2])
+        raise ConfigError(f"--consistency applies only to transactions; give --workload {names}")

@@ -1,0 +1,208 @@
+"""The interfaces of a system under test and of a fault."""
+
+import asyncio
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from enum import StrEnum
+from pathlib import Path
+from random import Random
+from typing import Any, NamedTuple, Protocol
+
+from raftkv.lab.chaos.clock import Clock
+from raftkv.lab.chaos.errors import NotApplicable
+from raftkv.lab.chaos.proxy.link import Impairment, Way
+
+RUNNING = "running"
+"""The role of a node that is up, in a system that does not reveal its roles."""
+
+
+class Capability(StrEnum):
+    """A class of faults that a system supports."""
+
+    PROCESSES = "processes"
+    SHUTDOWN = "graceful shutdown"
+    LINKS = "links"
+    CONNECTIONS = "links that carry TCP connections"
+    MESSAGES = "links that carry single messages"
+    CLIENT_LINKS = "client links"
+    CLOCKS = "clocks"
+    DISKS = "disks"
+    MEMBERS = "members"
+    TRANSFER = "transfer"
+    SNAPSHOTS = "snapshots"
+
+
+class NodeState(NamedTuple):
+    """A node's state in one poll.
+
+    ``role`` is leader, follower, candidate, learner, ``RUNNING``, or "" for no response. ``up`` means that
+    its process is running and not ``paused``. A number that the system does not reveal is 0.
+    """
+
+    name: str
+    up: bool
+    role: str = ""
+    term: int = 0
+    leader: str = ""
+    revision: int = 0
+    applied: int = 0
+    paused: bool = False
+
+
+class Effect(NamedTuple):
+    """Evidence that a fault had an effect: ``what`` happened (bytes held, writes refused), and how much."""
+
+    what: str
+    amount: float
+
+
+Undo = Callable[[], Sequence[Effect]]
+"""Ends a fault of some links, and returns its effects. May raise ``FaultFailed``."""
+
+
+class System(ABC):
+    """A cluster under test. It implements the methods for the faults in its ``capabilities``.
+
+    ``claims`` holds the nodes whose process or membership a fault is using, and ``cut_off`` the isolated
+    ones. ``crashes`` lists the nodes that exited unexpectedly, each with its last log lines.
+    """
+
+    name = ""
+    version = ""
+    capabilities: frozenset[Capability] = frozenset()
+    on_request: frozenset[str] = frozenset()
+    """The fault groups that ``--faults all`` leaves out."""
+    recovers_unseen = False
+    """Whether only the clients' progress shows that the system has recovered from a fault."""
+
+    def __init__(self) -> None:
+        self.clock = Clock()
+        self.claims: set[str] = set()
+        self.cut_off: list[str] = []
+        self.crashes: list[tuple[str, str]] = []
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    @property
+    @abstractmethod
+    def nodes(self) -> Sequence[str]:
+        """The node names, including nodes that are down but not those that were removed."""
+
+    @abstractmethod
+    async def setup(self) -> None:
+        """Start all nodes and wait until they are ready. Raises ``ChaosError`` with the reason."""
+
+    @abstractmethod
+    async def teardown(self) -> None:
+        """Remove every process, socket and directory. Safe to call at any time, and repeatedly."""
+
+    @abstractmethod
+    async def poll(self) -> Sequence[NodeState]:
+        """Return the state of every node. Link faults do not affect this."""
+
+    def logs(self) -> Mapping[str, Path]:
+        """Return the path of each node's log, including those of removed nodes."""
+        return {}
+
+    async def guard(self, work: Coroutine[Any, Any, None]) -> None:
+        """Run ``work``. A system may interrupt it with a ``Violation``."""
+        await work
+
+    async def heal(self) -> None:
+        """Wait until the system has recovered from all faults. Raises ``Violation`` if it does not."""
+        return
+
+    async def leader(self) -> str:
+        """Return the node that leads in the highest term. Raises ``NotApplicable`` if none does."""
+        leaders = [state for state in await self.poll() if state.role == "leader"]
+        if not leaders:
+            raise NotApplicable("there is no leader")
+        return max(leaders, key=lambda state: state.term).name
+
+    # ---------------------------------------------------------------- background work of faults
+
+    def spawn(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
+        """Run a fault's background work in a task, until it finishes or ``cancel_tasks`` is called."""
+        task = asyncio.get_running_loop().create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    async def cancel_tasks(self) -> None:
+        """Cancel the background work of all faults at the end of a run, without healing anything."""
+        tasks = list(self._tasks)
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    # ---------------------------------------------------------------- processes
+
+    async def kill(self, names: Sequence[str], *, gently: bool = False) -> int:
+        """End the nodes' process trees together, and return how many were running. ``gently`` is SIGTERM."""
+        raise NotImplementedError
+
+    async def start(self, names: Sequence[str]) -> None:
+        """Start nodes, and give them time to respond."""
+        raise NotImplementedError
+
+    def pause(self, names: Sequence[str], *, paused: bool) -> None:
+        """Stop or continue the nodes' process trees."""
+        raise NotImplementedError
+
+    def is_paused(self, name: str) -> bool:
+        """Return whether the operating system reports the node's process as stopped."""
+        raise NotImplementedError
+
+    def output(self, name: str) -> int:
+        """Return a number that grows whenever the node sends something to a client or to another node."""
+        raise NotImplementedError
+
+    # ---------------------------------------------------------------- links
+
+    def block(self, ways: Sequence[Way], *, reset: bool = False) -> Undo:
+        """Cut some directions. With ``reset``, the connections that were stuck are reset at the end."""
+        raise NotImplementedError
+
+    def degrade(self, ways: Sequence[Way], impairment: Impairment) -> Undo:
+        """Impair some directions."""
+        raise NotImplementedError
+
+
+class FaultRecord(NamedTuple):
+    """A finished fault, with times in seconds on the run's clock. Empty ``effects`` mean no effect.
+
+    ``error`` is why it could not be carried out. ``leak`` is the text of a ``FaultFailed``.
+    """
+
+    kind: str
+    group: str
+    targets: tuple[str, ...]
+    detail: str
+    begun: float
+    ended: float
+    effects: tuple[Effect, ...] = ()
+    error: str = ""
+    leak: str = ""
+
+
+Begun = tuple[tuple[str, ...], str]
+"""A fault's target nodes, and its description."""
+
+
+class Fault(Protocol):
+    """One fault, which ``end`` undoes."""
+
+    async def begin(self, system: Any, random: Random) -> Begun:
+        """Inject the fault. Raises ``NotApplicable``."""
+        ...
+
+    async def end(self) -> Sequence[Effect]:
+        """Undo the fault, whatever state the nodes are in, and return its effects. Raises ``FaultFailed``."""
+        ...
+
+
+async def cancel_and_wait(task: asyncio.Task[None]) -> None:
+    """Cancel a task and wait for it. Raises its exception if it had already failed."""
+    task.cancel()
+    await asyncio.wait({task})
+    if not task.cancelled():
+        task.result()

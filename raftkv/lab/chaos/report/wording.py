@@ -1,0 +1,104 @@
+"""The sentences that the terminal and the report page share."""
+
+from collections.abc import Iterable, Iterator
+
+from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS
+from raftkv.lab.chaos.record import Record, RunVerdict, client_name
+from raftkv.lab.checkers.assumptions import describe_check
+from raftkv.lab.checkers.elle.levels import STRICT, describe_levels
+from raftkv.lab.checkers.history import Operation
+from raftkv.lab.checkers.registry import MODELS
+from raftkv.lab.checkers.verdict import Validity
+from raftkv.lab.workloads import record as histories
+from raftkv.lab.workloads.port import Finding
+
+_CHECKS = {
+    "witnesses": ("replica agreement", "all nodes should report the same changes for each revision"),
+    "answers": ("response format", "every response should have the shape that its request calls for"),
+    "last words": ("final reads", "after the last fault, every client should be served again"),
+    "convergence": ("convergence", "after the last fault, all nodes should reach the same revision and data"),
+    "watching": ("watch delivery", "a healed node should deliver every revision to a watch on all keys"),
+    "healing": ("recovery", "after the last fault, all nodes should respond and follow one leader"),
+    "crashes": ("crashes", "no node should exit by itself"),
+    "operations": ("kinds of operation", "each kind of operation should succeed at least once"),
+    "availability": ("availability", "the share of operations that succeed should reach --availability"),
+    "protocol": ("protocol", "each node should keep running, and print only well-formed messages"),
+    "progress": ("progress", "the nodes should acknowledge requests when a majority can communicate"),
+    "echo": ("echo", "every reply should have the payload of its request"),
+}
+"""The checks that are not models of ``history check``: their names in files, their titles and properties."""
+
+FAILED_OPERATIONS = (
+    "A failed or unknown operation is no violation: a system may refuse or miss requests, above all during "
+    "faults. The checks require that a failed one had no effect, and allow that an unknown one had."
+)
+
+
+def check_title(name: str) -> str:
+    """Return the name of a check as people see it."""
+    return _CHECKS.get(name, (name,))[0]
+
+
+def check_sentence(name: str, record: Record) -> str:
+    """Return what a check requires, or "" for one that a script has added."""
+    if name in MODELS or name == "custom":
+        return describe_check(name, record.facts.get("consistency") or STRICT)
+    return _CHECKS.get(name, ("", ""))[1]
+
+
+def operation_text(operation: Operation) -> str:
+    """Return an operation of a history, with its client's name."""
+    return histories.operation_text(operation, client_name(operation.process))
+
+
+def first_violation(findings: Iterable[Finding]) -> tuple[Finding, tuple[Operation, ...]] | None:
+    """Return the first invalid finding that names operations, with those operations."""
+    for finding in findings:
+        verdict = finding.verdict
+        if verdict.validity is not Validity.INVALID:
+            continue
+        for operations in (*(one.operations for one in verdict.anomalies), verdict.refused):
+            timed = tuple(one for one in operations if isinstance(one.call, float))
+            if timed:
+                return finding, timed
+    return None
+
+
+def culprit(operations: Iterable[Operation]) -> Operation:
+    """Return the operation with which a violation became visible: the one that finished last."""
+    return max(operations, key=_moment)
+
+
+def _moment(operation: Operation) -> float:
+    return operation.call if operation.returned in (None, float("inf")) else operation.returned or 0.0
+
+
+def faults_at_violation(record: Record) -> Iterator[str]:
+    """Yield a sentence on the faults at the first violation, if that has a time."""
+    if (first := first_violation(record.findings)) is None:
+        return
+    operation = culprit(first[1])
+    moment = _moment(operation)
+    active = [one for one in record.faults if one.begun <= moment and one.ended >= operation.call]
+    earlier = [one for one in record.faults if moment - RECOVERY_SECONDS <= one.ended < operation.call]
+    text = "; ".join(f"{one.kind} ({one.detail})" for one in active) or "none"
+    if earlier and not active:
+        last = max(earlier, key=lambda one: one.ended)
+        text += f"; {last.kind} ({last.detail}) had ended {moment - last.ended:.1f} s before"
+    yield f"faults active at the violation ({moment:.1f} s): {text}"
+
+
+def notes(record: Record) -> Iterator[str]:
+    """Yield notes on the faults at a violation, the isolation levels, and what was left out."""
+    yield from faults_at_violation(record)
+    if (anomalies := record.facts.get("anomaly_types")) is not None:
+        yield from (f"the history {text}" for text in describe_levels(anomalies))
+    yield from record.facts.get("notes", ())
+    fired, leaked = record.figures.get("fired", {}), {one.kind for one in record.faults if one.leak}
+    if futile := sorted({one.kind for one in record.faults} - {*fired} - leaked):
+        yield f"these faults had no effect, and do not count: {', '.join(futile)}"
+
+
+def reasons(record: Record) -> list[str]:
+    """Return why a run is inconclusive. After a violation or an error, coverage does not matter."""
+    return record.reasons if record.verdict is RunVerdict.INCONCLUSIVE else []

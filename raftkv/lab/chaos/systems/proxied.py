@@ -1,0 +1,328 @@
+"""Base classes for systems that talk over TCP, with a proxy in front of every address."""
+
+import asyncio
+import os
+import shutil
+from abc import abstractmethod
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from random import Random
+from typing import Generic, TypeVar
+
+from raftkv.lab.chaos.errors import ChaosError, FaultFailed, Violation, as_chaos_error
+from raftkv.lab.chaos.interface import Capability, Effect, NodeState, System, Undo
+from raftkv.lab.chaos.proxy.link import Impairment, Way
+from raftkv.lab.chaos.proxy.network import CLIENTS, Network, since
+from raftkv.lab.cluster.launcher import LAST_LINES, tail
+from raftkv.lab.cluster.watchdog import Watchdog
+from raftkv.platform import require_unix
+from raftkv.platform.processes import ProcessTree, port_holder
+
+START_SECONDS = 90.0
+"""Seconds for all nodes to become ready. After that the run is aborted."""
+
+RESTART_SECONDS = 10.0
+"""Seconds to wait for a restarted node. Without a quorum it may not respond even then."""
+
+HEAL_SECONDS = 60.0
+"""Seconds for all nodes to follow one leader after the faults. After that the run has failed."""
+
+HEALING = "healing"
+"""Name of the check that the cluster recovers after the last fault."""
+
+EXIT_SECONDS = 20.0
+POLL_SECONDS = 0.1
+
+MAX_STRAY_CHUNKS = 8
+"""Chunks from unidentified processes that may pass during a cut, as when a killed node had just connected."""
+
+
+class ProxiedSystem(System):
+    """A system whose link faults are those of TCP proxies."""
+
+    def __init__(self, random: Random) -> None:
+        require_unix("A chaos run without --node")
+        super().__init__()
+        self.network = Network(random, self._owner)
+
+    def output(self, name: str) -> int:
+        return self.network.sent_by(name)
+
+    def block(self, ways: Sequence[Way], *, reset: bool = False) -> Undo:
+        hold, unidentified = self.network.hold(ways), self.network.unidentified(ways)
+
+        def undo() -> Sequence[Effect]:
+            self.network.release(hold, reset=reset)
+            if (stray := since(unidentified)).chunks > MAX_STRAY_CHUNKS:
+                raise FaultFailed(
+                    f"{stray.passed} bytes passed during the cut, on connections that no node's process had "
+                    "opened; keep each node's processes below its command, and under your own user"
+                )
+            counted = since(hold)
+            return _effects(
+                bytes_held=counted.held, connections_hung=counted.hung, connections_reset=counted.resets
+            )
+
+        return undo
+
+    def degrade(self, ways: Sequence[Way], impairment: Impairment) -> Undo:
+        hold = self.network.degrade(ways, impairment)
+
+        def undo() -> Sequence[Effect]:
+            self.network.restore(hold, impairment)
+            counted = since(hold)
+            return _effects(
+                bytes_delayed=counted.delayed,
+                chunks_retransmitted=counted.stalls,
+                connections_reset=counted.resets,
+            )
+
+        return undo
+
+    def _owner(self, port: int) -> str:
+        """Return the endpoint that has opened a connection from a local port, or ""."""
+        return ""
+
+
+def _effects(**amounts: int) -> list[Effect]:
+    return [Effect(what.replace("_", " "), amount) for what, amount in amounts.items() if amount]
+
+
+@dataclass(eq=False)
+class LocalNode:
+    """One node's processes. ``down`` means that it was stopped on purpose, so an exit is no crash."""
+
+    name: str
+    data: Path
+    process: ProcessTree | None = None
+    paused: bool = False
+    down: bool = True
+
+    @property
+    def runs(self) -> bool:
+        """Whether the node's process exists, paused or not."""
+        return self.process is not None and self.process.is_alive()
+
+    @property
+    def has_crashed(self) -> bool:
+        """Whether the node has exited unexpectedly."""
+        return not self.down and not self.runs
+
+    @property
+    def state(self) -> NodeState:
+        """The node's state, as far as its process shows it."""
+        runs = self.runs
+        return NodeState(self.name, runs and not self.paused, paused=runs and self.paused)
+
+
+N = TypeVar("N", bound=LocalNode)
+
+
+class LocalSystem(ProxiedSystem, Generic[N]):
+    """A system whose nodes are process trees on this machine. Their logs go to ``logs/`` in ``directory``."""
+
+    capabilities = frozenset(
+        {
+            Capability.PROCESSES,
+            Capability.SHUTDOWN,
+            Capability.LINKS,
+            Capability.CONNECTIONS,
+            Capability.CLIENT_LINKS,
+        }
+    )
+
+    def __init__(self, size: int, directory: Path, random: Random) -> None:
+        super().__init__(random)
+        self.by_name: dict[str, N] = {}
+        self._first_nodes = tuple(f"n{number}" for number in range(1, size + 1))
+        self._directory = directory
+        self._watchdog: Watchdog | None = None
+        self._logs: dict[str, Path] = {}
+        self._owners: dict[int, str] = {}
+
+    @abstractmethod
+    async def _create(self, parent: Path) -> None:
+        """Create and start all nodes, with their data below ``parent``, and wait until they are ready."""
+
+    @abstractmethod
+    def _command(self, node: N) -> tuple[Sequence[str], Mapping[str, str]]:
+        """Return the command line and the environment for a node's next start."""
+
+    @abstractmethod
+    async def _state(self, node: N) -> NodeState:
+        """Poll one node."""
+
+    @property
+    def nodes(self) -> Sequence[str]:
+        return tuple(self.by_name) or self._first_nodes
+
+    async def setup(self) -> None:
+        assert self._watchdog is None, "a cluster can be started only once"
+        (self._directory / "logs").mkdir(parents=True, exist_ok=True)
+        try:
+            self._watchdog = Watchdog("raftkv-chaos-")
+            await self._create(self._watchdog.directory)
+        except BaseException:
+            await self.teardown()
+            raise
+
+    async def teardown(self) -> None:
+        watchdog, self._watchdog = self._watchdog, None
+        await self.cancel_tasks()
+        if watchdog is not None:
+            await asyncio.to_thread(watchdog.close)  # noqa: TID251 - the harness is not simulated
+        await self.network.close()
+
+    async def poll(self) -> Sequence[NodeState]:
+        return await asyncio.gather(*map(self._state, list(self.by_name.values())))
+
+    def logs(self) -> Mapping[str, Path]:
+        return dict(self._logs)
+
+    async def heal(self) -> None:
+        self.record_crashes()
+        for name in self.nodes:
+            await self.launch(name)
+        deadline = self.clock() + HEAL_SECONDS
+        while not _agree(states := await self.poll()):
+            if self.clock() > deadline:
+                ill = "; ".join(f"{state.name}: {state.role or 'no response'}" for state in states)
+                raise Violation(
+                    HEALING, f"the cluster has not recovered {HEAL_SECONDS:g} s after the faults: {ill}"
+                )
+            await asyncio.sleep(POLL_SECONDS)
+
+    async def kill(self, names: Sequence[str], *, gently: bool = False) -> int:
+        self.record_crashes()  # a node that had already exited must count as a crash
+        nodes = [self.by_name[name] for name in names]
+        running = sum(node.runs for node in nodes)
+        for node in nodes:
+            node.down = True
+            if node.process is not None:
+                (node.process.terminate if gently else node.process.kill)()
+        for node in nodes:
+            await self.wait_exited(node.name, EXIT_SECONDS)
+            await self._clear(node)
+            node.paused = False
+            self.network.node_stopped(node.name)
+        return running
+
+    async def start(self, names: Sequence[str]) -> None:
+        """Start nodes and wait until they respond. Raises ``ChaosError`` if one of them exits."""
+        for name in names:
+            await self.launch(name)
+        await asyncio.gather(*(self.responds(name, RESTART_SECONDS) for name in names))
+        if crashed := [name for name in self.record_crashes() if name in names]:
+            raise ChaosError(f"{', '.join(crashed)} exited after being restarted")
+
+    def pause(self, names: Sequence[str], *, paused: bool) -> None:
+        for node in map(self.by_name.__getitem__, names):
+            if node.process is not None:
+                node.paused = (node.process.pause if paused else node.process.resume)() and paused
+
+    def is_paused(self, name: str) -> bool:
+        process = self.by_name[name].process
+        return process is not None and process.is_stopped()
+
+    async def launch(self, name: str) -> None:
+        """Start a node's process unless it is running. Does not wait for it to be ready."""
+        assert self._watchdog is not None
+        node = self.by_name[name]
+        if node.runs:
+            return
+        if not node.down:
+            await self._clear(node)
+        command, environment = self._command(node)
+        with as_chaos_error():
+            started = await asyncio.to_thread(self._watchdog.start, command, self._logs[name], environment)  # noqa: TID251
+        node.process, node.down, node.paused = ProcessTree(*started), False, False
+        self._owners[started.pid] = name
+
+    async def forget(self, name: str) -> None:
+        """Delete the process, proxies and data of a node that was removed from the cluster."""
+        await self.kill([name])
+        await self.network.remove(name)
+        shutil.rmtree(self.by_name.pop(name).data, ignore_errors=True)
+
+    def record_crashes(self) -> list[str]:
+        """Record the nodes that have exited unexpectedly since the last call, and return their names."""
+        found = [node.name for node in self.by_name.values() if node.has_crashed]
+        for name in found:
+            self.by_name[name].down = True
+            self.crashes.append((name, self.last_lines(name)))
+            if process := self.by_name[name].process:
+                process.kill()  # its children would keep its ports
+        return found
+
+    def last_lines(self, name: str) -> str:
+        """Return the last lines of a node's log."""
+        return "\n".join(tail(self._logs[name], LAST_LINES).lines)
+
+    async def responds(self, name: str, seconds: float) -> bool:
+        """Wait until a node responds. Return False on timeout or if it has exited."""
+        node, deadline = self.by_name[name], self.clock() + seconds
+        while self.clock() < deadline and node.runs:
+            if (await self._state(node)).role:
+                return True
+            await asyncio.sleep(POLL_SECONDS)
+        return False
+
+    async def wait_exited(self, name: str, seconds: float) -> bool:
+        """Wait until a node's first process has exited. Return False on timeout."""
+        node, deadline = self.by_name[name], self.clock() + seconds
+        while node.runs:
+            if self.clock() > deadline:
+                return False
+            await asyncio.sleep(0.01)
+        return True
+
+    async def _clear(self, node: N) -> None:
+        """Kill whatever is left of a node's process tree, and wait until it is gone."""
+        if node.process is not None and node.process.kill():
+            await asyncio.to_thread(node.process.wait_gone, EXIT_SECONDS)  # noqa: TID251
+
+    def _add(self, node: N) -> N:
+        """Register a node whose proxies exist."""
+        self.network.node_stopped(node.name)
+        self._logs[node.name] = self._directory / "logs" / f"{node.name}.log"
+        self.by_name[node.name] = node
+        return node
+
+    async def _wait_until_ready(self) -> None:
+        deadline = self.clock() + START_SECONDS
+        # Polls bypass the proxies, which may not have noticed yet that their node is up.
+        while not (_agree(await self.poll()) and self._listens()):
+            self._raise_if_exited()
+            if self.clock() > deadline:
+                raise ChaosError(
+                    f"the nodes did not agree on a leader within {START_SECONDS:g} s\n{self._why_not()}"
+                )
+            await asyncio.sleep(POLL_SECONDS)
+
+    def _listens(self) -> bool:
+        return self.network.listens
+
+    def _why_not(self) -> str:
+        """Return what is known about why the nodes are not ready."""
+        return self.last_lines(self.nodes[0])
+
+    def _raise_if_exited(self) -> None:
+        if self.record_crashes():
+            name, lines = self.crashes[0]
+            self.crashes.clear()  # a failed startup is a harness error, not a finding
+            raise ChaosError(f"{name} exited during startup; it must stay in the foreground\n{lines}")
+
+    def _owner(self, port: int) -> str:
+        if (pid := port_holder(port, self._owners)) is None:  # look for processes that are new
+            trees = {node.name: node.process for node in self.by_name.values() if node.process is not None}
+            self._owners = {pid: name for name, tree in trees.items() for pid in tree.pids()}
+            self._owners[os.getpid()] = CLIENTS
+            pid = port_holder(port, self._owners)
+        return self._owners.get(pid or 0, "")
+
+
+def _agree(states: Sequence[NodeState]) -> bool:
+    """Return whether all nodes respond and follow one leader."""
+    leaders = {state.leader for state in states}
+    return len(leaders) == 1 and "" not in leaders and all(state.role for state in states)
