@@ -8,6 +8,7 @@ choices that the contract leaves open, so they are not applied to a class that o
 
 # ruff: noqa: SLF001
 
+from functools import partial
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
@@ -150,10 +151,10 @@ class CoreAudit:
             ("read_index", self._read_index),
             ("propose_change", self._propose_change),
             ("transfer_leadership", self._transfer),
-            ("_send", self._send),
-            ("_release", self._release),
         ):
             intercept(core, name, hook)
+        core._send = partial(self._send, core._send)  # type: ignore[method-assign]
+        core._release = partial(self._release, core._release)  # type: ignore[method-assign]
 
     def _fail(self, name: str, detail: str) -> None:
         core = self._core

@@ -62,13 +62,14 @@ def lease_slack_seconds(scenario: Scenario) -> float:
 class SimPort:
     """The workloads' interface to one simulated member, on the loop's own clock.
 
-    ``requests`` counts the calls and streams.
+    ``requests`` counts the calls and streams, and ``sent`` has the requests of the calls.
     """
 
     def __init__(self, world: World, member: Member) -> None:
         self._world = world
         self.member = member
         self.requests = 0
+        self.sent: list[Any] = []
 
     def now(self) -> float:
         """Return the simulated time in seconds."""
@@ -81,6 +82,7 @@ class SimPort:
     async def call(self, message: Any) -> Any:
         """Send a request and return its response."""
         self.requests += 1
+        self.sent.append(message)
         return await self._world.ask(self.member, message)
 
     def watch(self, request: WatchCreateRequest) -> AbstractAsyncContextManager[AsyncIterator[WatchResponse]]:
@@ -174,7 +176,7 @@ class Clients:
         loop, events, port = self._world.loop, self._world.events, SimPort(self._world, member)
         begun = loop.now
         self.operations += 1
-        events.requested(operation)
+        events.requested(operation, port.sent)
         try:
             async with asyncio.timeout(timeout_seconds):
                 outcome = await session.run(operation.words, port)

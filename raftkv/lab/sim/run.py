@@ -5,6 +5,8 @@ are abandoned. In the *liveness phase*, that majority must elect a leader, conve
 limit. Healing only a majority exposes bugs that the return of every member would hide.
 """
 
+from raftkv.lab.sim.checks.steps.recovery import Disks
+from raftkv.lab.sim.checks.reference import Reference
 import asyncio
 import gc
 import time
@@ -19,7 +21,7 @@ from raftkv.lab.sim.checks import damaged_copies, final
 from raftkv.lab.sim.checks.availability import Availability
 from raftkv.lab.sim.checks.coverage import Coverage
 from raftkv.lab.sim.checks.durability import DurabilityCheck
-from raftkv.lab.sim.checks.steps import StepChecks
+from raftkv.lab.sim.checks.steps.base import StepChecks
 from raftkv.lab.sim.checks.steps.duties import check_records
 from raftkv.lab.sim.clients import PROBES, Clients, lease_slack_seconds
 from raftkv.lab.sim.faults import healing
@@ -88,6 +90,7 @@ class Result:
     marks: dict[str, int] = field(default_factory=dict)
     messages: dict[str, int] = field(default_factory=dict)
     coverage: dict[str, int] = field(default_factory=dict)
+    in_force: dict[tuple[str, bool], int] = field(default_factory=dict)  # see ``World.applies``
     check_seconds: dict[str, float] = field(default_factory=dict)
     tier: str = ""  # set by a campaign, like ``cpu_seconds``
     cpu_seconds: float = 0.0
@@ -165,6 +168,8 @@ class _Run:
         Availability(world, getattr(make, "parts", frozenset(Part)))
         DurabilityCheck(world)
         StepChecks(world)
+        world.get(Disks)
+        self.reference = world.get(Reference)
         self.snapshots = final.SnapshotRecorder(world)
         self.result = Result(scenario.seed)
         self._healed: list[Member] = []
@@ -284,7 +289,7 @@ class _Run:
         while not self._agrees():
             self._raise_if_failed()
             if self.loop.now > deadline:
-                raise CheckFailed("liveness of elections", self._describe_members())
+                raise CheckFailed(f"liveness of {self._what_is_missing()}", self._describe_members())
             await asyncio.sleep(POLL_SECONDS)
         await self._await_clients()
         await self._with_timeout("requests", self._probe())
@@ -292,7 +297,7 @@ class _Run:
             try:
                 await self._with_timeout("last words", self._run_final_operations(), FINAL_OPERATIONS_SECONDS)
             except CheckFailed as never_ended:
-                anomaly = self._first_anomaly(self._replay_all())
+                anomaly = self._first_anomaly()
                 self.result.at_end = anomaly is not None
                 raise anomaly or never_ended from None
             deadline = max(deadline, self.loop.now)
@@ -400,6 +405,15 @@ class _Run:
         leaders = [state.node_id for state in states if state.role is Role.LEADER]
         return len(leaders) == 1 and all(state.leader == leaders[0] for state in states)
 
+    def _what_is_missing(self) -> str:
+        """Name what keeps the healed members from agreeing on a leader."""
+        nodes = [member.node for member in self.healed_voters if member.node is not None]
+        if len(nodes) < len(self.healed_voters):
+            return "members"
+        term = max((node.status().term for node in nodes), default=0)
+        is_led = any(node.is_leader() and node.status().term == term for node in nodes)
+        return "followers" if is_led else "elections"
+
     def _idle(self) -> bool:
         """Return whether all healed members have committed and applied the same whole log."""
         states = [member.node.status() for member in self.healed_voters if member.node is not None]
@@ -423,28 +437,22 @@ class _Run:
     # ---------------------------------------------------------------- checks
 
     def _final_checks(self) -> None:
-        replay = self._replay_all()
-        nodes = {member.name: member.node for member in self._checked_members() if member.node is not None}
         count = int(self.scenario.options.get("snapshot-count", "100000"))
-        if (wrong := self._first_anomaly(replay)) is not None:
+        snapshots = self._timed("snapshot content", self.snapshots.compare)  # first: a replay cannot go back
+        if (wrong := self._first_anomaly()) is not None:
             raise wrong
-        self._run_check("snapshot content", lambda: self.snapshots.compare(replay.snapshots))
-        for name, node in nodes.items():
-            known = self._replay_to(node.applied_index) if self.result.note else replay
-            self._run_check("equal content", partial(final.equal_content, {name: node}, known))
-            self._run_check("bounds", partial(final.bounded, node, count))
+        self._run_check("snapshot content", lambda: snapshots)
+        for member in self._checked_members():
+            if (node := member.node) is not None:
+                self._run_check("equal content", partial(final.equal_content, node, self.reference))
+                self._run_check("bounds", partial(final.bounded, node, count))
         copies = partial(damaged_copies.check_damaged_copies, self._checked_members(), self.scenario.seed)
         self._run_check(damaged_copies.CHECK, copies)
 
-    def _replay_all(self) -> final.Replay:
-        ledger = self.world.observer.ledger
-        replay = final.Replay(ledger.committed, ledger.configuration_at)
-        self._timed("replay", lambda: replay.run(self.snapshots.taken))
-        return replay
-
-    def _first_anomaly(self, replay: final.Replay) -> CheckFailed | None:
+    def _first_anomaly(self) -> CheckFailed | None:
         """Return the first anomaly in the clients' histories, or None."""
-        for finding in self._timed("answers", lambda: self._findings(replay.truth)):
+        truth = self._timed("replay", lambda: self.reference.at().truth)
+        for finding in self._timed("answers", lambda: self._findings(truth)):
             if (found := final.anomaly_of(finding)) is not None:
                 check, seen = found
                 return CheckFailed(check, *seen)
@@ -463,13 +471,6 @@ class _Run:
         """Return the members to check: the healed voters, or all healed members if they lack a majority."""
         return self._healed if self.result.note else self.healed_voters
 
-    def _replay_to(self, index: int) -> final.Replay:
-        """Replay the log up to ``index``. Without a leader, each member stays at its own applied index."""
-        ledger = self.world.observer.ledger
-        replay = final.Replay(ledger.committed[:index], ledger.configuration_at)
-        self._timed("replay", replay.run)
-        return replay
-
     def _timed(self, name: str, work: Callable[[], T]) -> T:
         begun = time.perf_counter()
         found = work()
@@ -477,11 +478,8 @@ class _Run:
         spent[name] = spent.get(name, 0.0) + time.perf_counter() - begun
         return found
 
-    def _run_check(self, check: str, work: Callable[[], final.Anomaly | str | None]) -> None:
-        found = self._timed(check, work)
-        if isinstance(found, final.Anomaly):
-            raise CheckFailed(check, *found)
-        if found is not None:
+    def _run_check(self, check: str, work: Callable[[], str | None]) -> None:
+        if (found := self._timed(check, work)) is not None:
             raise CheckFailed(check, found)
 
     # ---------------------------------------------------------------- finishing
@@ -500,4 +498,5 @@ class _Run:
         result.marks = dict(sorted(self.world.marks.items()))
         result.messages = dict(sorted(self.world.network.counts.items()))
         result.coverage = dict(sorted(self.world.coverage.items()))
+        result.in_force = dict(self.world.in_force)
         result.check_seconds["rules"] = self.world.observer.seconds

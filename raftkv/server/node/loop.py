@@ -34,6 +34,7 @@ from raftkv.raft import (
 )
 from raftkv.raft.messages import ForwardProposals, InstallSnapshot
 from raftkv.server.config import Config
+from raftkv.server.node.observer import StepObserver
 from raftkv.server.node.outbound import Outbound
 from raftkv.server.node.peers import Peers
 from raftkv.server.node.proposals import Proposals, Waiters
@@ -96,6 +97,7 @@ class ReadyLoop:
         snapshotter: Snapshotter,
         installer: Installer,
         observer: Observer,
+        steps: StepObserver,
         latency: LoopLatency,
         metrics: Metrics,
         emit: Emit,
@@ -104,7 +106,7 @@ class ReadyLoop:
         self._peers, self._outbound, self._writer = peers, outbound, writer
         self._proposals, self._waiters, self._barrier = proposals, waiters, barrier
         self._snapshotter, self._installer = snapshotter, installer
-        self._wake, self._observer = wake, observer
+        self._wake, self._observer, self._steps = wake, observer, steps
         self._latency, self._metrics, self._emit = latency, metrics, emit
         self._member_id = core.status().node_id
         self._now = asyncio.get_running_loop().time
@@ -173,6 +175,7 @@ class ReadyLoop:
             return
         self._metrics.leader_changes += leader not in (NO_NODE, self.leader)
         self.leader, self.term = leader, term
+        self._steps.leader_changed(leader, term)
         self._observer.on_leader_change(leader, term)
         if leader != NO_NODE:
             self._proposals.resubmit_all()
@@ -208,6 +211,7 @@ class ReadyLoop:
         for message in inbox:
             if not self._peers.admits(message):
                 continue
+            self._steps.received(message)
             self._outbound.received(message)
             if isinstance(message, ForwardProposals):
                 self._core.step(self._peers.filter_proposals(message, drop_all=self._writer.is_backlogged))
@@ -239,8 +243,10 @@ class ReadyLoop:
         applied: list[Entry] = []
         out_of_time = False
         while self._committed and not out_of_time:
+            self._steps.applying(self._committed[0])
             self._apply(self._committed[0])
             if self._applying is None:
+                self._steps.applied(self._committed[0])
                 applied.append(self._committed.popleft())
             out_of_time = self._now() - begin > self.slice_seconds
         if applied:
@@ -294,6 +300,7 @@ class ReadyLoop:
         self._committed.clear()  # the snapshot includes these entries
         self._applying = None  # its partial changes stay hidden in the replaced state
         installed = self._installer.install(write)
+        self._steps.installed(write.snapshot)
         self._peers.addresses.learn(self._machine.membership.members())
         self._peers.connect()
         self._set_applied(write.snapshot)
@@ -326,8 +333,10 @@ class ReadyLoop:
             self._latency.took("loop", late)
             self._metrics.late_heartbeats += late > interval and is_leader
             due = self._now() + interval - min(late, interval)
+            self._steps.ticking()
             self._tick()
             self._observer.on_tick()
+            self._steps.ticked()
             if self.leader == self._core.leader != NO_NODE and self.term == self._core.current_term:
                 self._proposals.resubmit_stale(is_leader=is_leader)
             self._wake.set()

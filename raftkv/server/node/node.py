@@ -43,6 +43,7 @@ from raftkv.server.node.leader_rpc import (
 )
 from raftkv.server.node.loop import ReadyLoop
 from raftkv.server.node.membership import CHANGE_OF, MembershipChanges
+from raftkv.server.node.observer import StepObserver
 from raftkv.server.node.outbound import Outbound
 from raftkv.server.node.peer_gate import PeerGate
 from raftkv.server.node.peers import AddressBook, Peers
@@ -124,6 +125,7 @@ class Node:
         self.member_id, self.cluster_id = identity.member_id, identity.cluster_id
         self._core, self._transport, self._store = core, transport, restored.store
         self._tasks, self._emit = tasks, emit
+        self.observer = StepObserver()
         self.watches = Watches(restored.machine)
         self.watchers_behind = asyncio.Event()
         self.streams = OpenStreams(config.election_timeout / 1000, config.max_streams)
@@ -568,7 +570,7 @@ class Node:
     def _wire_leader_duties(self) -> None:
         """Create the parts that act while this member is the leader."""
         core = self._core
-        leader_proposals = LeaderProposals(core, self.wal, self._waiters, self._wake.set)
+        leader_proposals = LeaderProposals(core, self.wal, self._waiters, self._wake.set, self.observer)
         self.lessor = Lessor(
             self.config,
             self._loop,
@@ -647,6 +649,7 @@ class Node:
             snapshotter=self.snapshotter,
             installer=self.installer,
             observer=self,
+            steps=self.observer,
             latency=self.latency,
             metrics=self.metrics,
             emit=self._emit,

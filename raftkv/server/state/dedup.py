@@ -148,11 +148,11 @@ def _encode(session: tuple[Any, ...]) -> bytes:
     if not session:
         return pack_block()
     member, boot, highest, ring = session
-    return pack_block(member, boot, highest, _encode_ring(ring))
+    return pack_block(member, boot, highest, encode_ring(ring))
 
 
 @lru_cache(maxsize=32)
-def _encode_ring(ring: bytes) -> bytes:
+def encode_ring(ring: bytes) -> bytes:
     """Pad a ring to its full length and compress it. Cached, because past boots do not change."""
     return zlib.compress(ring.ljust(WINDOW, b"\0"), 1)
 

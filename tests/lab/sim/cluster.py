@@ -1,5 +1,7 @@
 """A simulated cluster into which a test injects faults one at a time."""
 
+from raftkv.lab.sim.world.events import on
+from raftkv.server.state.commands import RequestId
 import asyncio
 from collections.abc import Callable
 
@@ -61,3 +63,8 @@ class SimCluster:
     def leader(self) -> int:
         self.wait_for(self.leaders)
         return self.leaders()[0]
+
+
+def diverging_at_healing(world: World) -> None:
+    """Make the last healed member remember a request that is not in the log."""
+    on(world.events, "healed", lambda members: members[-1].node.machine.sessions.admit(RequestId(9, 1, 1)))

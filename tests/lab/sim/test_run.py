@@ -1,5 +1,7 @@
 """Whole runs: a correct cluster passes, and each check catches the bug that it is meant for."""
 
+from tests.lab.sim.cluster import diverging_at_healing
+from raftkv.lab.sim.checks.reference import Replay
 import asyncio
 import gc
 from dataclasses import replace
@@ -147,23 +149,15 @@ def test_a_stale_read_fails_linearizability(monkeypatch: pytest.MonkeyPatch) -> 
 
 
 def test_acknowledged_write_missing_from_the_log_fails_durability(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(checks.Replay, "_apply", lambda self, entry: None)
+    monkeypatch.setattr(Replay, "_apply", lambda self, entry: None)
     history_only = run_scenario(CALM)
     assert failed(history_only, "durability")
 
 
-def test_diverged_member_fails_equal_content(monkeypatch: pytest.MonkeyPatch) -> None:
-    honest = Machine.digest
-    seen: list[Machine] = []
-
-    def digest(self: Machine) -> bytes:
-        if self not in seen:
-            seen.append(self)
-        return honest(self) if seen.index(self) < 2 else b"another"
-
-    monkeypatch.setattr(Machine, "digest", digest)
-    result = run_scenario(CALM)
-    assert failed(result, "equal content") and "the state of n" in result.detail
+def test_diverged_member_fails_equal_content() -> None:
+    result = run_scenario(CALM, on_world=diverging_at_healing)
+    assert failed(result, "equal content") and "the state of n3" in result.detail
+    assert "state[sessions]" in result.detail and ", expected " in result.detail
 
 
 def test_members_that_never_elect_fail_liveness() -> None:

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from raftkv.lab.sim.checks.final import snapshot_digest
+from raftkv.lab.sim.checks.final import snapshot_rows
 from raftkv.lab.sim.clients import lease_slack_seconds
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Fault, Heal, Operation, Scenario, format_scenario, parse_scenario
@@ -167,17 +167,17 @@ def test_leases_that_expire_early_are_caught(monkeypatch: pytest.MonkeyPatch) ->
     assert is_caught("lease")
 
 
-def test_snapshot_digest_ignores_block_boundaries() -> None:
+def test_snapshot_rows_ignores_block_boundaries() -> None:
     """Keys written during the dump move the boundaries between blocks."""
 
-    def digest(*blocks: bytes) -> bytes:
-        return snapshot_digest(None, [(Store.name, 1, block) for block in blocks])
+    def rows(*blocks: bytes) -> object:
+        return snapshot_rows([(Store.name, 1, block) for block in blocks])
 
     one, other = (2, 0, 2, 1, 0, b"a", b"x"), (3, 0, 3, 1, 0, b"b", b"y")
-    whole = digest(pack_block(VERSIONS, [one, other]))
+    whole = rows(pack_block(VERSIONS, [one, other]))
     assert (
-        digest(pack_block(VERSIONS, [one]), pack_block(VERSIONS, []), pack_block(VERSIONS, [other])) == whole
+        rows(pack_block(VERSIONS, [one]), pack_block(VERSIONS, []), pack_block(VERSIONS, [other])) == whole
     )
-    assert digest(pack_block(VERSIONS, [other, one])) != whole
-    assert digest(pack_block(VERSIONS, [one]), pack_block(CHANGES, [other])) != whole
-    assert digest(pack_block(VERSIONS, [one])) != whole
+    assert rows(pack_block(VERSIONS, [other, one])) != whole
+    assert rows(pack_block(VERSIONS, [one]), pack_block(CHANGES, [other])) != whole
+    assert rows(pack_block(VERSIONS, [one])) != whole

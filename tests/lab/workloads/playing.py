@@ -8,7 +8,7 @@ from typing import Any
 
 from raftkv.lab.checkers import Validity
 from raftkv.lab.checkers.history import Outcome
-from raftkv.lab.sim.checks.final import Replay
+from raftkv.lab.sim.checks.reference import Replay
 from raftkv.lab.sim.clients import SimPort
 from raftkv.lab.sim.scenario import Scenario
 from raftkv.lab.workloads import make
@@ -89,7 +89,7 @@ def play(
         work = _Play(stage, workload, outcomes, bend, timeout)
         stage.loop.run_until_complete(work.all(seed, clients, words, last=last))
         ledger = stage.world.observer.ledger
-        replay = Replay(ledger.committed, ledger.configuration_at)
+        replay = Replay(ledger.committed)
         replay.run()
         return Played(workload, replay.truth, outcomes, work.odd)
     finally:

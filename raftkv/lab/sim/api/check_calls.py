@@ -4,6 +4,7 @@ A write must have an entry of its own in the log, between its call and its respo
 model gives that entry. A read must equal the model's answer in a state between its call and its response.
 """
 
+from raftkv.lab.sim.difference import difference
 from collections import Counter
 from dataclasses import replace
 from math import ceil
@@ -62,6 +63,12 @@ def mismatch(call: Call, expected: str, check: str = RESPONSE) -> Mismatch:
         f"{user} with {_text(_observed(call))}, but {expected}",
         call.ended,
     )
+
+
+def _differs(call: Call, expected: Any, where: str) -> Mismatch:
+    found = difference(_observed(call), expected, "response")
+    whole = mismatch(call, f"{where} the model answers {_text(expected)}")
+    return Mismatch(RESPONSE, f"{found}: {whole}" if found else str(whole), call.ended)
 
 
 def _text(result: Any) -> str:
@@ -219,7 +226,7 @@ class CallCheck:
         revision = None if isinstance(observed, type) else observed.header.revision
         state = next((state for state in states if state.store.revision == revision), states[0])
         expected = outcome(state.read, call.request, call.user)
-        raise mismatch(call, f"at revision {state.store.revision} the model answers {_text(expected)}")
+        raise _differs(call, expected, f"at revision {state.store.revision}")
 
     def _check_write(self, call: Call, observed: Any, config: Config) -> None:
         writes = self._unclaimed.get(self._key_of(call, config), [])
@@ -237,7 +244,7 @@ class CallCheck:
                 call, "no entry for it was committed meanwhile, and nothing else explains that", check
             )
         write = candidates[0]
-        raise mismatch(call, f"the model answers entry {write.index} with {_text(write.result)}")
+        raise _differs(call, write.result, f"for entry {write.index}")
 
     def _refusals(self, call: Call) -> list[Any]:
         """Return the errors with which a member may refuse to propose a write, after a read barrier."""

@@ -8,7 +8,7 @@ from zlib import crc32
 import msgpack
 
 from raftkv import errors
-from raftkv.lab.sim.api.content import content_of, difference
+from raftkv.lab.sim.api.content import content_of, problem_in
 from raftkv.lab.sim.api.model import History, State
 from raftkv.lab.sim.world.calls import Call
 from raftkv.schema.kv import KeyValue
@@ -96,4 +96,4 @@ def _problem_with_backup(call: Call, stream: bytes, history: History) -> str | N
     content = content_of("the backup", machine, call.begun)
     if history.states[min(content.index, call.after)] not in history.between(call.before, call.after):
         return f"the backup is of index {content.index}, which the member had passed"
-    return difference(content, history)
+    return problem_in(content, history)

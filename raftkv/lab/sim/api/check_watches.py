@@ -1,5 +1,10 @@
-"""Check of a watch stream against the reference model: every response, and completeness at the end."""
+"""The follower of a watch, and the check of a whole watch stream against the reference model."""
 
+from math import inf
+from raftkv.schema.kv import KeyValue
+from bisect import bisect_left
+from collections.abc import Sequence
+from raftkv.lab.sim.difference import difference
 from collections import deque
 from dataclasses import replace
 
@@ -20,31 +25,76 @@ def _revision(event: Event) -> int:
     return event.kv.mod_revision if event.kv else 0
 
 
-class _Watch:
-    """A created watch. ``due`` holds the events that it has yet to receive, and ``reached`` its progress."""
+class WatchFollower:
+    """Compares the responses of one watch with all committed ``events``, a list that may still grow.
 
-    def __init__(self, call: Call, created: int, history: History) -> None:
-        self.call = call
-        request: WatchCreateRequest = call.request.create_request
+    ``created`` is the revision at which the watch was created, and ``reached`` the last one that its
+    responses have covered. Each ``on_`` method describes what is wrong with a response, or returns "".
+    """
+
+    def __init__(self, request: WatchCreateRequest, created: int, events: Sequence[Event]) -> None:
         self.request = request
         self.key = request.key or b"\0"
         self.start = request.start_revision or created + 1
         self.reached = 0
+        self._events = events
+        self._next = bisect_left(events, self.start, key=_revision)
+
+    def due(self, revision: float = inf) -> Event | None:
+        """Return the first event up to ``revision`` that the watch has yet to receive."""
+        while self._next < len(self._events):
+            event = self._events[self._next]
+            hidden = FilterType.NODELETE if event.type == EventType.DELETE else FilterType.NOPUT
+            is_wanted = event.kv is not None and inside(event.kv.key, self.key, self.request.range_end)
+            if is_wanted and hidden not in self.request.filters and _revision(event) >= self.start:
+                return event if _revision(event) <= revision else None
+            self._next += 1
+        return None
+
+    def on_events(self, response: WatchResponse) -> str:
+        """Check a response with events."""
+        for event in response.events:
+            if (expected := self.due()) is None:
+                return f"got the event {plain(event)}, although none was due"
+            if found := difference(event, replace(expected, prev_kv=self._previous(event, expected)), "event"):
+                return f"got a wrong event after revision {max(self.reached, self.start - 1)}: {found}"
+            self._next += 1
+        if not response.fragment:
+            self.reached = _revision(response.events[-1])
+            if (missing := self.due(self.reached)) is not None:
+                return f"got revision {self.reached} without its event {plain(missing)}"
+        return ""
+
+    def _previous(self, event: Event, expected: Event) -> KeyValue | None:
+        """Return the previous value that an event must have. Here, any will do."""
+        return event.prev_kv
+
+    def on_progress(self, revision: int) -> str:
+        """Check a progress notification."""
+        if (event := self.due(revision)) is not None:
+            return f"got progress up to revision {revision} before the event {plain(event)}"
+        before, self.reached = max(self.reached, self.start - 1), revision
+        return f"got progress back from revision {before} to {revision}" if revision < before else ""
+
+    def on_compacted(self, revision: int) -> str:
+        """Check the cancellation for a compaction at ``revision``."""
+        needed = max(self.start, self.reached + 1)
+        return f"needs revision {needed}, but was canceled as compacted at {revision}" * (revision <= needed)
+
+
+class _Watch(WatchFollower):
+    """A created watch. ``compacted`` is the newest compact revision that its member may have had."""
+
+    def __init__(self, call: Call, created: int, history: History) -> None:
+        super().__init__(call.request.create_request, created, history.events)
+        self.call = call
+        self.compacted = 0
         self.is_compacted = False
         self.must_be_compacted = self.start < history.states[call.before].store.compact_revision
-        hidden = {EventType.PUT: FilterType.NOPUT, EventType.DELETE: FilterType.NODELETE}
-        self.due = deque(
-            event
-            for event in history.events
-            if event.kv is not None
-            and event.kv.mod_revision >= self.start
-            and inside(event.kv.key, self.key, request.range_end)
-            and hidden[EventType(event.type)] not in request.filters
-        )
 
-    def lacks(self, revision: int) -> Event | None:
-        """Return the first event up to ``revision`` that has not arrived."""
-        return self.due[0] if self.due and _revision(self.due[0]) <= revision else None
+    def _previous(self, event: Event, expected: Event) -> KeyValue | None:
+        is_gone = event.prev_kv is None and _revision(expected) <= self.compacted
+        return expected.prev_kv if self.request.prev_kv and not is_gone else None
 
 
 class WatchCheck:
@@ -70,6 +120,9 @@ class WatchCheck:
     def _require(self, condition: object, problem: str, watch: _Watch | None = None) -> None:
         if not condition:
             raise self._mismatch(problem, watch)
+
+    def _refute(self, problem: str, watch: _Watch) -> None:
+        self._require(not problem, problem, watch)
 
     def _mismatch(self, problem: str, watch: _Watch | None = None) -> Mismatch:
         subject = f"the watch {plain(watch.request)}" if watch else "the watch stream"
@@ -100,7 +153,7 @@ class WatchCheck:
             )
             for one in self._watches.values():
                 if not one.is_compacted:
-                    self._check_progress(one, revision)
+                    self._refute(one.on_progress(revision), one)
         elif watch is None:
             raise self._mismatch(f"got a response for a watch that does not exist: {plain(response)}")
         elif response.canceled:
@@ -109,10 +162,10 @@ class WatchCheck:
             self._check_events(watch, response, revision)
         elif response.watch_id == NO_WATCH:  # a watch with this id also gets the whole stream's progress
             if not watch.is_compacted:
-                self._check_progress(watch, revision)
+                self._refute(watch.on_progress(revision), watch)
         else:
             self._require(watch.request.progress_notify, "got a progress notification without asking", watch)
-            self._check_progress(watch, revision)
+            self._refute(watch.on_progress(revision), watch)
 
     def _check_created(self, response: WatchResponse, revision: int) -> None:
         self._require(self._creates, "got more created responses than it asked for")
@@ -135,8 +188,8 @@ class WatchCheck:
         states = self._since(watch.call.before)
         if compacted := response.compact_revision:
             is_real = any(state.store.compact_revision == compacted for state in states)
-            is_needed = compacted > max(watch.start, watch.reached + 1)
-            self._require(is_real and is_needed, f"was wrongly canceled as compacted at {compacted}", watch)
+            self._require(is_real, f"was canceled for a compaction at {compacted} that did not happen", watch)
+            self._refute(watch.on_compacted(compacted), watch)
             watch.is_compacted = True
             return
         if response.cancel_reason:
@@ -157,35 +210,14 @@ class WatchCheck:
         later = self._stream.sent[self._stream.sent.index(watch.call) :]
         return any(cancel.watch_id == watch_id for call in later if (cancel := call.request.cancel_request))
 
-    def _check_progress(self, watch: _Watch, revision: int) -> None:
-        if (event := watch.lacks(revision)) is not None:
-            raise self._mismatch(
-                f"got progress up to revision {revision} before the event {plain(event)}", watch
-            )
-        self._require(
-            revision >= max(watch.reached, watch.start - 1), f"got progress back to {revision}", watch
-        )
-        watch.reached = revision
-
     def _check_events(self, watch: _Watch, response: WatchResponse, revision: int) -> None:
         self._require(not (watch.is_compacted or watch.must_be_compacted), "got compacted events", watch)
         self._require(watch.request.fragment or not response.fragment, "got a fragment without asking", watch)
         newest = self._history.states[self._ceiling]
-        for event in response.events:
-            expected = watch.due.popleft() if watch.due else None
-            if expected is not None:
-                is_gone = event.prev_kv is None and _revision(expected) <= newest.store.compact_revision
-                if is_gone or not watch.request.prev_kv:
-                    expected = replace(expected, prev_kv=None)
-            if event != expected:
-                raise self._mismatch(
-                    f"got {plain(event)} where the model has {plain(expected or 'no event')}", watch
-                )
+        watch.compacted = newest.store.compact_revision
+        self._refute(watch.on_events(response), watch)
         last = _revision(response.events[-1])
         self._require(last <= revision, "got an event beyond its header revision", watch)
-        if not response.fragment:
-            self._require(watch.lacks(last) is None, "got only part of a revision", watch)
-            watch.reached = last
         if not self._may_read(newest, watch.request):
             states = self._since(self._history.index_of[last])
             allowed = any(self._may_read(state, watch.request) for state in states)
@@ -201,5 +233,5 @@ class WatchCheck:
                 self._require(
                     not watch.must_be_compacted, "was never told that its start is compacted", watch
                 )
-                if (event := watch.lacks(revision)) is not None:
+                if (event := watch.due(revision)) is not None:
                     raise self._mismatch(f"never got {plain(event)}, although its member is healthy", watch)

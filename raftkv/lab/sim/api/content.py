@@ -1,5 +1,6 @@
 """Comparison of a member's state with the reference model."""
 
+from raftkv.lab.sim.difference import difference
 from dataclasses import dataclass
 from itertools import zip_longest
 from typing import Any
@@ -34,11 +35,11 @@ def content_of(member: str, machine: Machine, at: float) -> Content:
         "keys": store.range(RangeRequest(b"\0", b"\0")).kvs,
         "number of keys": store.live_keys,
         "keys at the compact revision": store.range(RangeRequest(b"\0", b"\0", revision=oldest)).kvs,
-        "change log": [_pair(one) for one in store.table.changes.read((oldest, 0), store.revision, 1 << 30)],
-        "key history": [_pair(one) for one in versions if oldest < one[MOD] <= store.revision],
+        "change log": [key_value(one) for one in store.table.changes.read((oldest, 0), store.revision, 1 << 30)],
+        "key history": [key_value(one) for one in versions if oldest < one[MOD] <= store.revision],
         "miscounted bytes": store.size_in_use_bytes - size,
         "versions left by compaction": [
-            _pair(one) for one in sorted(set(held) - set(versions)) if not store.has_garbage
+            key_value(one) for one in sorted(set(held) - set(versions)) if not store.has_garbage
         ],
         "leases": [
             (lease, ttl, remaining, index, store.table.attachments.keys_of(lease))
@@ -58,7 +59,8 @@ def content_of(member: str, machine: Machine, at: float) -> Content:
     return Content(member, at, machine.applied_index, parts)
 
 
-def _pair(version: Version) -> KeyValue:
+def key_value(version: Version) -> KeyValue:
+    """Convert a version of the store to the API's type."""
     revision, _, created, number, lease, key, value = version
     return KeyValue(key, created, revision, number, value, lease)
 
@@ -88,21 +90,9 @@ def _expected(history: History, index: int) -> dict[str, Any]:
     }
 
 
-def difference(content: Content, history: History) -> str | None:
-    """Describe the first part of a member's state that differs from the model, or return None."""
+def problem_in(content: Content, history: History) -> str:
+    """Describe the first part of a member's state that differs from the model, or return ""."""
     if content.index >= len(history.states):
         return f"{content.member} has applied index {content.index}, which is not committed"
-    for name, expected in _expected(history, content.index).items():
-        if content.parts[name] != expected:
-            found, wanted = _first_difference(content.parts[name], expected)
-            return (
-                f"{content.member} at index {content.index} differs from the model in its {name}: "
-                f"it has {plain(found)} where the model has {plain(wanted)}"
-            )
-    return None
-
-
-def _first_difference(found: Any, expected: Any) -> tuple[Any, Any]:
-    if not isinstance(found, list):
-        return found, expected
-    return next(pair for pair in zip_longest(found, expected, fillvalue="nothing") if pair[0] != pair[1])
+    found = difference(content.parts, _expected(history, content.index), "state")
+    return found and f"{content.member} at index {content.index} differs from the model: {found}"

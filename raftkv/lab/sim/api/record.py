@@ -1,5 +1,6 @@
 """The record of a run for the checks: calls, streams, commit times and samples of the members' state."""
 
+from raftkv.lab.sim.world.probe import Probe
 import asyncio
 from bisect import bisect_left
 from collections.abc import Awaitable, Callable
@@ -100,7 +101,7 @@ class Record:
     def _on_start(self, member: Member, _: Startup) -> None:
         if member.node is not None:
             intercept(member.node.scheduler, "next", self._next_slice)
-            intercept(member.node.snapshotter, "_write", self._write_dump)
+            Probe(self.world, member).around_dump(self._write_dump)
 
     async def _write_dump(self, write_all: Callable[..., Any], blocks: Any, write: Any, ratio: float) -> None:
         numbers = count()

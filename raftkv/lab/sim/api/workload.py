@@ -29,7 +29,7 @@ from raftkv.lab.checkers.verdict import Anomaly, one_of_each
 from raftkv.lab.sim.api import check_sessions
 from raftkv.lab.sim.api.check_calls import CallCheck
 from raftkv.lab.sim.api.check_watches import WatchCheck
-from raftkv.lab.sim.api.content import content_of, difference
+from raftkv.lab.sim.api.content import content_of, problem_in
 from raftkv.lab.sim.api.generate import RequestGenerator
 from raftkv.lab.sim.api.model import History
 from raftkv.lab.sim.api.record import Mismatch, Record
@@ -157,7 +157,7 @@ class ApiWorkload:
             content_of(one.name, one.node.machine, record.now) for one in members if one.node is not None
         ]
         for content in (*record.restored, *final):
-            if (text := difference(content, history)) is not None:
+            if text := problem_in(content, history):
                 raise Mismatch("model content", text, content.at)
         for stream in record.watch_streams:
             busy_until = max(stream.stalled_until, stream.sent[-1].begun, record.slow_until)

@@ -136,7 +136,9 @@ class Availability(Listener):
         self._transfer_requested = -inf
         self._idle_rejections = 0
         self._may_drop_writes = any(name in world.scenario.options for name in DROPPING_LIMITS)
-        if all(part in parts for part in REQUIRED_PARTS):
+        if not all(part in parts for part in REQUIRED_PARTS):
+            world.applies("availability", condition=False)
+        else:
             world.subscribe(self)
             world.loop.call_world_at(SAMPLE_SECONDS, self._sample)
 
@@ -173,8 +175,16 @@ class Availability(Listener):
             self._check_leader(state)
         self._check_replication(states)
         self._check_requests()
+        if world.healed_at is None:
+            self._count_in_force()
         if not world.failures:
             world.loop.call_world_at(world.loop.now + SAMPLE_SECONDS, self._sample)
+
+    def _count_in_force(self) -> None:
+        since, leadership = self._world.loop.now - SETTLE_TIMEOUTS * self._timeout, self._leadership
+        is_established = leadership is not None and self._followers(leadership, since)
+        if self._world.applies("availability", is_established):
+            self._world.applies("deadline of writes", not self._may_drop_writes)
 
     def _since(self, subject: object, value: object) -> float:
         """Return the time since which every sample has had this value for ``subject``."""

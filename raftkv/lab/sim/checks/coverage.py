@@ -52,6 +52,7 @@ MARKS: dict[str, str] = {
     "segment released": "a member deleted a WAL segment that no snapshot needs",
     "vote went ahead of entries on a full disk": "a vote was saved in the reserved space and sent while "
     "entries waited for disk space",
+    "lease expiry refused": "a leader could not append the expiry of a lease, and has to try again",
     "read index asked again": "a follower repeated a ReadIndex request to the leader",
     "proposal forwarded and repeated": "a follower forwarded the same proposal more than once",
     "old message of an earlier term": "a held message arrived after its receiver had entered a later term",

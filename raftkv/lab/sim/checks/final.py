@@ -5,6 +5,10 @@ they replay the committed log and compare it with the clients' responses, the sn
 member's state.
 """
 
+from contextlib import closing
+from raftkv.lab.sim.checks.reference import Reference
+from raftkv.lab.sim.difference import difference
+from raftkv.lab.sim.world.limits import default_sizes
 import sys
 from collections.abc import Callable, Iterable, Mapping
 from hashlib import sha256
@@ -42,60 +46,6 @@ This allows for the tail retained for slow followers, plus one batch.
 """
 
 
-class Replay:
-    """Reference state machine: applies the committed log again and records the changes of each revision."""
-
-    def __init__(
-        self, entries: PartialLog | list[Entry], configuration_at: Callable[[int], Configuration]
-    ) -> None:
-        self.machine = Machine()
-        self.snapshots: dict[int, bytes] = {}
-        self._configuration_at = configuration_at
-        self.changes: list[Change] = []
-        self._entries = entries
-        self.index = 0  # of the last applied entry
-
-    @property
-    def truth(self) -> Truth:
-        """The reference change log of the entries applied so far."""
-        return Truth(self.changes, self.machine.store.compact_revision)
-
-    def run(self, wanted: Iterable[int] = (), end: int | None = None) -> None:
-        """Apply the entries up to ``end``, or all. Record the snapshot digest at each index in ``wanted``."""
-        wanted = set(wanted)
-        with default_sizes():
-            for entry in self._entries[self.index : end]:
-                self._apply(entry)
-                self.index = entry.index
-                if entry.index in wanted:
-                    self.snapshots[entry.index] = self._snapshot_at(entry)
-
-    def _snapshot_at(self, entry: Entry) -> bytes:
-        """Return the digest that a snapshot of the current state must have."""
-        snapshot = Snapshot(entry.index, entry.term, self._configuration_at(entry.index))
-        view = self.machine.view()
-        meta = SnapshotMeta(CLUSTER_ID, snapshot, view.revision, view.compact_revision, view.keys)
-        digest = snapshot_digest(meta, view.blocks())
-        view.close()
-        return digest
-
-    def _apply(self, entry: Entry) -> None:
-        before = self.machine.store.revision
-        if entry.kind == EntryKind.COMMAND:
-            self.machine.apply_command(entry.index, entry.data, entry.term)
-        elif entry.kind == EntryKind.CONFIGURATION:
-            self.machine.apply_configuration(entry.index, decode_configuration(entry.data)[1])
-        after = self.machine.store.revision
-        if after > before:
-            versions = self.machine.store.table.changes.read((after, 0), after, sys.maxsize)
-            self.changes += map(_change, versions)
-
-
-def _change(version: Version) -> Change:
-    revision, _, created, number, lease, key, value = version
-    return Change(revision, key, value if number else None, created, number, lease)
-
-
 class Anomaly(NamedTuple):
     """A description of an anomaly, and the simulated time in seconds at which a client observed it."""
 
@@ -128,66 +78,64 @@ def _ended(operation: Operation) -> float:
     return operation.call if ended is None or isinf(ended) else ended
 
 
-def snapshot_digest(meta: SnapshotMeta | None, blocks: Iterable[tuple[str, int, bytes]]) -> bytes:
-    """Return a SHA-256 digest of a snapshot's logical content.
+def snapshot_rows(blocks: Iterable[tuple[str, int, bytes]]) -> dict[str, list[object]]:
+    """Return a snapshot's logical content by section.
 
-    The store's block boundaries depend on which writes arrived during the dump, so its rows are hashed one by
-    one. So are the leases, whose block size a scenario may set.
+    The store's block boundaries depend on which writes arrived during the dump, so its blocks are split into
+    rows. So are those of the leases, whose size a scenario may set.
     """
-    hashed, pack = sha256(repr(meta).encode()), msgpack.Packer().pack
+    found: dict[str, list[object]] = {}
     for part, version, data in blocks:
-        match unpack_block(data) if part in (Store.name, Leases.name) else ():
-            case leases if part == Leases.name:
-                hashed.update(b"".join(map(pack, leases)))
-            case (int(kind), tuple(rows)) if kind in (VERSIONS, CHANGES):
-                hashed.update(b"".join([pack((kind, row)) for row in rows]))
+        rows = found.setdefault(f"{part} v{version}", [])
+        match block := unpack_block(data):
+            case (int(kind), tuple(some)) if part == Store.name and kind in (VERSIONS, CHANGES):
+                rows += [(kind, row) for row in some]
             case _:
-                hashed.update(b"%s %d %d " % (part.encode(), version, len(data)) + data)
-    return hashed.digest()
+                rows += block if part == Leases.name else [block]
+    return found
 
 
 class SnapshotRecorder(Listener):
-    """Records the digest of every snapshot that a member writes, for comparison with the replayed log."""
+    """Keeps every snapshot file that a member writes, for comparison with the replayed log."""
 
     def __init__(self, world: World) -> None:
-        self._members = world.members
+        self._world = world
+        self._files: dict[int, dict[bytes, str]] = {}  # by index: each content, and who wrote it first
         world.subscribe(self)
-        self.taken: dict[int, dict[str, bytes]] = {}
 
     def happened(self, node: int, event: Event) -> None:
-        """Record the digest of the file announced by a ``SnapshotTaken`` event."""
-        if not isinstance(event, SnapshotTaken):
-            return
-        disk, name = self._members[node].disk, self._members[node].name
-        start = f"{SNAPSHOTS}/{event.snapshot_index:016x}-"
-        for path in sorted(disk.names):
-            if path.startswith(start) and path.endswith(".snap"):
-                self.taken.setdefault(event.snapshot_index, {})[name] = _file_digest(
-                    path, bytes(disk.content(path))
-                )
+        if isinstance(event, SnapshotTaken):
+            member, start = self._world.members[node], f"{SNAPSHOTS}/{event.snapshot_index:016x}-"
+            for path in member.disk.names:
+                if path.startswith(start) and path.endswith(".snap"):
+                    files = self._files.setdefault(event.snapshot_index, {})
+                    files.setdefault(bytes(member.disk.content(path)), member.name)
 
-    def compare(self, expected: Mapping[int, bytes]) -> str | None:
-        """Describe the first snapshot that differs from the expected state at its index, or return None."""
-        for index, files in self.taken.items():
-            for name, digest in files.items():
-                if expected.get(index) != digest:
-                    return f"the snapshot of {name} at index {index} differs from the state at that index"
+    def compare(self) -> str | None:
+        """Describe the first snapshot that differs from the state at its index, or return None."""
+        for index, files in sorted(self._files.items()):
+            expected = self._expected(index)
+            for content, name in files.items():
+                decoder = SnapshotDecoder(f"the snapshot of {name} at index {index}")
+                rows = snapshot_rows(decoder.feed(content))
+                if found := difference({"header": decoder.meta, **rows}, expected, "snapshot"):
+                    return f"the snapshot of {name} at index {index} differs from the log: {found}"
         return None
 
+    def _expected(self, index: int) -> dict[str, object]:
+        ledger = self._world.observer.ledger
+        snapshot = Snapshot(index, ledger.committed[index - 1].term, ledger.configuration_at(index))
+        machine = self._world.get(Reference).at(index).machine
+        with default_sizes(), closing(machine.view()) as view:
+            meta = SnapshotMeta(CLUSTER_ID, snapshot, view.revision, view.compact_revision, view.keys)
+            return {"header": meta, **snapshot_rows(view.blocks())}
 
-def _file_digest(path: str, content: bytes) -> bytes:
-    decoder = SnapshotDecoder(path)
-    blocks = decoder.feed(content)
-    return snapshot_digest(decoder.meta, blocks)
 
-
-def equal_content(nodes: dict[str, Node], replay: Replay) -> str | None:
-    """Describe the first member whose state differs from the replayed log, or return None."""
-    expected = replay.machine.digest()
-    for name, node in nodes.items():
-        if node.machine.digest() != expected:
-            return f"the state of {name} at index {node.applied_index} differs from the committed log"
-    return None
+def equal_content(node: Node, reference: Reference) -> str | None:
+    """Describe how a member's state differs from the replayed log, or return None."""
+    found = reference.difference(node.machine, node.applied_index)
+    where = f"the state of n{node.member_id} at index {node.applied_index}"
+    return f"{where} differs from the committed log: {found}" if found else None
 
 
 def bounded(node: Node, snapshot_count: int) -> str | None:

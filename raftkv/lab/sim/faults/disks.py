@@ -109,5 +109,6 @@ def _may_damage(driver: Driver, member: Member) -> bool:
 def _damaged(driver: Driver, member: Member, fault: Fault, hit: str) -> bool:
     if hit:
         member.corrupted = True
+        member.damaged.update(word for word in hit.split() if "/" in word)
         driver.world.note(f"{fault.kind} {hit}")
     return bool(hit)

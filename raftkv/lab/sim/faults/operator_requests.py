@@ -265,7 +265,8 @@ class Operator:
         """Return a reason if a learner's log is too short even now, and has never lost committed entries."""
         world = self._world
         member, record = world.members.get(number), world.observer.ledger.members.get(number)
-        if member is None or member.wiped or member.corrupted or member.rolled_back:
+        is_intact = member is not None and not (member.wiped or member.corrupted or member.rolled_back)
+        if not world.applies("learner has caught up", is_intact):
             return []
         held = max(len(record.log), len(record.disk)) if record is not None else 0
         is_lagging = held < CAUGHT_UP_FRACTION * last_index

@@ -1,5 +1,10 @@
-"""Failure reports: one plain sentence, the first step that went wrong, and the events that bear on it."""
+"""Failure reports: one plain sentence, what the check saw, and the events that bear on it.
 
+A step is called the first wrong one only if a check rejected that very step. Other checks see a symptom.
+"""
+
+from raftkv.lab.sim.checks.reference import Replay
+from raftkv.lab.sim.report.headline import is_wrong_step
 import re
 import traceback
 from bisect import bisect_right
@@ -15,8 +20,7 @@ from raftkv.lab.core_loader import LIBRARIES
 from raftkv.lab.invariants.ledger import Received, Started, Step
 from raftkv.lab.invariants.rules import RuleViolated
 from raftkv.lab.rafttest.playback import Playback
-from raftkv.lab.sim.report.divergence import APPLIED, STARTED, StateProbe, replayed
-from raftkv.lab.sim.report.failure_trace import Call, FailureTrace
+from raftkv.lab.sim.report.failure_trace import Call, ClientOperation, FailureTrace
 from raftkv.lab.sim.report.headline import is_exception, one_line
 from raftkv.lab.sim.report.history import History, Note, TimedStep, describe_role
 from raftkv.lab.sim.report.timeline import event_text
@@ -48,12 +52,21 @@ _MEMBER = re.compile(r"\bn[1-9][0-9]*\b")
 _NUMBERED_MEMBER = re.compile(r"\b[Mm]ember ([1-9][0-9]*)\b")
 _INDEX = re.compile(r"\b(?:entry|(?<!applied )index) ([1-9][0-9]*)\b")
 _REVISION = re.compile(r"\brevision ([1-9][0-9]*)\b")
+_REQUEST_TIME = re.compile(r"\ba (\w+Request) from ([\d.]+) s")
+_CLIENT = re.compile(r"\b(?:c|process )([1-9][0-9]*)\b")
 _PACKAGE = Path(raftkv.__file__).parent
 
 
-class Cause(NamedTuple):
-    """The first step that went wrong: its time, its description, and the members and index involved."""
+WRONG_STEP = "first wrong step"
+SYMPTOM = "the members when the check failed"
+WRONG_ANSWER = "first wrong answer"
+EXCEPTION = "where it stopped"
 
+
+class Cause(NamedTuple):
+    """What a failure points to: a heading, its time, its description, and the members and index involved."""
+
+    heading: str
     at: float
     lines: list[str]
     members: list[str]
@@ -66,7 +79,7 @@ def explain(scenario: Scenario, result: Result, make: CoreFactory = make_core) -
     They follow ``headline`` and the failure's detail. There are none if the run does not fail the same way
     again, as with a core that is not deterministic.
     """
-    trace = FailureTrace(StateProbe() if result.at_end else None)
+    trace = FailureTrace(range(0) if result.at_end else None)
     if run_scenario(scenario, make, trace.follow).check != result.check:
         return []
     if result.at_end:
@@ -103,21 +116,21 @@ def explain_schedule(commands: Sequence[str], result: Result, make: CoreFactory 
         return []
     steps, members, index = history.steps, _members_in(result.detail), _INDEX.search(result.detail)
     if isinstance(errors[0], RuleViolated):
-        lines = _describe_step(_last_call(steps))
+        heading, lines = WRONG_STEP, _describe_step(_last_call(steps))
         members += _senders(steps[-1])
     else:
         latest = {one.step.node_id: one for one in steps}
-        lines = _frames(errors[0]) if is_exception(result.check) else []
+        heading, lines = (EXCEPTION, _frames(errors[0])) if is_exception(result.check) else (SYMPTOM, [])
         lines += [
             f"n{number} is {describe_role(step.after)}, with last index {last}"
             for number, (_, step, _, last) in latest.items()
         ]
-    cause = Cause(now, [f"the command: {commands[-1]}", *lines], members, int(index[1]) if index else 0)
+    cause = Cause(heading, now, [f"the command: {commands[-1]}", *lines], members, int(index[1]) if index else 0)
     return _lines(cause, history, "step {:g}")
 
 
 def _lines(cause: Cause, history: History, time_format: str) -> list[str]:
-    lines = [f"first wrong step, at {time_format.format(cause.at)}:", *(f"  {line}" for line in cause.lines)]
+    lines = [f"{cause.heading}, at {time_format.format(cause.at)}:", *(f"  {line}" for line in cause.lines)]
     notes = sorted(
         [*_related(history.notes, cause), *_history_of_entry(history, cause)], key=attrgetter("at")
     )
@@ -160,9 +173,8 @@ def _failed_step(trace: FailureTrace, result: Result) -> Cause:
     lines = []
     if errors and not isinstance(errors[0], RuleViolated):
         lines += _frames(errors[0])
-    if result.check == "wrong answer":
-        calls = [one for one in trace.calls if one.member in members and (one.ended or 0) <= result.failed_at]
-        lines += _describe_call(max(calls, key=lambda one: one.ended or 0)) if calls else []
+    for operation in [one for one in trace.operations if one.outcome == "wrong"][:1]:
+        lines += _describe_operation(trace, operation)
     is_step = result.check.startswith("rule ") or result.check in ("disruption", "sent before durable")
     if steps and is_step:
         lines += _describe_step(_last_call(steps))
@@ -176,7 +188,10 @@ def _failed_step(trace: FailureTrace, result: Result) -> Cause:
     elif steps:
         lines.append(f"{members[0] if members else 'the member'} was {describe_role(steps[-1].step.after)}")
     at = steps[-1].at if steps and is_step else result.failed_at
-    return Cause(at, lines or [result.detail], members, int(index[1]) if index else 0)
+    is_wrong = is_wrong_step(result.check, result.detail)
+    heading = WRONG_STEP if is_wrong else EXCEPTION if is_exception(result.check) else SYMPTOM
+    heading = "the step in which it lost its leadership" if result.check == "disruption" and steps else heading
+    return Cause(heading, at, lines or [result.detail], members, int(index[1]) if index else 0)
 
 
 def _frames(error: BaseException) -> list[str]:
@@ -247,7 +262,26 @@ def _stuck(trace: FailureTrace, result: Result) -> Cause:
     ]
     if moves:
         lines.append(f"the role, term and commit index of {members[0]} last changed at {moves[-1].at:.3f} s")
-    return Cause(result.failed_at, lines, members)
+    return Cause(SYMPTOM, result.failed_at, lines + _unserved(trace, result), members)
+
+
+def _unserved(trace: FailureTrace, result: Result) -> list[str]:
+    """Describe the request that was refused or not answered, if that is what the check found."""
+    if not result.check.endswith(("requests", "clients", "last words")):
+        return []
+    failed = [one for one in trace.calls if one.error or one.ended is None or one.ended > result.failed_at]
+    if named := _REQUEST_TIME.search(result.detail):
+        failed = [one for one in failed if f"{one.begun:.3f}" == named[2] and type(one.message).__name__ == named[1]]
+        failed = [one for one in failed if result.detail.startswith(f"{one.member} ")]
+    else:
+        failed = [one for one in failed if one.begun >= (trace.world.healed_at or 0.0)]
+    if not failed:
+        return []
+    call = next((one for one in reversed(failed) if one.error), failed[-1])
+    is_refused = call.error is not None and (call.ended or 0.0) <= result.failed_at
+    outcome = f"failed with {type(call.error).__name__}: {call.error}" if is_refused else "got no answer"
+    others = "" if named else f"; {len(failed)} requests have failed since the faults ended"
+    return [f"the request {_short(call.message)} to {call.member} at {call.begun:.3f} s {outcome}{others}"]
 
 
 # ---------------------------------------------------------------- failures of the final checks
@@ -255,30 +289,15 @@ def _stuck(trace: FailureTrace, result: Result) -> Cause:
 
 def _diverged(trace: FailureTrace, scenario: Scenario, make: CoreFactory) -> Cause | None:
     """Describe the first state of a member that the committed log does not explain."""
-    ledger = trace.world.observer.ledger
-    if trace.probe is None or (found := trace.probe.first_wrong(ledger)) is None:
+    if (found := trace.divergence) is None:
         return None
-    if found[0].how == APPLIED:
-        probe = StateProbe(range(found[0].previous, found[0].applied + 1))
-        run_scenario(scenario, make, FailureTrace(probe).follow)
-        found = probe.first_wrong(ledger) or found
-    sample, sections = found
-    lines = [
-        f"the state of {sample.member} first differs from a replay of the log at index {sample.applied}, in "
-        f"term {sample.term}; the sections that differ: {', '.join(sections)}"
-    ]
-    members = [sample.member]
-    if sample.how == APPLIED:
-        lines.append(f"it was right at index {sample.previous}, and then applied:")
-        lines += [
-            f"  {_describe_entry(one)}" for one in ledger.committed[sample.previous : sample.applied][:3]
-        ]
-    else:
-        source = "its own snapshot at a restart" if sample.how == STARTED else "a snapshot from the leader"
-        lines.append(f"it had just loaded {source}, so the snapshot was written or loaded wrongly")
-        taken = f"took a snapshot at {sample.applied} "
-        members += [one.member for one in trace.notes if one.text.startswith(taken) and sample.how != STARTED]
-    return Cause(sample.at, lines, members)
+    closer = FailureTrace(range(found.previous + 1, found.applied + 1))
+    run_scenario(scenario, make, closer.follow)
+    at, member, index, previous, difference = closer.divergence or found
+    lines = [f"the state of {member} first differs from a replay of the log at index {index}: {difference}"]
+    if previous == index - 1:
+        lines.append(f"it had just applied {_describe_entry(trace.world.observer.ledger.committed[previous])}")
+    return Cause(WRONG_STEP if previous == index - 1 else "first wrong state", at, lines, [member])
 
 
 def _describe_entry(entry: Entry) -> str:
@@ -288,10 +307,11 @@ def _describe_entry(entry: Entry) -> str:
 
 def _effective_entries(trace: FailureTrace) -> Iterator[Entry]:
     """Yield the committed commands that made a new revision."""
-    revision = 1
-    for entry, machine in replayed(trace.world.observer.ledger):
-        changed, revision = machine.store.revision != revision, machine.store.revision
-        if changed and entry.kind == EntryKind.COMMAND:
+    replay = Replay(committed := trace.world.observer.ledger.committed)
+    for entry in committed[:]:
+        revision = replay.machine.store.revision
+        replay.run(entry.index)
+        if replay.machine.store.revision != revision and entry.kind == EntryKind.COMMAND:
             yield entry
 
 
@@ -306,7 +326,7 @@ def _applied_twice(trace: FailureTrace) -> Cause | None:
                 *(f"  {_describe_entry(one)}" for one in (earlier, entry)),
             ]
             at = next(one.at for one in trace.steps if one.step.after.commit_index >= entry.index)
-            return Cause(at, lines, [member_name(request_id.member)], entry.index)
+            return Cause(WRONG_STEP, at, lines, [member_name(request_id.member)], entry.index)
     return None
 
 
@@ -319,7 +339,7 @@ def _failed_but_applied(trace: FailureTrace) -> Cause | None:
             if call.message == request and sum(one.message == request for one in trace.calls) == 1:
                 lines = [f"{call.member} reported that a write had failed, but it took effect"]
                 lines += [*_describe_call(call), f"it is committed as {_describe_entry(entry)}"]
-                return Cause(call.ended or 0.0, lines, [call.member], entry.index)
+                return Cause(WRONG_ANSWER, call.ended or 0.0, lines, [call.member], entry.index)
     return None
 
 
@@ -328,40 +348,24 @@ def _wrong_answer(trace: FailureTrace, result: Result) -> Cause:
     if (stale := _stale_read(trace.calls)) is not None:
         return stale
     lines, members = [], _members_in(result.detail)
-    named = set(re.findall(r"[\w.]*\w", re.sub(r"process (\d+)", r"c\1", result.detail)))
-    candidates = [one for one in trace.operations if result.failed_at in (one.ended, one.begun)]
-    if candidates:  # clients often act at the same instant
-        operation = max(
-            candidates, key=lambda one: (len(named & {one.client, *one.words}), one.ended == result.failed_at)
-        )
-        words = " ".join(operation.words)[:MAX_VALUE_CHARS]
-        lines.append(f"{operation.client} ran '{words}' at {operation.via} from {operation.begun:.3f} s")
-        calls = [
-            one
-            for one in trace.calls
-            if one.member == operation.via
-            and one.ended is not None
-            and operation.begun < one.begun <= one.ended < (operation.ended or 0)
-        ]
-        if calls:
-            call = max(calls, key=lambda one: (one.ended, _words_in(one, operation.words), -one.begun))
-            lines += _describe_call(call)
-        members.insert(0, operation.via)
+    clients = {f"c{number}" for number in _CLIENT.findall(result.detail)}
+    seen = [one for one in trace.operations if result.failed_at in (one.ended, one.begun)]
+    seen = [one for one in seen if one.client in clients] if clients else seen
+    if len(seen) == 1:  # clients often act at the same instant, and a guess would accuse an innocent one
+        lines += _describe_operation(trace, seen[0])
+        members.insert(0, seen[0].via)
     if revision := _REVISION.search(result.detail):
         with limits.applied(trace.world.scenario.options):
             made = list(_effective_entries(trace))[max(int(revision[1]) - 2, 0) : int(revision[1]) - 1]
         lines += [f"revision {revision[1]} was made by {_describe_entry(entry)}" for entry in made]
-    lines.append(
-        "every sampled state of every member equals a replay of the log, so replication and recovery worked: "
-        "look at the code that executes, answers or stores this"
-    )
-    return Cause(result.failed_at, lines, members)
+    lines.append("until then, no state that was compared with a replay of the committed log differed from it")
+    return Cause("where the check noticed it (the cause may be earlier)", result.failed_at, lines, members)
 
 
-def _words_in(call: Call, words: Sequence[str]) -> int:
-    """Return how many of an operation's keys and values occur in a request."""
-    text = plain(call.message)
-    return sum(word.partition("*")[0] in text for word in words[1:])
+def _describe_operation(trace: FailureTrace, operation: ClientOperation) -> list[str]:
+    words = " ".join(operation.words)[:MAX_VALUE_CHARS]
+    last = [line for call in trace.calls_of(operation)[-1:] for line in _describe_call(call)]
+    return [f"{operation.client} ran '{words}' at {operation.via} from {operation.begun:.3f} s", *last]
 
 
 def _revision_of(call: Call) -> int:
@@ -385,9 +389,9 @@ def _stale_read(calls: list[Call]) -> Cause | None:
                 f"{call.member} served a stale read at revision {_revision_of(call)}; {earlier.member}, "
                 f"{describe_role(earlier.state)}, had returned revision {_revision_of(earlier)} at "
                 f"{earlier.ended:.3f} s, before that read arrived",
-                *_describe_call(call)[:2],
+                *_describe_call(call),
             ]
-            return Cause(call.ended or 0.0, lines, [call.member, earlier.member])
+            return Cause(WRONG_ANSWER, call.ended or 0.0, lines, [call.member, earlier.member])
     return None
 
 

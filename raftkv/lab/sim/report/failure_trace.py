@@ -3,13 +3,17 @@
 A run is deterministic, so a failing one is simply repeated with this listener, and passing runs cost nothing.
 """
 
+from raftkv.lab.sim.checks.reference import Reference
+from raftkv.lab.sim.world.events import on
+from raftkv.raft import Entry
+from functools import partial
+from typing import NamedTuple
 import asyncio
 from dataclasses import dataclass
 from typing import Any
 
 from raftkv.lab.invariants.ledger import Step
 from raftkv.lab.invariants.rules import Violation
-from raftkv.lab.sim.report.divergence import StateProbe
 from raftkv.lab.sim.report.history import History, describe_configuration, describe_role
 from raftkv.lab.sim.scenario import Fault, Operation
 from raftkv.lab.sim.world.members import Member, Startup
@@ -17,6 +21,9 @@ from raftkv.lab.sim.world.world import World
 from raftkv.raft import Role, Status
 
 MAX_FAULT_CHARS = 90
+
+STRIDE = 40
+"""Entries between two comparisons of a member's state with the log, which are expensive."""
 
 
 @dataclass(slots=True)
@@ -41,18 +48,34 @@ class ClientOperation:
     client: str
     via: str
     words: tuple[str, ...]
+    requests: list[Any]
     ended: float | None = None
     outcome: str = ""
 
 
+class Divergence(NamedTuple):
+    """The first state of a member that differs from the log. At index ``previous`` it was still right."""
+
+    at: float
+    member: str
+    applied: int
+    previous: int
+    difference: str
+
+
 class FailureTrace(History):
-    """Records a run until its first failure. ``probe``, if given, samples the members' state machines."""
+    """Records a run until its first failure.
+
+    With ``closely``, it compares the members' states with the log: at those indexes, and every ``STRIDE``.
+    """
 
     world: World
 
-    def __init__(self, probe: StateProbe | None = None) -> None:
+    def __init__(self, closely: range | None = None) -> None:
         super().__init__(lambda: self.world.loop.now)
-        self.probe = probe
+        self.divergence: Divergence | None = None
+        self._closely = closely
+        self._compared: dict[int, int] = {}  # by member: the last index at which it was right
         self.calls: list[Call] = []
         self.operations: list[ClientOperation] = []
         self._open: dict[int, ClientOperation] = {}  # by the id of the operation
@@ -69,8 +92,8 @@ class FailureTrace(History):
         if not self.stopped:
             self.stopped = True
             for member in self.world.members.values():
-                if self.probe is not None:
-                    self.probe.finish(self.world.loop, member)
+                if member.node is not None and member.node.status().commit_index == member.node.applied_index:
+                    self._compare(member, member.node.applied_index)
             self.states = {one.name: _describe_member(self.world, one) for one in self.world.members.values()}
         self.errors += [one["exception"] for _, one in self.world.loop.failures if "exception" in one]
 
@@ -78,8 +101,19 @@ class FailureTrace(History):
         self.failed()
 
     def recovered(self, member: Member, startup: Startup) -> None:
-        if self.probe is not None:
-            self.probe.watch(self.world.loop, member)
+        if member.node is not None and self._closely is not None:
+            self._compared[member.number] = member.node.applied_index
+            on(member.node.observer, "applied", partial(self._applied, member, self._closely))
+
+    def _applied(self, member: Member, closely: range, entry: Entry) -> None:
+        if entry.index in closely or entry.index % STRIDE == 0:
+            self._compare(member, entry.index)
+
+    def _compare(self, member: Member, index: int) -> None:
+        if self._closely is not None and self.divergence is None and member.node and not member.wiped:
+            previous, self._compared[member.number] = self._compared[member.number], index
+            if found := self.world.get(Reference).difference(member.node.machine, index):
+                self.divergence = Divergence(self.world.loop.now, member.name, index, previous, found)
 
     def crashed(self, node: int, outcome: str = "") -> None:
         how = f"lost power (unsynced data kept: {outcome})" if outcome else "was killed"
@@ -99,9 +133,14 @@ class FailureTrace(History):
     def healed(self, members: list[Member]) -> None:
         self.note("heal", "", f"all faults of {', '.join(member.name for member in members)} ended")
 
-    def requested(self, operation: Operation) -> None:
-        self.operations.append(ClientOperation(self.world.loop.now, *operation[1:]))
+    def requested(self, operation: Operation, requests: list[Any]) -> None:
+        self.operations.append(ClientOperation(self.world.loop.now, *operation[1:], requests))
         self._open[id(operation)] = self.operations[-1]
+
+    def calls_of(self, operation: ClientOperation) -> list[Call]:
+        """Return those requests of an operation that reached a member."""
+        sent = {id(request) for request in operation.requests}
+        return [call for call in self.calls if id(call.message) in sent and call.begun >= operation.begun]
 
     def responded(self, operation: Operation, outcome: str, answer: object) -> None:
         found = self._open.pop(id(operation))
@@ -111,7 +150,7 @@ class FailureTrace(History):
         world, node = self.world, member.node
         message = getattr(request, "request", request)  # the API workloads wrap their requests
         call = Call(world.loop.now, member.name, message, len(world.observer.ledger.committed))
-        self.calls.append(call)
+        self.calls += [] if self.stopped else [call]
 
         def done(task: "asyncio.Task[Any]") -> None:
             if node is None or task.cancelled():

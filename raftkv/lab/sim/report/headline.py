@@ -4,8 +4,9 @@ import re
 
 SENTENCES = {
     "sent before durable": "A member sent a message before the state that it promises was on its disk.",
-    "liveness of members": "Too few members started after the faults had ended.",
-    "liveness of elections": "A healthy quorum did not elect a leader.",
+    "liveness of members": "A member did not start after the faults had ended.",
+    "liveness of elections": "The members of a healthy quorum have no leader.",
+    "liveness of followers": "A leader was elected, but a healthy member does not follow it.",
     "liveness of clients": "Clients got no answers although the faults had ended.",
     "liveness of requests": "A member that should have answered a request did not.",
     "liveness of last words": "The clients' final operations did not succeed although the faults had ended.",
@@ -33,6 +34,12 @@ SENTENCES = {
 }
 """The sentence for each check that is not an invariant, an exception or an anomaly of a workload."""
 
+NOTICED_LATER = (
+    *("missed wake-up", "housekeeping", "lease overdue", "leader with a bad disk", "message storm"),
+    *("recovered log", "restored state", "wiped member accepted"),
+)
+"""The step checks that see the result of an earlier step, or of one that was not taken."""
+
 MAX_CHARS = 200
 """A sentence that is taken from the detail of a step check is truncated to this many characters."""
 
@@ -50,6 +57,12 @@ def one_line(text: str) -> str:
 def is_exception(check: str) -> bool:
     """Return whether a check's name stands for an unexpected exception."""
     return _EXCEPTION.fullmatch(check) is not None
+
+
+def is_wrong_step(check: str, detail: str) -> bool:
+    """Return whether a check has rejected the very step in which it failed, and not an omission before it."""
+    is_step_check = _WRONG_STEP.fullmatch(detail) is not None and check not in NOTICED_LATER
+    return is_step_check or check.startswith("rule ") or check == "sent before durable"
 
 
 def headline(check: str, detail: str) -> str:

@@ -227,7 +227,7 @@ class Timeline(Listener):
         for span in self._spans:
             span["end"] = min(span["end"], self._now())
 
-    def requested(self, operation: Operation) -> None:
+    def requested(self, operation: Operation, requests: list[Any]) -> None:
         _, client, via, words = operation
         found = {"client": client, "lane": self._lane(via).number, "text": " ".join(words)}
         found |= {"begin": self._now(), "end": None, "outcome": "", "answer": ""}

@@ -140,8 +140,8 @@ class SimDisk:
         """Whether an error has been raised that the member will stop for, possibly only at its next write."""
         self.failed_calls: set[str] = set()
         """The kinds of call for which an error was injected, including those that found the disk full."""
-        self.refusals = 0
-        """The number of calls that found the disk full."""
+        self.failures = self.refusals = 0
+        """The number of calls that failed, and of those that found the disk full."""
         self.intercept: Callable[[str, str], Failure | None] | None = None
         self.names: dict[str, Inode] = {}
         self.durable_names: dict[str, Inode] = {}
@@ -318,18 +318,21 @@ class SimDisk:
             raise DiskCrashed(f"{path}: {action} after the crash")
         if len(self.steps) == self.no_space_at:
             self.failed_calls.add(action)
+            self.failures += 1
             raise NoSpace(f"{path}: {action} failed: no space left on device")
         for fault in self._faults:
             if fault[0] == action and path.endswith(fault[1]):
                 self._faults.remove(fault)
                 self.has_failed = True
                 self.failed_calls.add(action)
+                self.failures += 1
                 raise fault[2]
         if self.intercept is None or (failure := self.intercept(action, path)) is None:
             return None
         if failure.error is None:
             await asyncio.Event().wait()
         self.failed_calls.add(action)
+        self.failures += 1
         if failure.effect is Effect.NONE or action in READ_CALLS:
             _raise(failure)
         return failure
@@ -344,6 +347,7 @@ class SimDisk:
         """Raise NoSpace unless ``size`` more bytes fit."""
         if self.capacity is not None and size > 0 and self._used() + size > self.capacity:
             self.failed_calls.add("write")
+            self.failures += 1
             self.refusals += 1
             raise NoSpace("no room on the simulated disk")
 

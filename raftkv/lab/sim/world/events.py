@@ -83,8 +83,8 @@ class Listener(Tracer):
     def healed(self, members: list[Member]) -> None:
         """Observe the end of the safety phase, and which members are healed."""
 
-    def requested(self, operation: Operation) -> None:
-        """Observe that a client begins an operation."""
+    def requested(self, operation: Operation, requests: list[Any]) -> None:
+        """Observe that a client begins an operation. ``requests`` grows as it sends them."""
 
     def responded(self, operation: Operation, outcome: str, answer: object) -> None:
         """Observe an operation's outcome, and the ``answer`` in the client's history."""
@@ -102,10 +102,13 @@ def subscribe(hub: object, listener: object) -> None:
 
 def on(hub: object, name: str, handler: Callable[..., object]) -> None:
     """Pass each later call of one method of ``hub`` on to ``handler``, after the earlier subscribers."""
-    earlier = getattr(hub, name)
+    if isinstance(method := getattr(hub, name), _Handlers):
+        method.append(handler)
+    else:
+        setattr(hub, name, _Handlers([handler]))
 
-    def both(*arguments: object) -> None:
-        earlier(*arguments)
-        handler(*arguments)
 
-    setattr(hub, name, both if name in vars(hub) else handler)
+class _Handlers(list[Callable[..., object]]):
+    def __call__(self, *arguments: object) -> None:
+        for handler in self:
+            handler(*arguments)

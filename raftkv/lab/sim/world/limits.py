@@ -216,4 +216,4 @@ def _replaced(values: _Values) -> Iterator[None]:
 
 def _forget_encoded_windows() -> None:
     """Clear the only cache whose results depend on a limit."""
-    dedup._encode_ring.cache_clear()  # noqa: SLF001
+    dedup.encode_ring.cache_clear()

@@ -127,6 +127,7 @@ class Member:
     running: Process | None = None
     gone: str = ""
     corrupted: bool = False
+    damaged: set[str] = field(default_factory=set)  # the paths of the corrupted files
     wiped: bool = False
     rolled_back: bool = False
     hung_until: float = 0.0

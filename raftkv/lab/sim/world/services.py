@@ -166,28 +166,35 @@ class Services:
         if isinstance(request, LeaderRequest):
             await _send_all(self._elections.observe(request), send)
         elif isinstance(request, WatchCreateRequest):
-            await self._feed_watches(_only(WatchRequest(create_request=request)), send)
+            create = WatchRequest(create_request=request)
+            await self._feed_watches(_only(create), [create], send)
         else:
             with self._as_user(request.user):
                 if request.kind is WatchRequest:
-                    await self._feed_watches(self._requests_of(request), send)
+                    seen: list[WatchRequest] = []
+                    await self._feed_watches(self._requests_of(request, seen), seen, send)
                 else:
-                    await _send_all(self._leases.keep_alive(self._requests_of(request)), send)
+                    await _send_all(self._leases.keep_alive(self._requests_of(request, [])), send)
 
-    async def _requests_of(self, stream: Duplex) -> AsyncIterator[Any]:
+    async def _requests_of(self, stream: Duplex, seen: list[Any]) -> AsyncIterator[Any]:
         while True:
             call = await stream.calls.get()
             self._receive(call)
+            seen.append(call.request)
             yield deepcopy(call.request)  # the watch service fills in defaults
 
     async def _feed_watches(
-        self, requests: AsyncIterator[WatchRequest], send: Callable[[Any], Awaitable[None]]
+        self, requests: AsyncIterator[WatchRequest], seen: list[WatchRequest], send: Callable[[Any], Awaitable[None]]
     ) -> None:
         async with aclosing(self._watch.watch(requests)) as stream:
             async for replies in stream:
                 for reply in replies:
                     for piece in _fragments(reply, self._node.machine.store):
+                        self.watch_sent(seen, piece)
                         await send(piece)
+
+    def watch_sent(self, requests: list[WatchRequest], response: WatchResponse) -> None:
+        """Publish a response of a watch stream. ``requests`` is that stream's one list of its requests."""
 
 
 async def _send_all(responses: AsyncGenerator[Any, None], send: Callable[[Any], Awaitable[None]]) -> None:

@@ -13,7 +13,7 @@ from functools import partial
 from hashlib import blake2b
 from random import Random
 from struct import Struct
-from typing import Any
+from typing import Any, TypeVar
 
 from raftkv.client.errors import OutcomeUnknown
 from raftkv.errors import (
@@ -58,6 +58,8 @@ from raftkv.server.config import Config
 from raftkv.server.node.node import Node
 from raftkv.server.node.transport import SnapshotChunk
 from raftkv.trace import Event
+
+T = TypeVar("T")
 
 OUTCOMES = {
     "nothing": Outcome.NOTHING,
@@ -150,6 +152,8 @@ class World:
         self.members: dict[int, Member] = {}
         self.marks: Counter[str] = Counter()
         self.coverage: Counter[str] = Counter()
+        self.in_force: Counter[tuple[str, bool]] = Counter()
+        self._instances: dict[object, Any] = {}
         self.failures: list[CheckFailed] = []
         self.stopped_incarnations: list[Incarnation] = []
         self.healed_at: float | None = None
@@ -176,6 +180,18 @@ class World:
     def note(self, text: str) -> None:
         """Add a line of text and the current time to the digest."""
         self._digest.update(f"{self.loop.now:.9f} {text}\n".encode())
+
+    def get(self, cls: Callable[["World"], T]) -> T:
+        """Return the run's one instance of a class. The first call creates it as ``cls(world)``."""
+        if cls not in self._instances:
+            self._instances[cls] = cls(self)
+        instance: T = self._instances[cls]
+        return instance
+
+    def applies(self, check: str, condition: object) -> bool:
+        """Return whether a check that has exemptions is in force now, and count that for the summary."""
+        self.in_force[check, bool(condition)] += 1
+        return bool(condition)
 
     def hit(self, mark: str) -> None:
         """Count that the run has reached a coverage mark; see ``checks/coverage.py``."""

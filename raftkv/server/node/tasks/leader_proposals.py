@@ -1,9 +1,10 @@
 """Proposals that the leader makes itself, and that are valid only in the term in which it made them."""
 
+from raftkv.server.node.observer import StepObserver
 from collections.abc import Callable
 from typing import Any
 
-from raftkv.errors import NoSpace, NotLeader
+from raftkv.errors import NoSpace, NotLeader, RaftKvError
 from raftkv.raft import NO_NODE, Consensus, Role
 from raftkv.server.node.proposals import Waiters
 from raftkv.server.node.tasks.lessor import LeaderCommand
@@ -14,11 +15,12 @@ from raftkv.server.storage.wal import Wal
 class LeaderProposals:
     """Appends commands to the leader's own log. They are never forwarded or resubmitted."""
 
-    def __init__(self, core: Consensus, wal: Wal, waiters: Waiters, wake: Callable[[], None]) -> None:
+    def __init__(self, core: Consensus, wal: Wal, waiters: Waiters, wake: Callable[[], None], observer: StepObserver) -> None:
         self._core = core
         self._wal = wal
         self._waiters = waiters
         self._wake = wake
+        self._observer = observer
 
     def leader_term(self) -> int:
         """Return the current term if this member is the leader. Raises NotLeader."""
@@ -33,7 +35,12 @@ class LeaderProposals:
         Raises NotLeader, LeaderMoving, TooManyRequests or NoSpace, all of which mean that it was not
         appended.
         """
-        self._append(encode_command(self._waiters.next_id(), request), request.term)
+        try:
+            self._append(encode_command(self._waiters.next_id(), request), request.term)
+        except RaftKvError:
+            self._observer.refused(request)
+            raise
+        self._observer.proposed(request)
 
     async def propose_and_wait(self, request: LeaderCommand) -> Any:
         """Append a command and return its result. Also raises RequestTimedOut (outcome unknown)."""

@@ -1,5 +1,7 @@
 """The step checks: each fails a short script with a one-line bug, whether or not a client is harmed."""
 
+from pathlib import Path
+from raftkv.lab.invariants.hooks import intercept
 import pytest
 
 from raftkv.lab.sim import run
@@ -46,6 +48,10 @@ GRANT = ("workload lease", "at 1 c1 via n1 grant 1 2")
 LEASE = script(*GRANT, "at 2 c1 via n2 keepalive 1", end=9)
 BATCH = script(*GRANT, *[f"at 2 c{n} via n{n % 3 + 1} keepalive 1" for n in range(1, 10)])
 ELECTION = script(*GRANT, "at 2 transfer n3", "at 2.1 transfer n2", end=6)
+REFUSED = script(
+    *GRANT, "at 1.5 transfer n1", "at 2.9 hold n1>n2 timeout-now for 4", *[f"at {at} transfer n2" for at in (3, 4.1, 5.2)], end=16
+)
+NO_SPACE = script("workload api", "at 1 c1 via n1 grant ID=7 TTL=2", "at 1 c1 via n1 alarm action=activate alarm=nospace", end=9)
 
 BUGS = [
     ("read round", READS, KvService, "range", "not request.serializable", "request.serializable"),
@@ -97,6 +103,8 @@ BUGS = [
     ("lease expiry", LEASE, Lessor, "_start", "now() + seconds", "now() + seconds - 1"),
     ("lease expiry", ELECTION, Lessor, "_deadline", " + self._grace", ""),
     ("lease overdue", LEASE, Lessor, "_start", "now() + seconds", "now() + seconds * 10"),
+    ("lease overdue", REFUSED, Lessor, "_expire", "self._timers.set(lease, self._clock.now())", "self._timers.drop(lease)"),
+    ("lease overdue", NO_SPACE, Lessor, "_expire_due", "self._applied_term != term", "self._machine.alarms.raised()"),
 ]
 
 
@@ -117,6 +125,14 @@ def test_bug_fails_at_its_first_step(monkeypatch, bug):
     result = safety_phase(text)
     assert result.check == check, result.detail
     assert result.detail.startswith("n") and "(term " in result.detail
+
+
+def test_only_the_probe_may_touch_private_names_of_the_store():
+    """ruff rejects them everywhere else. The simulated event loop touches those of asyncio."""
+    files = sorted(Path(run.__file__).parent.rglob("*.py"))
+    assert [one.name for one in files if "SLF001" in one.read_text(encoding="utf-8")] == ["loop.py", "probe.py"]
+    with pytest.raises(AssertionError, match="_apply is private"):
+        intercept(ReadyLoop, "_apply", print)
 
 
 def test_checks_do_not_change_a_run(monkeypatch):

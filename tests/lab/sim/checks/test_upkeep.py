@@ -3,7 +3,7 @@
 import pytest
 
 from raftkv.lab.sim.checks import damaged_copies
-from raftkv.lab.sim.checks.steps import storms
+from raftkv.lab.sim.checks.steps import duties
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import parse_scenario
 from raftkv.lab.sim.world.events import on
@@ -12,7 +12,7 @@ from raftkv.server.compaction_policy import Periodic
 from raftkv.server.node.loop import ReadyLoop
 from raftkv.server.node.membership import MembershipChanges
 from raftkv.server.node.node import Node
-from raftkv.server.node.peer_gate import PeerGate
+from raftkv.server.node.peers import Peers
 from raftkv.server.node.proposals import Proposals
 from raftkv.server.node.read_index import ReadBarrier
 from raftkv.server.node.snapshots.snapshotter import Snapshotter
@@ -100,9 +100,9 @@ BUGS = [
     ),
     ("leader with a bad disk", FULL, LeadershipTransfer, "tick", "_full_since = now", "_full_since = None"),
     ("needed file", SNAPSHOTS, SnapshotDirectory, "_create", "not self._made", "self._made"),
-    ("member records", WRITES, ClusterVersionMonitor, "advance", "self._record_storage_ids(status)", "pass"),
+    ("member records", WRITES, ClusterVersionMonitor, "advance", "for member in members:", "for member in ():"),
     ("member records", WRITES, ClusterVersionMonitor, "_level_of_all", "min(levels)", "0"),
-    ("wiped member accepted", WIPE, PeerGate, "tick", "self._check_refusals()", "pass"),
+    ("wiped member accepted", WIPE, Peers, "tick", "self.gate.tick()", "pass"),
     ("corruption check", PERIODIC, corruption, "divergent_members", "len(values) < 2", "len(values) < 3"),
     ("corruption check", PERIODIC, corruption, "divergent_members", "other != value", "other == value"),
     ("automatic compaction", PERIODIC, Periodic, "due", "_revisions[0]", "_revisions[-1]"),
@@ -148,7 +148,7 @@ def test_bug_is_found(monkeypatch, bug):
 
 
 def test_message_storm_is_ended(monkeypatch):
-    monkeypatch.setattr(storms, "MAX_MESSAGES", 100)
+    monkeypatch.setattr(duties, "MAX_MESSAGES", 100)
     mutate(
         monkeypatch, Raft, "on_heartbeat_reply", "progress.recently_active = True", "self.send_heartbeats()"
     )

@@ -1,5 +1,6 @@
 """``beyond repair`` scenarios: the cluster serves if a majority can start, and is never wrong."""
 
+from tests.lab.sim.cluster import diverging_at_healing
 from dataclasses import replace
 
 import pytest
@@ -111,16 +112,8 @@ def test_member_that_hangs_at_startup_fails_the_run(monkeypatch: pytest.MonkeyPa
     )
 
 
-def test_state_of_a_remaining_minority_is_checked(monkeypatch: pytest.MonkeyPatch) -> None:
-    honest = Machine.digest
-    seen: list[Machine] = []
-
-    def digest(self: Machine) -> bytes:
-        seen.append(self)
-        return honest(self) if len(seen) % 2 else b"another"
-
-    monkeypatch.setattr(Machine, "digest", digest)
-    result = run_scenario(scenario(*damaged(1, 2)))
+def test_state_of_a_remaining_minority_is_checked() -> None:
+    result = run_scenario(scenario(*damaged(1, 2)), on_world=diverging_at_healing)
     assert result.check == "equal content" and result.detail.startswith("the state of n3 at ")
 
 

@@ -1,7 +1,8 @@
 """Step checks of the state machine: the order of entries, their results, and the state after a restore."""
 
-# ruff: noqa: SLF001
 
+from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
+from raftkv.lab.sim.world.world import World
 from asyncio import Future
 from collections.abc import Callable
 from functools import partial
@@ -9,8 +10,8 @@ from typing import Any, NamedTuple
 
 from raftkv.errors import RequestError
 from raftkv.lab.invariants.hooks import intercept
-from raftkv.lab.sim.checks.steps.probe import Probe
-from raftkv.lab.sim.checks.steps.reference import Reference
+from raftkv.lab.sim.world.probe import Probe
+from raftkv.lab.sim.checks.reference import Reference
 from raftkv.raft import Entry, EntryKind, Snapshot, Write
 from raftkv.server.node.proposals import Waiter
 from raftkv.server.state.commands import Command, RequestId
@@ -38,7 +39,7 @@ class Outcome(NamedTuple):
 class ApplyHistory:
     """The first observed outcome of each entry, and the entry that executed each request."""
 
-    def __init__(self) -> None:
+    def __init__(self, _world: World) -> None:
         self.outcomes: dict[int, tuple[Outcome, str]] = {}  # by index, with the member's name
         self.executed: dict[RequestId, Entry] = {}
         self.newest: dict[int, RequestId] = {}  # by member
@@ -49,49 +50,43 @@ class ApplyHistory:
         return known[0].revision if known is not None else 0
 
 
-class ApplyCheck:
-    """Follows one incarnation's state machine, and keeps ``Probe.applied`` up to date."""
+@step_check
+class ApplyCheck(StepCheck):
+    """Follows one incarnation's state machine."""
 
-    def __init__(self, probe: Probe, history: ApplyHistory, reference: Reference) -> None:
-        self._probe, self._history, self._reference = probe, history, reference
-        self._loop, self._machine = probe.node.ready_loop, probe.node.machine
+    def start(self) -> None:
+        self._history, self._machine = self.world.get(ApplyHistory), self.node.machine
+        self._index = self.probe.index
         self._result: Applied | None = None
-        self._is_applying = False
+        self._applying: Entry | None = None
         self._awaited: dict[RequestId, tuple[Applied, Entry] | None] = {}
-        intercept(self._loop, "_apply", self._apply)
-        intercept(self._loop, "_install_snapshot", self._install)
-        intercept(self._loop, "_set_applied", self._set_applied)
-        intercept(probe.node._waiters, "resolve", self._resolve)
-        intercept(probe.node._waiters, "open", self._open)
+        intercept(self.node, "on_applied", self._on_applied)
+        intercept(self.probe.waiters, "resolve", self._resolve)
+        intercept(self.probe.waiters, "open", self._open)
         self._compare_state("restored")
 
-    def _apply(self, apply: Callable[[Entry], None], entry: Entry) -> None:
-        probe = self._probe
-        if entry.index != probe.applied + 1:
-            probe.fail(ORDER, f"applied entry {entry.index} directly after entry {probe.applied}")
-        elif not probe.committed.holds(entry):
-            probe.fail(ORDER, f"applied entry {entry.index} of term {entry.term}, which is not committed")
-        self._result, self._is_applying = None, True
-        apply(entry)
-        self._is_applying = False
-        if self._loop._applying is not None:
-            if self._machine.store.revision != self._history.revision_at(probe.applied):
-                probe.fail(ORDER, f"exposed a new revision before entry {entry.index} was fully applied")
-            return
-        probe.applied = entry.index
+    def applying(self, entry: Entry) -> None:
+        if entry.index != self._index + 1:
+            self.fail(ORDER, f"applied entry {entry.index} directly after entry {self._index}")
+        elif not self.committed.holds(entry):
+            self.fail(ORDER, f"applied entry {entry.index} of term {entry.term}, which is not committed")
+        elif self._applying and self._machine.store.revision != self._history.revision_at(self._index):
+            self.fail(ORDER, f"exposed a new revision before entry {entry.index} was fully applied")
+        self._result, self._applying = None, entry
+
+    def applied(self, entry: Entry) -> None:
+        self._index, self._applying = entry.index, None
         self._check_outcome(entry, self._result)
-        for listener in probe.on_applied:
-            listener(entry)
 
     def _resolve(self, resolve: Callable[[Applied], None], result: Applied) -> None:
         self._result = result
         # Only the addition of a second voter may be answered before it is applied.
-        if not self._is_applying and len(self._probe.node.status().configuration.voters) != 2:
-            self._probe.fail(RESPONSE, "answered a membership change before applying it")
+        if not self._applying and len(self.node.status().configuration.voters) != 2:
+            self.fail(RESPONSE, "answered a membership change before applying it")
         resolve(result)
 
     def _check_outcome(self, entry: Entry, result: Applied | None) -> None:
-        probe, machine, store = self._probe, self._machine, self._machine.store
+        machine, store = self._machine, self._machine.store
         outcome = Outcome(
             store.revision,
             store.compact_revision,
@@ -104,7 +99,7 @@ class ApplyCheck:
         if result is not None and self._awaited.get(result.request_id, ()) is None:
             self._awaited[result.request_id] = result, entry
         if (known := self._history.outcomes.get(entry.index)) is None:
-            self._history.outcomes[entry.index] = outcome, probe.member.name
+            self._history.outcomes[entry.index] = outcome, self.member.name
             self._check_effect(entry, outcome)
             if result is not None and entry.kind == EntryKind.COMMAND:
                 self._check_once(entry, result)
@@ -112,7 +107,7 @@ class ApplyCheck:
             differences = zip(Outcome._fields, outcome, known[0], strict=True)
             field, own, other = next(one for one in differences if one[1] != one[2])
             found = f"{field.replace('_', ' ')} {own!r} after entry {entry.index}"
-            probe.fail(AGREEMENT, f"has {found}, where {known[1]} had {other!r}")
+            self.fail(AGREEMENT, f"has {found}, where {known[1]} had {other!r}")
 
     def _check_effect(self, entry: Entry, outcome: Outcome) -> None:
         if (known := self._history.outcomes.get(entry.index - 1)) is None:
@@ -120,10 +115,10 @@ class ApplyCheck:
         before = known[0]
         if not 0 <= outcome.revision - before.revision <= 1:
             change = f"from revision {before.revision} to {outcome.revision}"
-            self._probe.fail(AGREEMENT, f"went {change} with the single entry {entry.index}")
+            self.fail(AGREEMENT, f"went {change} with the single entry {entry.index}")
         elif (outcome.duplicate or outcome.error) and outcome[:5] != before[:5]:
             why = outcome.error or "a duplicate"
-            self._probe.fail(
+            self.fail(
                 AGREEMENT, f"changed its state with entry {entry.index}, which it rejected as {why}"
             )
 
@@ -133,14 +128,14 @@ class ApplyCheck:
         newest = history.newest.get(request.member)
         is_newest = newest is None or request > newest
         if first is not None and first.data != entry.data:
-            self._probe.fail(
+            self.fail(
                 ONCE, f"found one request id on the different entries {first.index} and {entry.index}"
             )
         elif result.duplicate:
             if is_newest:
-                self._probe.fail(ONCE, f"dropped the new request in entry {entry.index} as a duplicate")
+                self.fail(ONCE, f"dropped the new request in entry {entry.index} as a duplicate")
         elif first is not None:
-            self._probe.fail(
+            self.fail(
                 ONCE, f"executed the request of entry {first.index} again in entry {entry.index}"
             )
         else:
@@ -165,46 +160,24 @@ class ApplyCheck:
         if error is not None and not isinstance(error, RequestError):
             return  # the outcome is reported as unknown
         if known is None:
-            self._probe.fail(RESPONSE, f"answered its request {request.sequence} before applying it")
+            self.fail(RESPONSE, f"answered its request {request.sequence} before applying it")
             return
         result, entry = known
         is_own = result.error is error and (error is not None or result.response is future.result())
         if entry.data != data or result.duplicate or not is_own:
-            self._probe.fail(RESPONSE, f"answered the request in entry {entry.index} with another result")
+            self.fail(RESPONSE, f"answered the request in entry {entry.index} with another result")
 
-    def _set_applied(self, set_applied: Callable[[Snapshot], None], applied: Snapshot) -> None:
-        if applied.index != self._probe.applied:
-            self._probe.fail(ORDER, f"reported index {applied.index} as applied")
-        set_applied(applied)
+    def _on_applied(self, on_applied: Callable[[Snapshot], None], applied: Snapshot) -> None:
+        if applied.index != self._index:
+            self.fail(ORDER, f"reported index {applied.index} as applied")
+        on_applied(applied)
 
-    def _install(self, install: Callable[[Write], None], write: Write) -> None:
-        probe = self._probe
-        assert write.snapshot is not None, "only a Write with a snapshot is installed"
-        if write.snapshot.index <= probe.applied:
-            probe.fail(ORDER, f"went back to the snapshot at index {write.snapshot.index}")
-        probe.applied = write.snapshot.index
-        install(write)
+    def installed(self, snapshot: Snapshot) -> None:
+        if snapshot.index <= self._index:
+            self.fail(ORDER, f"went back from index {self._index} to the snapshot at index {snapshot.index}")
+        self._index, self._applying = snapshot.index, None
         self._compare_state("installed")
-        for listener in probe.on_applied:
-            listener(None)
 
     def _compare_state(self, verb: str) -> None:
-        probe = self._probe
-        expected = _content(self._reference.state_at(probe.applied))
-        for name, content in _content(self._machine).items():
-            if content != expected[name]:
-                problem = f"{verb} a snapshot whose {name} differs from the state at index {probe.applied}"
-                probe.fail(RESTORED, problem)
-
-
-def _content(machine: Machine) -> dict[str, object]:
-    """Return every section of a state, and the indexes that loading must rebuild."""
-    store = machine.store
-    return {
-        **{f'section "{section.name}"': list(section.content()) for section in machine.sections()},
-        "applied index": machine.applied_index,
-        "number of keys": store.live_keys,
-        "index of leased keys": {
-            lease: sorted(store.table.attachments.unsorted_keys_of(lease)) for lease in machine.leases.ids()
-        },
-    }
+        if found := self.world.get(Reference).difference(self._machine, self._index):
+            self.fail(RESTORED, f"{verb} a snapshot that differs from the log at index {self._index}: {found}")

@@ -1,50 +1,59 @@
-"""Step checks of a member's upkeep: taking snapshots, and freeing the log, files and memory.
+"""Step checks of a member's upkeep: snapshots, freeing the log, files and memory, and the periodic tasks.
 
 A member that stops doing these serves correctly until its disk or memory is full, which a short run never
 reaches. So the checks require that a background task has no work left when it goes idle.
 """
 
-# ruff: noqa: SLF001
 
+from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
+from math import inf
+from raftkv.raft import Snapshot
+from raftkv.lab.sim.world.events import on
+from raftkv.schema.kv import CompactionRequest
+from raftkv.schema.maintenance import AlarmRequest, AlarmType
+from raftkv.server.node.tasks.corruption import UNKNOWN_MEMBER, Checksum
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
 from raftkv.lab.invariants.hooks import intercept
-from raftkv.lab.sim.checks.steps.probe import Probe
+from raftkv.lab.sim.world.probe import Probe
 from raftkv.lab.sim.world.members import SNAPSHOTS
 from raftkv.raft import Entry, Part
-from raftkv.server.node.snapshots import retention, snapshotter
+from raftkv.server.node.snapshots import retention, snapshotter, store
 from raftkv.server.storage.snapshots import SUFFIX, snapshot_name
-from raftkv.trace import Event, SnapshotFailed
+from raftkv.trace import Event, SnapshotFailed, SnapshotTaken
 
 CHECK = "housekeeping"
+CORRUPTION = "corruption check"
+COMPACTION = "automatic compaction"
+
+ROUNDING_SECONDS = 0.001
 
 SAMPLE_TICKS = 5
 """Ticks between two samples. Work that is neglected in two consecutive samples fails the run."""
 
 
-class HousekeepingCheck:
+@step_check
+class HousekeepingCheck(StepCheck):
     """Samples the snapshotter and the compactor of one incarnation."""
 
-    def __init__(self, probe: Probe, *, own_core: bool) -> None:
-        self._probe, self._node, self._own_core = probe, probe.node, own_core
-        self._ticks = 0
+    def start(self) -> None:
+        self._ticks = self._slices = 0
         self._neglected: set[str] = set()
-        self._is_idle = False
+        self._is_idle = self._has_garbage = False
         self._retry_tick = 0.0  # in ticks, because a jump of the clock does not advance timers
-        self._shared: set[int] = set()  # the snapshots that were offered or served to followers
-        self._has_garbage = False
-        self._slices = 0
         self._requested = self._answered = 0  # snapshots that were asked for
-        node = probe.node
-        intercept(node, "on_tick", self._on_tick)
-        intercept(node.snapshotter, "_wait", self._wait)
-        intercept(node.snapshotter, "snapshot_now", self._snapshot_now)
-        intercept(node.snapshotter, "_emit", self._emit)
-        intercept(node.snapshotter, "_offered", self._offered)
-        intercept(node._store, "serve", self._serve)
-        intercept(node.compactor, "_remove_some", self._remove_some)
-        probe.on_applied.append(self._on_applied)
+        self._served: dict[int, float] = {}  # by snapshot: the member's clock when a follower last read it
+        self._spared: set[int] = set()  # the snapshots that followers needed at the last clean-up, or since
+        self._holds_log = False  # whether a follower was reading a snapshot when the log was last compacted
+        self._failures = 0
+        self._left_behind: set[str] = set()  # the files that existed when a disk call failed
+        self.probe.around_snapshotter_wait(self._wait)
+        self.probe.around_compaction_slice(self._remove_some)
+        intercept(self.node.snapshotter, "snapshot_now", self._snapshot_now)
+        intercept(self.probe.store, "serve", self._serve)
+        intercept(self.probe.store, "prune", self._prune)
+        on(self.world.events, "happened", self._happened)
 
     async def _wait(self, wait: Callable[[], Awaitable[bool]]) -> bool:
         self._is_idle = True
@@ -60,74 +69,154 @@ class HousekeepingCheck:
         finally:
             self._answered += 1
 
-    def _emit(self, emit: Callable[[Event], None], event: Event) -> None:
-        if isinstance(event, SnapshotFailed):
-            interval = self._node.config.heartbeat_interval / 1000
-            self._retry_tick = self._ticks + snapshotter.RETRY_SECONDS / interval
-        emit(event)
+    def _happened(self, node: int, event: Event) -> None:
+        if node == self.member.number and isinstance(event, SnapshotFailed):
+            self._retry_tick = self._ticks + snapshotter.RETRY_SECONDS / self.interval
+        elif node == self.member.number and isinstance(event, SnapshotTaken):
+            self._holds_log = bool(self._being_served())
 
-    def _offered(self, offered: Callable[[], list[int]]) -> list[int]:
-        self._shared.update(indexes := offered())
-        return indexes
+    async def _serve(self, serve: Callable[..., Any], index: int, *position: int) -> Any:
+        self._spared.add(index)
+        self._served[index] = inf
+        try:
+            return await serve(index, *position)
+        finally:
+            self._served[index] = self.probe.local_time()
 
-    def _serve(self, serve: Callable[..., Any], index: int, *position: int) -> Any:
-        self._shared.add(index)
-        return serve(index, *position)
+    def _being_served(self) -> set[int]:
+        since = self.probe.local_time() - store.SERVED_SECONDS - ROUNDING_SECONDS
+        return {index for index, at in self._served.items() if at >= since}
 
-    def _on_applied(self, _entry: Entry | None) -> None:
-        self._has_garbage = self._node.machine.store.has_garbage
+    def _prune(self, prune: Callable[[list[int]], Any], offered: list[int]) -> Any:
+        self._spared = {*offered, *self._being_served()}
+        return prune(offered)
+
+    def applied(self, entry: Entry | Snapshot) -> None:
+        self._has_garbage = self.node.machine.store.has_garbage
+
+    def installed(self, snapshot: Snapshot) -> None:
+        self.applied(snapshot)
 
     def _remove_some(self, remove_some: Callable[[], bool]) -> bool:
         more = remove_some()
         self._slices += 1
-        self._has_garbage = self._node.machine.store.has_garbage
+        self._has_garbage = self.node.machine.store.has_garbage
         return more
 
-    def _on_tick(self, on_tick: Callable[[], None]) -> None:
-        on_tick()
+    def ticked(self) -> None:
         self._ticks += 1
         if self._ticks % SAMPLE_TICKS == 0:
             found = list(self._neglected_work())
             for problem in found:
                 if problem in self._neglected:
-                    self._probe.fail(CHECK, problem)
+                    self.fail(CHECK, problem)
             self._neglected = set(found)
 
     def _neglected_work(self) -> Iterator[str]:
         """Describe each piece of work that no task is doing. A description changes when there is progress."""
-        node = self._node
+        node = self.node
         if self._has_garbage or node.compactor.discarding:
             yield f"stopped freeing compacted or replaced state after {self._slices} slices"
-        if not self._is_idle or Part.SNAPSHOTS not in node._core.parts:
+        if not self._is_idle or Part.SNAPSHOTS not in self.probe.core.parts:
             return
         if self._answered < self._requested:
             yield f"has answered only {self._answered} of {self._requested} requests for a snapshot"
         yield from self._overdue_snapshot()
-        if node.snapshots() and not (node._writer._queue or node.installer.fetcher.is_fetching):
+        if node.snapshots() and not (self.probe.has_queued_writes or node.installer.fetcher.is_fetching):
             yield from self._unneeded_data()
 
     def _overdue_snapshot(self) -> Iterator[str]:
-        newest = self._node._store.newest
-        index, limit = newest.snapshot.index if newest else 0, self._node.config.snapshot_count
-        if "snapshot-log-bytes" in self._probe.world.scenario.options:  # a large snapshot stretches the limit
+        newest = self.probe.store.newest
+        index, limit = newest.snapshot.index if newest else 0, self.node.config.snapshot_count
+        if "snapshot-log-bytes" in self.world.scenario.options:  # a large snapshot stretches the limit
             limit *= 2 * retention.MAX_LIMIT_FACTOR
-        if self._probe.applied - index > limit and self._ticks > self._retry_tick:
+        if self.probe.index - index > limit and self._ticks > self._retry_tick:
             yield f"takes no snapshot, although it has applied more than {limit} entries after index {index}"
 
     def _unneeded_data(self) -> Iterator[str]:
-        node, disk = self._node, self._probe.member.disk
-        registered = [ref.snapshot for ref in node.wal._state.snapshots]
+        node, disk = self.node, self.member.disk
+        registered = [ref.snapshot for ref in self.probe.wal_state.snapshots]
         newest = node.snapshots()[-1].snapshot.index
         tail = min(retention.TAIL_ENTRIES, node.config.snapshot_count)
-        if self._own_core and not self._shared and (first := node.status().log.first_index) <= newest - tail:
+        is_free = self.world.applies("log compacted", self.is_own_core and not self._holds_log)
+        if is_free and (first := node.status().log.first_index) <= newest - tail:
             yield f"keeps entry {first} in memory, although it has a snapshot at index {newest}"
-        if disk.failed_calls or not registered:
-            return  # a failed call may leave a file behind until the next start
+        if disk.failures != self._failures:  # a failed call may leave a file behind until the next start
+            self._failures, self._left_behind = disk.failures, set(disk.names)
+        if not registered:
+            return
         needed = {f"{SNAPSHOTS}/{snapshot_name(snapshot)}" for snapshot in registered}
-        shared = tuple(f"{SNAPSHOTS}/{index:016x}-" for index in self._shared)
-        for path in disk.names:
-            if path.endswith(SUFFIX) and path not in needed and not path.startswith(shared):
-                yield f"keeps {path}, which neither its WAL nor a follower needs"
-        segments, oldest = node.wal._segments, registered[0].index
-        if len(segments) > 1 and segments[1].last_index < oldest and not node.snapshotter._clean_up_due:
-            yield f"keeps {segments[0].path}, although its oldest snapshot is at index {oldest}"
+        shared = tuple(f"{SNAPSHOTS}/{index:016x}-" for index in self._spared)
+        unneeded = [path for path in disk.names if path.endswith(SUFFIX) and path not in needed]
+        segments, oldest = self.probe.wal_segments, registered[0].index
+        if len(segments) > 1 and segments[1].last_index < oldest and not self.probe.is_clean_up_due:
+            unneeded.append(segments[0].path)
+        kept = [path for path in unneeded if not path.startswith(shared) and path not in self._left_behind]
+        self.world.applies("files deleted", len(kept) == len(unneeded))
+        for path in kept:
+            yield f"keeps {path}, which no follower needs, although its oldest snapshot is at index {oldest}"
+
+
+@step_check
+class CorruptionAlarmCheck(StepCheck):
+    """Checks that the leader's comparison of checksums raises an alarm exactly if one differs.
+
+    The members' states are equal, so every second comparison is given one falsified checksum. The alarm that
+    follows is not proposed, and the run is unchanged.
+    """
+
+    def start(self) -> None:
+        self._rounds = 0
+        self._expected: int | None = None  # the member that the next alarm must name
+        intercept(self.node.corruption_check, "checksums", self._checksums)
+        self.probe.around_corruption_alarm(self._propose)
+
+    async def _checksums(self, collect: Callable[[], Awaitable[dict[int, Checksum]]]) -> dict[int, Checksum]:
+        if self._expected is not None:
+            self.fail(CORRUPTION, "raised no alarm although a checksum differed")
+        found = await collect()
+        self._rounds += 1
+        is_comparable = len(found) > 1 and len({one.compact_revision for one in found.values()}) == 1
+        if (
+            self._rounds % 2
+            and is_comparable
+            and not self.node.machine.alarms.raised(AlarmType.CORRUPT)
+        ):
+            member = list(found)[self._rounds % len(found)]
+            self._expected = member if len(found) > 2 else UNKNOWN_MEMBER
+            found[member] = found[member]._replace(value=found[member].value + 1)
+        return found
+
+    async def _propose(self, _propose: Callable[..., Any], alarm: AlarmRequest) -> None:
+        if alarm.memberID != self._expected:
+            self.fail(
+                CORRUPTION, f"raised a CORRUPT alarm for member {alarm.memberID}, which is intact"
+            )
+        self._expected = None
+
+
+@step_check
+class AutoCompactionCheck(StepCheck):
+    """Checks that automatic compaction keeps the history of its retention period."""
+
+    def start(self) -> None:
+        self._retention = int(self.world.scenario.options.get("auto-compaction-seconds", 0))
+        self._reached: dict[int, float] = {}  # by revision: the member's clock when it first had it
+        self.applied(None)
+        if self._retention:
+            intercept(self.node, "propose_internal", self._propose)
+
+    def applied(self, entry: Entry | Snapshot | None) -> None:
+        self._reached.setdefault(self.node.machine.store.revision, self.probe.local_time())
+
+    def installed(self, snapshot: Snapshot) -> None:
+        self.applied(snapshot)
+
+    def _propose(self, propose: Callable[[Any], Any], request: Any) -> Any:
+        if isinstance(request, CompactionRequest):
+            now = self.probe.local_time()
+            since = next((at for revision, at in self._reached.items() if revision >= request.revision), now)
+            if now - since < self._retention - ROUNDING_SECONDS:
+                age = f"which is only {now - since:.3f} s old; the retention is {self._retention:g} s"
+                self.fail(COMPACTION, f"compacts to revision {request.revision}, {age}")
+        return propose(request)

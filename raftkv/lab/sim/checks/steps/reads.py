@@ -1,14 +1,15 @@
 """Step checks of the read path above the core: the read barrier, and the requests that must pass it."""
 
-# ruff: noqa: SLF001
 
+from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
+from raftkv.lab.sim.world.world import World
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, NamedTuple
 
 from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.sim.checks.steps.apply import ApplyHistory
-from raftkv.lab.sim.checks.steps.probe import Probe
+from raftkv.lab.sim.world.probe import Probe
 from raftkv.raft import ReadState
 from raftkv.schema import auth
 from raftkv.schema.cluster import MemberListRequest
@@ -34,47 +35,52 @@ class Arrival(NamedTuple):
     rounds: int
 
 
-class ReadCheck:
+class _Contexts(set[tuple[int, int]]):
+    """Each member and ReadIndex context that it has used, across all its incarnations."""
+
+    def __init__(self, _world: World) -> None:
+        super().__init__()
+
+
+@step_check
+class ReadCheck(StepCheck):
     """Checks that each linearizable read of one incarnation is confirmed after it arrived.
 
-    ``contexts`` holds the ReadIndex contexts that the member has used, across all its incarnations.
     ``waiting`` has the member's clock at the start of each barrier that has not been passed yet.
     """
 
-    def __init__(self, probe: Probe, history: ApplyHistory, contexts: set[int]) -> None:
-        self._probe, self._history, self._contexts = probe, history, contexts
+    def start(self) -> None:
+        self._history, self._contexts = self.world.get(ApplyHistory), self.world.get(_Contexts)
         self._rounds: dict[int, int] = {}  # by context: the round's number, from 0
         self._indexes: dict[int, int] = {}  # by round: its read index
         self.waiting: list[float] = []
-        barrier = probe.node._barrier
-        intercept(barrier, "_request_index", self._request_index)
-        intercept(barrier, "set_read_index", self._set_read_index)
-        intercept(barrier, "wait", self._wait)
-        intercept(probe.services, "serve", self._serve)
+        self.probe.around_read_index(self._request_index)
+        intercept(self.probe.barrier, "set_read_index", self._set_read_index)
+        intercept(self.probe.barrier, "wait", self._wait)
+        intercept(self.probe.services, "serve", self._serve)
 
     def arrival(self) -> Arrival:
         """Return the record of a read that arrives now."""
-        return Arrival(self._probe.committed.end, len(self._rounds))
+        return Arrival(self.committed.end, len(self._rounds))
 
     def check(self, arrival: Arrival, what: str) -> None:
         """Fail the run unless a read that came at ``arrival`` may be served now."""
-        probe = self._probe
-        if probe.applied < arrival.committed:
-            probe.fail(
+        if self.probe.index < arrival.committed:
+            self.fail(
                 STALE, f"served {what} although index {arrival.committed} was committed before it arrived"
             )
             return
         for number in range(arrival.rounds, len(self._rounds)):
-            if number in self._indexes and self._indexes[number] <= probe.applied:
+            if number in self._indexes and self._indexes[number] <= self.probe.index:
                 return
-        probe.fail(
+        self.fail(
             ROUND, f"served {what} without applying the index of a ReadIndex round that began after it"
         )
 
     def _request_index(self, request_index: Callable[[int], None], context: int) -> None:
-        if context in self._contexts:
-            self._probe.fail(ROUND, f"used ReadIndex context {context} again, so an old reply would match it")
-        self._contexts.add(context)
+        if (self.member.number, context) in self._contexts:
+            self.fail(ROUND, f"used ReadIndex context {context} again, so an old reply would match it")
+        self._contexts.add((self.member.number, context))
         self._rounds.setdefault(context, len(self._rounds))
         request_index(context)
 
@@ -86,7 +92,7 @@ class ReadCheck:
         set_index(state, applied)
 
     async def _wait(self, wait: Callable[[], Awaitable[None]]) -> None:
-        arrival, since = self.arrival(), self._probe.local_time()
+        arrival, since = self.arrival(), self.probe.local_time()
         self.waiting.append(since)
         try:
             await wait()
@@ -110,7 +116,7 @@ class ReadCheck:
                 problem = (
                     f"served a {name} at revision {revision}, but {least} was committed before it arrived"
                 )
-                self._probe.fail(STALE, problem)
+                self.fail(STALE, problem)
         return response
 
 

@@ -1,0 +1,70 @@
+"""The base class of step checks, and their list. A class with the decorator ``step_check`` runs in every run."""
+
+from typing import Any, TypeVar
+
+from raftkv.lab.invariants.own_core import audit
+from raftkv.lab.sim.world.events import Listener, subscribe
+from raftkv.lab.sim.world.members import Member, Startup
+from raftkv.lab.sim.world.probe import Probe
+from raftkv.lab.sim.world.world import World
+from raftkv.server.node.observer import StepObserver
+
+Check = TypeVar("Check", bound="StepCheck")
+
+CHECKS: list[type["StepCheck"]] = []
+
+
+def step_check(cls: type[Check]) -> type[Check]:
+    """Add the decorated class to ``CHECKS``."""
+    CHECKS.append(cls)
+    return cls
+
+
+class StepCheck(StepObserver):
+    """A check of one incarnation of a member. It overrides ``start`` and the hooks of ``StepObserver``.
+
+    ``interval`` is the heartbeat interval in seconds. ``is_own_core`` is false with a student's core.
+    """
+
+    for_wiped = False
+    """Whether it checks only members with a wiped disk, which are not part of the cluster's history."""
+
+    def __init__(self, probe: Probe, startup: Startup, others: dict[type, Any], *, is_own_core: bool) -> None:
+        self.probe, self.startup, self.is_own_core, self._others = probe, startup, is_own_core, others
+        self.world, self.member, self.node = probe.world, probe.member, probe.node
+        self.committed = probe.world.observer.ledger.committed
+        self.interval = probe.node.config.heartbeat_interval / 1000
+
+    def start(self) -> None:
+        """Begin to check. The member has recovered, and does not run yet."""
+
+    def other(self, cls: type[Check]) -> Check:
+        """Return another check of this incarnation."""
+        check: Check = self._others[cls]
+        return check
+
+    def fail(self, check: str, problem: str) -> None:
+        """Fail the run. ``problem`` continues a sentence that starts with the member's name."""
+        if self.probe.incarnation.alive:
+            where = f"term {self.node.status().term}, applied index {self.probe.index}"
+            self.world.fail(check, f"{self.member.name} {problem} ({where})")
+
+
+class StepChecks(Listener):
+    """Attaches all step checks to every member that starts in a world."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        world.subscribe(self)
+
+    def recovered(self, member: Member, startup: Startup) -> None:
+        probe, checks = Probe(self._world, member), dict[type, StepCheck]()
+        interval = probe.node.config.heartbeat_interval / 1000
+        is_own = not member.wiped and audit(startup.core, lambda: probe.local_time() / interval)
+        self._world.applies("invariants of raftkv's own core", is_own or member.wiped)
+        for cls in CHECKS:
+            if cls.for_wiped == member.wiped:
+                checks[cls] = cls(probe, startup, checks, is_own_core=is_own)
+        for check in checks.values():
+            check.start()
+            subscribe(probe.node.observer, check)

@@ -1,0 +1,127 @@
+"""The lab's access to a running member. No other module of the simulator touches the store's private names.
+
+They are spelled as attributes here, never as strings, so mypy reports a rename in the server. For a real
+event, add a hook to ``raftkv.server.node.observer`` instead.
+"""
+
+# ruff: noqa: SLF001
+# mypy: disable-error-code="method-assign"
+
+from asyncio import Future
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from raftkv.lab.sim.world.events import subscribe
+from raftkv.lab.sim.world.members import Member
+from raftkv.lab.sim.world.world import World
+from raftkv.raft import Entry, Snapshot
+from raftkv.server.node.observer import StepObserver
+from raftkv.server.storage.delta import LogState
+from raftkv.server.storage.segments import Segment
+
+Hook = Callable[..., Any]
+"""Replaces a method. It is called with the original method, followed by the arguments."""
+
+
+class Probe(StepObserver):
+    """One incarnation of a member. ``index`` is the last entry that it was seen to apply or install."""
+
+    def __init__(self, world: World, member: Member) -> None:
+        running = member.running
+        assert running is not None and running.node is not None, f"{member.name} has not started"
+        assert running.services is not None, f"{member.name} has no services"
+        self.world, self.member, self.incarnation = world, member, running.incarnation
+        self.node, self.services = (node := running.node), running.services
+        self.core, self.waiters, self.barrier = node._core, node._waiters, node._barrier
+        self.store, self.transfer = node._store, node._transfer
+        self.loop_wake, self.writer_wake = node._wake, node._writer._wake
+        self.index = running.restored.index if running.restored is not None else 0
+        subscribe(node.observer, self)
+
+    def applied(self, entry: Entry) -> None:
+        self.index = entry.index
+
+    def installed(self, snapshot: Snapshot) -> None:
+        self.index = snapshot.index
+
+    def local_time(self) -> float:
+        """Return the member's own clock in seconds."""
+        return self.incarnation.to_local_time(self.world.loop.now)
+
+    # ---------------------------------------------------------------- state
+
+    @property
+    def wal_state(self) -> LogState:
+        """What the WAL has made durable."""
+        return self.node.wal._state
+
+    @property
+    def wal_segments(self) -> list[Segment]:
+        """The WAL's segments, oldest first. The last one is being written."""
+        return self.node.wal._segments
+
+    @property
+    def is_saving(self) -> bool:
+        """Whether the WAL is writing a batch."""
+        return self.node.wal._saving
+
+    @property
+    def has_queued_writes(self) -> bool:
+        """Whether the writer has work."""
+        return bool(self.node._writer._queue)
+
+    @property
+    def is_clean_up_due(self) -> bool:
+        """Whether the snapshotter is going to delete the files that are no longer needed."""
+        return self.node.snapshotter._clean_up_due
+
+    def work_of_loop(self) -> str:
+        """Describe work that waits for the Ready loop, apart from the core's, or return ""."""
+        node, loop, barrier = self.node, self.node.ready_loop, self.barrier
+        if loop._inbox or loop._peer_events or loop._has_new_stream:
+            return "input from a peer"
+        if loop._committed or node.installer._fetched is not None:
+            return "committed state"
+        if barrier._queued and not barrier._in_flight:
+            return "a read"
+        if barrier._in_flight and 0 < barrier._index <= self.index:
+            return "a confirmed read"
+        is_new = (loop.leader, loop.term) != (self.core.leader, self.core.current_term)
+        return "a change of leader" if is_new else ""
+
+    def waits(self) -> "list[Future[Any]]":
+        """Return the futures of all requests that are waiting for something."""
+        waits = [waiter.future for waiter in self.waiters] + self.node.snapshotter._requests
+        waits += [future for _, future in self.barrier._queued + self.barrier._in_flight]
+        return waits + [future for futures in self.node.lessor._revocations.values() for future in futures]
+
+    # ---------------------------------------------------------------- interception
+
+    def around_append(self, hook: Hook) -> None:
+        """Intercept the WAL's write of a batch."""
+        self.node.wal._append = partial(hook, self.node.wal._append)
+
+    def around_wait_for_space(self, hook: Hook) -> None:
+        """Intercept the writer's wait on a full disk."""
+        self.node._writer._wait_for_space = partial(hook, self.node._writer._wait_for_space)
+
+    def around_read_index(self, hook: Hook) -> None:
+        """Intercept the start of a ReadIndex round."""
+        self.barrier._request_index = partial(hook, self.barrier._request_index)
+
+    def around_snapshotter_wait(self, hook: Hook) -> None:
+        """Intercept the wait of the idle snapshotter."""
+        self.node.snapshotter._wait = partial(hook, self.node.snapshotter._wait)
+
+    def around_dump(self, hook: Hook) -> None:
+        """Intercept the writing of a snapshot's blocks."""
+        self.node.snapshotter._write = partial(hook, self.node.snapshotter._write)
+
+    def around_compaction_slice(self, hook: Hook) -> None:
+        """Intercept a slice of freeing compacted revisions."""
+        self.node.compactor._remove_some = partial(hook, self.node.compactor._remove_some)
+
+    def around_corruption_alarm(self, hook: Hook) -> None:
+        """Intercept the proposal of a CORRUPT alarm."""
+        self.node.corruption_check._propose = partial(hook, self.node.corruption_check._propose)

@@ -1,0 +1,34 @@
+"""The steps of a node that code outside it may observe. The simulator's step checks are built on them."""
+
+from raftkv.raft import Entry, Message, Snapshot
+
+
+class StepObserver:
+    """Hooks that do nothing. Each is called in the middle of a step, and must not change the node."""
+
+    def received(self, message: Message) -> None:
+        """Observe a peer's message, before the core gets it."""
+
+    def ticking(self) -> None:
+        """Observe that the clock is about to tick."""
+
+    def ticked(self) -> None:
+        """Observe that the core and all timers have handled a tick."""
+
+    def leader_changed(self, leader: int, term: int) -> None:
+        """Observe a new leader or term, before the node reacts. ``leader`` may be ``NO_NODE``."""
+
+    def applying(self, entry: Entry) -> None:
+        """Observe that an entry, or the next slice of a large one, is about to be applied."""
+
+    def applied(self, entry: Entry) -> None:
+        """Observe that an entry has been applied completely."""
+
+    def installed(self, snapshot: Snapshot) -> None:
+        """Observe that the leader's snapshot has replaced the state."""
+
+    def proposed(self, command: object) -> None:
+        """Observe that the leader has appended a command of its own, such as the expiry of a lease."""
+
+    def refused(self, command: object) -> None:
+        """Observe that the leader could not append such a command."""

@@ -1,0 +1,22 @@
+"""A failure names the innermost part that differs, with the observed and the expected value."""
+
+import pytest
+
+from raftkv.errors import Compacted
+from raftkv.lab.sim.difference import difference
+from raftkv.schema.kv import KeyValue, RangeResponse
+
+A, B = KeyValue(b"a", 2, 2, 1, b"x"), KeyValue(b"a", 2, 2, 2, b"x")
+
+
+@pytest.mark.parametrize(
+    ("found", "expected", "text"),
+    [
+        ([A], [A], ""),
+        (RangeResponse(kvs=[A, A]), RangeResponse(kvs=[A, B]), "it.kvs[1].version is 1, expected 2"),
+        ({"leases": [1]}, {"leases": [1, 2]}, "it[leases][1] is nothing, expected 2"),
+        (Compacted, 7, "it is Compacted, expected 7"),
+    ],
+)
+def test_difference(found, expected, text):
+    assert difference(found, expected, "it") == text
