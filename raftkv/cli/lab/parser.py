@@ -85,6 +85,7 @@ def _add_sim_run(sim: Any) -> None:
     add("--time", metavar="DURATION", help="start no new seed after this long, such as 60s, 5m or 1h")
     add("--dask", metavar="ADDRESS", help="run on the Dask cluster with this scheduler instead of locally")
     add("--keep-going", action="store_true", help="continue after a seed fails")
+    add("--verbose", action="store_true", help="list the faults, rare states and checks that were covered")
 
 
 def _add_sim_replay_and_shrink(sim: Any) -> None:

@@ -4,7 +4,7 @@ import argparse
 import json
 import sys
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Executor
 from contextlib import ExitStack, contextmanager
 from dataclasses import asdict
@@ -15,20 +15,21 @@ from typing import Any
 
 from raftkv.cli.args import parse_seconds
 from raftkv.cli.exits import Exit
+from raftkv.cli.lab.sim_summary import print_plan, print_summary, summary_of
 from raftkv.cli.output import print_stderr
 from raftkv.cli.progress import Progress
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.core_loader import core_named
 from raftkv.lab.rafttest.schedule_file import format_schedule, is_schedule_file, read_schedule
-from raftkv.lab.sim.checks.coverage import MARKS
 from raftkv.lab.sim.report.headline import headline, one_line
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Scenario
 from raftkv.lab.sim.scenario_file import read_scenario
 from raftkv.lab.sim.search import core_tier
+from raftkv.lab.sim.search.aims import AIMED_PER_ROUND, ROUND_SEEDS, steered
 from raftkv.lab.sim.search.campaign import Job, Totals, local_executor, run_seeds
-from raftkv.lab.sim.search.tiers import CAMPAIGNS, DEFAULT, DEFAULT_SEED_COUNT, Tier
+from raftkv.lab.sim.search.tiers import DEFAULT, DEFAULT_SEED_COUNT, Tier
 from raftkv.platform import console
 
 MAX_DETAIL_CHARS = 600
@@ -38,7 +39,7 @@ MAX_DETAIL_CHARS = 600
 DEFAULT_SEEDS = (0, 100)
 """The seeds of a campaign with ``--profile``. The default campaign runs ``tiers.DEFAULT_SEED_COUNT``."""
 
-REPORT_SECONDS = 15.0
+REPORT_SECONDS = 10.0
 """Seconds between two progress lines when stderr is not a terminal."""
 
 
@@ -72,22 +73,28 @@ def _run(arguments: argparse.Namespace) -> int:
     seeds: Iterator[int] = count(first) if seconds and not arguments.seeds else iter(range(first, end))
     whole = None if seconds and not arguments.seeds else end - first
     totals = Totals()
+    if job.profile == DEFAULT and not arguments.seeds:
+        seeds, whole = steered(seeds, totals.hits), whole and whole + whole // ROUND_SEEDS * AIMED_PER_ROUND
     try:
         with ExitStack() as resources:
             executor, in_flight = _executor(arguments, resources)
+            if not arguments.json:
+                print_plan(job, whole, seconds, max(1, in_flight // 2 if arguments.dask else arguments.jobs))
             bar = resources.enter_context(Progress(sys.stderr, whole, seconds))
             timely = until(seeds, seconds, time.perf_counter)
             results = run_seeds(job, timely, executor, in_flight, keep_going=arguments.keep_going)
-            _collect(results, totals, job, bar, as_json=arguments.json)
+            _collect(results, totals, job, bar, whole, as_json=arguments.json)
     except KeyboardInterrupt:
-        _print_totals(totals, job, as_json=arguments.json)  # report the seeds that finished
+        _print_totals(totals, job, arguments)  # report the seeds that finished
         raise
-    _print_totals(totals, job, as_json=arguments.json)
+    _print_totals(totals, job, arguments)
     return Exit.FAILED if totals.failed else Exit.OK
 
 
-def _collect(results: Iterator[Result], totals: Totals, job: Job, bar: Progress, *, as_json: bool) -> None:
-    """Add results to ``totals`` as they arrive, printing progress and failures."""
+def _collect(
+    results: Iterator[Result], totals: Totals, job: Job, bar: Progress, whole: int | None, *, as_json: bool
+) -> None:
+    """Add results to ``totals`` as they arrive, printing failures and the progress to ``whole`` seeds."""
     begun = reported = time.perf_counter()
     try:
         for result in results:
@@ -95,20 +102,20 @@ def _collect(results: Iterator[Result], totals: Totals, job: Job, bar: Progress,
             _print_seed(result, job, bar, as_json=as_json)
             if as_json:
                 continue
-            note = f"{len(totals.failed)} failed, {totals.cpu_seconds:.0f} CPU seconds"
-            bar.show(totals.seeds, note)
+            bar.show(totals.seeds, f"{len(totals.failed)} failed")
             if not sys.stderr.isatty() and time.perf_counter() - reported >= REPORT_SECONDS:
                 reported = time.perf_counter()
-                print_stderr(f"{totals.seeds} seeds so far, {note}")
+                done = f"{totals.seeds} of {whole}" if whole else totals.seeds
+                print_stderr(f"{done} seeds in {reported - begun:.0f} s, {len(totals.failed)} failed")
     finally:
         totals.elapsed = time.perf_counter() - begun
 
 
-def _print_totals(totals: Totals, job: Job, *, as_json: bool) -> None:
-    if as_json:
+def _print_totals(totals: Totals, job: Job, arguments: argparse.Namespace) -> None:
+    if arguments.json:
         print(json.dumps(summary_of(totals)))
     else:
-        print_summary(totals, job)
+        print_summary(totals, job, verbose=arguments.verbose)
 
 
 def until(seeds: Iterator[int], seconds: float | None, clock: Callable[[], float]) -> Iterator[int]:
@@ -172,6 +179,8 @@ def _replay(arguments: argparse.Namespace) -> int:
     elif result.passed:
         print(f"{arguments.target} passed: digest {result.digest}, {result.completed} operations completed")
         print_note(result)
+        if not arguments.target.isdecimal():
+            _print_idle_faults(result)
     else:
         print_failure(result, arguments.target, job)
         if result.check.startswith("rule "):
@@ -399,65 +408,16 @@ def _report(result: Result, failed: Scenario | Sequence[str] | None, job: Job) -
     return "\n  ".join(lines)
 
 
+def _print_idle_faults(result: Result) -> None:
+    """Tell a script's author which of its faults tested nothing."""
+    totals = Totals()
+    totals.add(result)
+    if idle := totals.drawn - totals.faults:
+        counts = (f"{kind} ({count} of {totals.drawn[kind]})" for kind, count in idle.items())
+        print(f"  faults that had no effect: {', '.join(counts)}")
+
+
 def print_note(result: Result) -> None:
     """Print the note of a run that passed, if it has one."""
     if result.note:
         print(f"  {' '.join(result.note.split())[:MAX_DETAIL_CHARS]}")
-
-
-def summary_of(totals: Totals) -> dict[str, Any]:
-    """Return a campaign's totals for JSON output."""
-    return {
-        "seeds": totals.seeds,
-        "passed": totals.seeds - len(totals.failed),
-        "failed": {str(seed): check for seed, check in sorted(totals.failed.items())},
-        "operations": totals.operations,
-        "completed": totals.completed,
-        "seconds": round(totals.elapsed, 3),
-        "cpu_seconds": round(totals.cpu_seconds, 3),
-        "tiers": {
-            name: {**asdict(tier), "cpu_seconds": round(tier.cpu_seconds, 3)}
-            for name, tier in totals.tiers.items()
-        },
-        **{name: round(value, 4) for name, value in totals.rates().items()},
-        "faults": dict(sorted(totals.faults.items())),
-        "events": dict(sorted(totals.events.items())),
-        "messages": dict(sorted(totals.messages.items())),
-        "check_shares": {check: round(share, 4) for check, share in totals.check_shares.items()},
-        "coverage": {mark: totals.coverage[mark] for mark in MARKS},
-        "never_hit": totals.never_hit,
-        "never_fired": totals.never_fired,
-    }
-
-
-def print_summary(totals: Totals, job: Job) -> None:
-    """Print a campaign's totals as text."""
-    rates = totals.rates()
-    size = "" if job.profile in CAMPAIGNS and not job.nodes else f" with {job.plan(0).nodes} nodes"
-    print(
-        f"{totals.seeds} seeds of {job.profile}{size}: "
-        f"{totals.seeds - len(totals.failed)} passed, {len(totals.failed)} failed"
-    )
-    print(
-        f"time        {totals.elapsed:.1f} s, {rates['seeds_per_second']:.2f} seeds/s, "
-        f"{rates['simulated_per_real']:.0f} x real time"
-    )
-    if job.profile in CAMPAIGNS:
-        tiers = [f"{name} {one.seeds} seeds in {one.cpu_seconds:.1f}" for name, one in totals.tiers.items()]
-        print(f"tiers       {', '.join(tiers)}; {totals.cpu_seconds:.1f} CPU seconds in all")
-    print(
-        f"operations  {totals.operations}, {totals.completed} completed, {rates['completed_per_seed']:.0f} "
-        f"per seed; a fault was active {rates['fault_share']:.0%} of the time before healing"
-    )
-    print(f"faults      {_counts(totals.faults.most_common())}")
-    print(f"never fired {', '.join(totals.never_fired) or 'none'}")
-    print(f"messages    {_counts(totals.messages.most_common())}")
-    shares = [f"{check} {share:.1%}" for check, share in totals.check_shares.items()]
-    print(f"checks      {', '.join(shares) or 'none'} of the time")
-    hit = [(mark, totals.coverage[mark]) for mark in MARKS if totals.coverage[mark]]
-    print(f"marks hit   {_counts(hit)}")
-    print(f"never hit   {', '.join(totals.never_hit) or 'none'}")
-
-
-def _counts(counts: Iterable[tuple[str, int]]) -> str:
-    return ", ".join(f"{name} {count}" for name, count in counts) or "none"

@@ -8,9 +8,9 @@ choices that the contract leaves open, so they are not applied to a class that o
 
 # ruff: noqa: SLF001
 
-from functools import partial
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from raftkv.lab.invariants.hooks import intercept

@@ -13,7 +13,8 @@ from raftkv.lab.mutants.catalogue import mutant_named
 from raftkv.lab.mutants.mutant import installed
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import format_scenario
-from raftkv.lab.sim.search.campaign import InlineExecutor, Job, run_seeds
+from raftkv.lab.sim.search.aims import steered
+from raftkv.lab.sim.search.campaign import InlineExecutor, Job, Totals, run_seeds
 from raftkv.lab.sim.search.core_tier import run_batch, shrink_schedule
 from raftkv.lab.sim.search.shrink import Limits, shrink
 from raftkv.lab.sim.search.tiers import Tier
@@ -79,7 +80,10 @@ def search(params: Search) -> SearchResult:
 
 def _first_failure(params: Search, first: int, max_seeds: int | None) -> SearchResult:
     found, begun = SearchResult(params.mutant, first), time.process_time()
-    for result in run_seeds(Job(), islice(count(first), max_seeds), InlineExecutor(), 1):
+    totals = Totals()
+    seeds = islice(steered(count(first), totals.hits), max_seeds)
+    for result in run_seeds(Job(), seeds, InlineExecutor(), 1):
+        totals.add(result)
         found.seeds, found.seconds = found.seeds + 1, time.process_time() - begun
         if not result.passed:
             found.seed, found.check, found.detail = result.seed, result.check, result.detail

@@ -1,7 +1,6 @@
 """Finds the place at which an observed value differs from the expected one, for failure reports."""
 
 from dataclasses import fields, is_dataclass
-from itertools import zip_longest
 from typing import Any
 
 from raftkv.text.values import plain
@@ -30,7 +29,9 @@ def _parts(value: Any) -> dict[str, object]:
     if isinstance(value, dict):
         return {f"[{name}]": part for name, part in value.items()}
     # A short tuple is a row, whose fields make sense only together.
-    is_sequence = isinstance(value, list) or (isinstance(value, tuple) and len(plain(value)) > MAX_VALUE_CHARS)
+    is_sequence = isinstance(value, list) or (
+        isinstance(value, tuple) and len(plain(value)) > MAX_VALUE_CHARS
+    )
     return {f"[{place}]": part for place, part in enumerate(value)} if is_sequence else {}
 
 

@@ -5,8 +5,6 @@ are abandoned. In the *liveness phase*, that majority must elect a leader, conve
 limit. Healing only a majority exposes bugs that the return of every member would hide.
 """
 
-from raftkv.lab.sim.checks.steps.recovery import Disks
-from raftkv.lab.sim.checks.reference import Reference
 import asyncio
 import gc
 import time
@@ -21,8 +19,10 @@ from raftkv.lab.sim.checks import damaged_copies, final
 from raftkv.lab.sim.checks.availability import Availability
 from raftkv.lab.sim.checks.coverage import Coverage
 from raftkv.lab.sim.checks.durability import DurabilityCheck
+from raftkv.lab.sim.checks.reference import Reference
 from raftkv.lab.sim.checks.steps.base import StepChecks
 from raftkv.lab.sim.checks.steps.duties import check_records
+from raftkv.lab.sim.checks.steps.recovery import Disks
 from raftkv.lab.sim.clients import PROBES, Clients, lease_slack_seconds
 from raftkv.lab.sim.faults import healing
 from raftkv.lab.sim.faults.driver import Driver, check_fault

@@ -9,8 +9,8 @@ import pytest
 from raftkv.lab.sim.faults.driver import Driver
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import Fault
-from raftkv.lab.sim.search.faults import FaultGenerator
 from raftkv.lab.sim.search.generate import DEFAULT_KINDS, generate_scenario, profile_named
+from raftkv.lab.sim.search.patterns.timed import FaultGenerator
 from tests.lab.sim.search.test_generate import test_each_kind_generates_faults_on_its_own as each_kind_happens
 
 SOME = {kind: 1.0 for kind in DEFAULT_KINDS if kind in ("weather", "pause", "slow disk", "clock")}

@@ -1,17 +1,17 @@
 """A simulated cluster into which a test injects faults one at a time."""
 
-from raftkv.lab.sim.world.events import on
-from raftkv.server.state.commands import RequestId
 import asyncio
 from collections.abc import Callable
 
 from raftkv.lab.sim.clients import Clients
 from raftkv.lab.sim.faults.driver import Driver
 from raftkv.lab.sim.scenario import Operation, Scenario, parse_scenario
+from raftkv.lab.sim.world.events import on
 from raftkv.lab.sim.world.loop import SimLoop
 from raftkv.lab.sim.world.members import Member
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import Role
+from raftkv.server.state.commands import RequestId
 
 
 class SimCluster:

@@ -14,12 +14,14 @@ import pytest
 
 from raftkv.cli import args
 from raftkv.cli.lab import sim
+from raftkv.cli.lab.sim_summary import print_summary
 from raftkv.cli.main import main
 from raftkv.cli.progress import Progress
 from raftkv.errors import ConfigError
 from raftkv.lab.replay.file import RecordFile
 from raftkv.lab.replay.recorder import RecordedCore
 from raftkv.lab.sim.run import Result, run_scenario
+from raftkv.lab.sim.search.campaign import FAULTS, Job, Totals
 from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 from raftkv.raft import HardState, bootstrap_entry, make_core
 from raftkv.trace import discard
@@ -46,11 +48,36 @@ def lines_of(text: str) -> list[dict[str, object]]:
 def test_a_campaign_that_passes_prints_a_summary(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["sim", "run", "--profile", "calm", "--seeds", "3"]) == 0
     output, errors = capsys.readouterr()
-    assert output.startswith("1 seeds of calm with 3 nodes: 1 passed, 0 failed\n")
-    for part in ("seeds/s", "x real time", "operations  ", "faults      none", "messages    ", "rules "):
+    verdict, done, gaps = output.splitlines()
+    assert verdict == "1 seeds of calm with 3 nodes: 1 passed, 0 failed"
+    assert "0 faults took effect" in done and gaps.startswith(
+        f"Not tried: {len(FAULTS)} of {len(FAULTS)} kinds"
+    )
+    plan, *progress = errors.splitlines()
+    assert plan == "Testing raftkv in 1 simulated cluster without faults. This takes about 2 s."
+    assert all(line.startswith("1 of 1 seeds in ") for line in progress), "no bar without a terminal"
+
+
+def test_verbose_summary_has_plain_names_effects_and_checks_in_force(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    totals = Totals()
+    marks, in_force = {"drawn coups": 3, "fault coups": 2, "drawn wipe": 1}, {("a", True): 1, ("a", False): 3}
+    totals.add(Result(0, marks=marks, messages={"questions": 7}, in_force=in_force))
+    print_summary(totals, Job(), verbose=True)
+    output = capsys.readouterr().out
+    for part in ("leader churn 2 of 3", "RPCs 7", "in force: a 25%", "\n  torn tail cut: a member truncated"):
         assert part in output
-    assert re.search(r"^never hit   .*torn tail cut", output, re.M)
-    assert re.fullmatch(r"(\d+ seeds so far, .*\n)*", errors), "plain lines, not a bar, without a terminal"
+    assert "wipe" in output.partition("never took effect")[2]
+
+
+def test_replay_names_the_faults_that_had_no_effect(
+    capsys: pytest.CaptureFixture[str], tmp_path: Path
+) -> None:
+    script = tmp_path / "s.txt"
+    script.write_text("# raftkv scenario 1\nat 1 kill n3\nat 1 kill n3\nheal at 1.1 with n1 n2\n")
+    assert main(["sim", "replay", str(script)]) == 0
+    assert "faults that had no effect: kill (1 of 2)" in capsys.readouterr().out
 
 
 def test_failing_seed_ends_the_campaign_and_suggested_commands_work(
@@ -117,7 +144,7 @@ def test_interrupted_campaign_prints_its_summary(
     else:
         assert output.startswith("1 seeds of default: 1 passed, 0 failed\n")
         assert "\nfaults      crash 3\n" in output and "\nmarks hit   torn tail cut 1\n" in output
-        assert re.search(r"^never fired .*halves.*\n", output, re.M)
+        assert "Not tried: " in output
 
 
 # ---------------------------------------------------------------- sim replay

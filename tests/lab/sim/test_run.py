@@ -1,7 +1,5 @@
 """Whole runs: a correct cluster passes, and each check catches the bug that it is meant for."""
 
-from tests.lab.sim.cluster import diverging_at_healing
-from raftkv.lab.sim.checks.reference import Replay
 import asyncio
 import gc
 from dataclasses import replace
@@ -12,6 +10,7 @@ import pytest
 from raftkv.errors import ConfigError
 from raftkv.lab.sim import run
 from raftkv.lab.sim.checks import final as checks
+from raftkv.lab.sim.checks.reference import Replay
 from raftkv.lab.sim.clients import SimPort
 from raftkv.lab.sim.faults.driver import Driver
 from raftkv.lab.sim.run import Result, run_scenario
@@ -22,7 +21,7 @@ from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads.kv import filled
 from raftkv.raft import ReadState, Snapshot
 from raftkv.raft.core import Raft
-from raftkv.server.state.machine import Machine
+from tests.lab.sim.cluster import diverging_at_healing
 from tests.tools.digests import scenario_of
 
 REQUESTS = [("put", "k1", "a"), ("get", "k1"), ("put", "k2", "b"), ("scan", "k1", "k2")]

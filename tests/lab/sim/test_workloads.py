@@ -175,9 +175,7 @@ def test_snapshot_rows_ignores_block_boundaries() -> None:
 
     one, other = (2, 0, 2, 1, 0, b"a", b"x"), (3, 0, 3, 1, 0, b"b", b"y")
     whole = rows(pack_block(VERSIONS, [one, other]))
-    assert (
-        rows(pack_block(VERSIONS, [one]), pack_block(VERSIONS, []), pack_block(VERSIONS, [other])) == whole
-    )
+    assert rows(pack_block(VERSIONS, [one]), pack_block(VERSIONS, []), pack_block(VERSIONS, [other])) == whole
     assert rows(pack_block(VERSIONS, [other, one])) != whole
     assert rows(pack_block(VERSIONS, [one]), pack_block(CHANGES, [other])) != whole
     assert rows(pack_block(VERSIONS, [one])) != whole

@@ -4,7 +4,6 @@ A write must have an entry of its own in the log, between its call and its respo
 model gives that entry. A read must equal the model's answer in a state between its call and its response.
 """
 
-from raftkv.lab.sim.difference import difference
 from collections import Counter
 from dataclasses import replace
 from math import ceil
@@ -16,6 +15,7 @@ from raftkv.lab.sim.api.check_maintenance import MAINTENANCE, problem_with
 from raftkv.lab.sim.api.model import READ, WRITE, History, State, Write, adds_data, outcome, validate
 from raftkv.lab.sim.api.record import Mismatch
 from raftkv.lab.sim.api.sessions import CONTENDER
+from raftkv.lab.sim.difference import difference
 from raftkv.lab.sim.world.calls import Call
 from raftkv.lab.sim.world.members import CLUSTER_ID
 from raftkv.lab.sim.world.services import password_hash

@@ -1,17 +1,17 @@
 """The follower of a watch, and the check of a whole watch stream against the reference model."""
 
-from math import inf
-from raftkv.schema.kv import KeyValue
 from bisect import bisect_left
-from collections.abc import Sequence
-from raftkv.lab.sim.difference import difference
 from collections import deque
+from collections.abc import Sequence
 from dataclasses import replace
+from math import inf
 
 from raftkv.lab.sim.api.model import READ, History, State
 from raftkv.lab.sim.api.record import Mismatch, Received, StreamRecord
 from raftkv.lab.sim.api.store_model import inside
+from raftkv.lab.sim.difference import difference
 from raftkv.lab.sim.world.calls import Call
+from raftkv.schema.kv import KeyValue
 from raftkv.schema.watch import Event, EventType, FilterType, WatchCreateRequest, WatchResponse
 from raftkv.text.values import plain
 
@@ -56,7 +56,9 @@ class WatchFollower:
         for event in response.events:
             if (expected := self.due()) is None:
                 return f"got the event {plain(event)}, although none was due"
-            if found := difference(event, replace(expected, prev_kv=self._previous(event, expected)), "event"):
+            if found := difference(
+                event, replace(expected, prev_kv=self._previous(event, expected)), "event"
+            ):
                 return f"got a wrong event after revision {max(self.reached, self.start - 1)}: {found}"
             self._next += 1
         if not response.fragment:

@@ -1,15 +1,13 @@
 """Comparison of a member's state with the reference model."""
 
-from raftkv.lab.sim.difference import difference
 from dataclasses import dataclass
-from itertools import zip_longest
 from typing import Any
 
 from raftkv.lab.sim.api.model import History
+from raftkv.lab.sim.difference import difference
 from raftkv.schema.kv import KeyValue, RangeRequest
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.mvcc.versions import KEY, MOD, VALUE, VERSION_OVERHEAD_BYTES, Version
-from raftkv.text.values import plain
 
 
 @dataclass
@@ -35,7 +33,9 @@ def content_of(member: str, machine: Machine, at: float) -> Content:
         "keys": store.range(RangeRequest(b"\0", b"\0")).kvs,
         "number of keys": store.live_keys,
         "keys at the compact revision": store.range(RangeRequest(b"\0", b"\0", revision=oldest)).kvs,
-        "change log": [key_value(one) for one in store.table.changes.read((oldest, 0), store.revision, 1 << 30)],
+        "change log": [
+            key_value(one) for one in store.table.changes.read((oldest, 0), store.revision, 1 << 30)
+        ],
         "key history": [key_value(one) for one in versions if oldest < one[MOD] <= store.revision],
         "miscounted bytes": store.size_in_use_bytes - size,
         "versions left by compaction": [

@@ -1,6 +1,5 @@
 """The record of a run for the checks: calls, streams, commit times and samples of the members' state."""
 
-from raftkv.lab.sim.world.probe import Probe
 import asyncio
 from bisect import bisect_left
 from collections.abc import Awaitable, Callable
@@ -15,6 +14,7 @@ from raftkv.lab.sim.scenario import SAFETY_END
 from raftkv.lab.sim.world.calls import Call, Duplex
 from raftkv.lab.sim.world.events import on
 from raftkv.lab.sim.world.members import Member, Startup
+from raftkv.lab.sim.world.probe import Probe
 from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads.port import is_definite
 from raftkv.raft import Role

@@ -5,36 +5,28 @@ they replay the committed log and compare it with the clients' responses, the sn
 member's state.
 """
 
+from collections.abc import Iterable
 from contextlib import closing
-from raftkv.lab.sim.checks.reference import Reference
-from raftkv.lab.sim.difference import difference
-from raftkv.lab.sim.world.limits import default_sizes
-import sys
-from collections.abc import Callable, Iterable, Mapping
-from hashlib import sha256
 from math import isinf
 from typing import NamedTuple
-
-import msgpack
 
 from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
 from raftkv.lab.checkers.verdict import Validity
-from raftkv.lab.invariants.partial_log import PartialLog
+from raftkv.lab.sim.checks.reference import Reference
+from raftkv.lab.sim.difference import difference
 from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.limits import default_sizes
 from raftkv.lab.sim.world.members import CLUSTER_ID, SNAPSHOTS
 from raftkv.lab.sim.world.world import World
-from raftkv.lab.workloads.port import Change, Finding, Truth
+from raftkv.lab.workloads.port import Finding
 from raftkv.lab.workloads.record import operation_text
-from raftkv.raft import Configuration, Entry, EntryKind, Snapshot, decode_configuration
+from raftkv.raft import Snapshot
 from raftkv.server.node.node import Node
 from raftkv.server.state.leases import Leases
-from raftkv.server.state.machine import Machine
 from raftkv.server.state.mvcc.dump import CHANGES, VERSIONS
 from raftkv.server.state.mvcc.store import Store
-from raftkv.server.state.mvcc.versions import Version
 from raftkv.server.state.sections import unpack_block
 from raftkv.server.storage.snapshot_format import SnapshotDecoder, SnapshotMeta
 from raftkv.trace import Event, SnapshotTaken

@@ -45,8 +45,11 @@ class Health(Listener):
         self._processes: dict[int, tuple[Process | None, float]] = {}  # with the clock's offset
         self._ongoing: set[object] = set()  # the members and links that were faulty at the last update
         self._voter_sets: set[tuple[int, ...]] = set()
+        self._named: set[tuple[int, int]] = (
+            set()
+        )  # a member, and an added voter whose storage id it has applied
         self.reconfigured_at = 0.0
-        """The time of the latest change of any member's voter set."""
+        """The time of the latest change of any member's voter set, or of the voters that it may count."""
         world.subscribe(self)
 
     def injected(self, fault: Fault) -> None:
@@ -91,7 +94,7 @@ class Health(Listener):
 
     def _update_members(self, before: set[object]) -> None:
         world, now = self._world, self._world.loop.now
-        voter_sets = {world.voters()}
+        voter_sets, named = {world.voters()}, set()
         for number, member in world.members.items():
             process = member.running, member.offset
             known = self._processes.get(number, (None, 0.0))
@@ -104,8 +107,14 @@ class Health(Listener):
                 self._disturb(number, lasting)
             if member.node is not None and (voters := member.node.status().configuration.voters):
                 voter_sets.add(voters)
-        if voter_sets != self._voter_sets:
-            self._voter_sets, self.reconfigured_at = voter_sets, now
+                named |= {
+                    (number, one) for one in self._added(voters) if member.node.machine.storage_ids.of(one)
+                }
+        if voter_sets != self._voter_sets or not named <= self._named:
+            self._voter_sets, self._named, self.reconfigured_at = voter_sets, self._named | named, now
+
+    def _added(self, members: Iterable[int]) -> list[int]:
+        return [number for number in members if number > self._world.scenario.nodes]
 
     def _fault_lasts(self, member: Member) -> float | None:
         """Return the seconds that a member's fault has an effect even if it ends now; None if healthy."""
@@ -131,8 +140,13 @@ class Health(Listener):
         return max(self.member_since(one), self.member_since(other), self._network, *links)
 
     def is_quorum(self, members: Iterable[int]) -> bool:
-        """Return whether the members are a majority of the committed voters and of every member's voters."""
+        """Return whether the members are a majority of the committed voters and of every member's voters.
+
+        An added voter counts only once all of them know its storage id; see ``raftkv.server.node.voting``.
+        """
         numbers = list(members)
+        unnamed = [one for one in self._added(numbers) if any((by, one) not in self._named for by in numbers)]
+        numbers = [one for one in numbers if one not in unnamed]
         return all(is_majority(voters, numbers) for voters in self._voter_sets)
 
     def quorums(self, since: float) -> Iterator[tuple[int, ...]]:

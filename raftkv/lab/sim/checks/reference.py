@@ -1,4 +1,4 @@
-"""The reference: the state and the changes that the committed log implies, computed when a check needs them."""
+"""The reference: the state and the changes that the committed log implies, computed on demand."""
 
 import sys
 

@@ -64,7 +64,9 @@ def _snapshot(driver: Driver, fault: Fault) -> Effect:
     return member.node is not None
 
 
-@fault_kind("backup", MEMBER, one_of(FORMATS))
+@fault_kind(
+    "backup", MEMBER, one_of(FORMATS), draw=lambda random, member: (f"{member} {random.choice(FORMATS)}", 0)
+)
 def _backup(driver: Driver, fault: Fault) -> Effect:
     world, member = driver.world, driver.member_of(fault)
     if member.node is not None:

@@ -75,7 +75,7 @@ def _strike_call(driver: Driver, fault: Fault) -> Effect:
     return driver.member_of(fault).io_faults.arm(fault.words[1:], fault.seconds)
 
 
-@fault_kind("rot", MEMBER, _FILE)
+@fault_kind("rot", MEMBER, _FILE, title="bit rot")
 def _rot(driver: Driver, fault: Fault) -> Effect:
     """Flip a bit on a stopped member, in its newest snapshot or well before the end of its WAL."""
     member = driver.member_of(fault)
@@ -89,7 +89,7 @@ def _check_damage(words: tuple[str, ...]) -> None:
         raise ConfigError("wrong number of arguments; use 'at TIME damage MEMBER FILE KIND'")
 
 
-@fault_kind("damage", MEMBER, _FILE, one_of(DAMAGE_KINDS), check=_check_damage)
+@fault_kind("damage", MEMBER, _FILE, one_of(DAMAGE_KINDS), check=_check_damage, title="corrupted file")
 def _damage(driver: Driver, fault: Fault) -> Effect:
     """Corrupt a file of a stopped member, or the snapshot that a running member would send to peers."""
     member, (where, how), only = driver.member_of(fault), fault.words[1:], ""

@@ -65,6 +65,10 @@ class FaultKind(NamedTuple):
     """Validates all arguments together, including optional ones. Raises ConfigError."""
     part: Part | None = None
     """The optional part of a core that the fault needs. A core that lacks it is spared the fault."""
+    draw: Callable[[Random, str], tuple[str, float]] | None = None
+    """Returns random arguments for a member, and a duration. Campaigns then inject it at random times."""
+    title: str = ""
+    """Its name in a campaign's summary, if its name in scenarios is not plain enough."""
     is_counted: bool = True
     """False if it only prepares or ends another fault."""
     disturbs_all: bool = False

@@ -63,14 +63,14 @@ def _cut_for(driver: Driver, fault: Fault, links: list[Link]) -> bool:
     return bool(links)
 
 
-@fault_kind("coups", one_of(("out", "in", "both")), ("DURATION", parse_delay))
+@fault_kind("coups", one_of(("out", "in", "both")), ("DURATION", parse_delay), title="leader churn")
 def _leader_churn(driver: Driver, fault: Fault) -> Effect:
     churn = LeaderChurn(driver.world, fault.words[0], parse_delay(fault.words[1]))
     driver.schedule_end(fault, churn.stop)
     return lambda: churn.has_isolated
 
 
-@fault_kind("weather", ("1ms..30ms", str), check=parse_conditions)
+@fault_kind("weather", ("1ms..30ms", str), check=parse_conditions, title="bad network")
 def _weather(driver: Driver, fault: Fault) -> Effect:
     world = driver.world
     world.network.conditions, sent = parse_conditions(fault.words), world.network.counts["sent"]

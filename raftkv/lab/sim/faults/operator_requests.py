@@ -348,6 +348,7 @@ def _check_member_words(words: tuple[str, ...]) -> None:
     *(MEMBER, one_of(CHANGES), MEMBER),
     check=_check_member_words,
     part=Part.MEMBERSHIP,
+    title="membership request",
     strangers_from=2,
     adds=lambda words: words[2] if words[1].startswith("add") else "",
 )

@@ -73,7 +73,7 @@ def _stop_for(driver: Driver, fault: Fault, member: Member | None, outcome: str)
     return True
 
 
-@fault_kind("shutdown", MEMBER)
+@fault_kind("shutdown", MEMBER, draw=lambda random, member: (member, 0))
 def _shutdown(driver: Driver, fault: Fault) -> Effect:
     return driver.world.shut_down(driver.member_of(fault))
 
@@ -115,7 +115,7 @@ def _check_drift(words: tuple[str, ...]) -> None:
         raise ConfigError("the factor of a drift must be above 0")
 
 
-@fault_kind("drift", MEMBER, FACTOR, check=_check_drift)
+@fault_kind("drift", MEMBER, FACTOR, check=_check_drift, title="clock drift")
 def _drift(driver: Driver, fault: Fault) -> Effect:
     member = driver.member_of(fault)
     before, member.drift = member.drift, float(fault.words[1])
@@ -124,7 +124,7 @@ def _drift(driver: Driver, fault: Fault) -> Effect:
     return member.drift != before
 
 
-@fault_kind("jump", MEMBER, ("DURATION", parse_seconds))
+@fault_kind("jump", MEMBER, ("DURATION", parse_seconds), title="clock jump")
 def _jump(driver: Driver, fault: Fault) -> Effect:
     """Move a member's clock forward, as after a suspension."""
     member = driver.member_of(fault)

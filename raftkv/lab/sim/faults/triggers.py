@@ -195,6 +195,6 @@ class Triggers:
                 self._driver.inject(with_members(trigger.fault, names)._replace(at=self._world.loop.now))
 
 
-@fault_kind(WHEN, check=lambda words: check_fault(effect_of(Fault(0.0, WHEN, words))))
+@fault_kind(WHEN, title="trigger", check=lambda words: check_fault(effect_of(Fault(0.0, WHEN, words))))
 def _when(driver: Driver, fault: Fault) -> Effect:
     return driver.get(Triggers).arm(parse_trigger(fault))

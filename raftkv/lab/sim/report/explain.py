@@ -3,8 +3,6 @@
 A step is called the first wrong one only if a check rejected that very step. Other checks see a symptom.
 """
 
-from raftkv.lab.sim.checks.reference import Replay
-from raftkv.lab.sim.report.headline import is_wrong_step
 import re
 import traceback
 from bisect import bisect_right
@@ -20,8 +18,9 @@ from raftkv.lab.core_loader import LIBRARIES
 from raftkv.lab.invariants.ledger import Received, Started, Step
 from raftkv.lab.invariants.rules import RuleViolated
 from raftkv.lab.rafttest.playback import Playback
+from raftkv.lab.sim.checks.reference import Replay
 from raftkv.lab.sim.report.failure_trace import Call, ClientOperation, FailureTrace
-from raftkv.lab.sim.report.headline import is_exception, one_line
+from raftkv.lab.sim.report.headline import is_exception, is_wrong_step, one_line
 from raftkv.lab.sim.report.history import History, Note, TimedStep, describe_role
 from raftkv.lab.sim.report.timeline import event_text
 from raftkv.lab.sim.run import Result, run_scenario
@@ -125,7 +124,9 @@ def explain_schedule(commands: Sequence[str], result: Result, make: CoreFactory 
             f"n{number} is {describe_role(step.after)}, with last index {last}"
             for number, (_, step, _, last) in latest.items()
         ]
-    cause = Cause(heading, now, [f"the command: {commands[-1]}", *lines], members, int(index[1]) if index else 0)
+    cause = Cause(
+        heading, now, [f"the command: {commands[-1]}", *lines], members, int(index[1]) if index else 0
+    )
     return _lines(cause, history, "step {:g}")
 
 
@@ -190,7 +191,9 @@ def _failed_step(trace: FailureTrace, result: Result) -> Cause:
     at = steps[-1].at if steps and is_step else result.failed_at
     is_wrong = is_wrong_step(result.check, result.detail)
     heading = WRONG_STEP if is_wrong else EXCEPTION if is_exception(result.check) else SYMPTOM
-    heading = "the step in which it lost its leadership" if result.check == "disruption" and steps else heading
+    heading = (
+        "the step in which it lost its leadership" if result.check == "disruption" and steps else heading
+    )
     return Cause(heading, at, lines or [result.detail], members, int(index[1]) if index else 0)
 
 
@@ -271,7 +274,9 @@ def _unserved(trace: FailureTrace, result: Result) -> list[str]:
         return []
     failed = [one for one in trace.calls if one.error or one.ended is None or one.ended > result.failed_at]
     if named := _REQUEST_TIME.search(result.detail):
-        failed = [one for one in failed if f"{one.begun:.3f}" == named[2] and type(one.message).__name__ == named[1]]
+        failed = [
+            one for one in failed if f"{one.begun:.3f}" == named[2] and type(one.message).__name__ == named[1]
+        ]
         failed = [one for one in failed if result.detail.startswith(f"{one.member} ")]
     else:
         failed = [one for one in failed if one.begun >= (trace.world.healed_at or 0.0)]
@@ -296,7 +301,9 @@ def _diverged(trace: FailureTrace, scenario: Scenario, make: CoreFactory) -> Cau
     at, member, index, previous, difference = closer.divergence or found
     lines = [f"the state of {member} first differs from a replay of the log at index {index}: {difference}"]
     if previous == index - 1:
-        lines.append(f"it had just applied {_describe_entry(trace.world.observer.ledger.committed[previous])}")
+        lines.append(
+            f"it had just applied {_describe_entry(trace.world.observer.ledger.committed[previous])}"
+        )
     return Cause(WRONG_STEP if previous == index - 1 else "first wrong state", at, lines, [member])
 
 

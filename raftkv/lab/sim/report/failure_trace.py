@@ -3,22 +3,20 @@
 A run is deterministic, so a failing one is simply repeated with this listener, and passing runs cost nothing.
 """
 
-from raftkv.lab.sim.checks.reference import Reference
-from raftkv.lab.sim.world.events import on
-from raftkv.raft import Entry
-from functools import partial
-from typing import NamedTuple
 import asyncio
 from dataclasses import dataclass
-from typing import Any
+from functools import partial
+from typing import Any, NamedTuple
 
 from raftkv.lab.invariants.ledger import Step
 from raftkv.lab.invariants.rules import Violation
+from raftkv.lab.sim.checks.reference import Reference
 from raftkv.lab.sim.report.history import History, describe_configuration, describe_role
 from raftkv.lab.sim.scenario import Fault, Operation
+from raftkv.lab.sim.world.events import on
 from raftkv.lab.sim.world.members import Member, Startup
 from raftkv.lab.sim.world.world import World
-from raftkv.raft import Role, Status
+from raftkv.raft import Entry, Role, Status
 
 MAX_FAULT_CHARS = 90
 
@@ -103,6 +101,7 @@ class FailureTrace(History):
     def recovered(self, member: Member, startup: Startup) -> None:
         if member.node is not None and self._closely is not None:
             self._compared[member.number] = member.node.applied_index
+            self._compare(member, member.node.applied_index)
             on(member.node.observer, "applied", partial(self._applied, member, self._closely))
 
     def _applied(self, member: Member, closely: range, entry: Entry) -> None:

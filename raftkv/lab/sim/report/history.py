@@ -68,7 +68,8 @@ class History(Listener):
     def happened(self, node: int, event: Event) -> None:
         """Note an event of a member, if it can bear on a failure."""
         if (topic := EVENT_TOPICS.get(type(event))) is not None:
-            self.note(topic, member_name(node), describe(event, member_name))
+            text = describe(event, member_name)
+            self.note(topic, member_name(node), f"found that {text}" if text.startswith("the ") else text)
 
     def crashed(self, node: int, outcome: str = "") -> None:
         self.note("stop", member_name(node), "crashed")

@@ -23,7 +23,7 @@ from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import OFF, Scenario
 from raftkv.lab.sim.search.core_tier import run_batch
 from raftkv.lab.sim.search.generate import generate_scenario
-from raftkv.lab.sim.search.partitions import PARTITIONS
+from raftkv.lab.sim.search.patterns.timed import PARTITIONS
 from raftkv.lab.sim.search.state_tier import generate_state_scenario
 from raftkv.lab.sim.search.tiers import DEFAULT, Plan, Tier, plan_of
 from raftkv.lab.sim.world.world import describe_error
@@ -214,6 +214,7 @@ class Totals:
     events: Counter[str] = field(default_factory=Counter)
     messages: Counter[str] = field(default_factory=Counter)
     coverage: Counter[str] = field(default_factory=Counter)
+    in_force: Counter[tuple[str, bool]] = field(default_factory=Counter)
     check_seconds: Counter[str] = field(default_factory=Counter)
     tiers: dict[str, TierTotals] = field(default_factory=lambda: {tier.value: TierTotals() for tier in Tier})
 
@@ -238,6 +239,7 @@ class Totals:
             counter[name if counter is self.events else kind] += count
         self.messages.update(result.messages)
         self.coverage.update(result.coverage)
+        self.in_force.update(result.in_force)
         for check, seconds in result.check_seconds.items():
             self.check_seconds[check] += seconds  # type: ignore[assignment]  # counters count seconds as well
 
@@ -245,6 +247,19 @@ class Totals:
     def cpu_seconds(self) -> float:
         """The CPU time of all seeds, in seconds."""
         return sum(tier.cpu_seconds for tier in self.tiers.values())
+
+    def hits(self, target: str) -> int:
+        """Return how often a coverage mark was hit, or a kind of fault had an effect."""
+        return self.coverage[target] + self.faults[target]
+
+    @property
+    def in_force_shares(self) -> dict[str, float]:
+        """For each check with exemptions, the fraction of its occasions on which it was in force."""
+        counts = self.in_force
+        return {
+            name: counts[name, True] / (counts[name, True] + counts[name, False])
+            for name, _ in sorted(counts)
+        }
 
     @property
     def never_hit(self) -> list[str]:

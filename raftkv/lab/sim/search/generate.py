@@ -18,17 +18,16 @@ from random import Random
 from raftkv.errors import ConfigError
 from raftkv.lab.sim.api.generate import API_WORKLOADS, generate_operations
 from raftkv.lab.sim.scenario import OFF, SAFETY_END, Conditions, DiskSpeed, Heal, Operation, Scenario
-from raftkv.lab.sim.search.event_patterns import (
-    EVENT_KINDS,
+from raftkv.lab.sim.search.patterns.disk_calls import storage_limits
+from raftkv.lab.sim.search.patterns.events import (
+    EVENT_PATTERNS,
     EXHAUSTED_WAL,
     INSTALL_RACES,
     SNAPSHOT_INSTALLS,
     short_retention,
 )
-from raftkv.lab.sim.search.faults import DISK_KINDS, WARM_UP_SECONDS, generate_faults
-from raftkv.lab.sim.search.io_patterns import storage_limits
-from raftkv.lab.sim.search.long_faults import with_long_fault
-from raftkv.lab.sim.search.operator_faults import with_operator_requests
+from raftkv.lab.sim.search.patterns.overlays import with_long_fault, with_operator_requests
+from raftkv.lab.sim.search.patterns.timed import DISK_KINDS, SELF_DRAWN, WARM_UP_SECONDS, generate_faults
 from raftkv.lab.sim.world.limits import draw_limits
 from raftkv.lab.workloads import NAMES, make
 from raftkv.lab.workloads.kv import SIZES, STYLES, KvWorkload, key_names
@@ -117,11 +116,10 @@ DEFAULT_KINDS = {
     "members": 0.3,
     "snapshot": 0.4,
     "lag": 0.3,
-    **EVENT_KINDS,
+    **{name: odds for name, (odds, _) in EVENT_PATTERNS.items() if odds},
     "long fault": 0.15,
     "operator": 0.25,
-    "shutdown": 0.3,
-    "backup": 0.3,
+    **SELF_DRAWN,
     **DISK_KINDS,
 }
 
@@ -159,9 +157,9 @@ def generate_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:
     ]
     timeout = Random(f"{seed}:timers").choice(profile.election_timeout)
     options = {
-        **dict(profile.options),
         "snapshot-count": str(mix.choice(profile.snapshot_count)),
         "election-timeout": str(timeout),
+        **dict(profile.options),
     }
     if EXHAUSTED_WAL in kinds:
         options["segment-bytes"] = "1024"

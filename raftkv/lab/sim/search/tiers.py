@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from raftkv.errors import ConfigError
 from raftkv.lab.sim.api.generate import API
+from raftkv.lab.sim.search.aims import aim_of
 from raftkv.lab.sim.search.generate import OTHER_WORKLOADS, PROFILES, Profile
 from raftkv.lab.workloads.kv import KvWorkload
 
@@ -37,7 +38,11 @@ CYCLE = (_L, _C, _S, _L, _L, _C, _S, _H, _L, _C, _S, _L, _L, _C, _H)
 """The tiers of consecutive seeds. Core, state, light and heavy get about 10, 20, 35 and 35 % of CPU time."""
 
 DEFAULT_SEED_COUNT = 4 * len(CYCLE)
-"""The number of seeds in the default campaign, which take about 60 CPU seconds."""
+"""The ordinary seeds of the default campaign. With the aimed ones, it takes about 60 CPU seconds."""
+
+SEED_SECONDS = {DEFAULT: 0.7, "core": 0.3, "state": 0.7, "light": 0.5}
+HEAVY_SEED_SECONDS = 2.0
+"""The approximate CPU time of a seed in each campaign, and in all others."""
 
 ROTATION = (KvWorkload.name, "lease-reads", *OTHER_WORKLOADS, "beyond")
 """The profiles that the light and the heavy tier each run in turn: all workloads, lease reads, corruption."""
@@ -82,6 +87,11 @@ def plan_of(seed: int, campaign: str = DEFAULT, nodes: int = 0) -> Plan:
             names = ", ".join(dict.fromkeys((*CAMPAIGNS, *PROFILES)))
             raise ConfigError(f"unknown profile {campaign!r}; use one of {names}")
         return Plan(Tier.HEAVY, PROFILES[campaign], nodes or USUAL_SIZE)
+    if campaign == DEFAULT and (aimed := aim_of(seed)) is not None:
+        (_, kinds, name, pause_seconds, options), turn = aimed
+        profile = replace(lightened(PROFILES[name]), pause_seconds=pause_seconds, options=options)
+        profile = replace(profile, kinds=dict.fromkeys(filter(None, kinds.split(", ")), 1.0))
+        return Plan(Tier.LIGHT, profile, nodes or SIZES[Tier.HEAVY][turn % len(SIZES[Tier.HEAVY])])
     tier, turn = _tier_and_turn(seed) if campaign == DEFAULT else (Tier(campaign), seed)
     if tier is Tier.STATE:
         return Plan(tier, PROFILES[API], nodes or SIZES[tier][turn % len(SIZES[tier])])

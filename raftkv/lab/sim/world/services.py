@@ -184,7 +184,10 @@ class Services:
             yield deepcopy(call.request)  # the watch service fills in defaults
 
     async def _feed_watches(
-        self, requests: AsyncIterator[WatchRequest], seen: list[WatchRequest], send: Callable[[Any], Awaitable[None]]
+        self,
+        requests: AsyncIterator[WatchRequest],
+        seen: list[WatchRequest],
+        send: Callable[[Any], Awaitable[None]],
     ) -> None:
         async with aclosing(self._watch.watch(requests)) as stream:
             async for replies in stream:

@@ -1,11 +1,11 @@
 """Proposals that the leader makes itself, and that are valid only in the term in which it made them."""
 
-from raftkv.server.node.observer import StepObserver
 from collections.abc import Callable
 from typing import Any
 
 from raftkv.errors import NoSpace, NotLeader, RaftKvError
 from raftkv.raft import NO_NODE, Consensus, Role
+from raftkv.server.node.observer import StepObserver
 from raftkv.server.node.proposals import Waiters
 from raftkv.server.node.tasks.lessor import LeaderCommand
 from raftkv.server.state.commands import encode_command
@@ -15,7 +15,9 @@ from raftkv.server.storage.wal import Wal
 class LeaderProposals:
     """Appends commands to the leader's own log. They are never forwarded or resubmitted."""
 
-    def __init__(self, core: Consensus, wal: Wal, waiters: Waiters, wake: Callable[[], None], observer: StepObserver) -> None:
+    def __init__(
+        self, core: Consensus, wal: Wal, waiters: Waiters, wake: Callable[[], None], observer: StepObserver
+    ) -> None:
         self._core = core
         self._wal = wal
         self._waiters = waiters

@@ -1,9 +1,10 @@
 """The step checks: each fails a short script with a one-line bug, whether or not a client is harmed."""
 
 from pathlib import Path
-from raftkv.lab.invariants.hooks import intercept
+
 import pytest
 
+from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.sim import run
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import parse_scenario
@@ -49,9 +50,18 @@ LEASE = script(*GRANT, "at 2 c1 via n2 keepalive 1", end=9)
 BATCH = script(*GRANT, *[f"at 2 c{n} via n{n % 3 + 1} keepalive 1" for n in range(1, 10)])
 ELECTION = script(*GRANT, "at 2 transfer n3", "at 2.1 transfer n2", end=6)
 REFUSED = script(
-    *GRANT, "at 1.5 transfer n1", "at 2.9 hold n1>n2 timeout-now for 4", *[f"at {at} transfer n2" for at in (3, 4.1, 5.2)], end=16
+    *GRANT,
+    "at 1.5 transfer n1",
+    "at 2.9 hold n1>n2 timeout-now for 4",
+    *[f"at {at} transfer n2" for at in (3, 4.1, 5.2)],
+    end=16,
 )
-NO_SPACE = script("workload api", "at 1 c1 via n1 grant ID=7 TTL=2", "at 1 c1 via n1 alarm action=activate alarm=nospace", end=9)
+NO_SPACE = script(
+    "workload api",
+    "at 1 c1 via n1 grant ID=7 TTL=2",
+    "at 1 c1 via n1 alarm action=activate alarm=nospace",
+    end=9,
+)
 
 BUGS = [
     ("read round", READS, KvService, "range", "not request.serializable", "request.serializable"),
@@ -103,8 +113,22 @@ BUGS = [
     ("lease expiry", LEASE, Lessor, "_start", "now() + seconds", "now() + seconds - 1"),
     ("lease expiry", ELECTION, Lessor, "_deadline", " + self._grace", ""),
     ("lease overdue", LEASE, Lessor, "_start", "now() + seconds", "now() + seconds * 10"),
-    ("lease overdue", REFUSED, Lessor, "_expire", "self._timers.set(lease, self._clock.now())", "self._timers.drop(lease)"),
-    ("lease overdue", NO_SPACE, Lessor, "_expire_due", "self._applied_term != term", "self._machine.alarms.raised()"),
+    (
+        "lease overdue",
+        REFUSED,
+        Lessor,
+        "_expire",
+        "self._timers.set(lease, self._clock.now())",
+        "self._timers.drop(lease)",
+    ),
+    (
+        "lease overdue",
+        NO_SPACE,
+        Lessor,
+        "_expire_due",
+        "self._applied_term != term",
+        "self._machine.alarms.raised()",
+    ),
 ]
 
 
@@ -128,9 +152,12 @@ def test_bug_fails_at_its_first_step(monkeypatch, bug):
 
 
 def test_only_the_probe_may_touch_private_names_of_the_store():
-    """ruff rejects them everywhere else. The simulated event loop touches those of asyncio."""
+    """Ruff rejects them everywhere else. The simulated event loop touches those of asyncio."""
     files = sorted(Path(run.__file__).parent.rglob("*.py"))
-    assert [one.name for one in files if "SLF001" in one.read_text(encoding="utf-8")] == ["loop.py", "probe.py"]
+    assert [one.name for one in files if "SLF001" in one.read_text(encoding="utf-8")] == [
+        "loop.py",
+        "probe.py",
+    ]
     with pytest.raises(AssertionError, match="_apply is private"):
         intercept(ReadyLoop, "_apply", print)
 

@@ -1,6 +1,5 @@
 """``beyond repair`` scenarios: the cluster serves if a majority can start, and is never wrong."""
 
-from tests.lab.sim.cluster import diverging_at_healing
 from dataclasses import replace
 
 import pytest
@@ -14,8 +13,7 @@ from raftkv.lab.sim.scenario import Heal, Operation, Scenario, format_scenario, 
 from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 from raftkv.lab.sim.search.shrink import Limits, in_order, shrink
 from raftkv.lab.sim.world.world import CheckFailed
-from raftkv.server.state.machine import Machine
-from tests.lab.sim.cluster import SimCluster
+from tests.lab.sim.cluster import SimCluster, diverging_at_healing
 
 CLIENTS = tuple(
     Operation(

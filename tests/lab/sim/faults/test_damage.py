@@ -22,7 +22,6 @@ from raftkv.lab.sim.faults.damage import (
 from raftkv.lab.sim.scenario import Scenario
 from raftkv.lab.sim.world.disk import SECTOR_BYTES, SimDisk
 from raftkv.lab.sim.world.members import LOG, SEGMENT_BYTES, SNAPSHOTS
-from raftkv.raft import Configuration
 from raftkv.server.node.snapshots.restore import restore
 from raftkv.server.storage import recovery
 from raftkv.server.storage.snapshots import SnapshotDirectory

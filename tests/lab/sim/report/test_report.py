@@ -1,5 +1,7 @@
 """Failure reports name the first wrong step, and what led to it."""
 
+import re
+
 import pytest
 
 from raftkv.errors import NoLeader
@@ -29,8 +31,8 @@ def report(lines):
 def test_state_lost_in_a_snapshot_is_traced_to_the_restart():
     with installed(BY_ID["S5"]):
         text = report(f"{PUTS}; at 3 snapshot n2; at 3.5 kill n2; at 3.6 start n2; heal at 4 with n1 n2 n3")
-    assert "the state of n2 first differs" in text and "sections that differ: sessions" in text
-    assert "its own snapshot at a restart" in text
+    assert "first wrong state, at 3.6" in text and "the state of n2 first differs" in text
+    assert "state[sessions]" in text and ", expected " in text
     assert "n2 took a snapshot" in text and "n2 restarted in term" in text
 
 
@@ -46,7 +48,7 @@ def test_skipped_entry_is_named(monkeypatch):
         f"{PUTS}; at 2.5 c1 via n1 put k2 skipped; at 3 c1 via n1 put k1 d; heal at 4 with n1 n2 n3"
     )
     assert "n3" in text.splitlines()[2]
-    assert "skipped" in text.split("then applied:")[1].splitlines()[1]
+    assert "skipped" in text.split("it had just applied")[1].splitlines()[0]
 
 
 def test_stale_read_names_the_member_and_its_role(monkeypatch):
@@ -83,7 +85,27 @@ def test_exception_shows_the_innermost_frames(monkeypatch):
 def test_stuck_leader_says_what_it_waits_for():
     with installed(BY_ID["B1"]):
         text = report("at 2 kill n1; at 4 c2 via n2 get k1; heal at 9 with n2 n3")
-    assert "committed no entry of its term" in text
+    assert "committed no entry of its term" in text and "first wrong step" not in text
+    assert re.search(r"the request .*k1.* to n2 at 4.00\d s (got no answer|failed with)", text)
+
+
+def test_elected_leader_is_not_reported_as_missing(monkeypatch):
+    receive = ReadyLoop.receive
+    monkeypatch.setattr(ReadyLoop, "receive", lambda self, one: one.target == 3 or receive(self, one))
+    monkeypatch.setattr("raftkv.lab.sim.run.Availability", lambda world, parts: None)
+    assert report("heal at 2 with n1 n2 n3").startswith("A leader was elected, but")
+
+
+def test_response_of_the_wrong_shape_is_not_blamed_on_a_later_request(monkeypatch):
+    put = KvService.put
+
+    async def without_header(self, request):
+        response = await put(self, request)
+        return type(response)() if request.value == b"bad" else response
+
+    monkeypatch.setattr(KvService, "put", without_header)
+    text = report("at 2 c1 via n1 put k1 bad; at 2 c2 via n1 put k2 innocent; heal at 3 with n1 n2 n3")
+    assert "c1 ran 'put k1 bad'" in text and "innocent" not in text
 
 
 def test_core_only_failure_names_the_step():

@@ -132,7 +132,7 @@ def test_json_gives_the_tier_and_cpu_time_and_no_progress(capsys, monkeypatch):
     assert (seed["tier"], errors) == ("core", "")
     assert summary["tiers"]["core"] == {"seeds": 1, "failed": 1, "cpu_seconds": seed["cpu_seconds"]}
     main(command)
-    assert capsys.readouterr().err.startswith("1 seeds so far, 1 failed, ")
+    assert capsys.readouterr().err.splitlines()[1].startswith("1 of ")
 
 
 def test_jobs_auto_is_the_number_of_usable_cpus(monkeypatch):

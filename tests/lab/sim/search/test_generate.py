@@ -13,7 +13,7 @@ from raftkv.lab.sim.faults.damage import DAMAGE_KINDS
 from raftkv.lab.sim.faults.driver import Driver, check_fault
 from raftkv.lab.sim.scenario import OFF, OTHERS, SAFETY_END, Scenario, format_scenario, parse_scenario
 from raftkv.lab.sim.search.generate import DEFAULT_KINDS, READS, generate_scenario, profile_named
-from raftkv.lab.sim.search.partitions import PARTITIONS
+from raftkv.lab.sim.search.patterns.timed import PARTITIONS
 from raftkv.lab.sim.world.loop import SimLoop
 from raftkv.lab.sim.world.world import World
 

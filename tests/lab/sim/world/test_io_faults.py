@@ -10,7 +10,7 @@ from raftkv.errors import ConfigError, NoSpace, StorageError
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Scenario, format_scenario, parse_scenario
 from raftkv.lab.sim.scenario_file import read_scenario
-from raftkv.lab.sim.search.io_patterns import ACTIVITIES, crash_points, io_errors
+from raftkv.lab.sim.search.patterns.disk_calls import ACTIVITIES, crash_points, io_errors
 from raftkv.lab.sim.world.disk import Effect, Failure, Outcome, SimDisk
 from raftkv.lab.sim.world.io_faults import CALLS, ERRORS, FILES, IoFaults, file_kind
 from raftkv.server.storage import recovery, snapshots, wal

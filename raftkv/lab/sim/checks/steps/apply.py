@@ -1,8 +1,5 @@
 """Step checks of the state machine: the order of entries, their results, and the state after a restore."""
 
-
-from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
-from raftkv.lab.sim.world.world import World
 from asyncio import Future
 from collections.abc import Callable
 from functools import partial
@@ -10,12 +7,13 @@ from typing import Any, NamedTuple
 
 from raftkv.errors import RequestError
 from raftkv.lab.invariants.hooks import intercept
-from raftkv.lab.sim.world.probe import Probe
 from raftkv.lab.sim.checks.reference import Reference
-from raftkv.raft import Entry, EntryKind, Snapshot, Write
+from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
+from raftkv.lab.sim.world.world import World
+from raftkv.raft import Entry, EntryKind, Snapshot
 from raftkv.server.node.proposals import Waiter
 from raftkv.server.state.commands import Command, RequestId
-from raftkv.server.state.machine import Applied, Machine
+from raftkv.server.state.machine import Applied
 
 ORDER = "apply order"
 AGREEMENT = "apply result"
@@ -118,9 +116,7 @@ class ApplyCheck(StepCheck):
             self.fail(AGREEMENT, f"went {change} with the single entry {entry.index}")
         elif (outcome.duplicate or outcome.error) and outcome[:5] != before[:5]:
             why = outcome.error or "a duplicate"
-            self.fail(
-                AGREEMENT, f"changed its state with entry {entry.index}, which it rejected as {why}"
-            )
+            self.fail(AGREEMENT, f"changed its state with entry {entry.index}, which it rejected as {why}")
 
     def _check_once(self, entry: Entry, result: Applied) -> None:
         history, request = self._history, result.request_id
@@ -128,16 +124,12 @@ class ApplyCheck(StepCheck):
         newest = history.newest.get(request.member)
         is_newest = newest is None or request > newest
         if first is not None and first.data != entry.data:
-            self.fail(
-                ONCE, f"found one request id on the different entries {first.index} and {entry.index}"
-            )
+            self.fail(ONCE, f"found one request id on the different entries {first.index} and {entry.index}")
         elif result.duplicate:
             if is_newest:
                 self.fail(ONCE, f"dropped the new request in entry {entry.index} as a duplicate")
         elif first is not None:
-            self.fail(
-                ONCE, f"executed the request of entry {first.index} again in entry {entry.index}"
-            )
+            self.fail(ONCE, f"executed the request of entry {first.index} again in entry {entry.index}")
         else:
             history.executed[request] = entry
             if is_newest:
@@ -180,4 +172,6 @@ class ApplyCheck(StepCheck):
 
     def _compare_state(self, verb: str) -> None:
         if found := self.world.get(Reference).difference(self._machine, self._index):
-            self.fail(RESTORED, f"{verb} a snapshot that differs from the log at index {self._index}: {found}")
+            self.fail(
+                RESTORED, f"{verb} a snapshot that differs from the log at index {self._index}: {found}"
+            )

@@ -1,4 +1,4 @@
-"""The base class of step checks, and their list. A class with the decorator ``step_check`` runs in every run."""
+"""The base class of step checks, and the list of those that every run attaches."""
 
 from typing import Any, TypeVar
 

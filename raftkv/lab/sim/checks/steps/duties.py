@@ -4,23 +4,19 @@ A missed wake-up is repaired by the next tick, a leader with a bad disk by the e
 storage id matters only after a wipe. No client would report any of them in a short run.
 """
 
-
-from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
-from functools import partial
-from raftkv.raft import Message
-from raftkv.lab.sim.world.world import CheckFailed
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from math import inf
 from typing import Any
 
 from raftkv.lab.invariants.hooks import intercept
-from raftkv.lab.sim.world.probe import Probe
+from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
 from raftkv.lab.sim.checks.steps.reads import ROUND
 from raftkv.lab.sim.faults.lost_data import CHECK as WIPED
 from raftkv.lab.sim.world.members import Member
-from raftkv.lab.sim.world.world import World
-from raftkv.raft import Consensus, Role, Status
+from raftkv.lab.sim.world.world import CheckFailed, World
+from raftkv.raft import Message, Role, Status
 from raftkv.raft.quorum import acknowledged_by_majority, is_majority
 from raftkv.schema.maintenance import AlarmType
 from raftkv.server.node import transfer

@@ -4,22 +4,19 @@ A member that stops doing these serves correctly until its disk or memory is ful
 reaches. So the checks require that a background task has no work left when it goes idle.
 """
 
-
-from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
-from math import inf
-from raftkv.raft import Snapshot
-from raftkv.lab.sim.world.events import on
-from raftkv.schema.kv import CompactionRequest
-from raftkv.schema.maintenance import AlarmRequest, AlarmType
-from raftkv.server.node.tasks.corruption import UNKNOWN_MEMBER, Checksum
 from collections.abc import Awaitable, Callable, Iterator
+from math import inf
 from typing import Any
 
 from raftkv.lab.invariants.hooks import intercept
-from raftkv.lab.sim.world.probe import Probe
+from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
+from raftkv.lab.sim.world.events import on
 from raftkv.lab.sim.world.members import SNAPSHOTS
-from raftkv.raft import Entry, Part
+from raftkv.raft import Entry, Part, Snapshot
+from raftkv.schema.kv import CompactionRequest
+from raftkv.schema.maintenance import AlarmRequest, AlarmType
 from raftkv.server.node.snapshots import retention, snapshotter, store
+from raftkv.server.node.tasks.corruption import UNKNOWN_MEMBER, Checksum
 from raftkv.server.storage.snapshots import SUFFIX, snapshot_name
 from raftkv.trace import Event, SnapshotFailed, SnapshotTaken
 
@@ -142,7 +139,8 @@ class HousekeepingCheck(StepCheck):
         if is_free and (first := node.status().log.first_index) <= newest - tail:
             yield f"keeps entry {first} in memory, although it has a snapshot at index {newest}"
         if disk.failures != self._failures:  # a failed call may leave a file behind until the next start
-            self._failures, self._left_behind = disk.failures, set(disk.names)
+            self._failures = disk.failures
+            self._left_behind = {*disk.names, *(segment.path for segment in self.probe.wal_segments)}
         if not registered:
             return
         needed = {f"{SNAPSHOTS}/{snapshot_name(snapshot)}" for snapshot in registered}
@@ -177,11 +175,7 @@ class CorruptionAlarmCheck(StepCheck):
         found = await collect()
         self._rounds += 1
         is_comparable = len(found) > 1 and len({one.compact_revision for one in found.values()}) == 1
-        if (
-            self._rounds % 2
-            and is_comparable
-            and not self.node.machine.alarms.raised(AlarmType.CORRUPT)
-        ):
+        if self._rounds % 2 and is_comparable and not self.node.machine.alarms.raised(AlarmType.CORRUPT):
             member = list(found)[self._rounds % len(found)]
             self._expected = member if len(found) > 2 else UNKNOWN_MEMBER
             found[member] = found[member]._replace(value=found[member].value + 1)
@@ -189,9 +183,7 @@ class CorruptionAlarmCheck(StepCheck):
 
     async def _propose(self, _propose: Callable[..., Any], alarm: AlarmRequest) -> None:
         if alarm.memberID != self._expected:
-            self.fail(
-                CORRUPTION, f"raised a CORRUPT alarm for member {alarm.memberID}, which is intact"
-            )
+            self.fail(CORRUPTION, f"raised a CORRUPT alarm for member {alarm.memberID}, which is intact")
         self._expected = None
 
 

@@ -3,16 +3,14 @@
 Times are read from the leader's own clock, so the bounds are exact whatever its drift and jumps.
 """
 
-from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
-from raftkv.raft import Snapshot
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any
 
 from raftkv.lab.invariants.hooks import intercept
-from raftkv.lab.sim.world.probe import Probe
+from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
 from raftkv.lab.sim.checks.steps.reads import Arrival, ReadCheck
-from raftkv.raft import Entry, Role
+from raftkv.raft import Entry, Role, Snapshot
 from raftkv.schema.maintenance import AlarmType
 from raftkv.server.state.commands import ExpireLease, decode_command
 
@@ -98,9 +96,7 @@ class LeaseCheck(StepCheck):
             problem = f"expired lease {request.id} in term {entry.term} for the leader of term {request.term}"
             self.fail(EXPIRY, problem)
         elif self._granted_at.get(request.id, 0) > request.seen:
-            self.fail(
-                EXPIRY, f"applied the expiry of an earlier lease with id {request.id} to a new one"
-            )
+            self.fail(EXPIRY, f"applied the expiry of an earlier lease with id {request.id} to a new one")
 
     def refused(self, command: object) -> None:
         if isinstance(command, ExpireLease):
@@ -127,13 +123,9 @@ class LeaseCheck(StepCheck):
             return
         self._attempted(command)
         if command.term != self._leading_term():
-            self.fail(
-                EXPIRY, f"expired lease {command.id} without being the leader of term {command.term}"
-            )
+            self.fail(EXPIRY, f"expired lease {command.id} without being the leader of term {command.term}")
         elif self.committed.term_before(self.probe.index) != command.term:
-            self.fail(
-                EXPIRY, f"expired lease {command.id} before applying the entries of earlier leaders"
-            )
+            self.fail(EXPIRY, f"expired lease {command.id} before applying the entries of earlier leaders")
 
     async def _keep_alive(self, keep_alive: Callable[[int], Awaitable[int]], lease: int) -> int:
         arrival, term = self._keepalives_arrived([lease])
@@ -166,9 +158,7 @@ class LeaseCheck(StepCheck):
         elif timer is not None and timer.expired:
             self.fail(RENEWAL, f"renewed lease {lease} after it had decided to expire it")
         elif seconds and self._machine.leases.has_checkpoint(lease):
-            self.fail(
-                RENEWAL, f"renewed lease {lease}, but left a shorter checkpoint for the next leader"
-            )
+            self.fail(RENEWAL, f"renewed lease {lease}, but left a shorter checkpoint for the next leader")
         elif seconds:
             self._timers[lease] = _Timer(self.probe.local_time(), seconds)
 

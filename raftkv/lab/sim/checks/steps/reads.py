@@ -1,15 +1,13 @@
 """Step checks of the read path above the core: the read barrier, and the requests that must pass it."""
 
-
-from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
-from raftkv.lab.sim.world.world import World
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, NamedTuple
 
 from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.sim.checks.steps.apply import ApplyHistory
-from raftkv.lab.sim.world.probe import Probe
+from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
+from raftkv.lab.sim.world.world import World
 from raftkv.raft import ReadState
 from raftkv.schema import auth
 from raftkv.schema.cluster import MemberListRequest
@@ -73,9 +71,7 @@ class ReadCheck(StepCheck):
         for number in range(arrival.rounds, len(self._rounds)):
             if number in self._indexes and self._indexes[number] <= self.probe.index:
                 return
-        self.fail(
-            ROUND, f"served {what} without applying the index of a ReadIndex round that began after it"
-        )
+        self.fail(ROUND, f"served {what} without applying the index of a ReadIndex round that began after it")
 
     def _request_index(self, request_index: Callable[[int], None], context: int) -> None:
         if (self.member.number, context) in self._contexts:

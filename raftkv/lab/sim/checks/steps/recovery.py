@@ -4,19 +4,15 @@ The invariant ``restart_recovers`` compares the recovered term, vote and entries
 checks here add the rest of the WAL's state. ``ApplyCheck`` compares the restored state machine.
 """
 
-
-from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
-from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from functools import partial
 from typing import Any
 
 from raftkv.errors import NoSpace
 from raftkv.lab.invariants.hooks import intercept
-from raftkv.lab.sim.world.probe import Probe
+from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
 from raftkv.lab.sim.world.events import Listener
-from raftkv.lab.sim.world.members import SNAPSHOTS, Member, Startup
+from raftkv.lab.sim.world.members import SNAPSHOTS, Member
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import Write
 from raftkv.server.storage.delta import Delta, LogState
@@ -79,10 +75,14 @@ class RecoveryCheck(StepCheck):
     def _check_recovered(self, stored: _Stored) -> None:
         member, recovered = self.member, self.startup.recovered
         if recovered.boot <= stored.durable.boot:
-            self.fail(RECOVERED, f"started with boot number {recovered.boot} after boot {stored.durable.boot}")
+            self.fail(
+                RECOVERED, f"started with boot number {recovered.boot} after boot {stored.durable.boot}"
+            )
         if recovered.hard_state.commit > stored.committed:
             commit = recovered.hard_state.commit
-            self.fail(RECOVERED, f"recovered commit index {commit}, but only {stored.committed} was committed")
+            self.fail(
+                RECOVERED, f"recovered commit index {commit}, but only {stored.committed} was committed"
+            )
         found = LogState(
             0, recovered.hard_state, recovered.base_index + len(recovered.entries), recovered.snapshots
         )
@@ -92,27 +92,30 @@ class RecoveryCheck(StepCheck):
             and found.snapshots == one.snapshots[: len(found.snapshots) if missed_a_start else None]
             for one in (stored.durable, *stored.attempted)
         ):
-            self.fail(RECOVERED, f"recovered {_described(found)}, but had stored {_described(stored.durable)}")
+            self.fail(
+                RECOVERED, f"recovered {_described(found)}, but had stored {_described(stored.durable)}"
+            )
         newest = recovered.snapshots[-1].snapshot.index if recovered.snapshots else 0
         # After a read error, an earlier start may have set the file aside without updating the WAL yet.
         read_failed = missed_a_start or "read" in stored.failed_calls | member.disk.failed_calls
         is_damaged = any(path.startswith(f"{SNAPSHOTS}/{newest:016x}-") for path in member.damaged)
-        if self.world.applies("newest snapshot restored", not (is_damaged or read_failed)) and self.probe.index != newest:
-            self.fail(RECOVERED, f"did not restore its newest snapshot, at index {newest}, from an intact disk")
-
+        if (
+            self.world.applies("newest snapshot restored", not (is_damaged or read_failed))
+            and self.probe.index != newest
+        ):
+            self.fail(
+                RECOVERED, f"did not restore its newest snapshot, at index {newest}, from an intact disk"
+            )
 
     def _check_tail_erased(self) -> None:
-        """Check that only zeros follow the last batch. Leftovers could later pass for corruption or for data."""
+        """Check that only zeros follow the last batch. Leftovers could pass for corruption or data."""
         segment = self.probe.wal_segments[-1]
         if rest := self.member.disk.names[segment.path].live[segment.offset :].rstrip(b"\0"):
             self.fail(
                 RECOVERED, f"left {len(rest)} bytes of a torn write after the last batch of {segment.path}"
             )
 
-
-    async def _save(
-        self, save: Callable[..., Awaitable[None]], writes: Sequence[Write], *refs: Any
-    ) -> None:
+    async def _save(self, save: Callable[..., Awaitable[None]], writes: Sequence[Write], *refs: Any) -> None:
         stored, before = self._stored, self._stored.given
         stored.given = max([before, *(one.hard_state.commit for one in writes if one.hard_state)])
         try:
@@ -121,10 +124,7 @@ class RecoveryCheck(StepCheck):
             stored.given = before  # the commit index may refer to entries that were not written
             raise
 
-
-    async def _append(
-        self, append: Callable[[Delta], Awaitable[None]], delta: Delta
-    ) -> None:
+    async def _append(self, append: Callable[[Delta], Awaitable[None]], delta: Delta) -> None:
         stored, state = self._stored, delta.state
         stored.attempted.append(state)
         stored.committed = self.committed.end
@@ -143,7 +143,6 @@ class RecoveryCheck(StepCheck):
         if (inode := self.member.disk.durable_names.get(path)) is None or inode.pending:
             self.fail(FILES, f"completed a write to {path}, which a power loss could still undo")
 
-
     async def _remove(self, remove: Callable[[str], Awaitable[None]], path: str) -> None:
         await remove(path)
         self._check_snapshot_files()
@@ -151,16 +150,19 @@ class RecoveryCheck(StepCheck):
         oldest = state.snapshots[0].snapshot.index if state.snapshots else 0
         for index in range(oldest + 1, state.last_index + 1):
             if stored.segments.get(index) == path:
-                self.fail(FILES, f"deleted {path} with entry {index}; its oldest snapshot is at index {oldest}")
+                self.fail(
+                    FILES, f"deleted {path} with entry {index}; its oldest snapshot is at index {oldest}"
+                )
                 return
-
 
     def _check_snapshot_files(self) -> None:
         """Check that every snapshot that the WAL registers would survive a power loss."""
         disk = self.member.disk
         for ref in self._stored.durable.snapshots:
             path = f"{SNAPSHOTS}/{snapshot_name(ref.snapshot)}"
-            if not self.world.applies(FILES, path not in self.member.damaged and path + DAMAGED_SUFFIX not in disk.names):
+            if not self.world.applies(
+                FILES, path not in self.member.damaged and path + DAMAGED_SUFFIX not in disk.names
+            ):
                 continue  # corrupted, or set aside after a read error
             inode = disk.durable_names.get(path)
             if path not in disk.names or inode is None or len(inode.durable) != ref.size or inode.pending:
@@ -173,5 +175,3 @@ def _described(state: LogState) -> str:
     snapshots = [ref.snapshot.index for ref in state.snapshots]
     log = f"last index {state.last_index}, snapshots {snapshots}"
     return f"term {term}, vote {vote}, commit index {commit}, {log}"
-
-

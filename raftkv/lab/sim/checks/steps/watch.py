@@ -6,7 +6,7 @@ from raftkv.lab.sim.api.check_watches import NO_WATCH, WatchFollower
 from raftkv.lab.sim.checks.reference import Reference
 from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
 from raftkv.lab.sim.world.events import on
-from raftkv.schema.watch import Event, WatchCreateRequest, WatchRequest, WatchResponse
+from raftkv.schema.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
 EVENTS = "watch events"
 PROGRESS = "watch progress"
@@ -23,8 +23,8 @@ class WatchCheck(StepCheck):
 
     def _check(self, requests: list[WatchRequest], response: WatchResponse) -> None:
         if id(requests) not in self._streams:  # the entry keeps the list alive, and with it its id
-            creates = (one.create_request for one in requests if one.create_request)
-            self._streams[id(requests)] = creates, {}, requests
+            wanted = (one.create_request for one in requests if one.create_request)
+            self._streams[id(requests)] = wanted, {}, requests
         creates, watches, _ = self._streams[id(requests)]
         number, revision = response.watch_id, response.header.revision if response.header else 0
         self._reference.extend_events()

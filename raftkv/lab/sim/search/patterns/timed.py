@@ -1,18 +1,16 @@
-"""Generates the faults of a seed.
-
-To generate a new kind of fault, add a function to ``PATTERNS`` and its probability to ``DEFAULT_KINDS`` in
-``generate.py``.
-"""
+"""Generates the faults of a seed: those at random times here, and those of the other patterns."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from random import Random
+from typing import NamedTuple
 
-from raftkv.lab.sim.faults.admin import FORMATS
+from raftkv.lab import partitions
 from raftkv.lab.sim.faults.damage import DAMAGE_KINDS
+from raftkv.lab.sim.faults.driver import KINDS
 from raftkv.lab.sim.scenario import SAFETY_END, Fault
-from raftkv.lab.sim.search.event_patterns import EVENT_PATTERNS
-from raftkv.lab.sim.search.io_patterns import crash_points, io_errors
-from raftkv.lab.sim.search.partitions import KINDS, PARTITIONS
+from raftkv.lab.sim.search.patterns.disk_calls import crash_points, io_errors
+from raftkv.lab.sim.search.patterns.events import EVENT_PATTERNS
 
 WARM_UP_SECONDS = 2.0
 """Seconds before the first fault, so that a leader has been elected."""
@@ -36,26 +34,26 @@ Pattern = Callable[[Random, int], Iterable[Fault]]
 """Generates all faults of one kind for a run, given its own random stream and the number of members."""
 
 
-def _shutdowns(random: Random, _nodes: int) -> Iterator[Fault]:
+def _at_random_times(name: str, random: Random, nodes: int) -> Iterator[Fault]:
+    """Yield a few faults of a kind that draws its own arguments (``FaultKind.draw``)."""
+    draw = KINDS[name].draw
+    assert draw is not None, f"{name} has no pattern"
     for _ in range(random.randint(2, 6)):
         at = _round(random.uniform(WARM_UP_SECONDS, SAFETY_END - 1))
-        yield Fault(at, "shutdown", (random.choice(("leader", "follower")),))
+        words, seconds = draw(random, random.choice(("leader", "follower", f"n{random.randint(1, nodes)}")))
+        yield Fault(at, name, tuple(words.split()), _round(seconds))
 
 
-def _backups(random: Random, nodes: int) -> Iterator[Fault]:
-    for kind in FORMATS:
-        at = _round(random.uniform(WARM_UP_SECONDS, SAFETY_END - 1))
-        yield Fault(at, "backup", (f"n{random.randint(1, nodes)}", kind))
-
+SELF_DRAWN = {name: 0.3 for name, kind in KINDS.items() if kind.draw}
+"""The probability that a seed uses each of these kinds."""
 
 PATTERNS: dict[str, Pattern] = {
-    **EVENT_PATTERNS,
+    **{name: pattern for name, (_, pattern) in EVENT_PATTERNS.items()},
     "io error": io_errors,
     "crash point": crash_points,
-    "shutdown": _shutdowns,
-    "backup": _backups,
+    **{name: partial(_at_random_times, name) for name in SELF_DRAWN},
 }
-"""The kinds that other modules generate, by their name in a profile."""
+"""The kinds that have a random stream of their own, by their name in a profile."""
 
 
 def generate_faults(
@@ -204,7 +202,7 @@ class FaultGenerator:
         return _round(self._stretch * self._random.uniform(0.1, 1.0) * self._random.uniform(0.2, longest))
 
     def _partition(self, at: float) -> Iterator[Fault]:
-        kind = self._random.choice(KINDS)
+        kind = self._random.choice(list(PARTITIONS))
         name = PARTITIONS[kind]
         for cut in kind(self._random, self._numbers, self._length(6)):
             links = tuple(f"n{source}>n{target}" for source, target in cut.links)
@@ -350,3 +348,83 @@ class FaultGenerator:
 
 def _round(value: float) -> float:
     return round(value, 3)
+
+
+# ---------------------------------------------------------------- partitions: a shape, and its timing
+
+
+class Cut(NamedTuple):
+    """Links that are cut for ``seconds``, starting ``after`` seconds into the partition."""
+
+    after: float
+    seconds: float
+    links: partitions.Links[int]
+
+
+Kind = Callable[[Random, Sequence[int], float], list[Cut]]
+"""Generates the cuts of one partition, given the members and its duration in seconds."""
+
+
+def one_member(random: Random, members: Sequence[int], seconds: float) -> list[Cut]:
+    """Isolate one member."""
+    return [Cut(0, seconds, partitions.isolate(random.choice(members), members))]
+
+
+def halves(random: Random, members: Sequence[int], seconds: float) -> list[Cut]:
+    """Split the members into two groups of random sizes."""
+    order = random.sample(members, len(members))
+    size = random.randint(1, len(members) - 1)
+    return [Cut(0, seconds, partitions.between(order[:size], order[size:]))]
+
+
+def one_way(random: Random, members: Sequence[int], seconds: float) -> list[Cut]:
+    """Cut one direction between one member and each of the others."""
+    member = random.choice(members)
+    outgoing = partitions.mute(member, members)
+    links = tuple(link if random.random() < 0.5 else link[::-1] for link in outgoing)
+    if random.random() < 0.5:  # the same direction for all
+        links = outgoing if random.random() < 0.5 else partitions.deaf(member, members)
+    return [Cut(0, seconds, links)]
+
+
+def bridge(random: Random, members: Sequence[int], seconds: float) -> list[Cut]:
+    """Split the members in two, except for one that stays connected to both sides."""
+    order = random.sample(members, len(members))
+    return [Cut(0, seconds, partitions.between(*partitions.bridge_sides(order[len(order) // 2], order)))]
+
+
+def ring(random: Random, members: Sequence[int], seconds: float) -> list[Cut]:
+    """Connect the members in a ring, or in a chain if a ring would cut nothing."""
+    order = random.sample(members, len(members))
+    return [Cut(0, seconds, partitions.ring(order) if len(order) > 3 else partitions.chain(order))]
+
+
+def flapping(random: Random, members: Sequence[int], seconds: float) -> list[Cut]:
+    """Isolate one member repeatedly for short periods."""
+    cuts = []
+    links = partitions.isolate(random.choice(members), members)
+    after = 0.0
+    while after < seconds:
+        length = random.uniform(0.05, 0.6)
+        cuts.append(Cut(after, length, links))
+        after += length + random.uniform(0.05, 0.6)
+    return cuts
+
+
+def swizzle(random: Random, members: Sequence[int], seconds: float) -> list[Cut]:
+    """Cut links one by one and restore them in another order, as FoundationDB's simulator does."""
+    links = [(a, b) for a in members for b in members if a != b]
+    chosen = random.sample(links, random.randint(2, len(links)))
+    step = seconds / (2 * len(chosen))
+    ends = random.sample(range(len(chosen), 2 * len(chosen)), len(chosen))
+    return [
+        Cut(number * step, (end - number) * step, (link,))
+        for number, (link, end) in enumerate(zip(chosen, ends, strict=True))
+    ]
+
+
+PARTITIONS: dict[Kind, str] = {
+    kind: kind.__name__.replace("_", " ")
+    for kind in (one_member, halves, one_way, bridge, ring, flapping, swizzle)
+}
+"""The name under which a campaign counts each kind."""

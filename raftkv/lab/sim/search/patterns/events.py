@@ -322,32 +322,44 @@ def _interrupted_changes(random: Random, nodes: int) -> Iterator[Fault]:
             yield _when(at, event, change(), within=3.0)
 
 
-EVENT_PATTERNS: dict[str, Callable[[Random, int], Iterator[Fault]]] = {
-    "triggers": _triggers,
-    "interrupted steps": _interrupted_steps,
-    "old messages": _old_messages,
-    "late replies": _late_replies,
-    "divergent logs": _divergent_logs,
-    "repeated leaders": _repeated_leaders,
-    SNAPSHOT_INSTALLS: _snapshot_installs,
-    "interrupted changes": _interrupted_changes,
-    INSTALL_RACES: _install_races,
-    EXHAUSTED_WAL: _exhausted_wal,
-    "stalled leaders": _stalled_leaders,
-}
-"""The patterns by their name in a profile."""
+def _refusing_leaders(random: Random, _nodes: int) -> Iterator[Fault]:
+    """Keep a leader from appending its own commands: transfers to a follower that never hears of them."""
+    for at in _episodes(random, 2.5, 4.0):
+        length = random.uniform(0.6, 2.0)
+        yield _fault(at, "hold *>* timeout-now", length)
+        for turn in range(int(length / 0.5) + 1):
+            yield _fault(at + 0.5 * turn, "transfer follower")
 
-EVENT_KINDS = {
-    "triggers": 0.4,
-    "interrupted steps": 0.3,
-    "old messages": 0.5,
-    "late replies": 0.2,
-    "divergent logs": 0.45,
-    "repeated leaders": 0.25,
-    SNAPSHOT_INSTALLS: 0.5,
-    "interrupted changes": 0.3,
-    INSTALL_RACES: 0.3,
-    EXHAUSTED_WAL: 0.25,
-    "stalled leaders": 0.15,
+
+def _long_tails(random: Random, _nodes: int) -> Iterator[Fault]:
+    """Let a leader collect many entries that a successor replaces, and restart it after the truncation."""
+    for at in _episodes(random, 4.0, 6.0):
+        away = random.uniform(1.0, 2.5)
+        yield _fault(at, "hold leader>* append", away + 0.1)
+        yield _fault(at + away, f"restart leader {random.choice(('all', 'kill'))}", 1.2)
+        yield _when(at + away, "campaigning", "hold *>it proposal", 1.5, within=1.0)
+        after, crash = random.choice((0.01, 0.05, 0.3)), f"restart it {random.choice(_CRASHES)}"
+        yield _when(at + away, "truncated", crash, 0.05, within=3.0, after=after)
+        if random.random() < 0.5:
+            yield _when(at + away, "truncated", "snapshot it", within=3.0, after=after / 2)
+
+
+EVENT_PATTERNS: dict[str, tuple[float, Callable[[Random, int], Iterator[Fault]]]] = {
+    "triggers": (0.4, _triggers),
+    "interrupted steps": (0.3, _interrupted_steps),
+    "old messages": (0.5, _old_messages),
+    "late replies": (0.2, _late_replies),
+    "divergent logs": (0.45, _divergent_logs),
+    "repeated leaders": (0.25, _repeated_leaders),
+    SNAPSHOT_INSTALLS: (0.5, _snapshot_installs),
+    "interrupted changes": (0.3, _interrupted_changes),
+    INSTALL_RACES: (0.3, _install_races),
+    EXHAUSTED_WAL: (0.25, _exhausted_wal),
+    "stalled leaders": (0.15, _stalled_leaders),
+    "refusing leaders": (0.0, _refusing_leaders),
+    "long tails": (0.0, _long_tails),
 }
-"""The probability that a seed of the default profile uses each pattern."""
+"""The patterns by their name in a profile, each with the probability that an ordinary seed uses it.
+
+Those with 0 run only in aimed seeds (``search/aims.py``).
+"""

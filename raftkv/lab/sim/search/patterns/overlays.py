@@ -1,0 +1,181 @@
+"""Patterns that rework a whole scenario: a single long fault, and an operator's requests."""
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from random import Random
+
+from raftkv.lab.sim.faults.leader_churn import links_between
+from raftkv.lab.sim.scenario import DEFAULT_WORKLOAD, SAFETY_END, Fault, Operation, Scenario
+
+NO_WRITES_SHARE = 0.35
+"""The fraction of these scenarios in which no client writes from just before the fault on."""
+
+FIRST_SECONDS = 5.5
+"""The earliest time of most requests. Until five seconds have passed, no peer counts as active."""
+
+LAST_SECONDS = 8.0
+"""No request starts this close to healing, so that its retries have ended by then."""
+
+Words = tuple[str, ...]
+
+DIRECTIONS = ("both", "both", "in", "out")
+
+
+def with_long_fault(scenario: Scenario) -> Scenario:
+    """Replace the faults with one long fault, and end message loss. A minority needs three members.
+
+    Ordinary seeds change their faults too often for a quorum to be healthy for long, so a slow retry or a
+    missing timeout is hidden by the next election. Some of these scenarios have no writes, which hide others.
+    """
+    random = Random(f"{scenario.seed}:long fault")
+    if scenario.nodes < 3:
+        return scenario
+    end = scenario.heal.at if scenario.heal is not None else SAFETY_END
+    at = round(random.uniform(0.1, 0.2) * end, 3)
+    seconds = round(random.uniform(0.15, 0.4) * end, 3)
+    faults = random.choice(_SHAPES)(random, scenario.nodes, at, seconds)
+    operations = scenario.operations
+    if random.random() < NO_WRITES_SHARE:
+        is_kv = scenario.workload == DEFAULT_WORKLOAD
+        early = tuple(one for one in operations if one.at < at - 0.5)
+        operations = early + tuple(_as_read(one) for one in operations if is_kv and one.at >= at - 0.5)
+    return replace(
+        scenario,
+        faults=tuple(sorted(faults, key=lambda fault: fault.at)),
+        operations=operations,
+        network=replace(scenario.network, loss=0.0),
+        partitions={},
+    )
+
+
+def _as_read(operation: Operation) -> Operation:
+    return operation._replace(words=("get", "k1"))
+
+
+def _cut(number: int, nodes: int, direction: str, at: float, seconds: float) -> Fault:
+    links = links_between([number], [one for one in range(1, nodes + 1) if one != number], direction)
+    return Fault(at, "cut", tuple(f"n{source}>n{target}" for source, target in links), seconds)
+
+
+def _snapshots(nodes: int, at: float, seconds: float) -> Iterator[Fault]:
+    """Take snapshots during a fault; several, because the log is kept back to an earlier one."""
+    for share in (0.4, 0.6, 0.8):
+        for number in range(1, nodes + 1):
+            yield Fault(round(at + share * seconds, 3), "snapshot", (f"n{number}",))
+
+
+def _isolated(random: Random, nodes: int, at: float, seconds: float) -> Iterator[Fault]:
+    """Isolate a member while the others compact their logs, so that the snapshot offer is lost."""
+    yield _cut(random.randint(1, nodes), nodes, random.choice(DIRECTIONS), at, seconds)
+    yield from _snapshots(nodes, at, seconds)
+
+
+def _stopped(random: Random, nodes: int, at: float, seconds: float) -> Iterator[Fault]:
+    member = f"n{random.randint(1, nodes)}"
+    yield Fault(at, "kill", (member,))
+    yield from _snapshots(nodes, at, seconds)
+    yield Fault(round(at + seconds, 3), "start", (member,))
+
+
+def _leader_cut(random: Random, nodes: int, at: float, seconds: float) -> Iterator[Fault]:
+    yield Fault(at, "leader-cut", (random.choice((*DIRECTIONS, "one", "one")),), round(2 * seconds, 3))
+
+
+def _leader_stopped(random: Random, nodes: int, at: float, seconds: float) -> Iterator[Fault]:
+    kind, *words = random.choice((("leader-crash", "all"), ("leader-freeze",)))
+    yield Fault(at, kind, tuple(words), seconds)
+
+
+def _stuck_transfer(random: Random, nodes: int, at: float, seconds: float) -> Iterator[Fault]:
+    number = random.randint(1, nodes)
+    yield _cut(number, nodes, "both", at, round(2 * seconds, 3))
+    yield Fault(round(at + random.uniform(0.01, 1), 3), "transfer", (f"n{number}",))
+
+
+def _removed_unaware(random: Random, nodes: int, at: float, seconds: float) -> Iterator[Fault]:
+    number = random.randint(1, nodes)
+    yield _cut(number, nodes, random.choice(DIRECTIONS), at, seconds)
+    yield Fault(round(at + 0.1, 3), "remove", (f"n{number}",))
+
+
+def _lagging_learner(random: Random, nodes: int, at: float, seconds: float) -> Iterator[Fault]:
+    yield _cut(nodes + 1, nodes, random.choice(DIRECTIONS), at, seconds)
+    yield Fault(at, "add", (f"n{nodes + 1}",))
+    yield from _snapshots(nodes, at, seconds)
+
+
+_SHAPES: tuple[Callable[[Random, int, float, float], Iterator[Fault]], ...] = (
+    *(_isolated, _isolated, _stopped, _leader_cut, _leader_cut, _leader_stopped),
+    *(_stuck_transfer, _removed_unaware, _lagging_learner),
+)
+
+
+def with_operator_requests(scenario: Scenario) -> Scenario:
+    """Add requests at any member, several at a time and often during other faults, if there is time."""
+    random = Random(f"{scenario.seed}:operator")
+    last = (scenario.heal.at if scenario.heal is not None else SAFETY_END) - LAST_SECONDS
+    if last <= FIRST_SECONDS:
+        return scenario
+    during = [fault.at for fault in scenario.faults if FIRST_SECONDS <= fault.at < last - 1]
+    faults = list(scenario.faults)
+    for _ in range(random.randint(3, 8)):
+        at = random.uniform(FIRST_SECONDS, last - 1)
+        if during and random.random() < 0.5:
+            at = random.choice(during) + random.choice((0.0, 0.1, 0.3))
+        for delay, kind, words, seconds in _Burst(random, scenario.nodes).draw():
+            faults.append(Fault(round(at + delay, 3), kind, words, seconds))
+    options = {**scenario.options, "max-learners": random.choice(("1", "1", "2"))}
+    return replace(scenario, faults=tuple(sorted(faults, key=lambda fault: fault.at)), options=options)
+
+
+class _Burst:
+    """Generates a few related requests, each as its delay, fault kind, arguments and duration."""
+
+    def __init__(self, random: Random, nodes: int) -> None:
+        self._random = random
+        self._founders = [f"n{number}" for number in range(1, nodes + 1)]
+        self._joiners = [f"n{number}" for number in range(nodes + 1, nodes + 3)]
+
+    def draw(self) -> Iterator[tuple[float, str, Words, float]]:
+        """Yield the requests, and the partition that makes them unsafe, if any."""
+        random, founders = self._random, self._founders
+        joiner, what = random.choice(self._joiners), random.random()
+        if what < 0.15:  # a learner that lags
+            yield 0.0, "cut", tuple(f"{one}>{joiner}" for one in founders), 1.5
+            yield self._member(0.0, "add-learner", joiner)
+            yield self._member(random.uniform(0.2, 1), "promote", joiner)
+        elif what < 0.35:  # a change that costs the quorum, because other voters are unreachable
+            away = random.sample(founders, (len(founders) - 1) // 2)
+            links = [(one, other) for one in away for other in founders if other not in away]
+            if links:
+                yield 0.0, "cut", tuple(f"{a}>{b}" for link in links for a, b in (link, link[::-1])), 1.0
+            yield self._member(0.2, *random.choice((("remove", self._anyone()), ("add-voter", joiner))))
+        elif what < 0.42:  # down to the last voter
+            for turn, name in enumerate(random.sample(founders, len(founders))):
+                yield 0.2 * turn, "remove", (name,), 0.0
+                yield 1.0, "member", (name, "remove", name), 0.0
+        elif what < 0.55:  # a removed id
+            yield self._member(0.0, "add-learner", joiner)
+            yield self._member(0.3, "remove", joiner)
+            yield self._member(random.choice((0.3, 0.6)), "add-learner", joiner)
+        elif what < 0.7:
+            yield self._member(0.0, "add-learner", joiner)
+            target = random.choice((joiner, self._anyone()))
+            yield from ((0.4, "move-leader", (via, target), 0.0) for via in founders)
+            yield 0.0, "compact-future", (random.choice(founders),), 0.0
+        else:
+            for _ in range(random.randint(2, 4)):
+                yield self._member(random.choice((0.0, 0.0, 0.002, 0.05)), *self._any_change())
+
+    def _anyone(self) -> str:
+        return self._random.choice(self._founders + self._joiners)
+
+    def _any_change(self) -> Words:
+        random = self._random
+        change = random.choice(("add-learner", "add-learner", "add-voter", "promote", "remove", "update"))
+        target = random.choice((self._anyone(), random.choice(self._joiners)))
+        takes_url = change == "update" or (change.startswith("add") and random.random() < 0.3)
+        return (change, target, self._anyone()) if takes_url else (change, target)
+
+    def _member(self, delay: float, *words: str) -> tuple[float, str, Words, float]:
+        return delay, "member", (self._random.choice(self._founders), *words), 0.0
