@@ -57,6 +57,7 @@ nav:
       - guide/state-machine.md
       - guide/put.md
       - guide/reads-and-membership.md
+      - guide/lab.md
   - Course:
       - course/student.md
       - course/project.md

@@ -32,7 +32,8 @@ def excerpt(file: str, name: str, *, docstring: bool = True) -> str:
         assert ast.get_docstring(node), f"{name} has no docstring to omit"
         first, end = node.body[0].lineno - 1, node.body[0].end_lineno
         lines[first:] = "\n".join(lines[end:]).lstrip("\n").splitlines()
-    return textwrap.dedent("\n".join(lines[node.lineno - 1 :]))
+    start = min(one.lineno for one in (node, *node.decorator_list))
+    return textwrap.dedent("\n".join(lines[start - 1 :]))
 
 
 def filled(page: str) -> str:

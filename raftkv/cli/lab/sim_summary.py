@@ -26,10 +26,12 @@ MESSAGES = {
 
 
 def print_plan(job: Job, seeds: int | None, seconds: float | None, workers: int) -> None:
-    """Say what a campaign is going to do, and for about how long. ``seconds`` is its time limit."""
+    """Say what a campaign will do and for how long, unless it is over at once. ``seconds`` is its limit."""
     needed = (seeds or 0) * SEED_SECONDS.get(job.profile, HEAVY_SEED_SECONDS) / min(workers, seeds or 1)
     seconds = min(seconds or needed, needed) if seeds else seconds or 0.0
-    length = f"{max(1, round(seconds))} s" if seconds < 50 else f"{round(seconds / 60)} min"
+    if seconds < 1:
+        return
+    length = f"{round(seconds)} s" if seconds < 50 else f"{round(seconds / 60)} min"
     what = "simulated clusters" if seeds is None else _count(seeds, "simulated cluster")
     faults = "without faults" if job.profile == "calm" else "under random faults"
     print_stderr(f"Testing {job.core or 'raftkv'} in {what} {faults}. This takes about {length}.")
@@ -42,7 +44,7 @@ def print_summary(totals: Totals, job: Job, *, verbose: bool) -> None:
     print(f"{totals.seeds} seeds of {job.profile}{size}: {totals.seeds - failed} passed, {failed} failed")
     if verbose:
         _print_details(totals)
-    elif totals.simulated and not failed:
+    elif totals.operations and not failed:
         print(
             f"In {totals.simulated:,.0f} simulated seconds, {_count(totals.faults.total(), 'fault')} took "
             f"effect and clients completed {_count(totals.completed, 'operation')}."

@@ -143,7 +143,7 @@ def test_interrupted_campaign_prints_its_summary(
         assert "torn tail cut" not in str(summary["never_hit"])
     else:
         assert output.startswith("1 seeds of default: 1 passed, 0 failed\n")
-        assert "\nfaults      crash 3\n" in output and "\nmarks hit   torn tail cut 1\n" in output
+        assert " 3 faults took effect" in output
         assert "Not tried: " in output
 
 

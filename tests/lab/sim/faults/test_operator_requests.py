@@ -52,7 +52,7 @@ CASES = {
         UNSAFE,
     ),
     "promotion of a learner that lags": (
-        f"at 5 cut n1>n4 for 3; {ADD_N4}; at 6.5 member n3 promote n4",
+        f"{ADD_N4}; at 6.6 cut n1>n4 for 2; {'at 6.7 c1 via n1 put k1 v; ' * 5}at 7 member n3 promote n4",
         setting(core, "check_caught_up", nothing),
         UNSAFE,
     ),
