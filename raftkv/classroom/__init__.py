@@ -8,6 +8,7 @@ answer         the student's file
 ``Claim``      a property that an answer must satisfy: an invariant of Raft, or the subject of a test case
 ``rules``      the methods that the student writes. A ``Rule`` object, in contrast, is an invariant
 ``own``        the reference implementation
+``Spec``       the small states of one method, and the results that are allowed in each
 ``Stage``      a test harness that runs the commands of a script
 twist          a variant of an exercise in which one rule of Raft is changed
 =============  ==========================================================================================
@@ -28,13 +29,16 @@ directory, so no other module changes. Copy ``ex02_vote``, replace the name and 
 ``text.md``
     A one-page task: the goal, what Raft says, and what to write. It is followed by ``## Hint 1`` to
     ``## Hint 3``, and by ``## Why NAME`` for each property that needs an explanation (shown by ``raftkv learn
-    why NAME``). NAME may also be a shared invariant.
+    why NAME``). NAME may also be a shared invariant. A hint with several methods has a list item for each,
+    which starts with the method's name.
 ``stub.py``, ``solution.py``
     The student's starting point and the reference solution, with the same annotated methods. In an exercise
     on the core the class is ``MyRaft``, so that the file also runs in ``raftkv sim run --core
     exNN_name.py:MyRaft``, ``raftkv up --core`` and ``raftkv chaos run --core``.
+``spec.py``
+    ``SPECS``, the specification of each method (``raftkv.classroom.spec``).
 ``cases.txt``
-    Fixed test scripts; see below.
+    The properties, and a few scripts that show the harm of violating one; see below.
 
 Its tests are ``tests/classroom/wrong/NN/*.py``, wrong answers whose first line ``# breaks NAME`` gives the
 property that their report must name, and ``tests/classroom/right/NN/*.py``, other correct answers.
@@ -48,15 +52,17 @@ Checks
 or None. It must be deterministic, so it must not read the clock or depend on the order of a set. Test for the
 fastest and simplest failures first. A correct answer should pass in about a second.
 
-*Methods of the core* use ``CoreRules`` (``raftkv.classroom.core_rules``). It runs the cases and then random
-schedules, shrinks a failing schedule, and compares the run with raftkv's core. Pass it the base class, the
-method names and the cases. Pass ``kinds=`` if the random schedules need further actions, such as snapshots,
-membership changes or reads (``raftkv.lab.rafttest.schedules``). An action only returns a command.
+*Methods of the core* use ``CoreRules`` (``raftkv.classroom.core_rules``). It runs the specifications, the
+cases and then random schedules, shrinks a failing schedule, and compares the run with raftkv's core. Pass it
+the base class, the method names, the cases and ``specs=``. Pass ``kinds=`` if the random schedules need
+further actions, such as snapshots, membership changes or reads (``raftkv.lab.rafttest.schedules``). An action
+only returns a command.
 
 *Other classes* (log recovery, a session table, a watch hub) get the same from ``ScriptCheck``
 (``raftkv.classroom.script_check``). The exercise defines its commands (``put a 1``, ``crash keeping 5``) in a
 ``Stage`` of about forty lines, which runs them on the student's class or the reference, puts the output into
-``lines``, and raises ``Broken`` on a failure. ``core_rules.py`` and ``core_stage.py`` are an example.
+``lines``, and raises ``Broken`` on a failure. Its ``short_scripts`` enumerate the short sequences of
+commands. ``ex08_reads/retries.py`` is an example.
 
 *Anything else* (a quiz, or invariants to write) is a function that builds its ``Card`` from a ``Claim``, a
 description of what was observed, and steps. ``CallTracer``, ``no_endless_call`` and ``place_of``
@@ -68,10 +74,11 @@ Cases
 -----
 
 Cases are separated by blank lines. Each starts with ``# NAME SECTION: sentence``, where SECTION is a section
-of the thesis; reports add the paper's. For an invariant of ``raftkv.lab.invariants.rules``, ``# NAME`` is
-enough. The commands for a core are those of ``raftkv.lab.rafttest.script``, where ``settle`` ends all
-faults. ``expect n2 ...`` requires its text to occur in the output since the previous ``expect``, or in n2's
-status. Any failure in a case is reported under the case's name::
+of the thesis; reports add the paper's. For an invariant of ``raftkv.lab.invariants.rules`` or a property that
+was declared earlier, ``# NAME`` is enough. A block without commands declares a property on each line, and a
+block ``== NAME`` begins a stage. The commands for a core are those of ``raftkv.lab.rafttest.script``, where
+``settle`` ends all faults. ``expect n2 ...`` requires its text to occur in the output since the previous
+``expect``, or in n2's status. Any failure in a case is reported under the case's name::
 
     # one_vote_a_term
     cluster 3

@@ -49,6 +49,11 @@ LOADS = Claim(
 WRITTEN = Claim("written", CONTRACT, "Every part of the exercise is implemented.")
 RIGHT_TYPE = Claim("right_type", CONTRACT, "A method returns the type that its signature declares.")
 NO_EXCEPTION = Claim("no_exception", CONTRACT, "Your code raises no unexpected exception on any input.")
+VALID_VALUES = Claim(
+    "valid_values",
+    CONTRACT,
+    "What your code returns, stores and sends has the type and range that the stub gives.",
+)
 RETURNS = Claim("returns", CONTRACT, "Every call returns without blocking.")
 PURE = Claim("pure", CONTRACT, "A core does not read the clock, use its own randomness or do I/O.")
 REPEATABLE = Claim("repeatable", CONTRACT, "The same sequence of calls always has the same effects.")
@@ -60,6 +65,20 @@ CLAIMS = {
     for claim in (
         *map(claim_of, RULES),
         *(LOADS, WRITTEN, RIGHT_TYPE, NO_EXCEPTION, RETURNS, PURE, REPEATABLE, NO_BREAKPOINT, PROGRESS),
+        VALID_VALUES,
     )
 }
 """The properties that all exercises share, by name."""
+
+REASONS = {
+    NO_EXCEPTION.name: """\
+An exception stops the server. The report shows a state that a real cluster can reach, and the same input
+would stop the other servers too. `raftkv learn pdb N` stops in your code there.""",
+    VALID_VALUES.name: """\
+raftkv uses your values as they are. Look for a None or a list where a number belongs, an index beyond the
+log, or a changed signature. If there is none, the fault is raftkv's: please report it.""",
+    RIGHT_TYPE.name: "A path without `return` gives None, and `a and b` gives one of its operands.",
+    RETURNS.name: "A server does one thing at a time. While a call runs, it answers nobody.",
+    PURE.name: "The host supplies time, randomness and storage, so that a run can be repeated exactly.",
+}
+"""Why the shared properties of the contract must hold. An exercise's ``text.md`` explains those of Raft."""

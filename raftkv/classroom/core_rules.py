@@ -8,6 +8,7 @@ from typing import Any
 from raftkv.classroom.core_stage import SETTLE, CoreStage, simpler
 from raftkv.classroom.script import Stage
 from raftkv.classroom.script_check import ScriptCheck
+from raftkv.classroom.spec import Spec
 from raftkv.lab.rafttest.schedules import BRISK, Kind, random_choices
 from raftkv.lab.rafttest.shrink import Script
 from raftkv.raft import make_core
@@ -16,13 +17,15 @@ from raftkv.raft import make_core
 class CoreRules(ScriptCheck):
     """Check for a class ``MyRaft`` that implements the methods ``rules``, which ``base`` leaves out.
 
-    It runs ``seeds`` random schedules of ``length`` steps, drawn from the actions in ``kinds``. One in
-    ``settled`` schedules ends with ``settle``, which costs as much as four schedules. In the same time, many
-    short schedules find more bugs than a few long ones.
+    After ``specs`` and the cases, it runs ``seeds`` random schedules of ``length`` steps, drawn from the
+    actions in ``kinds``. One in ``settled`` schedules ends with ``settle``, which costs as much as four
+    schedules. In the same time, many short schedules find more bugs than a few long ones.
     """
 
     declares_parts = False
     """If true, the answer's ``parts`` decide which features are tested. Otherwise those of ``own`` do."""
+
+    runs = "cluster runs"
 
     def __init__(
         self,
@@ -30,12 +33,14 @@ class CoreRules(ScriptCheck):
         rules: Sequence[str],
         cases: Path,
         *,
+        specs: Sequence[Spec] = (),
         kinds: Sequence[Kind] = BRISK,
         length: int = 50,
         seeds: int = 100,
         settled: int = 8,
     ) -> None:
         super().__init__("MyRaft", base, rules, make_core, cases, seeds=seeds)
+        self.specs = tuple(specs)
         self.kinds, self.length, self.settled = kinds, length, settled
 
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> CoreStage:

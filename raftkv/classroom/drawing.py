@@ -11,7 +11,7 @@ from raftkv.classroom.claims import CONTRACT, cite
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.core_stage import CoreStage
 from raftkv.classroom.exercise import Lesson
-from raftkv.classroom.script import EXPECT
+from raftkv.classroom.script import EXPECT, Broken
 from raftkv.classroom.script_check import checks_of
 from raftkv.lab.rafttest.cluster import Impossible
 from raftkv.lab.sim.report.script_timeline import ScriptTimeline
@@ -30,8 +30,11 @@ def drawings(lesson: Lesson, answer: Answer, card: Card) -> tuple[Document, ...]
     check, code = found[0], found[0].code_of(answer)
     assert not isinstance(code, Card), "the answer loaded, since the report has steps"
     with no_endless_call(answer.path), redirect_stdout(StringIO()):  # the report already has what it prints
-        yours = _record(check, code, card)
-    own = _record(check, check.own, card).document("reference implementation", [], None)
+        yours, error = _record(check, code, card)
+    if card.claim.section != CONTRACT and not isinstance(error, Broken | None):
+        return ()  # the recording failed where the check did not, so it would show another state
+    own = _record(check, check.own, card)[0].document("reference implementation", [], None)
+    card = card.harm._replace(place=card.place) if card.harm else card  # what the steps show
     failure = {"step": yours.chapters[-1]["step"], "check": card.claim.name, "rule": card.claim.text}
     failure |= {"source": cite(card.claim.section), "detail": card.detail, "place": card.place}
     document = yours.document("your code", [], failure)
@@ -46,18 +49,18 @@ def with_logs(lesson: Lesson, answer: Answer, card: Card) -> Card:
     return card._replace(logs=tuple(failure_logs(drawn[0]))) if drawn else card
 
 
-def _record(check: CoreRules, code: Any, card: Card) -> ScriptTimeline:
-    """Replay a report's script, with one chapter for each of its steps."""
+def _record(check: CoreRules, code: Any, card: Card) -> tuple[ScriptTimeline, BaseException | None]:
+    """Replay a report's script, with a chapter for each step. Also return the error that ends it."""
     stage = check.stage(code, card.steps[0].command, silent=True)
     timeline = ScriptTimeline(stage.schedule.group)
     timeline.end_chapter(card.steps[0].command)
     for step in card.steps[1:]:
         with timeline.command():
-            succeeded = _run_command(stage, step.command)
+            error = _run_command(stage, step.command)
         timeline.end_chapter(step.command + (": from here on the two runs differ" if step.instead else ""))
-        if not succeeded:
-            break
-    return timeline
+        if error is not None:
+            return timeline, error
+    return timeline, None
 
 
 def _first_difference(yours: Document, own: Document) -> dict[str, int]:
@@ -70,16 +73,15 @@ def _first_difference(yours: Document, own: Document) -> dict[str, int]:
     return {}
 
 
-def _run_command(stage: CoreStage, command: str) -> bool:
-    """Run one command of a report and return whether it succeeded. The report already has the error."""
-    if command.startswith(EXPECT):
-        return True
+def _run_command(stage: CoreStage, command: str) -> BaseException | None:
+    """Run one command of a report, and return its error or None."""
     try:
-        stage.do(command)
+        if not command.startswith(EXPECT):
+            stage.do(command)
     except Impossible:
-        return True
+        return None
     except KeyboardInterrupt:
         raise
-    except BaseException:  # noqa: BLE001 (student code can raise anything, even SystemExit)
-        return False
-    return True
+    except BaseException as error:  # noqa: BLE001 (student code can raise anything, even SystemExit)
+        return error
+    return None

@@ -21,10 +21,14 @@ class NotWritten(NotImplementedError):
 
 
 class Effort(NamedTuple):
-    """How to search for a failure: the first ``seed``, and whether to run ``long`` (about a minute)."""
+    """How to search for a failure: the first ``seed``, and whether to run ``long`` (about a minute).
+
+    Without ``explain``, a check neither counts the states that pass nor searches for the harm in a cluster.
+    """
 
     seed: int = 0
     long: bool = False
+    explain: bool = True
 
 
 class Submission(NamedTuple):
@@ -127,6 +131,16 @@ class Lesson(NamedTuple):
     def hints(self) -> tuple[str, ...]:
         """The hints, from least to most revealing."""
         return tuple(self._under("Hint "))
+
+    def hints_on(self, method: str) -> tuple[str, ...]:
+        """Return the hints, each reduced to its list items that start by naming ``method``, if it has any."""
+
+        def about(hint: str) -> str:
+            items = (item.strip() for item in re.split(r"^- ", hint, flags=re.M)[1:])
+            own = [item for item in items if f"`{method}`" in item.partition(": ")[0]]
+            return "\n".join(item.replace("\n  ", "\n") for item in own) or hint
+
+        return tuple(map(about, self.hints))
 
     def why(self, claim: str) -> str:
         """Return the explanation of a property, or "" if ``text.md`` has none."""

@@ -8,6 +8,7 @@ from itertools import groupby
 from pathlib import Path
 
 from raftkv.classroom.answer import NOT_RETURNED, CallTracer
+from raftkv.classroom.blame import Blame, field_of
 from raftkv.classroom.card import Card, CardStep, Line
 from raftkv.classroom.claims import CONTRACT, PURE
 from raftkv.classroom.script import CodeLine, Failure, Stage, play
@@ -18,17 +19,47 @@ MakeStage = Callable[[str], Stage]
 ACCESSOR = re.compile(r"\.py:\d+ (status|ready|applied|parts|term|slice|first_index|last_index)\b")
 """Matches read-only calls into a core written from scratch. Reports omit them: each step has dozens."""
 
+PLAINER = (
+    (re.compile(r", for the leader|(?<=:\d) \d+\.\d+|(?<=:\d\d) \d+\.\d+| of nobody"), ""),
+    (re.compile(r", durable (\d+), commit (\d+)"), r", fsynced up to \1, commitIndex \2"),
+)
+"""Replacements in the output of scripts, which leave out what only the harness needs."""
+
 
 def card_of(failure: Failure, yours: MakeStage, own_code: MakeStage, answer: Path, origin: str) -> Card:
     """Build the report for a failure, with the student's calls and the step where the runs diverge."""
     steps, places = _steps(failure.script, yours, CallTracer(answer, strict=failure.claim == PURE), answer)
     own, _ = _steps(failure.script, own_code, CallTracer(answer), answer)
     diverges = _first_divergence(steps, own)
-    place = failure.place
+    place = ""
     if diverges is not None:
         steps[diverges] = steps[diverges]._replace(instead=_difference(steps[diverges], own[diverges]))
-        place = place or places[diverges]
-    return Card(failure.claim, failure.detail, place or _last(places), with_cause(steps, failure), origin)
+        place = places[diverges]
+    place = failure.place or _assignment(failure, yours, answer) or place or _last(places) or answer.name
+    detail, expected = plainer(failure.detail), plainer(failure.expected)
+    return Card(failure.claim, detail, place, with_cause(steps, failure), origin, expected=expected)
+
+
+def plainer(line: str) -> str:
+    """Apply ``PLAINER`` to a line."""
+    for pattern, replacement in PLAINER:
+        line = pattern.sub(replacement, line)
+    return line
+
+
+def _assignment(failure: Failure, yours: MakeStage, answer: Path) -> str:
+    """Return the line that last changed the value which an invariant is about, in the failing step, or ""."""
+    if not (field := failure.field or field_of(failure.claim.name)):
+        return ""
+    blame, places = Blame(answer, field), list[str]()
+
+    def on_command(command: str, lines: list[str]) -> None:
+        places.append(blame.place)
+        blame.place = ""
+
+    with blame, redirect_stdout(StringIO()):
+        play(yours, failure.script, answer, on_command=on_command)
+    return places[-1]
 
 
 def with_cause(steps: list[CardStep], failure: Failure) -> tuple[CardStep, ...]:
@@ -52,8 +83,10 @@ def _steps(
     def on_command(command: str, lines: list[str]) -> None:
         events = list(_events_of(line for line in lines if not _is_routine(line)))
         prints = [Line(f"printed: {line}", is_code=True) for line in printed.getvalue().splitlines()]
-        steps.append(CardStep(command, (*events, *prints)))
-        places.append(_deciding_place(events) if ACCESSOR.search(watch.place) else watch.place)
+        steps.append(
+            CardStep(command, (*(one for one in events if " returned None" not in one.text), *prints))
+        )
+        places.append(_deciding_place(events))
         watch.place = ""
         printed.seek(0)
         printed.truncate()
@@ -70,12 +103,16 @@ def _events_of(lines: Iterable[str]) -> Iterator[Line]:
         if isinstance(line, CodeLine):
             yield Line(line if count == 1 else f"{line}, {count} times", is_code=True)
         else:
-            yield from [Line(line)] * count
+            yield from [Line(plainer(line))] * count
 
 
 def _deciding_place(lines: list[Line]) -> str:
-    """Return where the last call into the student's file returned, of the calls that are shown."""
-    return _last([line.text.partition(" returned ")[0] for line in lines if " returned " in line.text])
+    """Return where the last call into the student's file returned a value, or else only the method."""
+    places = [""]
+    for line in (one.text for one in lines if one.is_code):
+        if found := re.match(r"(.*\.py)(:\d+)?( \w+) (?:returned (None)?|did not return)", line):
+            places.append(found[1] + ("" if found[4] else found[2] or "") + found[3])
+    return places[-1]
 
 
 def _last(places: list[str]) -> str:
@@ -96,7 +133,8 @@ def _difference(step: CardStep, own: CardStep) -> tuple[str, ...]:
     same = next(
         (n for n, (a, b) in enumerate(zip(mine, others, strict=False)) if a != b), min(len(mine), len(others))
     )
-    if same == len(others) or others[same] in mine[same:]:
+    is_extra = same < len(mine) and mine[same] not in others
+    if same == len(others) or others[same] in mine[same:] or (is_extra and " -> " in others[same]):
         return (f"this does not happen: {mine[same]}",)  # the other events may occur in both runs
     return others[same : same + 2]
 

@@ -1,10 +1,9 @@
 """Renders a failure report as a self-contained HTML page, with the two implementations side by side."""
 
-import re
 from collections.abc import Sequence
 from html import escape
 
-from raftkv.classroom.card import Card, CardStep
+from raftkv.classroom.card import Card, CardStep, summary
 from raftkv.classroom.claims import cite
 from raftkv.viewer import Document, joined, render
 
@@ -17,17 +16,20 @@ STYLE = """\
 .plain { max-width: 70em; margin: 0 auto; padding: 8px 12px; } .plain :is(h1, h2) { font-size: 17px; }
 """
 
+MAX_OPEN_LINES = 12
+"""Lines of a step that are shown at first. The earlier ones are folded."""
+
 
 def page(card: Card, title: str, drawings: Sequence[Document] = (), source: str = "") -> str:
     """Return the HTML page for a report. ``source`` is the text of the student's file.
 
     With ``drawings`` (the student's run and the reference run), the page opens on their cluster views.
     """
-    code = _line_at(card.place, source)
+    code = "".join(source.split("\n")[card.line - 1 : card.line]).strip() if card.line else ""
     if drawings:
         yours, own = drawings
         document = {**yours, "title": title, "failure": {**yours["failure"], "code": code}, "reference": own}
-        return render(document, html=_steps(card), css=STYLE)
+        return render(document, html=_report(card, _comparison(card) if card.state else ""), css=STYLE)
     line = code and f" <code>{escape(code)}</code>"
     place = card.place and f"<p>Look at {escape(card.place)}{line}</p>"
     return f"""\
@@ -40,33 +42,41 @@ def page(card: Card, title: str, drawings: Sequence[Document] = (), source: str 
 <div id=verdict class=failed>
 <p><strong>Violated: {escape(card.claim.text)}</strong>
 ({escape(card.claim.name)}, {escape(cite(card.claim.section))})</p>
-<p>Observed: {escape(card.detail)}</p>
+{_comparison(card)}
 {place}
 </div>
-{_steps(card)}
+{_report(card)}
 </main>
 </html>
 """
 
 
-def _line_at(place: str, source: str) -> str:
-    """Return the line of ``source`` that a place such as ``file.py:12 name`` refers to, or ""."""
-    found, lines = re.search(r"\.py:(\d+)", place), source.split("\n")
-    return lines[int(found[1]) - 1].strip() if found and 0 < int(found[1]) <= len(lines) else ""
+def _comparison(card: Card) -> str:
+    expected = card.expected and f"<p>Expected: {escape(card.expected)}</p>"
+    return f"{expected}<p>Got: {escape(card.detail)}</p>"
 
 
-def _steps(card: Card) -> str:
-    steps = "\n".join(map(_step, card.steps))
-    listed = steps and f"<h2>Steps</h2>\n<ol>\n{steps}\n</ol>\n<p class=broken>The check fails here.</p>\n"
-    return f"<section id=report>\n{listed}<p>{escape(card.origin)}</p>\n</section>\n"
+def _report(card: Card, comparison: str = "") -> str:
+    state, steps = escape("\n".join(card.state)), "\n".join(map(_step, card.steps))
+    state = state and f"<h2>The smallest case that fails</h2>\n<pre>{state}</pre>\n{comparison}"
+    title = f"The harm in a cluster: {escape(card.harm.detail)}" if card.harm else "Steps"
+    steps = steps and f"<h2>{title}</h2>\n<ol>\n{steps}\n</ol>\n<p class=broken>The check fails here.</p>\n"
+    ending = "".join(
+        f"<p>{escape(one)}</p>" for one in (card.origin, card.progress and summary(card.progress)) if one
+    )
+    return f"<section id=report>\n{state}{steps}{ending}\n</section>\n"
 
 
 def _step(step: CardStep) -> str:
-    lines = "\n".join(
+    lines = [
         f"<span class=code>{escape(line.text)}</span>" if line.is_code else escape(line.text)
         for line in step.lines
+    ]
+    early, late = "\n".join(lines[:-MAX_OPEN_LINES]), "\n".join(lines[-MAX_OPEN_LINES:])
+    folded = (
+        f"<details><summary>{len(lines) - MAX_OPEN_LINES} more lines</summary><pre>{early}</pre></details>"
     )
-    output = f"<pre>{lines}</pre>"
+    output = f"{early and folded}<pre>{late}</pre>"
     if step.instead:
         own = escape("\n".join(step.instead))
         output = (

@@ -8,12 +8,21 @@ text to occur in the output since the previous ``expect``, or in a status line t
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from difflib import SequenceMatcher
 from itertools import chain
 from pathlib import Path
 from typing import NamedTuple, NoReturn, Protocol
 
 from raftkv.classroom.answer import CallTracer, Endless, described, no_endless_call, place_of
-from raftkv.classroom.claims import NO_BREAKPOINT, NO_EXCEPTION, RETURNS, RIGHT_TYPE, WRITTEN, Claim
+from raftkv.classroom.claims import (
+    NO_BREAKPOINT,
+    NO_EXCEPTION,
+    RETURNS,
+    RIGHT_TYPE,
+    VALID_VALUES,
+    WRITTEN,
+    Claim,
+)
 from raftkv.lab.rafttest.cluster import Impossible
 from raftkv.lab.rafttest.shrink import Script
 
@@ -21,7 +30,7 @@ EXPECT = "expect "
 
 WITHHELD = "it calls a function of raftkv that would give the answer away and is withheld."
 
-USE_PDB = "it calls the debugger. Remove that call; `raftkv learn pdb N STEP` stops in your code at a step."
+USE_PDB = "it calls the debugger. Remove that call; `raftkv learn pdb N` stops in your code."
 
 UNEXPECTED = Claim("unexpected", "exercise", "The run produces the output that the script expects.")
 
@@ -37,7 +46,7 @@ class Stage(Protocol):
         """Run one command.
 
         Raises Impossible if the command does not apply in the current state, and Broken if it shows that the
-        code is wrong. Any other exception is attributed to the student's code.
+        code is wrong. Any other exception is the student's if it passes through their file.
         """
 
     def status(self) -> list[str]:
@@ -47,10 +56,11 @@ class Stage(Protocol):
 class Broken(Exception):
     """A property was violated. ``place`` overrides the location from the traceback."""
 
-    def __init__(self, claim: Claim, detail: str, place: str = "") -> None:
+    def __init__(self, claim: Claim, detail: str, place: str = "", *, expected: str = "") -> None:
         super().__init__(detail)
         self.claim = claim
         self.place = place
+        self.expected = expected
 
 
 class BreakpointReached(BaseException):
@@ -74,12 +84,18 @@ def no_breakpoint() -> Iterator[None]:
 
 
 class Failure(NamedTuple):
-    """A violated property, and the script up to the command that revealed it."""
+    """A violated property, and the script up to the command that revealed it, or the state that did.
+
+    ``expected`` and ``state`` are as in ``Card``. ``field`` names the wrong value, if it is known.
+    """
 
     claim: Claim
     detail: str
     place: str
     script: Script
+    expected: str = ""
+    state: tuple[str, ...] = ()
+    field: str = ""
 
 
 class Found(NamedTuple):
@@ -87,6 +103,8 @@ class Found(NamedTuple):
 
     failure: Failure
     seed: int | None = None
+    stage: str = ""
+    """The stage that failed, in an exercise that has stages."""
 
 
 class CodeLine(str):
@@ -157,7 +175,13 @@ def _do(stage: Stage, command: str, output: list[str]) -> None:
     status = [line for line in stage.status() if line.startswith(f"{subject} ")]
     stage.lines[:] = status
     if not any(text in line for line in (*output, *status)):
-        raise Broken(UNEXPECTED, f"expected, but not observed: {text.rstrip(',')}")
+        similar = [line for line in (*status, *output) if line.startswith(f"{subject} ")]
+        closest = max(
+            similar,
+            key=lambda line: SequenceMatcher(None, line[: len(text)], text).ratio(),
+            default="that did not happen",
+        )
+        raise Broken(UNEXPECTED, closest.rstrip(","), expected=f"{text.rstrip(',')}.")
     output.clear()
 
 
@@ -167,7 +191,9 @@ def failure_from(error: BaseException, script: Script, answer: Path) -> Failure:
     match error:
         case Broken():
             place = error.place or place_of(error.__cause__, answer)
-            return Failure(error.claim, f"{error}.", place, script)
+            if error.claim == NO_EXCEPTION and error.__cause__ is not None and not place:
+                return failure_from(error.__cause__, script, answer)
+            return Failure(error.claim, f"{error}.", place, script, error.expected)
         case Endless():
             return Failure(RETURNS, f"{error}.", place, script)
         case BreakpointReached():
@@ -175,8 +201,11 @@ def failure_from(error: BaseException, script: Script, answer: Path) -> Failure:
         case NotImplementedError():
             missing = f"{place.partition(' ')[2]} is not implemented yet." if place else WITHHELD
             return Failure(WRITTEN, missing, place, script)
-        case _:
+        case _ if place:
             return Failure(NO_EXCEPTION, described(error), place, script)
+        case _:
+            detail = f"raftkv could not go on. It raised this itself, outside your code: {described(error)}"
+            return Failure(VALID_VALUES, detail, "", script)
 
 
 def wrong_type(text: str, place: str) -> Broken:

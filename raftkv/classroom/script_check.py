@@ -1,13 +1,15 @@
-"""The check for script-based exercises: fixed cases first, and then random scripts.
+"""The check of a student's class: its specifications, then fixed scripts, short ones and random ones.
 
-A failing random script is shrunk to a few steps, and the report compares each failure with the reference
+A specification (``raftkv.classroom.spec``) covers every small state. The scripts cover what takes many steps
+or several servers. A failing script is shrunk to a few steps, and the report compares it with the reference
 implementation. Subclasses define the commands; ``raftkv.classroom.core_rules`` does so for the Raft core.
 """
 
 import functools
 import typing
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import redirect_stdout
 from io import StringIO
 from pathlib import Path
@@ -15,7 +17,8 @@ from random import Random
 from typing import Any, NamedTuple
 
 from raftkv.classroom.answer import Answer, CallTracer, described
-from raftkv.classroom.card import Card
+from raftkv.classroom.blame import field_of
+from raftkv.classroom.card import Card, Progress
 from raftkv.classroom.claims import (
     CLAIMS,
     CONTRACT,
@@ -29,7 +32,9 @@ from raftkv.classroom.claims import (
 )
 from raftkv.classroom.exercise import Effort, Lesson
 from raftkv.classroom.explain import card_of
-from raftkv.classroom.script import Broken, Failure, Stage, play, wrong_type
+from raftkv.classroom.script import EXPECT, UNEXPECTED, Broken, Failure, Stage, play, wrong_type
+from raftkv.classroom.spec import Spec
+from raftkv.classroom.spec_check import Outcome, card_for, observe, run_spec, states_of
 from raftkv.lab.rafttest.shrink import MAX_TRIES, Script, shrink
 
 SHRINK_TRIES = {RETURNS: 6, PROGRESS: 40}
@@ -38,28 +43,46 @@ SHRINK_TRIES = {RETURNS: 6, PROGRESS: 40}
 LONG_FACTOR = 60
 """``--long`` runs this many times as many random scripts."""
 
+HARM_SEEDS = 12
+"""Random scripts that are searched for the harm that a violated specification does in a cluster."""
+
+TRACED_SCRIPTS = 10
+"""Short scripts that are checked for impure calls, as all cases are if there is no specification."""
+
 
 class Case(NamedTuple):
-    """A fixed test script and the property that it tests."""
+    """A fixed test script, the property that it tests, and its stage in an exercise that has stages."""
 
     claim: Claim
     script: Script
+    stage: str = ""
 
 
 def read_cases(path: Path) -> tuple[Case, ...]:
-    """Parse a cases file: blocks separated by blank lines, each ``# NAME SECTION: sentence`` and commands.
-
-    For a shared invariant, ``# NAME`` is enough.
-    """
-    return tuple(_read_case(block) for block in path.read_text(encoding="utf-8").strip().split("\n\n"))
+    """Return the cases of a file; see ``raftkv.classroom`` for its format."""
+    return tuple(case for case in _read_blocks(path) if case.script)
 
 
-def _read_case(block: str) -> Case:
-    lines = block.splitlines()
-    title, _, sentence = " ".join(line[1:].strip() for line in lines if line.startswith("#")).partition(": ")
-    name, _, section = title.partition(" ")
-    claim = Claim(name, section, sentence) if sentence else CLAIMS[name]
-    return Case(claim, tuple(line for line in lines if not line.startswith("#")))
+def read_properties(path: Path) -> dict[str, Claim]:
+    """Return the properties that a cases file declares, by name."""
+    return {case.claim.name: case.claim for case in _read_blocks(path)}
+
+
+def _read_blocks(path: Path) -> Iterator[Case]:
+    known, stage = dict(CLAIMS), ""
+    for block in path.read_text(encoding="utf-8").strip().split("\n\n"):
+        if block.startswith("== "):
+            stage = block.removeprefix("== ").strip()
+            continue
+        lines = block.splitlines()
+        script = tuple(line for line in lines if not line.startswith("#"))
+        comments = [line[1:].strip() for line in lines if line.startswith("#")]
+        for comment in [" ".join(comments)] if script else comments:
+            title, _, sentence = comment.partition(": ")
+            name, _, section = title.partition(" ")
+            if sentence:
+                known[name] = Claim(name, section, sentence)
+            yield Case(known[name], script, stage)
 
 
 class ScriptCheck(ABC):
@@ -68,12 +91,28 @@ class ScriptCheck(ABC):
     ``own`` is the reference implementation.
     """
 
+    specs: tuple[Spec, ...] = ()
+
+    stages: Mapping[str, int] = {"": 0}
+    """The stages in order, with their points. The random scripts belong to the last one."""
+
+    blames: Mapping[str, str] = {}
+    """The method that a property is about, for a report that cannot name a line."""
+
+    compares = True
+    """Whether a report shows where the reference differs. That misleads if an answer has many choices."""
+
+    runs = "runs"
+    """The name of the scripts in the count of cases."""
+
     def __init__(
         self, name: str, base: type, rules: Sequence[str], own: Any, cases: Path, *, seeds: int
     ) -> None:
         """Choose ``seeds``, the number of random scripts, so that the check takes about a second."""
         self.name, self.base, self.rules, self.own = name, base, tuple(rules), own
         self.cases, self.seeds = cases, seeds
+        self._declared = tuple(read_properties(cases).values()) if cases.is_file() else ()
+        self.properties = CLAIMS | {claim.name: claim for claim in self._declared}
 
     @abstractmethod
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> Stage:
@@ -91,27 +130,44 @@ class ScriptCheck(ABC):
         """Return simpler replacements for a command to try while shrinking, simplest first."""
         return []
 
+    def short_scripts(self) -> Iterable[Script]:
+        """Yield every short sequence of commands, shortest first, for a class that has state of its own."""
+        return ()
+
     def all_cases(self) -> tuple[Case, ...]:
         """Return the cases in the order in which they run."""
         return read_cases(self.cases)
 
     @property
     def claims(self) -> tuple[Claim, ...]:
-        """The properties that the cases test."""
-        return tuple(case.claim for case in self.all_cases())
+        """The properties that the cases file declares."""
+        return self._declared
 
     def __call__(self, answer: Answer, effort: Effort) -> Card | None:
         """Check an answer and return its failure report, or None."""
         if isinstance(code := self.code_of(answer), Card):
             return code
-        with redirect_stdout(StringIO()):  # the student's prints appear in the report's steps instead
-            for case in self.all_cases():
-                if (card := self._check_case(case, code, answer.path)) is not None:
-                    return card
-            for seed in range(effort.seed, effort.seed + self.seeds * (LONG_FACTOR if effort.long else 1)):
-                if (card := self._check_seed(seed, code, answer.path)) is not None:
-                    return card
+        passed = Counter[str]()
+        with redirect_stdout(StringIO()):  # the student's prints appear in the report instead
+            for stage in self.stages:
+                card = self._check_specs(stage, code, answer.path, effort, passed)
+                if card := card or self._check_scripts(stage, code, answer.path, effort, passed):
+                    return card._replace(progress=self.progress(effort, passed))
         return None
+
+    def progress(self, effort: Effort, passed: Mapping[str, int] | None = None) -> tuple[Progress, ...]:
+        """Count the cases of each stage, or else of each method. Without ``passed``, all have passed."""
+        totals = Counter(dict.fromkeys(filter(None, self.stages), 0))
+        for spec in self.specs:
+            totals[spec.stage or spec.method] += len(states_of(spec))
+        totals.update(case.stage or self.runs for case in self.all_cases())
+        totals[[*self.stages][-1] or self.runs] += sum(1 for _ in self.short_scripts()) + len(
+            self._seeds(effort)
+        )
+        counts = totals if passed is None else passed
+        return tuple(
+            Progress(name, counts.get(name, 0), total, name in counts) for name, total in totals.items()
+        )
 
     def code_of(self, answer: Answer) -> type | Card:
         """Return the answer's class with return-type checks added, or a report if the class is missing."""
@@ -121,7 +177,7 @@ class ScriptCheck(ABC):
         return _with_type_checks(found, self.base, self.rules)
 
     def debug(self, answer: Answer, card: Card, step: int) -> str:
-        """Replay a report, and stop pdb in the student's methods at ``step`` (counted from 1)."""
+        """Stop pdb in the student's methods at a report's ``step`` (from 1), or for 0 in its state."""
         from pdb import Pdb  # slow to import, and needed only here
 
         code: type = getattr(answer.module, self.name)
@@ -132,10 +188,16 @@ class ScriptCheck(ABC):
             lines = (line for _, _, line in body.co_lines() if line and line > body.co_firstlineno)
             first = min(lines, default=body.co_firstlineno)
             debugger.set_break(str(answer.path), first)
-        stage = self.stage(code, card.steps[0].command)
         try:
+            if step == 0:
+                spec, _, state, _ = _worst(self._outcomes(self.specs, answer))
+                assert state is not None, "the report has a state"
+                mismatch = spec.mismatch(state, debugger.runcall(observe, spec, code, state) or {})
+                return f"{mismatch.claim} is violated: {mismatch}" if mismatch else "no failure in this state"
+            stage = self.stage(code, card.steps[0].command)
             for earlier in card.steps[1 : step - 1]:
-                stage.do(earlier.command)
+                if not earlier.command.startswith(EXPECT):
+                    stage.do(earlier.command)
             debugger.runcall(stage.do, card.steps[step - 1].command)
         except Broken as error:
             return f"{error.claim.name} is violated: {error}"
@@ -145,29 +207,111 @@ class ScriptCheck(ABC):
             return described(error)
         return "no failure up to this step"
 
-    def _check_case(self, case: Case, code: type, path: Path) -> Card | None:
+    def _outcomes(self, specs: Iterable[Spec], answer: Answer) -> list[Outcome]:
+        code = self.code_of(answer)
+        assert isinstance(code, type), "the answer has the class, since it has a report about a state"
+        with redirect_stdout(StringIO()):
+            return [run_spec(spec, code, answer.path, self.properties) for spec in specs]
+
+    def _seeds(self, effort: Effort) -> range:
+        return range(effort.seed, effort.seed + self.seeds * (LONG_FACTOR if effort.long else 1))
+
+    def _check_specs(
+        self, stage: str, code: type, path: Path, effort: Effort, passed: Counter[str]
+    ) -> Card | None:
+        outcomes = []
+        for spec in (one for one in self.specs if one.stage == stage):
+            outcomes.append(outcome := run_spec(spec, code, path, self.properties, counts=effort.explain))
+            passed[stage or spec.method] += outcome.passed
+            if outcome.failure is not None and outcome.failure.claim in (RETURNS, WRITTEN)[: 1 + bool(stage)]:
+                break
+        if not any(one.failure for one in outcomes):
+            return None
+        card = card_for(_worst(outcomes), code, path)
+        harm = (
+            self._harm(card.claim, code, path) if card.claim.section != CONTRACT and effort.explain else None
+        )
+        if harm is None:
+            return card
+        return card._replace(steps=harm.steps, origin=harm.origin, harm=harm._replace(steps=()))
+
+    def _harm(self, claim: Claim, code: type, path: Path) -> Card | None:
+        """Search for a run in which an answer that violates ``claim`` does harm."""
+        make = functools.partial(self.stage, code)
+        cases = sorted(self.all_cases(), key=lambda case: case.claim != claim)
+        for case in cases:
+            if (failure := play(make, case.script, path)) is None:
+                continue
+            if failure.claim.section == CONTRACT:
+                return None
+            if failure.claim != UNEXPECTED or case.claim == claim:
+                failure = failure._replace(claim=claim) if failure.claim == UNEXPECTED else failure
+                return self._report(failure, code, path, f"found by the case {case.claim.name}")
+        for seed in range(HARM_SEEDS):
+            if (failure := self.play_seed(code, seed, path)) is not None:
+                if failure.claim.section == CONTRACT or failure.claim == PROGRESS:  # too long to read
+                    return None
+                return self._shrunk(failure, code, path, f"found with seed {seed}")
+        return None
+
+    def _check_scripts(
+        self, stage: str, code: type, path: Path, effort: Effort, passed: Counter[str]
+    ) -> Card | None:
+        name = stage or self.runs
+        passed[name] += 0
+        for case in (one for one in self.all_cases() if one.stage == stage):
+            if (failure := self._traced(case.script, code, path, is_needed=not self.specs)) is not None:
+                return self._report(
+                    self.named(failure, case), code, path, f"found by the case {case.claim.name}"
+                )
+            passed[name] += 1
+        if stage != [*self.stages][-1]:
+            return None
+        first: Failure | None = None
+        for number, script in enumerate(self.short_scripts()):
+            failure = self._traced(script, code, path, is_needed=number < TRACED_SCRIPTS)
+            first, passed[name] = first or failure, passed[name] + (failure is None)
+            if failure is not None and (failure.claim.section == CONTRACT or not effort.explain):
+                break
+        if first is not None:
+            return self._shrunk(first, code, path, "found among all short runs")
+        for seed in self._seeds(effort):
+            if (card := self._check_seed(seed, code, path)) is not None:
+                return card
+            passed[name] += 1
+        return None
+
+    def _check_seed(self, seed: int, code: Any, path: Path) -> Card | None:
+        failure = self.play_seed(code, seed, path)
+        return failure and self._shrunk(failure, code, path, f"found with seed {seed}")
+
+    def named(self, failure: Failure, case: Case) -> Failure:
+        """Put a case's failure under the case's property, unless the violated one is declared too."""
+        is_named = failure.claim.section == CONTRACT or failure.claim in self._declared
+        return failure if is_named else failure._replace(claim=case.claim, field=field_of(failure.claim.name))
+
+    def play_seed(self, code: Any, seed: int, path: Path) -> Failure | None:
+        """Run a random script without output, and return its failure or None."""
+        silent, rng = functools.partial(self.stage, code, silent=True), Random(seed)
+        return play(silent, (self.begin(seed),), path, draw=lambda stage: self.draw(rng, stage))
+
+    def _traced(self, script: Script, code: type, path: Path, *, is_needed: bool) -> Failure | None:
+        """Run a script. If ``is_needed``, also look for impure calls, which is several times slower."""
+        if not is_needed:
+            return play(functools.partial(self.stage, code), script, path)
         watch = CallTracer(path, strict=True)
         with watch:
-            failure = play(functools.partial(self.stage, code), case.script, path, watch=watch)
+            failure = play(functools.partial(self.stage, code), script, path, watch=watch)
         if watch.impure:
-            done = case.script if failure is None else failure.script
-            failure = Failure(PURE, f"{watch.impure}.", watch.impure_place, done)
-        if failure is None:
-            return None
-        if failure.claim == WRITTEN:
-            return Card(WRITTEN, failure.detail, failure.place)
-        if failure.claim.section != CONTRACT and failure.claim not in self.claims:
-            # Report the failure under the case's property, unless the violated one has a case of its own.
-            failure = failure._replace(claim=case.claim)
-        return self._report(failure, code, path, f"found by the case {case.claim.name}")
+            return Failure(
+                PURE, f"{watch.impure}.", watch.impure_place, failure.script if failure else script
+            )
+        return failure
 
-    def _check_seed(self, seed: int, code: type, path: Path) -> Card | None:
-        """Run a random script, and shrink it if it fails."""
+    def _shrunk(self, failure: Failure, code: type, path: Path, origin: str) -> Card:
+        if failure.claim in (PURE, WRITTEN):
+            return self._report(failure, code, path, origin)
         silent = functools.partial(self.stage, code, silent=True)
-        rng = Random(seed)
-        failure = play(silent, (self.begin(seed),), path, draw=lambda stage: self.draw(rng, stage))
-        if failure is None:
-            return None
 
         def fails(script: Script) -> Script | None:
             again = play(silent, script, path)
@@ -178,12 +322,55 @@ class ScriptCheck(ABC):
         short = shrink(failure.script, fails, self.simpler, SHRINK_TRIES.get(failure.claim, MAX_TRIES))
         again = play(silent, short, path)
         assert again is not None, "the shrunk script still fails"
-        origin = f"found with seed {seed}; {len(failure.script)} steps shrunk to {len(short)}"
+        if len(short) < len(failure.script):
+            origin += f"; {len(failure.script)} steps shrunk to {len(short)}"
         return self._report(again, code, path, origin)
 
     def _report(self, failure: Failure, code: type, path: Path, origin: str) -> Card:
+        if failure.claim == WRITTEN:
+            return Card(WRITTEN, failure.detail, failure.place)
         yours, own = functools.partial(self.stage, code), functools.partial(self.stage, self.own)
-        return card_of(failure, yours, own, path, origin)
+        card = card_of(failure, yours, own if self.compares else yours, path, origin)
+        method = self.blames.get(card.claim.name)
+        return card._replace(place=f"{path.name} {method}") if method and card.line is None else card
+
+
+class Parts:
+    """The check of an exercise with several classes, each of which has a check of its own."""
+
+    def __init__(self, *checks: ScriptCheck) -> None:
+        self._checks = checks
+        self.claims = tuple(claim for check in checks for claim in check.claims)
+
+    def __call__(self, answer: Answer, effort: Effort) -> Card | None:
+        """Return the first failure report. One about a method that is not written yet comes last."""
+        cards: dict[ScriptCheck, Card | None] = {}
+        for check in self._checks:
+            if (card := cards.setdefault(check, check(answer, effort))) is not None and card.claim != WRITTEN:
+                break
+        if (
+            card := min(filter(None, cards.values()), key=lambda one: one.claim == WRITTEN, default=None)
+        ) is None:
+            return None
+        progress: tuple[Progress, ...] = ()
+        for check in self._checks:
+            own = cards.get(check)
+            progress += own.progress if own else check.progress(effort, None if check in cards else {})
+        return card._replace(progress=progress)
+
+    def debug(self, answer: Answer, card: Card, step: int) -> str:
+        """Debug a step with the check that produced the report."""
+        verb = card.steps[0].command.split()[0] if step else ""
+        fits = (one for one in self._checks if (one.begin(0).split()[0] == verb if step else one.specs))
+        return next(fits).debug(answer, card, step)
+
+
+def _worst(outcomes: Iterable[Outcome]) -> Outcome:
+    """Return the first failure. One about a method that is not written yet comes last."""
+    return min(
+        (one for one in outcomes if one.failure),
+        key=lambda one: one.failure is not None and one.failure.claim == WRITTEN,
+    )
 
 
 def _with_type_checks(code: type, base: type, rules: Sequence[str]) -> type:
@@ -212,3 +399,8 @@ def checks_of(lesson: Lesson) -> dict[str, ScriptCheck]:
     if lesson.twist:
         return {lesson.twist: checks[lesson.twist]}
     return {name: check for name, check in checks.items() if name not in lesson.exercise.twists}
+
+
+def all_passed(lesson: Lesson, effort: Effort) -> tuple[Progress, ...]:
+    """Return the count of cases for a right answer. It is empty for an exercise without cases."""
+    return tuple(one for check in checks_of(lesson).values() for one in check.progress(effort))

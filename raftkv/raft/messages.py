@@ -86,8 +86,8 @@ class AppendEntriesReply(NamedTuple):
     term: int
     success: bool
     index: int  # type: ignore[assignment]  # the paper's name wins over tuple.index
-    hint_index: int
-    hint_term: int
+    hint_index: int = 0
+    hint_term: int = 0
 
 
 class Heartbeat(NamedTuple):

@@ -5,10 +5,14 @@ Each row links to a wrong answer in the tests. Its failure report and its source
 
 import re
 import sys
+from pathlib import Path
 
+from raftkv.classroom.answer import load
 from raftkv.classroom.card import Card
+from raftkv.classroom.exercise import Effort, lessons
 from tests.classroom.sources import sources_of
-from tests.classroom.test_exercises import HERE, check
+
+HERE = Path(__file__).parent
 
 PAGE = HERE.parents[1] / "docs" / "course" / "lessons.md"
 
@@ -19,11 +23,17 @@ ROW = re.compile(
 
 
 def summarize(card: Card) -> str:
-    """Summarize a failure report: the property, the function and the detail."""
-    _, _, function = card.place.partition(" ")
-    place = f" in `{function}`" if function not in ("", card.claim.name) else ""
-    detail, more, _ = card.detail.partition("\n")  # pytest explains assertions in further lines
-    return f"`{card.claim.name}`{place}: {detail}{'.' if more else ''}".replace("|", r"\|")
+    """Summarize a failure report: the property and the function."""
+    place = f" in `{card.method}`" if card.method not in ("", card.claim.name) else ""
+    return f"`{card.claim.name}`{place}"
+
+
+def is_current(file: Path, card: Card) -> bool:
+    """Return whether the rows of a wrong answer, if it has any, quote its report and its sources."""
+    rows = [
+        row[0] for row in ROW.finditer(PAGE.read_text(encoding="utf-8")) if HERE / "wrong" / row[2] == file
+    ]
+    return all(f" | {summarize(card)} | {', '.join(map(str, sources_of(file)))} | " in row for row in rows)
 
 
 def filled(text: str) -> str:
@@ -31,7 +41,7 @@ def filled(text: str) -> str:
 
     def fill(row: re.Match[str]) -> str:
         begin, file, number, ask = row.groups()
-        card = check(int(number), HERE / "wrong" / file)
+        card = lessons()[int(number)].exercise.check(load(HERE / "wrong" / file), Effort(explain=False))
         assert card is not None, f"{file} passes"
         known = ", ".join(map(str, sources_of(HERE / "wrong" / file)))
         assert known, f"{file} has no entry in sources.py"

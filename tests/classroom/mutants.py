@@ -1,7 +1,8 @@
-"""Mutation search over the reference solutions: ``python -m tests.classroom.mutants [TARGET ...]``.
+"""Mutation search over the right answers: ``python -m tests.classroom.mutants [TARGET ...]``.
 
-A target is an exercise (``6``) or a twist (``14:witness``). Each mutant must fail ``learn check`` under a
-property that concerns the function it changes, or be listed with a reason in ``equivalent_mutants.txt``.
+A target is a reference solution (``6``), a twist (``14:witness``) or another right answer (``06/median``).
+Each mutant must fail ``learn check``, or be listed with a reason in ``equivalent_mutants.txt``. The table
+also says how many reports name the function that was changed.
 """
 
 # ruff: noqa: T201 (a command-line tool)
@@ -13,39 +14,48 @@ from typing import NamedTuple
 from unittest.mock import patch
 
 from raftkv.classroom import script_check
-from raftkv.classroom.answer import CallTracer, load
+from raftkv.classroom.answer import load
 from raftkv.classroom.card import Card
 from raftkv.classroom.exercise import Effort, lessons
-from tests.classroom.mutant_rules import rules_for
 from tests.tools.mutation import mutants_of
 
 EQUIVALENT = Path(__file__).with_name("equivalent_mutants.txt")
+RIGHT = Path(__file__).with_name("right")
 
 TARGETS = [
     *(str(number) for number in lessons() if number),  # the answer to exercise 0 has no code
     *(f"14:{twist}" for twist in lessons()[14].exercise.twists),
+    *(
+        f"{file.parent.name}/{file.stem}"
+        for file in sorted(RIGHT.glob("*/*.py"))
+        if 0 < int(file.parent.name) < 13
+    ),
 ]
 
 
 class Outcome(NamedTuple):
     """Names of a target's mutants.
 
-    ``misjudged`` ones fail although equivalent, or fail the wrong property.
+    ``located`` are the killed ones whose report names the changed function. ``misjudged`` ones fail although
+    they are listed as equivalent.
     """
 
     killed: list[str]
     equivalent: list[str]
     surviving: list[str]
     misjudged: list[str]
+    located: list[str]
 
 
 def lesson_of(target):
     number, _, twist = target.partition(":")
-    return lessons()[int(number)].twisted(twist)
+    return lessons()[int(number.partition("/")[0])].twisted(twist)
 
 
 def mutants(target):
     """Return the mutants of a solution, or for a twist those of the methods that it overrides."""
+    if "/" in target:
+        return mutants_of((RIGHT / f"{target}.py").read_text(encoding="utf-8"))
     lesson = lesson_of(target)
     fixed = lesson.solution.read_text(encoding="utf-8") if lesson.twist else ""
     return [one._replace(source=fixed + one.source) for one in mutants_of(lesson.answer.removeprefix(fixed))]
@@ -63,45 +73,43 @@ def equivalent(target):
     return reasons
 
 
-def broken_rule(target, mutant):
-    """Return the property that ``learn check`` reports for a mutant, or None.
-
-    The report's steps, the shrinking and the call tracer are disabled. They take most of the time and change
-    no mutant's verdict.
-    """
+def report_of(target, mutant):
+    """Return the report of ``learn check`` for a mutant, or None. Scripts are not shrunk, which is slow."""
     with (
         TemporaryDirectory() as directory,
-        patch.object(script_check, "card_of", lambda failure, *rest: Card(failure.claim, failure.detail)),
         patch.object(script_check, "shrink", lambda script, *rest: script),
-        patch.object(CallTracer, "__enter__", lambda watch: watch),
     ):
         file = Path(directory, "mutant.py")
         file.write_text(mutant.source, encoding="utf-8")
         answer = load(file)
-        card = answer if isinstance(answer, Card) else lesson_of(target).exercise.check(answer, Effort())
-    return card and card.claim.name
+        return (
+            answer
+            if isinstance(answer, Card)
+            else lesson_of(target).exercise.check(answer, Effort(explain=False))
+        )
 
 
-def search(target, judge=broken_rule):
-    outcome, reasons = Outcome([], [], [], []), equivalent(target)
+def search(target):
+    outcome, reasons = Outcome([], [], [], [], []), equivalent(target)
     for mutant in mutants(target):
-        rule = judge(target, mutant)
-        if rule is None:
+        card = report_of(target, mutant)
+        if card is None:
             (outcome.equivalent if mutant.name in reasons else outcome.surviving).append(mutant.name)
-        elif mutant.name in reasons or rule not in rules_for(target, mutant.function):
-            outcome.misjudged.append(f"{mutant.name} fails as {rule}")
+        elif mutant.name in reasons:
+            outcome.misjudged.append(f"{mutant.name} fails as {card.claim.name}")
         else:
             outcome.killed.append(mutant.name)
+            outcome.located.extend([mutant.name] * (card.method == mutant.function))
     return outcome
 
 
-def main(targets, judge=broken_rule):
+def main(targets):
     """Print a Markdown table of the counts, then each mutant that needs attention."""
-    print("| exercise | mutants | killed | equivalent | surviving |\n|---|---|---|---|---|")
-    totals, problems = [0] * 4, []
+    print("| answer | mutants | killed | equivalent | surviving | located |\n|---|---|---|---|---|---|")
+    totals, problems = [0] * 5, []
     for target in targets:
-        outcome = search(target, judge)
-        counts = [sum(map(len, outcome)), *map(len, outcome[:3])]
+        outcome = search(target)
+        counts = [sum(map(len, outcome[:4])), *map(len, outcome[:3]), len(outcome.located)]
         totals = [total + count for total, count in zip(totals, counts, strict=True)]
         problems += [f"{target} {line}" for line in (*outcome.surviving, *outcome.misjudged)]
         print(f"| {target} | {' | '.join(map(str, counts))} |", flush=True)

@@ -9,10 +9,11 @@ from pathlib import Path
 import pytest
 
 from raftkv.classroom.answer import Answer, load
-from raftkv.classroom.card import Card, Line, text
+from raftkv.classroom.card import Card, text
 from raftkv.classroom.claims import NO_EXCEPTION, PURE, RETURNS, RIGHT_TYPE
 from raftkv.classroom.exercise import Effort, lessons
 from raftkv.classroom.exercises.ex07_crash.small_log import record
+from tests.classroom import guide
 
 HERE = Path(__file__).parent
 
@@ -22,9 +23,13 @@ def answers(kind: str) -> list[object]:
     return [pytest.param(int(file.parent.name), file, id=f"{file.parent.name}-{file.stem}") for file in files]
 
 
-def check(number: int, file: Path, *, long: bool = False) -> Card | None:
+def check(number: int, file: Path, *, long: bool = False, explain: bool = True) -> Card | None:
     answer = load(file)
-    return answer if isinstance(answer, Card) else lessons()[number].exercise.check(answer, Effort(long=long))
+    return (
+        answer
+        if isinstance(answer, Card)
+        else lessons()[number].exercise.check(answer, Effort(0, long, explain))
+    )
 
 
 @pytest.mark.parametrize("number", sorted(lessons()))
@@ -40,15 +45,16 @@ def test_other_right_answers_pass(number: int, file: Path, long: bool) -> None:
 
 
 @pytest.mark.parametrize(("number", "file"), answers("wrong"))
-def test_a_wrong_answer_is_reported_with_its_property_and_location(number: int, file: Path) -> None:
-    card = check(number, file)
+def test_a_wrong_answer_is_reported_with_its_property_and_location(number, file, long) -> None:
+    card = check(number, file, explain=long)
     assert card is not None, "it passes"
     rules = file.read_text(encoding="utf-8").splitlines()[0].removeprefix("# breaks ").split(" or ")
     assert card.claim.name in rules, text(card)
     assert card.place.startswith(file.name), text(card)
-    assert len(card.steps) <= 20, text(card)
+    assert len(card.steps) <= 20 and text(card).count("\n") <= 42, text(card)
     if card.claim in (NO_EXCEPTION, PURE, RETURNS, RIGHT_TYPE):
-        assert card.steps[-1].lines[-1] == Line(f"{card.place}: {card.detail}", is_code=True), text(card)
+        assert card.line is not None, text(card)
+    assert guide.is_current(file, card), "run python -m tests.classroom.guide --write"
 
 
 @pytest.mark.parametrize("number", [6, 14])
@@ -56,13 +62,12 @@ def test_counting_replicas_of_the_previous_term_fails(number: int, tmp_path: Pat
     source = lessons()[number].solution.read_text(encoding="utf-8")
     file = tmp_path / "answer.py"
     file.write_text(source.replace("== self.current_term:", ">= self.current_term - 1:"), encoding="utf-8")
-    card = check(number, file)
-    assert card is not None and card.origin == "found by the case commit_own_term"
-    assert card.claim.name == "commit_own_term"
+    card = check(number, file, explain=False)
+    assert card is not None and card.claim.name == "commit_own_term"
 
 
 def test_a_partly_written_length_field_is_a_torn_tail() -> None:
-    """The cases have only short records, so test exercise 7's solution on one of more than 255 bytes."""
+    """The check tears no long length field, so test exercise 7's solution on one of more than 255 bytes."""
     whole, torn = record(b"a"), record(b"b" * 300)
     answer = load(lessons()[7].solution)
     assert isinstance(answer, Answer)

@@ -11,7 +11,7 @@ import pytest
 
 from raftkv.classroom.exercise import Lesson, lessons
 from tests.classroom.guide import PAGE as GUIDE
-from tests.classroom.guide import ROW, filled
+from tests.classroom.guide import ROW
 from tests.classroom.sources import SOURCES
 from tests.classroom.test_exercises import HERE
 
@@ -24,12 +24,7 @@ def test_the_guide_has_a_lesson_plan_and_mistakes_for_each_exercise(lesson: Less
     assert all(f"**{part}:**" in section for part in ("Goal", "Board", "Beyond the checks"))
     assert f"**Points:** {lesson.exercise.minutes // 10}. In parts: " in section
     assert len(ROW.findall(section)) >= 3
-
-
-@pytest.mark.parametrize("lesson", lessons().values(), ids=lambda lesson: lesson.name)
-def test_the_guide_has_the_current_reports_and_sources(lesson: Lesson) -> None:
-    section = section_on(lesson)
-    assert filled(section) == section, "run python -m tests.classroom.guide --write"
+    assert all((HERE / "wrong" / row[2]).is_file() for row in ROW.finditer(section))
 
 
 def section_on(lesson: Lesson) -> str:

@@ -13,7 +13,7 @@ import pytest
 
 from raftkv.classroom import isolate as apart
 from raftkv.classroom.answer import Answer, load
-from raftkv.classroom.card import Card, CardStep, text
+from raftkv.classroom.card import Card, CardStep
 from raftkv.classroom.claims import PROGRESS
 from raftkv.classroom.drawing import drawings
 from raftkv.classroom.exercise import Effort, Lesson, lessons
@@ -33,7 +33,7 @@ def test_start_check_solution_and_reset(workspace: Path, capsys: pytest.CaptureF
     assert main(["learn", "start", "2"]) == 0
     assert "What to write" in capsys.readouterr().out
     assert main(["learn", "check", "2"]) == 1
-    assert "grant_vote is not implemented yet" in capsys.readouterr().out
+    assert "log_is_up_to_date is not implemented yet" in capsys.readouterr().out
     assert main(["learn", "solution", "2"]) == 2, "not before it is passed"
     assert main(["learn", "solution", "2", "--give-up"]) == 0
     solution = capsys.readouterr().out
@@ -88,7 +88,7 @@ def test_suggested_commands_use_the_program_name(
 
 def test_a_report_names_an_event_that_the_reference_does_not_have() -> None:
     card = check(6, HERE / "wrong" / "06" / "counts_older_terms.py")
-    assert card is not None and card.steps[-1].instead == ("this does not happen: n1 applies [2:2 2.2]",)
+    assert card is not None and card.steps[-1].instead == ("this does not happen: n1 applies [2:2]",)
 
 
 def test_learn_show_and_learn_step_present_the_same_report(
@@ -220,13 +220,29 @@ def test_a_students_prints_appear_at_their_step(workspace: Path) -> None:
         source.replace("        return self.log_is", "        print('asked')\n        return self.log_is", 1)
     )
     card = check(2, answer)
-    assert card is not None and text(card).count("printed: asked") == 2
+    assert card is not None and card.state[-1] == "printed: asked"
+    assert sum(line.text == "printed: asked" for step in card.steps for line in step.lines) == 2
     assert card.place == "prints.py:11 grant_vote"
 
 
-def test_repeated_calls_are_collapsed_into_one_line() -> None:
-    card = check(1, HERE / "wrong" / "01" / "counts_by_itself.py")
-    assert card is not None and "on_tick returned None, 9 times" in text(card)
+def test_learn_pdb_stops_in_the_failing_state(workspace: Path) -> None:
+    (workspace / "ex02_vote.py").write_text(VOTES_TWICE.read_text(encoding="utf-8"), encoding="utf-8")
+    command = [sys.executable, "-m", "raftkv", "learn", "pdb", "2"]
+    typed = "p self.voted_for, message.source\nclear\ny\nc\n"
+    done = subprocess.run(command, input=typed, capture_output=True, text=True, check=True)
+    assert "(Pdb) (3, 2)" in done.stdout and "one_vote_a_term is violated: it returns True" in done.stdout
+
+
+def test_hints_are_about_the_method_that_fails(workspace: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    for name, method in (
+        ("trusts_the_hint", "backup_next_index"),
+        ("believes_the_last_answer", "match_after"),
+    ):
+        (workspace / "ex05_catch_up.py").write_bytes((HERE / "wrong" / "05" / f"{name}.py").read_bytes())
+        for level in (1, 2):
+            assert main(["learn", "hint", "5"]) == 0
+            printed = capsys.readouterr().out
+            assert printed.startswith(f"Hint {level} of 3:\n`{method}`: ") and printed.count("`: ") == 1
 
 
 @pytest.mark.parametrize(
@@ -256,7 +272,7 @@ def test_system_exit_is_reported_as_a_failure(
     file.write_text(answer, encoding="utf-8")
     assert main(["learn", "check", str(number)]) == 1
     output = capsys.readouterr().out
-    assert "Observed: SystemExit" in output and f"Look at {file.name}:{place}." in output
+    assert "Got:      SystemExit" in output and f"Look at {file.name}:{place}." in output
     assert main(["learn", "report"]) == 0
     assert file.name in (workspace / "learn-report.md").read_text(encoding="utf-8")
 
@@ -369,7 +385,7 @@ def test_a_breakpoint_points_to_learn_pdb(call, workspace, capsys):
     assert main(["learn", "check", "2"]) == 1
     printed = capsys.readouterr().out
     assert printed.startswith("WRONG  no_breakpoint") and "ex02_vote.py:13 grant_vote" in printed
-    assert printed.rstrip().endswith("learn pdb 2 3")
+    assert printed.rstrip().endswith("learn pdb 2")
 
 
 def test_a_breakpoint_outside_a_function_points_to_learn_pdb(workspace, capsys):

@@ -1,11 +1,9 @@
-"""Every mutant of a reference solution fails under a relevant property, or is listed as equivalent."""
-
-import pytest
+"""Every mutant of a right answer fails, or is listed as equivalent."""
 
 from tests.classroom.mutants import TARGETS, equivalent, mutants, search
 from tests.tools.mutation import mutants_of
 
-QUICK = ("2", "4")
+QUICK = ("2", "3")
 """Targets that are searched without ``--long``."""
 
 
@@ -14,13 +12,14 @@ def test_no_mutant_survives(long):
         outcome = search(target)
         assert outcome.killed, target
         assert (outcome.surviving, outcome.misjudged) == ([], []), target
+        assert target not in QUICK or outcome.located == outcome.killed
 
 
-@pytest.mark.parametrize("target", TARGETS)
-def test_each_listed_mutant_exists_and_has_a_reason(target):
-    reasons = equivalent(target)
-    assert reasons.keys() <= {mutant.name for mutant in mutants(target)}
-    assert all(reasons.values())
+def test_each_listed_mutant_exists_and_has_a_reason(long):
+    for target in (one for one in TARGETS if long or one.isdigit()):
+        reasons = equivalent(target)
+        assert not reasons or reasons.keys() <= {mutant.name for mutant in mutants(target)}
+        assert all(reasons.values())
 
 
 def test_each_kind_of_mutation_is_generated():

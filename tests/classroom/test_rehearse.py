@@ -5,9 +5,7 @@ import pytest
 from raftkv.classroom.rehearse import main
 
 
-@pytest.mark.parametrize(
-    ("number", "output"), [(2, "n2 votes for n1 in term 2"), (7, "recovery raises Damaged")]
-)
+@pytest.mark.parametrize(("number", "output"), [(2, "n2 votes for n1 in term 2"), (7, "recovery keeps")])
 def test_rehearse_passes_and_prints_the_output(
     number: int, output: str, capsys: pytest.CaptureFixture[str]
 ) -> None:

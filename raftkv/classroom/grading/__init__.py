@@ -33,6 +33,7 @@ An exercise without cases (the quiz, or invariants to write) sends explicit quer
 ``roster``        joins these into the students of a class, with warnings about files that are not graded
 ``gradebooks``    writes import files for Canvas and Moodle
 ``formats``       writes grades for Gradescope, GitHub Classroom, JUnit, CSV and HTML (``class_page``)
+``kit``           writes an autograder for Gradescope or GitHub Classroom, which runs ``autograder``
 ``review``        writes the follow-up questions and the similar answers as text
 ================  =======================================================================================
 

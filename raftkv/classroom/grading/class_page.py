@@ -1,10 +1,10 @@
 """HTML report for a class: the result of each student and exercise, and the most common failures."""
 
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from html import escape
 
-from raftkv.classroom.claims import cite
+from raftkv.classroom.claims import CLAIMS, CONTRACT, cite
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.judge import Grade
 from raftkv.classroom.grading.roster import Student, is_undecided
@@ -19,7 +19,7 @@ th, td { border: 1px solid var(--line); padding: .2em .6em; text-align: left; }
 td.number { text-align: right; white-space: nowrap; }
 #exercises { columns: 19em; list-style: none; margin: .4em 0; padding: 0; font-size: 14px; }
 #key { margin: .4em 0; color: var(--dim); }
-#grades { width: 100%; } #grades thead th { position: sticky; top: 0; z-index: 1; background: var(--panel); }
+#grades thead th { position: sticky; top: 0; z-index: 1; background: var(--panel); }
 #grades td, #grades thead th + th { padding: 0; width: 3.3em; text-align: center; position: relative; }
 #grades thead th + th { position: sticky; } #grades td.number { padding: 0 .6em; text-align: right; }
 #grades tfoot td { font-size: 12px; }
@@ -27,6 +27,9 @@ td.number { text-align: right; white-space: nowrap; }
 .student small { display: inline-block; font-weight: normal; color: var(--dim); }
 .right { background: var(--good-back); } .wrong { background: var(--alarm-back); color: var(--alarm); }
 .none { color: var(--dim); } .undecided { background: var(--weak-back); }
+.failure { border-top: 1px solid var(--line); padding: .4em 0; } .failure p { margin: .2em 0; }
+.failure small { color: var(--dim); } .failure pre { margin: .3em 0 .3em 1em; white-space: pre-wrap; }
+body.projector { font-size: 22px; max-width: 60em; } meter { width: 12em; }
 summary { cursor: pointer; list-style: none; padding: .25em 0; }
 details[open] summary { outline: 2px solid var(--accent); }
 details > div { position: absolute; right: 0; z-index: 2; width: 22em; padding: 0 .8em; text-align: left;
@@ -34,6 +37,8 @@ details > div { position: absolute; right: 0; z-index: 2; width: 22em; padding: 
 """
 
 SYMBOLS = {"right": "\u2713", "wrong": "\u2717", "undecided": "?", "none": "\u2013"}
+
+DOES_NOT_RUN = "The answer is unfinished, raises an exception or does not return."
 
 Explained = Callable[[Grade], str]
 
@@ -47,7 +52,7 @@ def class_page(
     listed = "".join(f"<li>{number}. {escape(title)}</li>" for number, title in titles.items())
     rows = "\n".join(_row(student, own, explained) for student, own in students)
     right = "".join(
-        f"<td>{sum(grade.points > 0 for grade in column)} of {len(students)}</td>"
+        f"<td>{sum(grade.is_right for grade in column)} of {len(students)}</td>"
         for column in zip(*(own for _, own in students), strict=True)
     )
     grades = [grade for _, own in students for grade in own]
@@ -74,6 +79,28 @@ def class_page(
 """
 
 
+def projector_page(grades: Sequence[Grade]) -> str:
+    """Return a page with only counts and the common failures, which says nothing about any one student."""
+    rows = []
+    for number in dict.fromkeys(grade.exercise for grade in grades):
+        own = [grade.is_right for grade in grades if grade.exercise == number]
+        title = escape(lessons()[number].exercise.title)
+        meter = f'<meter max={len(own)} value={sum(own)} aria-label="right answers"></meter>'
+        rows.append(f"<tr><th>{number}. {title}</th><td>{meter} {sum(own)} of {len(own)} right</td></tr>")
+    return f"""\
+<!doctype html>
+<html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">
+<title>Results of the class</title>
+<style>{joined(["theme.css"])}{STYLE}</style>
+<body class=projector>
+<h1>Results of the class</h1>
+<table>{"".join(rows)}</table>
+<h2>Most common failures</h2>
+{_common_failures(grades, quotes_code=False)}
+</html>
+"""
+
+
 def _warnings(warnings: Sequence[str]) -> str:
     items = "".join(f"<li>{escape(warning)}</li>\n" for warning in warnings)
     return items and f"<h2>Warnings</h2>\n<ul>\n{items}</ul>\n"
@@ -93,16 +120,17 @@ def _row(student: Student, own: Sequence[Grade], explained: Explained) -> str:
 def _cell(grade: Grade, why: str) -> str:
     """Render a result as one symbol that opens its explanation, so that any number of exercises fits."""
     text = f"<p>{escape(why)}</p>"
-    if grade.points:
+    if grade.is_right:
         kind, label = "right", "right"
         text = "".join(f"<p>{escape(one.text)}<p><i>{escape(one.answer)}</i>" for one in grade.questions)
     elif is_undecided(grade.student, grade.exercise):
         kind, label = "undecided", "not graded"
     elif grade.rule:
-        kind, label = "wrong", escape(grade.rule)
+        kind, label = "wrong", escape(grade.sentence or grade.rule)
     else:
         kind, label = "none", "nothing to grade"
-    summary = f'<summary title="{label}" aria-label="{label}">{SYMBOLS[kind]}</summary>'
+    symbol = grade.points if kind == "wrong" and grade.points else SYMBOLS[kind]
+    summary = f'<summary title="{label}" aria-label="{label}">{symbol}</summary>'
     heading = f"<p><strong>Exercise {grade.exercise}: {label}</strong></p>"
     return f"<td class={kind}><details name=cell>{summary}<div>{heading}{text}</div></details></td>"
 
@@ -119,15 +147,34 @@ def _similar_answers(grades: Sequence[Grade]) -> str:
     return rows and f"<h2>Similar answers</h2>\n<p>{DISCLAIMER}</p>\n<table>\n{head}\n{rows}\n</table>"
 
 
-def _common_failures(grades: Sequence[Grade]) -> str:
-    """Render the number of students who violated each property, most frequent first."""
-    broken = Counter((grade.exercise, grade.rule, grade.section) for grade in grades if grade.rule)
-    if not broken:
-        return "<p>None.</p>"
-    rows = "\n".join(
-        f"<tr><td>{escape(rule)}</td><td>{escape(cite(section))}</td><td class=number>{exercise}</td>"
-        f"<td class=number>{count}</td></tr>"
-        for (exercise, rule, section), count in sorted(broken.items(), key=lambda one: (-one[1], one[0]))
+def _common_failures(grades: Sequence[Grade], *, quotes_code: bool = True) -> str:
+    """Render each violated property with its shortest example, most frequent first.
+
+    Without ``quotes_code``, failures of the contract are counted together, because their text comes from the
+    submission. So does the example for an exercise that is graded by queries.
+    """
+    broken = defaultdict[tuple[int, str], list[Grade]](list)
+    for grade in (one for one in grades if one.rule):
+        if not quotes_code and (grade.rule not in _declared(grade.exercise) or grade.section == CONTRACT):
+            broken[grade.exercise, ""].append(grade._replace(rule="", sentence=DOES_NOT_RUN, example=()))
+        else:
+            is_hidden = not quotes_code and lessons()[grade.exercise].exercise.examine is not None
+            broken[grade.exercise, grade.rule].append(grade._replace(example=()) if is_hidden else grade)
+    ranked = sorted(broken.items(), key=lambda one: (-len(one[1]), one[0]))
+    return "\n".join(_failure(same) for _, same in ranked) or "<p>None.</p>"
+
+
+def _declared(exercise: int) -> set[str]:
+    return {*CLAIMS, *(claim.name for claim in lessons()[exercise].exercise.claims)}
+
+
+def _failure(same: Sequence[Grade]) -> str:
+    grade = min(same, key=lambda one: (one.seed is not None, len(one.example), one.example))
+    count = f"{len(same)} student{'s' * (len(same) > 1)}"
+    source = grade.rule and f" <small>({escape(cite(grade.section))}; {escape(grade.rule)})</small>"
+    example = escape("\n".join(grade.example))
+    return (
+        f"<div class=failure><p><b>Exercise {grade.exercise}, {count}:</b> "
+        f"{escape(grade.sentence)}{source}</p>"
+        f"{example and f'<pre>{example}</pre>'}</div>"
     )
-    head = "<tr><th>property</th><th>section</th><th>exercise</th><th>students</th></tr>"
-    return f"<table>\n{head}\n{rows}\n</table>"

@@ -8,7 +8,7 @@ from xml.etree import ElementTree
 
 from raftkv.classroom.claims import PURE, cite
 from raftkv.classroom.exercise import lessons
-from raftkv.classroom.grading.class_page import class_page
+from raftkv.classroom.grading.class_page import class_page, projector_page
 from raftkv.classroom.grading.judge import Grade
 from raftkv.classroom.grading.review import printable, review
 from raftkv.classroom.grading.spreadsheet import write_csv
@@ -16,7 +16,7 @@ from raftkv.classroom.grading.spreadsheet import write_csv
 
 def explained(grade: Grade) -> str:
     """Return the explanation of a failed exercise, or "" if it passed."""
-    if grade.points == grade.max_points:
+    if grade.is_right:
         return ""
     rule = f"{grade.rule} ({cite(grade.section)}): " if grade.rule else ""
     place = f" Look at {grade.place}." if grade.place else ""
@@ -26,7 +26,8 @@ def explained(grade: Grade) -> str:
     twist = lessons()[grade.exercise].twisted(grade.student.twist).twist
     flags = f"{f' --twist {twist}' if twist else ''}{seed}"
     again = f" To reproduce it: raftkv learn check {grade.exercise}{flags}" if can_be_seen else ""
-    return f"{rule}{grade.why}{place}{again}"
+    stage = f"Stage {grade.stage}: " if grade.stage else ""
+    return f"{stage}{rule}{grade.why}{place}{again}"
 
 
 def name_of(grade: Grade) -> str:
@@ -46,7 +47,7 @@ def _gradescope(grades: Sequence[Grade]) -> dict[str, Any]:
             "name": grade.title,
             "score": grade.points,
             "max_score": grade.max_points,
-            "status": "passed" if grade.points else "failed",
+            "status": "passed" if grade.is_right else "failed",
             "output": explained(grade),
             "visibility": "visible" if grade.seed is None else "after_published",
         }
@@ -73,14 +74,14 @@ def _classroom(grades: Sequence[Grade]) -> dict[str, Any]:
     tests = [
         {
             "name": name_of(grade),
-            "status": "pass" if grade.points else "fail",
+            "status": "pass" if grade.is_right else "fail",
             "message": explained(grade),
             "score": grade.points,
             "max_score": grade.max_points,
         }
         for grade in grades
     ]
-    status = "pass" if all(grade.points for grade in grades) else "fail"
+    status = "pass" if all(grade.is_right for grade in grades) else "fail"
     return {
         "version": 1,
         "status": status,
@@ -104,13 +105,13 @@ def junit(grades: Sequence[Grade], *, single: bool) -> str:
     """Return JUnit XML, with a test suite per student and a test case per exercise."""
     root = ElementTree.Element("testsuites", name="raftkv grade")
     for student, own in by_student(grades):
-        failures = str(sum(not grade.points for grade in own))
+        failures = str(sum(not grade.is_right for grade in own))
         suite = ElementTree.SubElement(
             root, "testsuite", name=student.id, tests=str(len(own)), failures=failures, errors="0"
         )
         for grade in own:
             case = ElementTree.SubElement(suite, "testcase", classname=student.id, name=name_of(grade))
-            if not grade.points:
+            if not grade.is_right:
                 ElementTree.SubElement(case, "failure", message=printable(explained(grade)), type=grade.rule)
     ElementTree.indent(root)
     return ElementTree.tostring(root, encoding="unicode", xml_declaration=True) + "\n"
@@ -133,12 +134,18 @@ def html(grades: Sequence[Grade], *, single: bool, warnings: Sequence[str] = ())
     return class_page([(student, own) for student, own in by_student(grades)], explained, warnings)
 
 
+def projector(grades: Sequence[Grade], *, single: bool) -> str:
+    """Return the HTML report without names, grades or code."""
+    return projector_page(grades)
+
+
 FORMATS: dict[str, Callable[..., str]] = {
     "gradescope": gradescope,
     "classroom": classroom,
     "junit": junit,
     "csv": table,
     "html": html,
+    "projector": projector,
     "review": review,
 }
 """The formatters, by the names that ``raftkv grade --out`` accepts."""
@@ -149,6 +156,7 @@ FILES = {
     "junit": "junit.xml",
     "csv": "grades.csv",
     "html": "class.html",
+    "projector": "projector.html",
     "review": "review.txt",
 }
 """The file name of each format under ``raftkv grade --into``."""

@@ -1,18 +1,16 @@
 """Grades submissions. Each student gets their own hidden schedules, and each exercise is pass or fail.
 
-There is no partial credit, because an implementation that is right nine times in ten still loses data. An
-exercise is worth one point per ten minutes of its estimated time.
+An implementation that is right nine times in ten still loses data, so the only partial credit, which is
+optional, is for whole stages. An exercise is worth one point per ten minutes of its estimated time.
 """
 
 import os
-import signal
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import ProcessPoolExecutor
-from contextlib import contextmanager
 from functools import partial
 from hashlib import sha256
-from itertools import product
+from itertools import product, takewhile
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import FrameType
@@ -20,6 +18,7 @@ from typing import NamedTuple
 
 from raftkv.classroom.answer import Endless
 from raftkv.classroom.exercise import Lesson, Submission, lessons
+from raftkv.classroom.explain import plainer
 from raftkv.classroom.grading.package import write_copy
 from raftkv.classroom.grading.questions import RUN_SECONDS, Examiner, Question, mixed
 from raftkv.classroom.grading.remote import VALID_RESPONSE
@@ -29,11 +28,15 @@ from raftkv.classroom.grading.similarity import Fingerprints, Similarity, simila
 from raftkv.classroom.grading.supervisor import Sandbox
 from raftkv.classroom.script import Broken, Failure, Found
 from raftkv.classroom.script_check import ScriptCheck, checks_of
+from raftkv.platform import timers
 
 JUDGE_SECONDS = 120.0
 """CPU time in the grader after which one check fails. A correct answer needs about 1 % of it."""
 
 MAX_SEED = 1 << 31
+
+MAX_EXAMPLE_STEPS = 20
+"""Commands of a failing script above which a grade does not list them. Grading does not shrink scripts."""
 
 SEED_FACTOR = 2
 """Grading runs this many times as many random schedules as ``raftkv learn check``."""
@@ -46,7 +49,7 @@ class Grade(NamedTuple):
     reproduces the failure with ``raftkv learn check N --seed SEED``; it is None if any seed does.
 
     ``questions`` (follow-up questions on a correct answer) and ``similarities`` are for the teacher only, and
-    do not affect the points.
+    do not affect the points. ``example`` is the state or the script in which the answer fails.
     """
 
     student: Student
@@ -61,6 +64,16 @@ class Grade(NamedTuple):
     seed: int | None = None
     questions: tuple[Question, ...] = ()
     similarities: tuple[Similarity, ...] = ()
+    sentence: str = ""
+    """The violated property in words."""
+    example: tuple[str, ...] = ()
+    stage: str = ""
+    """The first stage that failed, in an exercise that has stages."""
+
+    @property
+    def is_right(self) -> bool:
+        """Whether the answer has all of the points."""
+        return self.points == self.max_points
 
 
 class Outcome(NamedTuple):
@@ -81,11 +94,19 @@ def points_of(lesson: Lesson) -> int:
     return lesson.exercise.minutes // 10
 
 
-def grade(students: Sequence[Student], exercises: Sequence[int], salt: str, jobs: int = 0) -> list[Grade]:
+def grade(
+    students: Sequence[Student],
+    exercises: Sequence[int],
+    salt: str,
+    jobs: int = 0,
+    *,
+    partial_credit: bool = False,
+) -> list[Grade]:
     """Grade these exercises for all students, and return the grades ordered by student.
 
     The same salt, ids, files and raftkv version give the same grades. ``jobs`` is the number of submissions
-    to grade concurrently; 0 means one per CPU.
+    to grade concurrently; 0 means one per CPU. With ``partial_credit``, the stages before the first failure
+    count.
     """
     with TemporaryDirectory(prefix="raftkv-grade-") as directory:
         copies = Path(directory)
@@ -97,8 +118,22 @@ def grade(students: Sequence[Student], exercises: Sequence[int], salt: str, jobs
             results = list(
                 pool.map(_grade, *zip(*pairs, strict=True), [copies] * len(pairs), [salt] * len(pairs))
             )
+    if partial_credit:
+        results = [
+            (one._replace(points=one.points or _points_before(one)), prints) for one, prints in results
+        ]
     alike = {number: _similar_answers(number, results) for number in exercises}
     return [one._replace(similarities=tuple(alike[one.exercise][one.student.id])) for one, _ in results]
+
+
+def _points_before(grade: Grade) -> int:
+    """Return the points of the stages before the one that failed."""
+    stages = (one for check in checks_of(lessons()[grade.exercise]).values() for one in check.stages.items())
+    return (
+        sum(points for _, points in takewhile(lambda one: one[0] != grade.stage, stages))
+        if grade.stage
+        else 0
+    )
 
 
 def _similar_answers(
@@ -123,10 +158,12 @@ def _grade(student: Student, exercise: int, copies: Path, salt: str) -> tuple[Gr
     found, fingerprints, questions = _run_checks(lesson, student, source, copies / lesson.name, salt)
     if found is None:
         return grade._replace(points=max_points, questions=questions), fingerprints
-    claim, detail, place, _ = found.failure
-    why = f"{claim.text} Observed: {detail}"
-    wrong = grade._replace(rule=claim.name, section=claim.section, why=why, place=place, seed=found.seed)
-    return wrong, fingerprints
+    claim, detail, place, script, expected, state, _ = found.failure
+    comparison = [f"Expected: {plainer(expected)}"] * bool(expected) + [f"Got: {plainer(detail)}"]
+    wrong = grade._replace(rule=claim.name, section=claim.section, place=place, seed=found.seed)
+    example = *(state or script * (len(script) <= MAX_EXAMPLE_STEPS)), *comparison
+    why = " ".join([claim.text, *comparison])
+    return wrong._replace(why=why, sentence=claim.text, example=example, stage=found.stage), fingerprints
 
 
 def _run_checks(lesson: Lesson, student: Student, source: str, package: Path, salt: str) -> Outcome:
@@ -169,7 +206,7 @@ def _first_seed(*words: str) -> int:
 def _guarded(judge: Callable[[], Found | None]) -> Found | None:
     """Run ``judge``, and convert any exception that the sandbox's output causes into a failure."""
     try:
-        with _no_endless_judging():
+        with timers.every(JUDGE_SECONDS, _give_up, cpu=True):
             return judge()
     except KeyboardInterrupt:
         raise
@@ -181,17 +218,6 @@ def _guarded(judge: Callable[[], Found | None]) -> Found | None:
         )
 
 
-@contextmanager
-def _no_endless_judging() -> Iterator[None]:
-    """Raise ``Endless`` if a submission's responses keep the grader busy for ``JUDGE_SECONDS``."""
-
-    def give_up(signum: int, frame: FrameType | None) -> None:
-        raise Endless("checking the responses takes too long")
-
-    before = signal.signal(signal.SIGPROF, give_up)
-    signal.setitimer(signal.ITIMER_PROF, JUDGE_SECONDS)
-    try:
-        yield
-    finally:
-        signal.setitimer(signal.ITIMER_PROF, 0)
-        signal.signal(signal.SIGPROF, before)
+def _give_up(frame: FrameType | None) -> None:
+    """End a check whose submission has kept the grader busy for ``JUDGE_SECONDS``."""
+    raise Endless("checking the responses takes too long")

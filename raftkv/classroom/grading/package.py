@@ -5,6 +5,7 @@ defines the names that students import, and ``Witness``, which wraps the submiss
 """
 
 import ast
+import re
 import subprocess
 import sys
 from collections.abc import Collection
@@ -16,6 +17,9 @@ from raftkv.classroom.exercise import Lesson
 from raftkv.errors import ConfigError
 
 ROOT = Path(__file__).parents[3]
+
+HARNESS = ROOT / "raftkv" / "lab" / "rafttest"
+"""The test harness. Its commands are no answers, although some have the name of a student's method."""
 
 LIST_MODULES = """\
 import importlib, sys, types
@@ -38,8 +42,8 @@ BOXED = "boxed"
 def write_copy(lesson: Lesson, target: Path) -> None:
     """Copy the modules that an exercise needs to ``target``, without the functions that are answers.
 
-    The body is removed from every function that is ``withheld`` or has the name of a method that the student
-    writes. Raises ConfigError if ``withheld`` is out of date.
+    The body is removed from every function that is ``withheld``, is a specification's ``judge...``, or has
+    the name of a method that the student writes. Raises ConfigError if ``withheld`` is out of date.
     """
     names = {
         name for file in lesson.folder.glob("*.py") for name in asked_for(file.read_text(encoding="utf-8"))
@@ -48,7 +52,10 @@ def write_copy(lesson: Lesson, target: Path) -> None:
     for file in _needed(lesson):
         copy = target / file.relative_to(ROOT)
         copy.parent.mkdir(parents=True, exist_ok=True)
-        source = without(file.read_text(encoding="utf-8"), names | withheld.get(file, set()))
+        source = file.read_text(encoding="utf-8")
+        judges = set(re.findall(r"\bdef (judge_\w+)", source))
+        asked = set() if HARNESS in file.parents else names
+        source = without(source, asked | judges | withheld.get(file, set()))
         copy.write_text(source, encoding="utf-8")
         if file == lesson.folder / f"{BOXED}.py":
             copy.with_name("__init__.py").write_text(source, encoding="utf-8")

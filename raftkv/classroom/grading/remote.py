@@ -56,16 +56,16 @@ class Handles:
 
     def __init__(self) -> None:
         self._objects: list[Any] = []
+        self._numbers: dict[int, int] = {}  # by id(); ``_objects`` keeps the ids in use
 
     def register(self, argument: Any) -> int | None:
         """Register an argument and return its handle, or None if it is a plain value."""
         if not type(argument).__module__.startswith(EXERCISES) or isinstance(argument, tuple | Enum):
             return None
-        for number, one in enumerate(self._objects):
-            if one is argument:
-                return number
-        self._objects.append(argument)
-        return len(self._objects) - 1
+        if id(argument) not in self._numbers:
+            self._numbers[id(argument)] = len(self._objects)
+            self._objects.append(argument)
+        return self._numbers[id(argument)]
 
     def call(self, number: int, method: str, arguments: tuple[Any, ...]) -> None:
         """Repeat a call that was made in the sandbox. Expected exceptions were raised there too."""

@@ -2,15 +2,17 @@
 
 from collections.abc import Callable
 from functools import partial
+from itertools import chain
 from pathlib import Path
 from random import Random
 from typing import NamedTuple
 
-from raftkv.classroom.claims import CONTRACT
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.grading.remote import Channel, RemoteCoreFactory, RemoteObject
 from raftkv.classroom.script import Broken, Failure, Found, OnCommand, Stage, play
 from raftkv.classroom.script_check import Case, ScriptCheck
+from raftkv.classroom.spec_check import failure_in, judge, states_of
+from raftkv.errors import RaftKvError
 from raftkv.lab.rafttest.cluster import parts_of
 
 
@@ -23,8 +25,11 @@ class Task(NamedTuple):
     seeds: tuple[int, ...]
 
 
-def first_failure(check: ScriptCheck, channel: Channel, task: Task) -> Found | None:
-    """Load a submission, run the cases and then the random scripts, and return the first failure."""
+def first_failure(check: ScriptCheck, channel: Channel, task: Task, *, judges: bool = True) -> Found | None:
+    """Load a submission, run each stage's states and scripts, and return the first failure.
+
+    The worker cannot judge a state, because that would give the answer away. It passes ``judges=False``.
+    """
     path = Path(task.file)
     try:
         declared = channel.ask("load", 0, task.source)
@@ -35,19 +40,31 @@ def first_failure(check: ScriptCheck, channel: Channel, task: Task) -> Found | N
     if isinstance(check, CoreRules):
         cores = RemoteCoreFactory(code, frozenset(declared) if check.declares_parts else parts_of(check.own))
     make = partial(check.stage, cores)
-    for case in task.cases:
-        if (failure := play(make, case.script, path)) is not None:
-            return Found(_named(failure, case, task.cases))
-    for seed in task.seeds:
-        if (failure := play_seed(check, partial(make, silent=True), seed, path)) is not None:
-            return Found(failure, seed)
+    for stage in check.stages:
+        if (failure := _first_mismatch(check, channel, stage, path, judges=judges)) is not None:
+            return Found(failure, stage=stage)
+        for case in (one for one in task.cases if one.stage == stage):
+            if (failure := play(make, case.script, path)) is not None:
+                return Found(check.named(failure, case), stage=stage)
+    short = ((play(partial(make, silent=True), script, path), None) for script in check.short_scripts())
+    random = ((check.play_seed(cores, seed, path), seed) for seed in task.seeds)
+    return next((Found(failure, seed, stage) for failure, seed in chain(short, random) if failure), None)
+
+
+def _first_mismatch(
+    check: ScriptCheck, channel: Channel, stage: str, path: Path, *, judges: bool
+) -> Failure | None:
+    for number, spec in enumerate(check.specs):
+        for state in states_of(spec) if spec.stage == stage else ():
+            try:
+                seen = channel.ask("observe", 0, number, state)
+            except (Broken, RaftKvError) as error:
+                return failure_in(spec, state, error, path)
+            if judges and (failure := judge(spec, state, seen, check.properties)) is not None:
+                return failure._replace(
+                    place=f"{path.name} {spec.blames.get(failure.claim.name, spec.method)}"
+                )
     return None
-
-
-def _named(failure: Failure, case: Case, cases: tuple[Case, ...]) -> Failure:
-    """Label a failure with the same property that ``raftkv learn check`` would report."""
-    is_named = failure.claim.section == CONTRACT or failure.claim in [one.claim for one in cases]
-    return failure if is_named else failure._replace(claim=case.claim)
 
 
 def play_seed(

@@ -46,6 +46,7 @@ from raftkv.classroom.grading.scripts import Task, first_failure
 from raftkv.classroom.grading.similarity import fingerprints
 from raftkv.classroom.script import Broken, Failure, failure_from
 from raftkv.classroom.script_check import ScriptCheck
+from raftkv.classroom.spec_check import observe
 from raftkv.raft import Part
 
 ALLOWED_MODULES = (
@@ -136,6 +137,7 @@ class _Dispatcher:
         self._proxies: dict[int, _ReportingProxy] = {}
         self._objects: dict[int, Any] = {}
         self._made = 0
+        self._code: type = object
 
     def ask(self, verb: str, number: int, *rest: Any) -> Any:
         """Execute a request, send the response, and return the value that the supervisor will decode."""
@@ -145,8 +147,8 @@ class _Dispatcher:
         except Exception as error:  # noqa: BLE001 (the value cannot be serialized)
             data = framed(_wrong(failure_from(error, (), self._path)))
         self._pipe.send(data)
-        if response[0] == "ok" and isinstance(response[1], CallResult):
-            return response[1]  # fast path for almost all calls; it is immutable, so it needs no copy
+        if response[0] == "ok" and (verb == "observe" or isinstance(response[1], CallResult)):
+            return response[1]  # fast path for almost all calls; nothing changes it, so it needs no copy
         return value_of(decode_response(data[LENGTH_BYTES:]))
 
     def _proxied(self, argument: Any) -> Any:
@@ -165,6 +167,8 @@ class _Dispatcher:
         self.released.clear()
         target = self._objects[number]
         match verb:
+            case "observe":
+                return observe(self._check.specs[rest[0]], self._code, rest[1])
             case "make":
                 self._made += 1
                 self._objects[self._made] = target(*rest)
@@ -183,6 +187,7 @@ class _Dispatcher:
         code = self._check.code_of(_loaded(source, self._path))
         if isinstance(code, Card):
             raise Broken(code.claim, code.detail.removesuffix("."), code.place)
+        self._code = code
         self._objects[0] = partial(CoreEndpoint, code, {}) if isinstance(self._check, CoreRules) else code
         return tuple(part for part in Part if part in getattr(code, "parts", ()))
 
@@ -242,7 +247,7 @@ def main() -> None:
     pipe.send(framed(("ok", fingerprints(task.source))))
     pipe.flush()
     if isinstance(check, ScriptCheck):
-        first_failure(check, _Dispatcher(pipe, check, Path(task.file)), task)
+        first_failure(check, _Dispatcher(pipe, check, Path(task.file)), task, judges=False)
         pipe.flush()
         _serve_queries(pipe, lambda loaded: partial(record_calls, check, loaded), task)
     else:

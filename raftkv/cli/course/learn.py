@@ -1,7 +1,6 @@
 """``raftkv learn``: the course's exercises, solved in files in the current directory."""
 
 import argparse
-import os
 import subprocess
 import sys
 import time
@@ -9,19 +8,20 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from raftkv.classroom.answer import load
-from raftkv.classroom.card import Card, parts_of, text
-from raftkv.classroom.claims import CLAIMS, NO_BREAKPOINT, Claim, cite, claims_in
+from raftkv.classroom.card import Card, parts_of, summary, text
+from raftkv.classroom.claims import CLAIMS, NO_BREAKPOINT, REASONS, WRITTEN, Claim, cite, claims_in
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.exercise import Effort, Lesson, lessons
 from raftkv.classroom.isolate import verdict
 from raftkv.classroom.report import report
-from raftkv.classroom.script_check import checks_of
+from raftkv.classroom.script_check import all_passed, checks_of
 from raftkv.classroom.workspace import Workspace
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_table, print_verdict
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.invariants.rules import THESIS_SECTIONS
+from raftkv.platform.console import has_display
 
 POLL_SECONDS = 0.1
 """Interval at which ``--watch`` checks whether the file has changed."""
@@ -92,22 +92,25 @@ def _check(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> in
     file = desk.begun(lesson)
     if arguments.watch:
         return _watch(file, arguments)
-    card = verdict(file, lesson, Effort(arguments.seed, arguments.long))
+    effort = Effort(arguments.seed, arguments.long)
+    card = verdict(file, lesson, effort)
     desk.note(lesson, checks=desk.noted(lesson, "checks") + 1)
     if card is None:
         desk.note(lesson, passed=True)
-        print_verdict("\n  ".join(_success_lines(lesson, file)))
+        print_verdict("\n  ".join(_success_lines(lesson, file, effort)))
         return Exit.OK
     why, hint = command_hint(f"learn why {card.claim.name}"), command_hint(f"learn hint {lesson.number}")
-    if card.claim == NO_BREAKPOINT and len(card.steps) > 1 and lesson.exercise.debug is not None:
-        hint = command_hint(f"learn pdb {lesson.number} {len(card.steps)}")
+    if card.claim == NO_BREAKPOINT and (card.state or card.steps[1:]) and lesson.exercise.debug is not None:
+        hint = command_hint(f"learn pdb {lesson.number} {len(card.steps) or ''}".strip())
     print_verdict(f"{text(card)}  {why} | {hint}")
     return Exit.FAILED
 
 
-def _success_lines(lesson: Lesson, file: Path) -> Iterator[str]:
+def _success_lines(lesson: Lesson, file: Path, effort: Effort) -> Iterator[str]:
     """Yield the message for a correct answer, with suggestions for what to try next."""
     yield f"RIGHT  exercise {lesson.number}, {lesson.exercise.title}"
+    if progress := all_passed(lesson, effort):
+        yield summary(progress)
     yield f"compare with the reference solution: {command_hint(f'learn solution {lesson.number}')}"
     if any(isinstance(check, CoreRules) for check in checks_of(lesson).values()):
         core = f"--core {file}:MyRaft"
@@ -153,13 +156,9 @@ def _open_page(file: Path, html: str) -> int:
     file.write_text(html, encoding="utf-8")
     url = file.resolve().as_uri()
     print(f"wrote {url}", flush=True)
-    if sys.stdout.isatty() and _has_display():
+    if sys.stdout.isatty() and has_display():
         webbrowser.open(url)
     return Exit.OK
-
-
-def _has_display() -> bool:
-    return sys.platform == "darwin" or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY")))
 
 
 def _step(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
@@ -178,12 +177,12 @@ def _step(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int
 
 def _pdb(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
     card = _failure(desk, lesson, arguments)
-    answer = load(desk.file(lesson).resolve()) if 1 < arguments.step <= len(card.steps) else card
+    step = arguments.step or (0 if card.state else len(card.steps))
+    exists = 1 < step <= len(card.steps) or (step == 0 and card.state)
+    answer = load(desk.file(lesson).resolve()) if exists else card
     if lesson.exercise.debug is None or isinstance(answer, Card):
-        raise ConfigError(
-            f"there is no step {arguments.step} that can be debugged: see {command_hint('learn check')}"
-        )
-    print(lesson.exercise.debug(answer, card, arguments.step))
+        raise ConfigError(f"there is no step {step} that can be debugged: see {command_hint('learn check')}")
+    print(lesson.exercise.debug(answer, card, step))
     return Exit.OK
 
 
@@ -211,9 +210,13 @@ def _watch(file: Path, arguments: argparse.Namespace) -> int:
 
 
 def _hint(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
-    hints = lesson.hints
-    given = min(desk.noted(lesson, "hints") + 1, len(hints))
-    desk.note(lesson, hints=given)
+    """Print the next hint about the method that fails now. Each method has its own count."""
+    file = desk.file(lesson)
+    card = verdict(file, lesson, Effort(explain=False)) if file.is_file() else None
+    hints = lesson.hints_on(card.method) if card and card.claim != WRITTEN else lesson.hints
+    counter = f"hints on {card.method}" if card and hints != lesson.hints else "hints"
+    given = min(desk.noted(lesson, counter) + 1, len(hints))
+    desk.note(lesson, **{"hints": max(given, desk.noted(lesson, "hints")), counter: given})
     print(f"Hint {given} of {len(hints)}:\n{hints[given - 1]}")
     return Exit.OK
 
@@ -239,9 +242,10 @@ def _why(name: str) -> int:
     if name not in claims:
         raise ConfigError(f"there is no rule {name}; use the name in the first line of a failure report")
     print(f"{cite(claims[name].section)}: {claims[name].text}")
-    for lesson in lessons().values():
-        if reason := lesson.why(name):
-            print(f"\n{reason}")
+    for reason in filter(
+        None, dict.fromkeys([REASONS.get(name), *(one.why(name) for one in lessons().values())])
+    ):
+        print(f"\n{reason}")
     return Exit.OK
 
 

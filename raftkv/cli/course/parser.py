@@ -36,7 +36,7 @@ def _add_learn(subparsers: Any) -> None:
         "--seed", type=int, default=0, metavar="SEED", help="first seed for the random schedules (default: 0)"
     )
     add("--long", action="store_true", help="run sixty times as many random schedules")
-    subcommand(learn, "hint", "print the next hint; each one reveals more", _learn("hint"), _NUMBER)
+    subcommand(learn, "hint", "print the next hint about your failure", _learn("hint"), _NUMBER)
 
     seed = parent(
         "--seed", type=int, default=0, metavar="SEED", help="the seed given to `check` (default: 0)"
@@ -50,8 +50,16 @@ def _add_learn(subparsers: Any) -> None:
     )
     add("--scenario", metavar="NAME", help=text)
     subcommand(learn, "step", "go through the failure one step at a time", _learn("step"), _NUMBER, seed)
-    pdb = subcommand(learn, "pdb", "debug your code at one step of the failure", _learn("pdb"), _NUMBER, seed)
-    pdb.add_argument("step", type=positive, metavar="STEP", help="step number in the failure report")
+    pdb = subcommand(
+        learn, "pdb", "debug your code where it fails, or at one step", _learn("pdb"), _NUMBER, seed
+    )
+    pdb.add_argument(
+        "step",
+        type=positive,
+        nargs="?",
+        metavar="STEP",
+        help="step number in the report (default: where it fails)",
+    )
 
     why = subcommand(learn, "why", "explain why a rule or invariant must hold", _learn("why"))
     why.add_argument("rule", metavar="RULE", help="its name in a failure report, or a section such as 5.4.1")
@@ -85,7 +93,7 @@ def _add_grade(subparsers: Any) -> None:
         "directory",
         metavar="DIR",
         help="directory or zip archive: a directory for each student, a bulk download from Canvas or Moodle, "
-        "or one student's answers",
+        "or one student's answers; with --kit, the directory to write",
     )
     students = parser.add_mutually_exclusive_group()
     text = "the students, as CSV: your own list, or an export from Canvas or Moodle"
@@ -100,7 +108,7 @@ def _add_grade(subparsers: Any) -> None:
         metavar="SECRET",
         help="a secret of yours that selects the hidden test schedules",
     )
-    formats = ("gradescope", "classroom", "junit", "csv", "html", "review", "canvas", "moodle")
+    formats = ("gradescope", "classroom", "junit", "csv", "html", "projector", "review", "canvas", "moodle")
     add("--out", choices=formats, default="csv", help="output format (default: csv)")
     text = "the gradebook column that --out canvas and --out moodle fill (default: raftkv)"
     add("--assignment", default="raftkv", metavar="TITLE", help=text)
@@ -110,5 +118,18 @@ def _add_grade(subparsers: Any) -> None:
         help="scale the points to the assignment's maximum in Canvas or Moodle",
     )
     add("--into", metavar="DIR", help="also write every format into this directory, to avoid grading again")
+    add(
+        "--partial",
+        action="store_true",
+        help="give points for each stage of exercise 14 up to the first that fails",
+    )
+    text = "write an autograder for this service into DIR, instead of grading; needs --exercise or --project"
+    add("--kit", choices=("gradescope", "classroom"), help=text)
+    text = "with --kit: grade the Raft project, whose node this command starts in the submission's directory"
+    add("--project", metavar="COMMAND", help=text)
+    text = "with --project: run this command first, for example to compile the node"
+    add("--build", default="", metavar="COMMAND", help=text)
+    text = "with --project: grade these stages, as for `learn project`; may be repeated (default: 1 to 6)"
+    add("--stage", action="append", default=[], metavar="STAGES", help=text)
     text = "grade this exercise even if nobody submitted it; may be repeated (default: all submitted ones)"
     add("--exercise", type=int, action="append", default=[], metavar="N", help=text)

@@ -16,19 +16,11 @@ CLUSTER = lessons()[14]
 
 WRONG = sorted((HERE / "wrong" / "twists").glob("*/*.py"))
 
-NOT_WITH_IT = {
-    "weighted_votes": set[str](),
-    "witness": {"alone"},
-    "terms_in_turn": set[str](),
-    "backup_fields": set[str](),
-}
-"""The standard cases that do not hold under each twist. All others still run."""
-
 
 def check(twist: str, file: Path) -> Card | None:
     answer = load(file)
     assert isinstance(answer, Answer), answer
-    return CLUSTER.twisted(twist).exercise.check(answer, Effort())
+    return CLUSTER.twisted(twist).exercise.check(answer, Effort(explain=False))
 
 
 @pytest.mark.parametrize("twist", CLUSTER.exercise.twists)
@@ -43,7 +35,7 @@ def test_the_solution_of_a_twist_passes(twist: str, tmp_path: Path) -> None:
 def test_a_standard_core_fails_under_the_name_of_the_twist(twist: str) -> None:
     card = check(twist, CLUSTER.solution)
     assert card is not None and card.claim.name == twist
-    assert card.claim.section.startswith("twist of §") and card.place.startswith("solution.py:")
+    assert card.claim.section.startswith("twist of §") and card.place.startswith("solution.py")
 
 
 @pytest.mark.parametrize("file", WRONG, ids=lambda file: f"{file.parent.name}-{file.stem}")
@@ -57,7 +49,7 @@ def test_the_standard_cases_still_run_under_a_twist() -> None:
     plain = {case.claim.name for case in checks_of(CLUSTER)["CHECK"].all_cases()}
     for twist in CLUSTER.exercise.twists:
         (check,) = checks_of(CLUSTER.twisted(twist)).values()
-        assert plain - {case.claim.name for case in check.all_cases()} == NOT_WITH_IT[twist]
+        assert plain - {case.claim.name for case in check.all_cases()} == set()
 
 
 def test_the_sandbox_copy_does_not_contain_the_twists_solutions(tmp_path: Path) -> None:

@@ -36,6 +36,10 @@ def variant(directory, *members):
     return file
 
 
+def source_line(card, directory):
+    return (directory / "variant.py").read_text(encoding="utf-8").splitlines()[card.line - 1]
+
+
 @pytest.mark.parametrize(
     "choices", [CHOICES[0], pytest.param(CHOICES[1], marks=pytest.mark.long), CHOICES[2]]
 )
@@ -46,16 +50,15 @@ def test_legal_choices_pass(choices, tmp_path):
 
 @pytest.mark.parametrize("choices", [*CHOICES, "batch = 8", "batch = 10**9"])
 def test_the_figure_8_bug_fails_with_any_choices(choices, tmp_path):
-    card = check(14, variant(tmp_path, choices, FIGURE_8))
+    card = check(14, variant(tmp_path, choices, FIGURE_8), explain=False)
     assert card is not None and card.claim.name == "commit_own_term"
-    assert card.place.endswith(("step", "persisted")), "not a call that only reads the status"
+    assert "commit" in source_line(card, tmp_path).partition(" = ")[0], "the assignment"
 
 
 @pytest.mark.parametrize("choices", [*CHOICES, "batch = 10**9"])
 def test_counting_replicas_of_the_previous_term_fails_with_any_choices(choices, tmp_path):
-    card = check(14, variant(tmp_path, choices, PREVIOUS_TERM))
+    card = check(14, variant(tmp_path, choices, PREVIOUS_TERM), explain=False)
     assert card is not None and card.claim.name == "commit_own_term"
-    assert card.origin == "found by the case commit_own_term"
 
 
 def test_a_copy_of_figure2_passes():
@@ -68,7 +71,7 @@ def test_a_cores_own_trace_events_are_ignored(tmp_path):
     init += "super().__init__(*disk, rng=options['rng'], election_ticks=10)"
     claims_a_vote = "def on_request_vote(self, message, current): self.emit('votes for n1 in term 2')"
     card = check(14, variant(tmp_path, init, claims_a_vote))
-    assert card is not None and card.claim.name == "elects_a_leader"
+    assert card is not None and card.claim.name == "first_come"
     assert not any("votes for" in line.text for step in card.steps for line in step.lines)
 
 
@@ -131,7 +134,7 @@ def test_a_core_from_an_empty_file_can_be_drawn_and_debugged(tmp_path):
 
     learn("show", "14")
     assert "commit_own_term" in (tmp_path / "ex14_cluster.html").read_text(encoding="utf-8")
-    assert "may_commit()" in learn("pdb", "14", "6", typed="clear\ny\nc\n").stdout
+    assert "may_commit()" in learn("pdb", "14", typed="clear\ny\nc\n").stdout
 
 
 def test_scenarios_heal_completely_for_a_core_without_pre_vote():

@@ -2,21 +2,20 @@
 
 from pathlib import Path
 from random import Random
-from typing import Any
+from typing import ClassVar
 
 from raftkv.classroom.core_rules import CoreRules
-from raftkv.classroom.core_stage import CoreStage
 from raftkv.classroom.exercise import Exercise, NotWritten
+from raftkv.classroom.exercises.ex01_clocks.spec import SPECS
 from raftkv.lab.rafttest import schedules
-from raftkv.raft import NO_NODE, Role
+from raftkv.raft import NO_NODE, Part, Role
 from raftkv.raft.core import Raft
-
-ALONE = "alone"
-"""Extra command: ``alone n1 100`` lets n1 time out 100 times unanswered, and prints the timeouts used."""
 
 
 class RaftWithoutClock(Raft):
-    """raftkv's core without the election timer."""
+    """raftkv's core without the election timer. Its elections are the paper's, without PreVote."""
+
+    parts: ClassVar[frozenset[Part]] = frozenset(Part) - {Part.PRE_VOTE}
 
     def draw_timeout(self) -> int:
         """Return the next election timeout, in ticks."""
@@ -46,9 +45,9 @@ class RaftWithoutClock(Raft):
         self.reset_election_timer()
 
     def stand(self) -> None:
-        """Start an election with PreVote. The term increases once a majority agrees (thesis §9.6)."""
+        """Start an election: increment currentTerm, vote for self and send RequestVote to all."""
         if self.may_campaign():
-            self.pre_vote()
+            self.campaign()
         else:
             self._change_leader(NO_NODE)
 
@@ -68,37 +67,6 @@ class RaftWithoutClock(Raft):
         """Ignore the core's own timer, because ``on_tick`` replaces it."""
 
 
-class ClockStage(CoreStage):
-    """Test cluster with the ``alone`` command, which samples a server's election timeouts."""
-
-    def do(self, command: str) -> None:
-        """See ``CoreStage``, and ``ALONE``."""
-        verb, *words = command.split()
-        if verb != ALONE:
-            super().do(command)
-            return
-        waits = sorted({self._wait() for _ in range(int(words[1]))})
-        self.lines[:] = [f"n1 used {len(waits)} different timeouts: {' '.join(map(str, waits))} ticks"]
-
-    def _wait(self) -> int:
-        """Tick n1 until it requests votes, drop the requests, and return the number of ticks."""
-        group = self.schedule.group
-        for ticks in range(1, 100):
-            group.tick(1)
-            if group.busy_links():
-                self.schedule.story.run("drop n1")
-                return ticks
-        return 100
-
-
-class Clocks(CoreRules):
-    """The check for exercise 1."""
-
-    def stage(self, code: Any, begin: str, *, silent: bool = False) -> ClockStage:
-        """See ``ScriptCheck``."""
-        return ClockStage(code, begin, silent=silent)
-
-
 TIMEOUTS_ONLY = schedules.weighted(
     {
         schedules.deliver: 30,
@@ -115,10 +83,11 @@ TIMEOUTS_ONLY = schedules.weighted(
 )
 """Weights for random schedules without ``stand``, so that only timeouts start elections."""
 
-CHECK = Clocks(
+CHECK = CoreRules(
     RaftWithoutClock,
     ("draw_timeout", "on_tick"),
     Path(__file__).with_name("cases.txt"),
+    specs=SPECS,
     kinds=TIMEOUTS_ONLY,
     seeds=60,
 )

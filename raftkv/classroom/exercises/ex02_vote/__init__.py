@@ -4,11 +4,13 @@ from pathlib import Path
 
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.exercise import Exercise, NotWritten
+from raftkv.classroom.exercises.ex02_vote.spec import SPECS
+from raftkv.classroom.nobody import AcceptsNone
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import RequestVote
 
 
-class RaftWithoutVote(Raft):
+class RaftWithoutVote(AcceptsNone, Raft):
     """raftkv's core without the two methods that decide whether to grant a vote."""
 
     def grant_vote(self, message: RequestVote) -> bool:
@@ -20,7 +22,9 @@ class RaftWithoutVote(Raft):
         raise NotWritten("log_is_up_to_date")
 
 
-CHECK = CoreRules(RaftWithoutVote, ("grant_vote", "log_is_up_to_date"), Path(__file__).with_name("cases.txt"))
+CHECK = CoreRules(
+    RaftWithoutVote, ("grant_vote", "log_is_up_to_date"), Path(__file__).with_name("cases.txt"), specs=SPECS
+)
 
 EXERCISE = Exercise(
     "Granting votes",

@@ -1,6 +1,7 @@
 """Exercise 2: granting votes. Run ``raftkv learn check 2`` to test it, ``raftkv learn hint 2`` for help."""
 
 from raftkv.classroom.exercises.ex02_vote import RaftWithoutVote
+from raftkv.raft import NO_NODE  # noqa: F401 (you may need this)
 from raftkv.raft.messages import RequestVote
 
 
@@ -10,9 +11,10 @@ class MyRaft(RaftWithoutVote):
     def grant_vote(self, message: RequestVote) -> bool:
         """Return whether to vote for the candidate ``message.source`` (candidateId).
 
-        ``self.voted_for`` is votedFor: the server that got the vote in this term, or ``NO_NODE`` (from
-        ``raftkv.raft``). The message has the current term. If its term was higher, the base class has already
-        updated currentTerm and cleared votedFor.
+        ``self.voted_for`` is votedFor: the server that got the vote in this term. For null, compare it with
+        None or ``NO_NODE``. The candidate's log ends with ``message.last_log_index`` and
+        ``message.last_log_term``. The message has the current term. If its term was higher, the base class
+        has already updated currentTerm and cleared votedFor.
         """
         raise NotImplementedError
 

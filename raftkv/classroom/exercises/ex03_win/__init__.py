@@ -6,6 +6,7 @@ from typing import Any
 
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.exercise import Exercise, NotWritten
+from raftkv.classroom.exercises.ex03_win.spec import SPECS
 from raftkv.raft import NO_NODE, Role
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import RequestVoteReply
@@ -49,7 +50,9 @@ class RaftWithoutCount(Raft):
             self.become_follower(self.current_term, NO_NODE)
 
 
-CHECK = CoreRules(RaftWithoutCount, ("has_won", "on_vote_reply"), Path(__file__).with_name("cases.txt"))
+CHECK = CoreRules(
+    RaftWithoutCount, ("has_won", "on_vote_reply"), Path(__file__).with_name("cases.txt"), specs=SPECS
+)
 
 EXERCISE = Exercise(
     "Counting votes",

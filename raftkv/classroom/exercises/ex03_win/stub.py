@@ -1,6 +1,7 @@
 """Exercise 3: counting votes. Run ``raftkv learn check 3`` to test it, ``raftkv learn hint 3`` for help."""
 
 from raftkv.classroom.exercises.ex03_win import RaftWithoutCount
+from raftkv.raft import Role  # noqa: F401 (you will need this)
 from raftkv.raft.messages import RequestVoteReply
 
 
@@ -19,7 +20,7 @@ class MyRaft(RaftWithoutCount):
         """Handle a RequestVote reply from ``message.source``. ``message.granted`` is voteGranted.
 
         The reply has the current term, but it may be delayed or duplicated. ``self.role`` is
-        ``Role.CANDIDATE`` (from ``raftkv.raft``) only until the election ends. Call ``self.become_leader()``
-        on winning.
+        ``Role.CANDIDATE`` only until the election ends. Record a vote with ``self.votes.add(...)``, and call
+        ``self.become_leader()`` on winning.
         """
         raise NotImplementedError

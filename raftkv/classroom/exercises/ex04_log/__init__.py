@@ -5,6 +5,7 @@ from pathlib import Path
 
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.exercise import Exercise, NotWritten
+from raftkv.classroom.exercises.ex04_log.spec import SPECS
 from raftkv.raft.core import Raft
 from raftkv.raft.types import Entry
 
@@ -28,7 +29,7 @@ class RaftWithoutMerge(Raft):
 
 
 CHECK = CoreRules(
-    RaftWithoutMerge, ("check_previous", "merge_entries"), Path(__file__).with_name("cases.txt")
+    RaftWithoutMerge, ("check_previous", "merge_entries"), Path(__file__).with_name("cases.txt"), specs=SPECS
 )
 
 EXERCISE = Exercise(

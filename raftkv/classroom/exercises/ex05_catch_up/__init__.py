@@ -4,6 +4,7 @@ from pathlib import Path
 
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.exercise import Exercise, NotWritten
+from raftkv.classroom.exercises.ex05_catch_up.spec import SPECS
 from raftkv.lab.rafttest import schedules
 from raftkv.raft import Role
 from raftkv.raft.core import Raft
@@ -22,8 +23,17 @@ class RaftWithoutAnswers(Raft):
         raise NotWritten("backup_next_index")
 
     def on_append_reply(self, message: AppendEntriesReply) -> None:
-        """Take matchIndex from ``match_after`` on success, even if that value is wrong."""
+        """Take matchIndex from ``match_after`` on success, even if that value is wrong.
+
+        A rejection that leads back into the snapshot is handled here, so that the student never meets one.
+        """
         progress = self.progress.get(message.source)
+        if progress is not None and not message.success:
+            previous = self.log.last_index_not_above(message.hint_index, message.hint_term)
+            if previous < self.log.first_index - 1:
+                progress.recently_active = True
+                progress.refused(message.index, previous + 1)
+                return
         if self.role is not Role.LEADER or progress is None or not message.success:
             super().on_append_reply(message)
             return
@@ -55,6 +65,7 @@ CHECK = CoreRules(
     RaftWithoutAnswers,
     ("match_after", "backup_next_index"),
     Path(__file__).with_name("cases.txt"),
+    specs=SPECS,
     kinds=STABLE_LEADERS,
 )
 

@@ -21,6 +21,6 @@ class MyRaft(RaftWithoutAnswers):
         ``message.index`` is the rejected prevLogIndex. ``message.hint_index`` and ``message.hint_term``
         identify the follower's last entry that could still match: its index is at most prevLogIndex and its
         term at most prevLogTerm. ``self.log.term(index)`` returns the term of the leader's entry at
-        ``index``: 0 for index 0, and None if the entry was compacted into a snapshot.
+        ``index``: 0 for index 0.
         """
         raise NotImplementedError

@@ -7,6 +7,7 @@ from typing import Any
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.core_stage import CoreStage
 from raftkv.classroom.exercise import Exercise, NotWritten
+from raftkv.classroom.exercises.ex06_commit.spec import SPECS
 from raftkv.raft import Consensus
 from raftkv.raft.core import Raft
 
@@ -48,7 +49,9 @@ class OneEntryPerMessage(CoreRules):
         return CoreStage(make, begin, silent=silent)
 
 
-CHECK = OneEntryPerMessage(RaftWithoutCommit, ("committed_up_to",), Path(__file__).with_name("cases.txt"))
+CHECK = OneEntryPerMessage(
+    RaftWithoutCommit, ("committed_up_to",), Path(__file__).with_name("cases.txt"), specs=SPECS
+)
 
 EXERCISE = Exercise(
     "Advancing commitIndex",

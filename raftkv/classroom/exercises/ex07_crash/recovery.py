@@ -1,11 +1,11 @@
 """The check for log recovery, which injects torn writes and bit flips."""
 
 from collections.abc import Iterator
+from itertools import product
 from pathlib import Path
 from random import Random
 from typing import Any
 
-from raftkv.classroom.claims import Claim
 from raftkv.classroom.exercises.ex07_crash.small_log import (
     HEADER_BYTES,
     Damaged,
@@ -13,20 +13,22 @@ from raftkv.classroom.exercises.ex07_crash.small_log import (
     record,
 )
 from raftkv.classroom.script import Broken, Stage
-from raftkv.classroom.script_check import ScriptCheck
+from raftkv.classroom.script_check import ScriptCheck, read_properties
 from raftkv.lab.rafttest.cluster import Impossible
 
 BEGIN = "log"
 
-KEPT = Claim("written_is_kept", "§3.8", "Records that were fsynced before a crash are recovered after it.")
-CUT = Claim(
-    "torn_end_is_cut",
-    "§3.8",
-    "A record torn by a crash was never acknowledged, so recovery discards it.",
+PROPERTIES = read_properties(Path(__file__).with_name("recovery.txt"))
+KEPT, CUT, REFUSED = (
+    PROPERTIES[name] for name in ("written_is_kept", "torn_end_is_cut", "damage_is_refused")
 )
-REFUSED = Claim(
-    "damage_is_refused", "§3.8", "Recovery fails if a record in the middle of the log is corrupt."
-)
+
+PAYLOADS = "a", "bcd", "-", "0e0"
+"""Payloads of the short scripts. ``-`` is an empty one, and ``0`` stands for a zero byte."""
+
+
+def _record(payload: str) -> bytes:
+    return record(payload.strip("-").replace("0", "\0").encode())
 
 
 class LogStage:
@@ -43,9 +45,9 @@ class LogStage:
         self.lines.clear()
         match command.split():
             case ["write", payload]:
-                self._write(record(payload.encode()))
+                self._write(_record(payload))
             case ["crash", "writing", payload, "after", count, *filled]:
-                self._crash(record(payload.encode()), int(count), is_filled=bool(filled))
+                self._crash(_record(payload), int(count), is_filled=bool(filled))
             case ["damage", number, "at", position]:
                 self._damage(int(number), int(position))
             case _:
@@ -65,7 +67,7 @@ class LogStage:
         self.lines.append(
             f"{count} of the record's {len(new)} bytes reached the disk" + ", then zeros" * is_filled
         )
-        if count == len(new):
+        if new[:count] + rest == new:
             self.records.append(new)
             self._restart(b"")
         else:
@@ -91,17 +93,13 @@ class LogStage:
         self.lines.append(f"recovery keeps {end} bytes" if end is not None else "recovery raises Damaged")
         if self._damaged is not None:
             if end is not None:
-                raise Broken(
-                    REFUSED, f"recovery kept {end} bytes of a corrupt log instead of raising Damaged"
-                )
+                raise Broken(REFUSED, f"it returns {end}", expected="recover raises Damaged.")
             self._damaged = None
             self.lines.append("the corruption is repaired")
-        elif end is None:
-            raise Broken(CUT if torn else KEPT, "recovery raised Damaged, but no fsynced record is corrupt")
-        elif end < good:
-            raise Broken(KEPT, f"recovery kept {end} bytes, but {good} had been fsynced")
-        elif end > good:
-            raise Broken(CUT, f"recovery kept {end} bytes, but only {good} belong to complete records")
+        elif end != good:
+            claim = CUT if (torn if end is None else end > good) else KEPT
+            got = "it raises Damaged" if end is None else f"it returns {end}"
+            raise Broken(claim, got, expected=f"recover returns {good}, the length of the complete records.")
 
     def _recovered(self, data: bytes, good: int) -> int | None:
         if self._log is None:
@@ -119,12 +117,29 @@ class LogStage:
 class Recovery(ScriptCheck):
     """The check for a class ``MyLog``."""
 
+    runs = "recover"
+
     def __init__(self, cases: Path) -> None:
-        super().__init__("MyLog", LogWithoutRecovery, ("recover",), None, cases, seeds=200)
+        super().__init__("MyLog", LogWithoutRecovery, ("recover",), None, cases, seeds=40)
 
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> LogStage:
         """See ``ScriptCheck``."""
         return LogStage(code)
+
+    def short_scripts(self) -> Iterator[tuple[str, ...]]:
+        """Yield every log of up to three records: whole, torn at each byte, and with each byte corrupt."""
+        for count in range(4):
+            for payloads in product(PAYLOADS if count < 3 else PAYLOADS[:2], repeat=count):
+                start = BEGIN, *(f"write {payload}" for payload in payloads)
+                yield *start, "restart"
+                for last, filled in product(PAYLOADS if count < 3 else (), ("", " filled")):
+                    sizes = range(1, len(_record(last)))
+                    yield from ((*start, f"crash writing {last} after {size}{filled}") for size in sizes)
+                for number, payload in enumerate(payloads[:-1], 1):
+                    positions = range(len(_record(payload)))
+                    yield from ((*start, f"damage {number} at {at}", "restart") for at in positions)
+        long = "x" * 300  # its length has two bytes
+        yield BEGIN, f"write {long}", "write a", "restart", f"crash writing {long} after 200"
 
     def begin(self, seed: int) -> str:
         """See ``ScriptCheck``."""

@@ -1,5 +1,7 @@
 """Exercise 7: crash recovery. Run ``raftkv learn check 7`` to test it, ``raftkv learn hint 7`` for help."""
 
+from zlib import crc32  # noqa: F401 (you will need this)
+
 from raftkv.classroom.exercises.ex07_crash import (
     Damaged,  # noqa: F401 (you will need this)
     LogWithoutRecovery,
@@ -18,7 +20,7 @@ class MyLog(LogWithoutRecovery):
         The rest is discarded as a torn tail. Raise ``Damaged`` if the corruption is not a torn tail.
 
         A record consists of the payload's length (4 bytes, ``int.from_bytes(..., "little")``), a checksum (4
-        bytes, same encoding) and the payload. The checksum is ``zlib.crc32`` of the length bytes followed by
+        bytes, same encoding) and the payload. The checksum is ``crc32`` of the length bytes followed by
         the payload.
         """
         raise NotImplementedError

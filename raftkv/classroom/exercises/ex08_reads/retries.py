@@ -5,16 +5,14 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from raftkv.classroom.claims import Claim
 from raftkv.classroom.exercises.ex08_reads.account import AccountWithoutRetries
 from raftkv.classroom.script import Broken, Stage
-from raftkv.classroom.script_check import ScriptCheck
+from raftkv.classroom.script_check import ScriptCheck, read_properties
 from raftkv.lab.rafttest.cluster import Impossible
 
 BEGIN = "account"
 
-APPLIED_ONCE = Claim("applied_once", "§6.3", "Every server executes a command exactly once.")
-SAME_ANSWER = Claim("same_answer", "§6.3", "A retried command gets the same response as the original.")
+PROPERTIES = read_properties(Path(__file__).with_name("retries.txt"))
 
 
 class Account(AccountWithoutRetries):
@@ -33,7 +31,7 @@ class AccountStage:
     def __init__(self, code: type[AccountWithoutRetries]) -> None:
         self.lines: list[str] = []
         self._code, self._account = code, code()
-        self._balance = 0
+        self._balance, self._restored = 0, False
         self.answers: dict[tuple[str, int], int] = {}  # the original response to each command
 
     def do(self, command: str) -> None:
@@ -48,6 +46,7 @@ class AccountStage:
     def _restore(self) -> None:
         before, self._account = self._account, self._code()
         self._account.balance, self._account.sessions = before.balance, dict(before.sessions)
+        self._restored = True
         self.lines.append("the account is restored from its snapshot")
 
     def _apply(self, client: str, number: int, amount: int) -> None:
@@ -60,12 +59,20 @@ class AccountStage:
             self.answers[client, number] = self._balance
         self.lines.append(f"{client} receives {answer}, the balance is {self._account.balance}")
         if self._account.balance != self._balance:
-            raise Broken(
-                APPLIED_ONCE, f"the balance is {self._account.balance}, but should be {self._balance}"
+            duplicate = (
+                "late_copy" if number < newest else "survives_snapshot" if self._restored else "applied_once"
             )
-        expected = self.answers[client, number]
-        if answer != expected and number >= newest:  # no client waits for the response to an older command
-            raise Broken(SAME_ANSWER, f"{client} receives {answer}, but should receive {expected}")
+            is_shared = any(name != client for name, _ in self.answers)
+            claim = duplicate if number <= newest else "clients_are_apart" if is_shared else "applied_once"
+            got, expected = f"the balance is {self._account.balance}", f"the balance is {self._balance}."
+            raise Broken(PROPERTIES[claim], got, expected=expected)
+        right = self.answers[client, number]
+        if answer != right and number >= newest:  # no client waits for the response to an older command
+            raise Broken(
+                PROPERTIES["same_answer"],
+                f"{client} receives {answer}",
+                expected=f"{client} receives {right}.",
+            )
 
     def newest(self, client: str) -> int:
         """Return the serial number of a client's latest command, or 0."""
@@ -76,8 +83,18 @@ class AccountStage:
         return [f"balance {self._account.balance}"]
 
 
+def _next_commands(done: tuple[str, ...]) -> Iterator[str]:
+    for client, amounts in (("anna", (5, 5, -10, 1, 2)), ("bert", (0, 2, 5, 1, 2))):
+        sent = len({one for one in done if one.startswith(client)})
+        yield from (f"{client} {number + 1} deposits {amounts[number]}" for number in range(sent + 1))
+    if done and done[-1] != "snapshot":
+        yield "snapshot"
+
+
 class Retries(ScriptCheck):
     """The check for a class ``MyAccount``."""
+
+    runs = "apply"
 
     def __init__(self, cases: Path) -> None:
         super().__init__("MyAccount", AccountWithoutRetries, ("apply",), Account, cases, seeds=40)
@@ -85,6 +102,16 @@ class Retries(ScriptCheck):
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> AccountStage:
         """See ``ScriptCheck``."""
         return AccountStage(code)
+
+    def short_scripts(self) -> Iterator[tuple[str, ...]]:
+        """Yield every sequence of up to five commands of two clients, duplicates and snapshots.
+
+        The amounts repeat, and some make the response 0.
+        """
+        level: list[tuple[str, ...]] = [()]
+        for _ in range(5):
+            level = [(*done, one) for done in level for one in _next_commands(done)]
+            yield from ((BEGIN, *done) for done in level if done[-1] != "snapshot")
 
     def begin(self, seed: int) -> str:
         """See ``ScriptCheck``."""

@@ -9,6 +9,7 @@ class MyRaft(RaftWithoutReads):
     def may_read(self) -> bool:
         """Return whether this leader's commitIndex is known to cover every committed entry.
 
+        ``self.commit_index`` is commitIndex, ``self.current_term`` is currentTerm, and
         ``self.log.term(index)`` returns the term of an entry. Reads wait while this returns False.
         """
         raise NotImplementedError
@@ -25,7 +26,8 @@ class MyRaft(RaftWithoutReads):
         """Return whether the reads that wait for ``round_`` may be served. Called after each reply.
 
         ``self.answered(member)`` returns the latest round that a server has acknowledged; the leader
-        acknowledges its own rounds immediately. Only ``self.configuration.voters`` count.
+        acknowledges its own rounds immediately. Only ``self.configuration.voters`` count, and
+        the leader, ``self.node_id``, need not be one. The round's number is ``round_.number``.
         """
         raise NotImplementedError
 
@@ -38,6 +40,6 @@ class MyAccount(AccountWithoutRetries):
 
         A client gives its commands the serial numbers 1, 2, 3, and sends the next one only after it has the
         previous response. ``self.deposit(amount)`` executes a command and returns the response. Use
-        ``self.sessions`` to map each client to ``(number, response)``; snapshots save it.
+        ``self.sessions`` (a dict) to map each client to ``(number, response)``; snapshots save it.
         """
         raise NotImplementedError

@@ -4,25 +4,22 @@ Power can fail after any step, and unsynced data may or may not survive.
 """
 
 from collections.abc import Iterator
+from itertools import product
 from pathlib import Path
 from random import Random
 from typing import Any
 
-from raftkv.classroom.claims import CLAIMS, Claim
+from raftkv.classroom.claims import CLAIMS
 from raftkv.classroom.exercises.ex09_snapshot.disk import Disk, PowerFailure, SnapshotsWithoutOrder
 from raftkv.classroom.script import Broken, Stage
-from raftkv.classroom.script_check import ScriptCheck
+from raftkv.classroom.script_check import ScriptCheck, read_properties
 from raftkv.lab.rafttest.cluster import Impossible
 from raftkv.lab.rafttest.shrink import Script
 
 BEGIN = "disk"
 NAME = "snapshot"
 
-SHORTER = Claim(
-    "log_gets_shorter",
-    "§5.1",
-    "Once a snapshot is durable, the entries that it covers are removed from the log.",
-)
+SHORTER = read_properties(Path(__file__).with_name("saving.txt"))["log_gets_shorter"]
 
 
 class DiskStage:
@@ -67,7 +64,8 @@ class DiskStage:
     def _check_is_shorter(self) -> None:
         self.lines.append(f"the log begins with entry {self._disk.log_begins}")
         if self._disk.log_begins <= self._last_index:
-            raise Broken(SHORTER, f"the log still begins with entry {self._disk.log_begins}")
+            expected = f"the log begins with entry {self._last_index + 1}."
+            raise Broken(SHORTER, f"the log begins with entry {self._disk.log_begins}", expected=expected)
 
     def _restart(self, keeping: list[str]) -> None:
         kept = keeping[-1] if keeping else "nothing"
@@ -76,9 +74,10 @@ class DiskStage:
         if saved + 1 >= self._disk.log_begins:
             self.lines.append(f"after the restart all {self._last_index} entries are recovered")
             return
+        expected = "after the restart every entry is in the snapshot or in the log."
         found = f"the snapshot ends with entry {saved}" if saved else "there is no complete snapshot"
         self.lines.append(f"after the restart {found}, but the log starts at {self._disk.log_begins}")
-        raise Broken(CLAIMS["snapshot_covers_the_gap"], self.lines[-1])
+        raise Broken(CLAIMS["snapshot_covers_the_gap"], self.lines[-1], expected=expected)
 
     def status(self) -> list[str]:
         """See ``Stage``."""
@@ -88,12 +87,26 @@ class DiskStage:
 class Saving(ScriptCheck):
     """The check for a class ``MySnapshots``."""
 
+    runs = "save"
+
     def __init__(self, cases: Path) -> None:
-        super().__init__("MySnapshots", SnapshotsWithoutOrder, ("save",), None, cases, seeds=200)
+        super().__init__("MySnapshots", SnapshotsWithoutOrder, ("save",), None, cases, seeds=40)
 
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> DiskStage:
         """See ``ScriptCheck``."""
         return DiskStage(code)
+
+    def short_scripts(self) -> Iterator[Script]:
+        """Yield one save and two, with a power failure after each step and each outcome for unsynced data."""
+        saves: list[Script] = [("save",)]
+        for keeping in ("", " keeping names", " keeping all"):
+            saves += [
+                ("save", f"crash{keeping}"),
+                *((f"save failing after {n} steps{keeping}",) for n in range(9)),
+            ]
+        yield from ((BEGIN, "append 3", *save) for save in saves)
+        for first, second in product(saves, repeat=2):
+            yield BEGIN, "append 3", *first, "append 1", *second
 
     def begin(self, seed: int) -> str:
         """See ``ScriptCheck``."""

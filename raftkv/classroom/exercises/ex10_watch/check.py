@@ -1,32 +1,21 @@
 """The check for the watch hub, with slow and reconnecting clients that verify what they receive."""
 
 from collections.abc import Iterator, Sequence
+from itertools import product
 from pathlib import Path
 from random import Random
 from typing import Any
 
-from raftkv.classroom.claims import Claim
 from raftkv.classroom.exercises.ex10_watch.hub import Change, Hub, HubWithoutRules
 from raftkv.classroom.script import Broken, Stage
-from raftkv.classroom.script_check import ScriptCheck
+from raftkv.classroom.script_check import ScriptCheck, read_properties
 from raftkv.errors import Compacted
 from raftkv.lab.rafttest.cluster import Impossible
 
 BUFFER_BATCHES = 2
-"""Capacity of a client's buffer, in batches. When it is full, ``take`` returns False."""
+"""Capacity of a client's buffer, in batches, unless ``hub 1`` sets it."""
 
-SECTION = "watch"
-
-NO_GAP = Claim("no_gap", SECTION, "A watcher receives every change to its keys from its start revision on.")
-NO_DOUBLE = Claim(
-    "no_double", SECTION, "A watcher receives no change twice, and none from before its start revision."
-)
-IN_ORDER = Claim("in_order", SECTION, "Changes are delivered in revision order.")
-WHOLE = Claim("whole_revisions", SECTION, "The changes of one revision are delivered together.")
-ITS_KEYS = Claim("only_its_keys", SECTION, "A watcher receives only changes to the keys that it watches.")
-IS_ERROR = Claim(
-    "compacted_is_an_error", SECTION, "A watcher that requests a compacted revision gets Compacted."
-)
+PROPERTIES = read_properties(Path(__file__).with_name("cases.txt"))
 
 
 class Client:
@@ -34,8 +23,10 @@ class Client:
 
     def __init__(self, stage: "HubStage", name: str, prefix: str, revision: int) -> None:
         self._stage, self.name, self._prefix = stage, name, prefix
-        self.next = revision
-        self.free_slots = BUFFER_BATCHES
+        self.next = self._start = revision
+        self.free_slots = stage.capacity
+        self.gap = "tells_what_is_new" if revision > stage.revision else "past_then_new"
+        """The property that a missing change violates, given what this watcher has been through."""
         self.is_live = False  # resumed, and its buffer has not overflowed since
 
     def wants(self, change: Change) -> bool:
@@ -52,6 +43,7 @@ class Client:
             return True
         if not self.free_slots:
             self.is_live = False
+            self.gap = "no_gap" if self._stage.is_publishing else "more_than_fits"
             self._stage.lines.append(f"{self.name}'s buffer is too full for {_describe(changes)}")
             return False
         self.free_slots -= 1
@@ -62,19 +54,32 @@ class Client:
 
     def _violation(self, changes: Sequence[Change]) -> Broken | None:
         expected = self.expected()
-        begin = f"{self.name} expects {_describe(expected[:2]) or 'nothing'} next, but"
-        text = f"{begin} receives {_describe(changes)}"
+        rest = expected[len(changes) :]
         if not all(map(self.wants, changes)):
-            return Broken(ITS_KEYS, text)
-        if changes[0].revision < self.next or len(set(changes)) < len(changes):
-            return Broken(NO_DOUBLE, text)
-        if list(changes) != sorted(changes, key=lambda change: change.revision):
-            return Broken(IN_ORDER, text)
-        if list(changes) == expected[: len(changes)]:
-            rest = expected[len(changes) :]
-            cut = rest and rest[0].revision == changes[-1].revision
-            return Broken(WHOLE, f"{text} without {_describe(rest[:1])}") if cut else None
-        return Broken(NO_GAP, text)
+            claim = "only_its_keys"
+        elif changes[0].revision < self._start:
+            claim = "not_before_its_time"
+        elif changes[0].revision < self.next or len(set(changes)) < len(changes):
+            claim = "no_double"
+        elif list(changes) != sorted(changes, key=lambda change: change.revision):
+            claim = "in_order"
+        elif list(changes) != expected[: len(changes)]:
+            claim = self.gap
+        elif rest and rest[0].revision == changes[-1].revision:
+            claim = "whole_revisions"
+        else:
+            return None
+        return self.broken(claim, _describe(changes))
+
+    def broken(self, claim: str, got: str) -> Broken:
+        """Return the violation of a property, given what this watcher received."""
+        expected = self.expected()
+        following = _describe([one for one in expected if one.revision == expected[0].revision]) or "nothing"
+        return Broken(
+            PROPERTIES[claim],
+            f"{self.name} receives {got}",
+            expected=f"{self.name} receives {following} next.",
+        )
 
 
 def _describe(changes: Sequence[Change]) -> str:
@@ -84,7 +89,8 @@ def _describe(changes: Sequence[Change]) -> str:
 class HubStage:
     """Test harness with a store, the student's hub and its clients."""
 
-    def __init__(self, code: type[HubWithoutRules]) -> None:
+    def __init__(self, code: type[HubWithoutRules], capacity: int = BUFFER_BATCHES) -> None:
+        self.capacity, self.is_publishing = capacity, False
         self.lines: list[str] = []
         self.violation: Broken | None = None
         self.all: list[Change] = []
@@ -100,6 +106,7 @@ class HubStage:
         the history before revision 4.
         """
         self.lines.clear()
+        self.is_publishing = command.startswith("put")
         match command.split():
             case ["put", *keys]:
                 self._put(keys)
@@ -111,7 +118,7 @@ class HubStage:
                 self.clients[name] = Client(self, name, prefix, int(revision))
                 self._resume(self.clients[name])
             case [name, "reads"] if name in self.clients:
-                self.clients[name].free_slots = BUFFER_BATCHES
+                self.clients[name].free_slots = self.capacity
             case [name, "resumes"] if name in self.clients:
                 self._resume(self.clients[name])
             case _:
@@ -127,21 +134,24 @@ class HubStage:
 
     def _resume(self, client: Client) -> None:
         client.is_live = True
+        revision = client.next
         is_compacted = client.next < self._hub.oldest
         try:
             self._hub.resume(client, client.next)
         except Compacted as error:
             if not is_compacted:
-                text = (
-                    f"{client.name} got Compacted for revision {client.next}, which is still in the history"
-                )
-                raise Broken(IS_ERROR, text) from error
+                expected = f"{client.name} may start at revision {client.next}, which is not compacted."
+                raise Broken(
+                    PROPERTIES["oldest_is_there"], "resume raises Compacted", expected=expected
+                ) from error
             self.lines.append(f"{client.name} gets Compacted for revision {client.next}")
             client.is_live, client.next = False, self.revision + 1  # it reads all keys again
         else:
             if is_compacted:
                 self.violation = Broken(
-                    IS_ERROR, f"{client.name} requested a compacted revision and got no error"
+                    PROPERTIES["compacted_is_an_error"],
+                    "it returns",
+                    expected=f"resume raises Compacted for revision {revision}.",
                 )
 
     def _verify(self) -> None:
@@ -149,8 +159,8 @@ class HubStage:
         if self.violation is not None:
             raise self.violation
         for client in self.clients.values():
-            if client.is_live and (expected := client.expected()):
-                raise Broken(NO_GAP, f"{client.name} does not receive {_describe(expected[:2])}")
+            if client.is_live and client.expected():
+                raise client.broken(client.gap, "nothing")
 
     def status(self) -> list[str]:
         """See ``Stage``."""
@@ -160,12 +170,32 @@ class HubStage:
 class WatchCheck(ScriptCheck):
     """The check for a class ``MyHub``."""
 
+    blames = dict.fromkeys(("past_then_new", "more_than_fits", "compacted_is_an_error"), "resume")
+    runs = "publish and resume"
+
     def __init__(self, cases: Path) -> None:
         super().__init__("MyHub", HubWithoutRules, ("publish", "resume"), Hub, cases, seeds=60)
 
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> HubStage:
         """See ``ScriptCheck``."""
-        return HubStage(code)
+        return HubStage(code, *map(int, begin.split()[1:]))
+
+    def short_scripts(self) -> Iterator[tuple[str, ...]]:
+        """Yield each short history and start of a watcher with each short sequel, and then pairs of watchers.
+
+        A buffer holds one batch, so that it is full soon. The ending shows whether the watcher is still
+        served.
+        """
+        ending = "w1 reads", "put a1", "w1 reads", "w1 resumes"
+        moves: tuple[str, ...] = "put a1 a2 b1", "put b1", "w1 reads", "w1 resumes"
+        for count, past in product((0, 1, 3), ((), ("a1",), ("a1 a2", "b1"), ("b1", "a1", "a1 a2"))):
+            for oldest, revision in product(range(1, max(1, len(past)) + 1), range(1, len(past) + 3)):
+                start = "hub 1", *(f"put {keys}" for keys in past), *[f"compact {oldest}"] * (oldest > 1)
+                for sequel in product(moves, repeat=count if revision >= oldest else 0):
+                    yield *start, f"w1 watches a from {revision}", *sequel, *ending
+        moves = "put a1", "put b1", "w1 reads", "w2 reads", "compact 2"
+        for (one, other), sequel in product((("a", "all"), ("all", "b")), product(moves, repeat=4)):
+            yield "hub 1", f"w1 watches {one} from 1", f"w2 watches {other} from 1", *sequel, *ending
 
     def begin(self, seed: int) -> str:
         """See ``ScriptCheck``."""

@@ -16,6 +16,8 @@ class MyHub(HubWithoutRules):
     def publish(self, changes: Sequence[Change]) -> None:
         """Deliver a new revision to the live watchers. ``changes`` holds all changes of that revision.
 
+        Each change has a ``revision`` and a ``key``.
+
         ``watcher.wants(change)`` returns whether it watches the key, and ``watcher.take(changes)`` delivers a
         batch. If that returns False, the buffer was full and nothing was delivered; the watcher will come
         back through ``resume``.
@@ -26,6 +28,6 @@ class MyHub(HubWithoutRules):
         """Deliver the history from ``revision`` on, and make the watcher live so that ``publish`` continues.
 
         ``self.history`` has all changes in order, starting at revision ``self.oldest``. Raise ``Compacted``
-        for an earlier revision. Use ``self.live`` to map each live watcher to its start revision.
+        for an earlier revision. Use ``self.live`` (a dict) to map each live watcher to its start revision.
         """
         raise NotImplementedError

@@ -4,6 +4,7 @@ from pathlib import Path
 
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.exercise import Exercise, NotWritten
+from raftkv.classroom.exercises.ex11_members.spec import SPECS
 from raftkv.errors import ChangeRefused
 from raftkv.lab.rafttest import schedules
 from raftkv.raft import NO_NODE
@@ -53,6 +54,7 @@ CHECK = CoreRules(
     RaftWithoutMembers,
     ("may_change", "must_leave", "may_stand"),
     Path(__file__).with_name("cases.txt"),
+    specs=SPECS,
     kinds=schedules.BRISK + schedules.weighted({schedules.change: 16, schedules.start: 6}),
 )
 

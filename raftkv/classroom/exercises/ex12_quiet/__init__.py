@@ -5,6 +5,7 @@ from pathlib import Path
 
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.exercise import Exercise, NotWritten
+from raftkv.classroom.exercises.ex12_quiet.spec import SPECS
 from raftkv.lab.rafttest import schedules
 from raftkv.raft import NO_NODE
 from raftkv.raft.core import Raft
@@ -53,6 +54,7 @@ CHECK = CoreRules(
     RaftWithoutQuiet,
     ("grant_pre_vote", "hears_majority", "may_take_over"),
     Path(__file__).with_name("cases.txt"),
+    specs=SPECS,
     kinds=schedules.BRISK
     + schedules.weighted({schedules.transfer: 6, schedules.timeout: 6, schedules.tick: 6}),
     seeds=80,

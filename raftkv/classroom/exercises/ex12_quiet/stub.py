@@ -30,7 +30,8 @@ class MyRaft(RaftWithoutQuiet):
     def may_take_over(self, target: int) -> bool:
         """Return whether ``target``, the target of a leadership transfer, may be sent TimeoutNow.
 
-        ``self.progress[target].match_index`` is its matchIndex. This is called again after each of its
-        acknowledgements. The leader appends no new entries in the meantime.
+        ``self.progress[target].match_index`` is its matchIndex, and the leader's log ends at
+        ``self.log.last_index``. This is called again after each of the target's acknowledgements. The leader
+        appends no new entries in the meantime.
         """
         raise NotImplementedError

@@ -55,7 +55,7 @@ class Witness:
             text = f"n{error.violation.node_id}: {detail}"
             raise Broken(Claim(one.name, SECTION, one.text), text, self._place(one)) from None
         except Exception as error:  # noqa: BLE001 (student code can raise anything)
-            claim, detail, place, _ = failure_from(error, (), self._answer.path)
+            claim, detail, place, *_ = failure_from(error, (), self._answer.path)
             raise Broken(claim, detail.removesuffix("."), place) from None
 
     def _place(self, one: Rule) -> str:

@@ -217,7 +217,7 @@ class CorrectRuns(CoreRules):
 
     def false_alarm(self, rules: Sequence[Rule], answer: Path, seeds: range) -> Card | None:
         """Return the report for the first false alarm, or None."""
-        cards = (self._check_seed(seed, rules, answer) for seed in seeds)  # type: ignore[arg-type]
+        cards = (self._check_seed(seed, rules, answer) for seed in seeds)
         return next((card for card in cards if card is not None), None)
 
 

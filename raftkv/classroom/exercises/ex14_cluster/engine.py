@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, ClassVar
 
 from raftkv.classroom.exercise import NotWritten
+from raftkv.classroom.nobody import AcceptsNone
 from raftkv.errors import ConfigError, NoLeader
 from raftkv.raft.figure2 import Figure2
 from raftkv.raft.messages import (
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
     from random import Random
 
 
-class Server(Figure2):
+class Server(AcceptsNone, Figure2):
     """A core that can run in a real member. It has no snapshots and no membership changes."""
 
     parts: ClassVar[frozenset[Part]] = frozenset({Part.FORWARDING, Part.READ_INDEX})
@@ -83,7 +84,9 @@ class Server(Figure2):
                 self.campaign()
             case Heartbeat() | HeartbeatReply():
                 self._on_round(message)
-            case _:
+            case RequestVote() | RequestVoteReply() | AppendEntries() | AppendEntriesReply():
+                if message.term > self.current_term and self.nobody_as("leader") is None:
+                    self.become_follower(message.term, self.nobody_as("leader"))
                 super().step(message)
 
     def propose(self, data: bytes) -> None:
@@ -121,7 +124,7 @@ class Server(Figure2):
     def _on_round(self, message: Heartbeat | HeartbeatReply) -> None:
         """Handle a heartbeat or its reply, which confirm the leadership for reads (thesis §6.4)."""
         if message.term > self.current_term:
-            self.become_follower(message.term, NO_NODE)
+            self.become_follower(message.term, self.nobody_as("leader"))
         if isinstance(message, HeartbeatReply):
             if message.term == self.current_term:
                 self._acked_rounds[message.source] = max(
@@ -176,6 +179,8 @@ class Server(Figure2):
 
     def send(self, message: Message) -> None:
         """Queue a message. It is sent once all state changes so far are fsynced."""
+        if isinstance(message, AppendEntries):
+            message = message._replace(entries=tuple(message.entries))  # ``log.slice`` returns a list
         self._outbox.append(message)
 
     def append(self, kind: EntryKind, data: bytes) -> None:
@@ -193,9 +198,9 @@ class Server(Figure2):
         """Reset the election timer to a new random timeout. When it expires, ``campaign`` is called."""
         self._reset_timer()
 
-    def take_role(self, role: Role, leader: int) -> None:
-        """Set the role and the known leader, which may be NO_NODE."""
-        self._change_role(role, leader)
+    def take_role(self, role: Role, leader: int | None) -> None:
+        """Set the role and the known leader, which may be None or NO_NODE."""
+        self._change_role(role, leader or NO_NODE)
 
 
 class RaftWithoutRules(Server):

@@ -1,6 +1,7 @@
 """Exercise 14: a whole core. Run ``raftkv learn check 14`` to test it, ``raftkv learn hint 14`` for help."""
 
 from raftkv.classroom.exercises.ex14_cluster import RaftWithoutRules
+from raftkv.raft import NO_NODE, EntryKind, Role  # noqa: F401 (you will need these)
 from raftkv.raft.messages import AppendEntries, AppendEntriesReply, RequestVote, RequestVoteReply
 
 
@@ -8,11 +9,25 @@ class MyRaft(RaftWithoutRules):
     """Your Raft core (paper Figure 2, thesis Figure 3.1).
 
     State: ``node_id``, ``current_term``, ``voted_for``, ``log``, ``commit_index``, ``role``, ``leader``,
-    ``peers`` (the other servers) and ``configuration.voters`` (all servers).
+    ``peers`` (the other servers) and ``configuration.voters`` (all servers). A role is ``Role.FOLLOWER``,
+    ``Role.CANDIDATE`` or ``Role.LEADER``. For nobody, write None or ``NO_NODE``. You may add attributes.
 
     Methods to call: ``send(message)``, ``restart_timer()`` (the election timer), ``take_role(role, leader)``,
     ``append(kind, data)`` (a leader's new entry), ``log.append(entry)`` (a received entry) and
     ``truncate_from(index)``. A message is sent only after all your changes are fsynced.
+
+    The log starts at index 1, and each entry has an ``index`` and a ``term``::
+
+        log.last_index, log.last_term    of the last entry
+        log.term(index)                  0 for index 0, and None if there is no such entry
+        log.slice(low, high)             a list of the entries that exist, including both ends
+
+    Messages, with their fields in order::
+
+        RequestVote(source, target, term, last_log_index, last_log_term)
+        RequestVoteReply(source, target, term, granted)
+        AppendEntries(source, target, term, prev_index, prev_term, entries, commit)
+        AppendEntriesReply(source, target, term, success, index, hint_index=0, hint_term=0)
     """
 
     def become_follower(self, term: int, leader: int) -> None:

@@ -25,6 +25,12 @@ from raftkv.lab.invariants.rules import RULES, Observer, Rule, committed_is_on_m
 from raftkv.raft.messages import AppendEntries, AppendEntriesReply, RequestVoteReply
 from raftkv.raft.types import Role
 
+ABOUT_MAJORITIES = (
+    *("leader_has_majority", "majority_is_enough", "refusal_is_not_the_end", "committed_is_on_majority"),
+    *("majority_commits", "newer_ones_may_wait", "earlier_come_along", "as_far_as_possible"),
+)
+"""The properties that are reported under the twist's name if it changes what a majority is."""
+
 
 class TwistedCore(WholeCore):
     """The check for a twist. Its invariant ``rule`` replaces the standard invariants in ``instead_of``.
@@ -33,8 +39,12 @@ class TwistedCore(WholeCore):
     """
 
     def __init__(self, rule: Rule, own: type[Server], instead_of: Sequence[Rule] = ()) -> None:
-        super().__init__()
+        super().__init__(rule.name)
         self.own, self.claim = own, claim_of(rule)
+        self._own_cases = read_cases(Path(__file__).with_name(f"{rule.name}.txt"))
+        self._declared += (self.claim, *(case.claim for case in self._own_cases))
+        if instead_of:
+            self.properties |= dict.fromkeys(ABOUT_MAJORITIES, self.claim)
         self.observer = partial(Observer, (*(one for one in RULES if one not in instead_of), rule))
 
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> CoreStage:
@@ -49,7 +59,7 @@ class TwistedCore(WholeCore):
     def _cases(self) -> tuple[Case, ...]:
         own = partial(self.stage, self.own)
         still = (case for case in super().all_cases() if play(own, case.script, Path()) is None)
-        return *still, *read_cases(Path(__file__).with_name(f"{self.claim.name}.txt"))
+        return *still, *self._own_cases
 
 
 class WeightedVotes(Server):

@@ -11,6 +11,7 @@ from raftkv.classroom.claims import LOADS
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.core_stage import CoreStage
 from raftkv.classroom.exercises.ex14_cluster.engine import Server
+from raftkv.classroom.exercises.ex14_cluster.spec import METHODS, STAGES, is_unwritten, specs
 from raftkv.classroom.exercises.ex14_cluster.stage import WholeCoreStage
 from raftkv.lab.core_adapter import CONTRACT_PAGE, NEEDS_PARTS, accepted_options, missing_methods
 from raftkv.lab.rafttest import schedules
@@ -22,8 +23,10 @@ class WholeCore(CoreRules):
     """The check for any class ``MyRaft`` that implements ``raftkv.raft.Consensus``, with any base class."""
 
     declares_parts = True
+    compares = False
+    stages = STAGES
 
-    def __init__(self) -> None:
+    def __init__(self, twist: str = "") -> None:
         kinds = schedules.weighted(
             {
                 schedules.deliver: 36,
@@ -43,7 +46,7 @@ class WholeCore(CoreRules):
             }
         )
         cases = Path(__file__).with_name("cases.txt")
-        super().__init__(object, (), cases, kinds=kinds, length=100)
+        super().__init__(object, (), cases, specs=specs(twist), kinds=kinds, length=100, seeds=60)
         self.own = Server
 
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> CoreStage:
@@ -65,7 +68,11 @@ class WholeCore(CoreRules):
         def init(core: Any, *disk: Any, **options: Any) -> None:
             base.__init__(core, *disk, **{name: options.get(name, value) for name, value in taken.items()})
 
-        return type(code.__name__, (code,), {"__init__": init})
+        unwritten = [
+            name for names in METHODS.values() for name in names if is_unwritten(getattr(code, name, None))
+        ]
+        idle = dict.fromkeys(unwritten, lambda *arguments: None)  # so that the earlier stages can pass
+        return type(code.__name__, (code,), {"__init__": init, "unwritten": unwritten, **idle})
 
     def simpler(self, command: str, script: Script) -> list[str]:
         """See ``ScriptCheck``. The seed is kept, because equal timeouts would split every vote."""

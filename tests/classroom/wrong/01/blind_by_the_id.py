@@ -1,4 +1,4 @@
-# breaks whole_range
+# breaks time_outs_differ
 """Each member has a time-out of its own, always the same."""
 
 from raftkv.classroom.exercises.ex01_clocks import RaftWithoutClock

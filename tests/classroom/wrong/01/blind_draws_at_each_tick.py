@@ -1,4 +1,4 @@
-# breaks whole_range
+# breaks leader_gets_time
 """The time-out is drawn anew at each tick, so the shortest draw counts."""
 
 from raftkv.classroom.exercises.ex01_clocks import RaftWithoutClock

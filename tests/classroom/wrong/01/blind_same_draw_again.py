@@ -1,4 +1,4 @@
-# breaks drawn_each_time
+# breaks one_try_a_timeout
 """Whoever did not win stands again after the same time as before."""
 
 from raftkv.classroom.exercises.ex01_clocks import RaftWithoutClock

@@ -1,4 +1,4 @@
-# breaks drawn_each_time
+# breaks time_outs_differ
 """A member keeps the time-out that it drew first."""
 
 from raftkv.classroom.exercises.ex01_clocks import RaftWithoutClock

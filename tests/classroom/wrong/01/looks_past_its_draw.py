@@ -1,4 +1,4 @@
-# breaks time_outs_differ
+# breaks leader_gets_time
 """A time-out is drawn, and another one is waited for."""
 
 from raftkv.classroom.exercises.ex01_clocks import RaftWithoutClock

@@ -1,4 +1,4 @@
-# breaks later_term_wins
+# breaks vote_for_up_to_date_log
 """The longer log wins, whatever its terms (E6)."""
 
 from raftkv.classroom.exercises.ex02_vote import RaftWithoutVote

@@ -1,4 +1,4 @@
-# breaks first_come
+# breaks equal_logs
 """An equal log is refused (E7)."""
 
 from raftkv.classroom.exercises.ex02_vote import RaftWithoutVote

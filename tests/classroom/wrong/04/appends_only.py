@@ -1,4 +1,4 @@
-# breaks conflict_goes
+# breaks later_term_goes_too
 """A conflicting entry stays; only what is beyond the end is taken (L3)."""
 
 from collections.abc import Sequence

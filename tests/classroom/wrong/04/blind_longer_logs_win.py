@@ -1,4 +1,4 @@
-# breaks conflict_goes
+# breaks later_term_goes_too
 """Entries are replaced only if the message reaches further than our log."""
 
 from collections.abc import Sequence

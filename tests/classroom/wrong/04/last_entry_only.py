@@ -1,4 +1,4 @@
-# breaks conflict_goes
+# breaks takes_new_entries
 """The entry before must be our last one."""
 
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-# breaks conflict_goes
+# breaks log_is_ordered
 """A conflicting entry is not cut off before the new one comes."""
 
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-# breaks conflict_goes
+# breaks committed_stays
 """The cut is one too early."""
 
 from collections.abc import Sequence

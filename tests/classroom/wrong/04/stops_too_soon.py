@@ -1,4 +1,4 @@
-# breaks conflict_goes
+# breaks takes_new_entries
 """Only one entry of a message is taken."""
 
 from collections.abc import Sequence

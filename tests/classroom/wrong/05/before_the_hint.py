@@ -1,4 +1,4 @@
-# breaks one_question_a_term
+# breaks sends_no_more_than_needed
 """The own log is not asked: a question for each entry of a wrong term."""
 
 from raftkv.classroom.exercises.ex05_catch_up import RaftWithoutAnswers

@@ -1,4 +1,4 @@
-# breaks sent_term_is_durable
+# breaks sent_vote_is_durable
 """Nothing waits for the disk."""
 
 from zlib import crc32

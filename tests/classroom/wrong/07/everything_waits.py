@@ -1,4 +1,4 @@
-# breaks leader_goes_ahead
+# breaks durable_leaves_at_once
 """Every message waits for the next write."""
 
 from zlib import crc32

@@ -1,4 +1,4 @@
-# breaks leader_goes_ahead
+# breaks durable_leaves_at_once
 """Nothing leaves while an entry is being written."""
 
 from zlib import crc32

@@ -1,4 +1,4 @@
-# breaks serves_reads
+# breaks leader_counts_itself
 """The heartbeat that a read waits for has to be exceeded, not reached."""
 
 from raftkv.classroom.exercises.ex08_reads import AccountWithoutRetries, RaftWithoutReads, Round

@@ -1,4 +1,4 @@
-# breaks snapshot_covers_the_gap or follower_behind
+# breaks newer_own_snapshot_counts
 """Entries go, and the snapshot for them is not remembered."""
 
 from raftkv.classroom.exercises.ex09_snapshot import Disk, RaftWithoutSnapshots, SnapshotsWithoutOrder

@@ -1,4 +1,4 @@
-# breaks no_gap
+# breaks more_than_fits
 """A watcher is live although it had no room for the past."""
 
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-# breaks tells_what_is_new
+# breaks oldest_is_there
 """The oldest revision that is still there is refused."""
 
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-# breaks no_gap
+# breaks tells_what_is_new
 """Who comes after a slow watcher is not told."""
 
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-# breaks new_voter_stands
+# breaks removed_but_needed
 """Who stands has to be in the committed and in the last configuration."""
 
 from raftkv.classroom.exercises.ex11_members import RaftWithoutMembers

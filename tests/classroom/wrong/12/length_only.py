@@ -1,4 +1,4 @@
-# breaks silence_lets_elect
+# breaks no_hopeless_election
 """The longer log wins, whatever its last term."""
 
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-# breaks committed_is_on_majority
+# breaks commits_what_matches
 """The leader's commit index is capped by the end of the log, not by the last new entry."""
 
 from raftkv.classroom.exercises.ex14_cluster import solution

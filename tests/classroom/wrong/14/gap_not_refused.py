@@ -1,4 +1,4 @@
-# breaks previous_entry_checked
+# breaks follows_the_leader
 """A previous index beyond the end of the log gets no refusal."""
 
 from raftkv.classroom.exercises.ex14_cluster import solution

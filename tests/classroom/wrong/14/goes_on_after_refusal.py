@@ -1,4 +1,4 @@
-# breaks committed_is_on_majority
+# breaks refusal_changes_nothing
 """A follower replies false and still takes the leader's commit index."""
 
 from raftkv.classroom.exercises.ex14_cluster import solution

@@ -1,4 +1,4 @@
-# breaks replicates
+# breaks leader_appends_no_op
 """A leader waits for a client before it writes anything of its term."""
 
 from raftkv.classroom.exercises.ex14_cluster import solution

@@ -1,4 +1,4 @@
-# breaks match_is_durable
+# breaks old_replies_ignored
 """A reply to an AppendEntries of an earlier term is counted."""
 
 from raftkv.classroom.exercises.ex14_cluster import solution

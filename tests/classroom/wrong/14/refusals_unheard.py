@@ -1,4 +1,4 @@
-# breaks sends_again
+# breaks repairs_logs
 """A refusal is not listened to, so what was lost stays lost."""
 
 from raftkv.classroom.exercises.ex14_cluster import solution

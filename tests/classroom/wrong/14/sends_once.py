@@ -1,4 +1,4 @@
-# breaks replicates
+# breaks repairs_logs
 """A leader with nothing new to send is silent, and nobody hears of the commit."""
 
 from raftkv.classroom.exercises.ex14_cluster import solution

@@ -1,4 +1,4 @@
-# breaks others_are_enough
+# breaks weighted_votes
 """Who counts twice is taken for somebody who has to agree."""
 
 from raftkv.classroom.exercises.ex14_cluster.twists import WeightedVotes

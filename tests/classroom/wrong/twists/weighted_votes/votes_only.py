@@ -1,4 +1,4 @@
-# breaks first_vote_is_enough
+# breaks weighted_votes
 """The first voter counts twice in elections, and once for what is committed."""
 
 from raftkv.classroom.exercises.ex14_cluster import solution

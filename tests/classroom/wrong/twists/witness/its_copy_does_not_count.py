@@ -1,4 +1,4 @@
-# breaks witness_votes
+# breaks majority_commits
 """Only who may lead counts for what is committed."""
 
 from raftkv.classroom.exercises.ex14_cluster.twists import Witness

@@ -1,4 +1,4 @@
-# breaks new_term_new_vote
+# breaks witness_votes
 """A witness keeps out of elections altogether."""
 
 from raftkv.classroom.exercises.ex14_cluster.twists import Witness

@@ -1,0 +1,44 @@
+"""The specification of the RequestVote receiver."""
+
+from collections.abc import Iterator
+from itertools import product
+
+from raftkv.classroom.spec import Seen, Spec, State
+from raftkv.classroom.spec.elections import judge_log, judge_vote, voter_states
+from raftkv.classroom.spec.states import LONG_LOGS, logs
+
+
+def comparisons() -> Iterator[State]:
+    """Yield every pair of small logs, with each commitIndex and term of the voter."""
+    small = [*logs(4, (1, 2, 3)), (), *LONG_LOGS]
+    ends = dict.fromkeys(State(log).last for log in small)
+    for log, (term, index), later in product(small, ends, (1, 0)):
+        for commit in sorted({min(1, len(log)), len(log)}):
+            arguments = {"last_log_index": index, "last_log_term": term}
+            yield State(log, max((term, 1, *log)) + later, commit=commit, arguments=arguments)
+
+
+def judge_comparison(state: State, seen: Seen) -> None:
+    """Require the comparison of the paper's §5.4.1."""
+    seen.returns(*judge_log(state, *state.arguments.values()))
+
+
+def requests() -> Iterator[State]:
+    """Yield every small voter with every request."""
+    return (state._replace(arguments={"message": request}) for state, request in voter_states(4))
+
+
+def judge_request(state: State, seen: Seen) -> None:
+    """Require the receiver's rule 2 of Figure 2."""
+    seen.returns(*judge_vote(state, state.arguments["message"]))
+
+
+SPECS = (
+    Spec(
+        "log_is_up_to_date",
+        comparisons,
+        judge_comparison,
+        meaning=("the candidate's log is behind", "the candidate's log is at least as up-to-date"),
+    ),
+    Spec("grant_vote", requests, judge_request, meaning=("vote denied", "vote granted")),
+)

@@ -1,0 +1,51 @@
+"""The specification of the consistency check and of merging entries."""
+
+from collections.abc import Iterator
+from itertools import product
+
+from raftkv.classroom.spec import Seen, Spec, State
+from raftkv.classroom.spec.replication import append_requests, judge_merge, judge_previous
+from raftkv.classroom.spec.states import LONG_LOGS, common_prefix, entries_of, logs
+
+
+def positions() -> Iterator[State]:
+    """Yield every small log with every prevLogIndex and prevLogTerm."""
+    for log in (*logs(4, (1, 2, 3)), (), *LONG_LOGS):
+        indexes = sorted({1, 2, 3, len(log) or 1, len(log) + 1, len(log) + 2})
+        terms = sorted({1, 2, 3, 4, *log})
+        for index, term in ((0, 0), *product(indexes, terms)):
+            for commit in sorted({min(1, len(log)), max(0, min(index, len(log) + 1) - 1)}):
+                if index != 1 or term == 1:
+                    arguments = {"prev_index": index, "prev_term": term}
+                    yield State(log, terms[-1], commit=commit, arguments=arguments)
+
+
+def judge_position(state: State, seen: Seen) -> None:
+    """Require the receiver's rule 2 of Figure 2. The check itself changes nothing."""
+    claim, matches = judge_previous(state.log, *state.arguments.values())
+    seen.returns(claim, matches)
+    if matches:  # a follower may already delete an entry that it knows to conflict
+        seen.expect("late_message_keeps_newer", "the log", state.log)
+
+
+def merges() -> Iterator[State]:
+    """Yield every request that passes the consistency check, with the lowest and highest commitIndex."""
+    for is_committed in (False, True):
+        for leader, log, request in append_requests(5 - is_committed, (2, 3, 4)):
+            same = common_prefix(leader, log)
+            if request.prev_index <= same and len(leader) + len(log) < 9 and same > is_committed:
+                commit = same if is_committed else 1
+                yield State(log, request.term, commit=commit, arguments={"entries": request.entries})
+    for log in ((), (1,), (1, 2)):
+        yield State(log, 3, commit=0, arguments={"entries": entries_of((1, 3))})
+
+
+def judge_entries(state: State, seen: Seen) -> None:
+    """Require the receiver's rules 3 and 4 of Figure 2."""
+    judge_merge(state.log, state.arguments["entries"], seen)
+
+
+SPECS = (
+    Spec("check_previous", positions, judge_position, meaning=("rejected", "accepted")),
+    Spec("merge_entries", merges, judge_entries),
+)

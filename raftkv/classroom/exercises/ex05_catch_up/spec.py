@@ -1,0 +1,82 @@
+"""The specification of a leader's matchIndex and nextIndex."""
+
+# ruff: noqa: FBT003 (allowed results and the fields of messages are positional)
+
+from collections.abc import Iterator
+from itertools import product
+from typing import Any
+
+from raftkv.classroom.spec import RESULT, Seen, Spec, State
+from raftkv.classroom.spec.methods import MATCH_INDEX, call_method
+from raftkv.classroom.spec.states import common_prefix, entries_of, log_pairs
+from raftkv.raft import Role
+from raftkv.raft.log import RaftLog
+from raftkv.raft.messages import AppendEntriesReply
+
+NEXT_INDEX, FOLLOWER_LOG = "nextIndex of n2", "terms of n2's log"
+
+
+def successes() -> Iterator[State]:
+    """Yield every successful reply, in or out of order, with or without further entries in flight."""
+    for length in range(2, 6):
+        log = (1, *[2] * (length - 1))
+        for match, index in product(range(length + 1), range(1, length + 1)):
+            for next_index in range(match + 1, length + 2):
+                reply = AppendEntriesReply(2, 1, 2, True, index, 0, 0)
+                facts = {MATCH_INDEX: {2: match}, NEXT_INDEX: next_index}
+                yield State(
+                    log, 2, Role.LEADER, 1, facts=facts, arguments={"match_index": match, "message": reply}
+                )
+
+
+def judge_match(state: State, seen: Seen) -> None:
+    """Require the highest index that the follower has acknowledged."""
+    match, reply = state.arguments.values()
+    right, got = max(match, reply.index), seen[RESULT]
+    seen.returns(
+        "match_is_durable" if got > right else "match_grows" if got < match else "answers_count", right
+    )
+
+
+def rejections() -> Iterator[State]:
+    """Yield every rejection that a follower with a small log can send."""
+    seen = set()
+    for old, follower in (*log_pairs(5, (2, 3, 4, 5)), ((1,), ()), ((1, 2), ())):
+        log = (*old, 6)
+        for previous in range(common_prefix(log, follower) + 1, len(log)):
+            theirs = RaftLog(entries_of(follower))
+            hint = theirs.last_index_not_above(previous, log[previous - 1])
+            reply = AppendEntriesReply(2, 1, 6, False, previous, hint, theirs.term(hint) or 0)
+            if (log, reply) not in seen:
+                seen.add((log, reply))
+                facts = {NEXT_INDEX: previous + 1, FOLLOWER_LOG: follower}
+                yield State(log, 6, Role.LEADER, 1, facts=facts, arguments={"message": reply})
+
+
+def judge_backup(state: State, seen: Seen) -> None:
+    """Allow any nextIndex that skips at least one conflicting term, and no entry that could match."""
+    reply = state.arguments["message"]
+    before_hint = state.log[: reply.hint_index]
+    lowest = highest = 1 + sum(term <= reply.hint_term for term in before_hint)
+    if lowest <= reply.hint_index:
+        highest = 1 + before_hint.index(before_hint[-1])
+    too_high = "skips_what_is_missing" if lowest > reply.hint_index else "one_question_a_term"
+    seen.returns(
+        "sends_no_more_than_needed" if seen[RESULT] < lowest else too_high, *range(lowest, highest + 1)
+    )
+
+
+def _observer(method: str) -> Any:
+    def observe(code: Any, state: State) -> dict[str, Any]:
+        next_index = state.facts[NEXT_INDEX]
+        return call_method(
+            code, state, method, lambda core: setattr(core.progress[2], "next_index", next_index)
+        )
+
+    return observe
+
+
+SPECS = (
+    Spec("match_after", successes, judge_match, _observer("match_after")),
+    Spec("backup_next_index", rejections, judge_backup, _observer("backup_next_index")),
+)

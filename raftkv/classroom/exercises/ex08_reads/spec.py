@@ -1,0 +1,97 @@
+"""The specification of the three steps of ReadIndex."""
+
+# ruff: noqa: FBT003 (allowed results and the fields of messages are positional)
+
+from collections.abc import Iterator
+from itertools import product
+from typing import Any
+
+from raftkv.classroom.exercises.ex08_reads.rounds import Round
+from raftkv.classroom.spec import RESULT, Mismatch, Seen, Spec, State
+from raftkv.classroom.spec.methods import DURABLE_INDEX, act, build, call_method
+from raftkv.classroom.spec.states import leader_states, leaders_of_changing_clusters, reelected
+
+ANSWERED, ROUND = "latest round that each peer has answered", "latest round that was sent"
+
+
+def leaders() -> Iterator[State]:
+    """Yield every small leader, whose own disk may be behind its commitIndex."""
+    for state in leader_states(5, 4):
+        yield state
+        yield state._replace(facts={DURABLE_INDEX: state.log.index(state.term)})
+    yield from reelected(leader_states(5, 4))
+
+
+def judge_may_read(state: State, seen: Seen) -> None:
+    """Require a committed entry of the leader's term, and nothing more."""
+    knows = state.log[state.commit - 1] == state.term
+    seen.returns("serves_reads" if knows else "own_term_first", knows)
+
+
+def readers() -> Iterator[State]:
+    """Yield the leaders that may read, at their first round of reads and at later ones."""
+    for state, earlier in product(leader_states(4, 3), range(3)):
+        if state.commit > state.log.index(state.term):
+            yield state._replace(facts={"earlier calls": earlier})
+
+
+def begin(code: Any, state: State) -> dict[str, Any]:
+    """Call ``begin_round``, and note the heartbeat rounds that it sends."""
+    core = build(code, state)
+    for _ in range(state.facts["earlier calls"]):
+        core.begin_round()
+    before = core.reads.round
+    number, index = act(core.begin_round)
+    return {"number": number, "the read index": index, "before": before, "after": core.reads.round}
+
+
+def judge_round(state: State, seen: Seen) -> None:
+    """Require a round that is sent by this call, and commitIndex as the read index."""
+    if not seen["before"] < seen["number"] <= seen["after"]:
+        sent = f"it sends round {seen['after']}" if seen["after"] > seen["before"] else "it sends no round"
+        expected = "begin_round sends a new round of heartbeats and returns its number"
+        raise Mismatch("fresh_round", RESULT, expected, f"{sent}, and returns {seen['number']}")
+    if seen["the read index"] != state.commit:
+        claim = "committed_is_enough" if seen["the read index"] > state.commit else "read_is_fresh"
+        expected = f"the read index is commitIndex, {state.commit}"
+        raise Mismatch(claim, RESULT, expected, f"the read index is {seen['the read index']}")
+
+
+def answers() -> Iterator[State]:
+    """Yield leaders of every small configuration, whose peers have answered older, equal or newer rounds."""
+    for state in leaders_of_changing_clusters():
+        peers = sorted({one for _, members in state.configurations for one in members.members} - {1})
+        for rounds in product((1, 2, 3) if len(peers) < 4 else (1, 2), repeat=len(peers)):
+            facts = {ROUND: max((2, *rounds)), ANSWERED: dict(zip(peers, rounds, strict=True))}
+            yield state._replace(facts=facts, arguments={"round_": Round(2, state.commit)})
+
+
+def confirm(code: Any, state: State) -> dict[str, Any]:
+    """Call ``is_confirmed`` after the state's replies."""
+
+    def prepare(core: Any) -> None:
+        core.reads.round = state.facts[ROUND]
+        for peer, number in state.facts[ANSWERED].items():
+            core.progress[peer].confirmed_round = number
+
+    return call_method(code, state, "is_confirmed", prepare)
+
+
+def judge_confirmed(state: State, seen: Seen) -> None:
+    """Require a majority of the voters. Exactly half is safe too, because it overlaps every majority."""
+    rounds = {1: state.facts[ROUND], **state.facts[ANSWERED]}
+    count, size = sum(rounds[voter] >= 2 for voter in state.voters), len(state.voters)
+    if 2 * count > size:
+        enough = "leader_counts_itself" if count < size else "lone_member" if size == 1 else "serves_reads"
+        seen.returns("later_round_counts" if 3 in rounds.values() else enough, True)
+    elif 2 * count < size:
+        others = [one for one in rounds if rounds[one] >= 2 and one not in state.voters]
+        claim = "only_voters_confirm" if others else "deposed_leader" if count < 2 else "majority_answers"
+        seen.returns(claim, False)
+
+
+SPECS = (
+    Spec("may_read", leaders, judge_may_read, meaning=("reads wait", "reads may start")),
+    Spec("begin_round", readers, judge_round, begin),
+    Spec("is_confirmed", answers, judge_confirmed, confirm, ("the reads wait", "the reads are served")),
+)

@@ -1,0 +1,90 @@
+"""The specification of keeping one's own snapshot and of the InstallSnapshot receiver."""
+
+from collections.abc import Iterator
+from functools import partial
+from typing import Any
+
+from raftkv.classroom.spec import Seen, Spec, State
+from raftkv.classroom.spec.methods import call_method
+from raftkv.classroom.spec.states import Log, cluster, common_prefix, log_pairs, term_at
+from raftkv.raft import Snapshot
+
+CURRENT = "its snapshot, which has replaced the entries that it covers"
+
+
+def _snapshot(log: Log, index: int) -> Snapshot:
+    return Snapshot(index, log[index - 1], cluster(3)[0][1])
+
+
+def observe(method: str, code: Any, state: State) -> dict[str, Any]:
+    """Call a method of a server that may already have a snapshot."""
+
+    def prepare(core: Any) -> None:
+        core.applied_index = state.commit
+        if (snapshot := state.facts[CURRENT]) is not None:
+            core.snapshot = snapshot
+            core.drop_entries_before(snapshot.index + 1)
+
+    return call_method(code, state, method, prepare)
+
+
+def own_snapshots() -> Iterator[State]:
+    """Yield every snapshot that can finish, with every older or newer one in place."""
+    for log in ((1, 2), (1, 2, 2, 2), (1, 2, 3, 3, 3)):
+        for commit in range(1, len(log) + 1):
+            for current in (None, *(_snapshot(log, index) for index in range(1, commit + 1))):
+                for index in range(1, commit + 1):
+                    for first in range(index + 1, 0, -1):
+                        arguments = {"snapshot": _snapshot(log, index), "first_index": first}
+                        yield State(log, 3, commit=commit, facts={CURRENT: current}, arguments=arguments)
+
+
+def judge_own(state: State, seen: Seen) -> None:
+    """Require the newer of the two snapshots, and the entries from ``first_index`` on."""
+    current, (snapshot, first) = state.facts[CURRENT], state.arguments.values()
+    start = current.index + 1 if current else 1
+    if current and current.index >= snapshot.index:
+        seen.expect("newest_snapshot_stays", "the snapshot", current)
+    else:
+        seen.expect("newer_own_snapshot_counts", "the snapshot", snapshot)
+    claim = "recent_entries_stay" if seen["the first index"] > max(start, first) else "log_gets_shorter"
+    seen.expect(claim, "the first index", max(start, first))
+
+
+def offers() -> Iterator[State]:
+    """Yield every snapshot of a small leader, offered to every small follower."""
+    known = set()
+    for leader, log in log_pairs(4, (2, 3, 4)):
+        for commit in range(1, common_prefix(leader, log) + 1):
+            for current in (None, *(_snapshot(log, index) for index in sorted({1, commit}))):
+                for offered in (_snapshot(leader, index) for index in range(1, len(leader) + 1)):
+                    if (key := (log, commit, current, offered)) not in known:
+                        known.add(key)
+                        yield State(
+                            log, 5, commit=commit, facts={CURRENT: current}, arguments={"snapshot": offered}
+                        )
+
+
+def judge_offer(state: State, seen: Seen) -> None:
+    """Require steps 6 and 7 of Figure 13. Whether a matching snapshot advances commitIndex is a choice."""
+    current, snapshot = state.facts[CURRENT], state.arguments["snapshot"]
+    kept = state.log[current.index if current else 0 :]
+    if snapshot.index <= state.commit:
+        seen.expect("late_snapshot_changes_nothing", "the log", kept)
+        seen.expect("late_snapshot_changes_nothing", "the snapshot", current)
+        seen.expect("late_snapshot_changes_nothing", "commitIndex", state.commit)
+    elif term_at(state.log, snapshot.index) == snapshot.term:
+        may_replace = [()] if snapshot.index == len(state.log) else []
+        seen.expect("newer_entries_stay", "the log", kept, *may_replace)
+        seen.expect("committed_is_on_majority", "commitIndex", state.commit, snapshot.index)
+    else:
+        claim = "follower_behind" if snapshot.index > len(state.log) else "conflicting_log_goes"
+        seen.expect(claim, "the log", ())
+        seen.expect(claim, "the snapshot", snapshot)
+        seen.expect(claim, "commitIndex", snapshot.index)
+
+
+SPECS = (
+    Spec("keep_own_snapshot", own_snapshots, judge_own, partial(observe, "keep_own_snapshot")),
+    Spec("take_snapshot", offers, judge_offer, partial(observe, "take_snapshot")),
+)

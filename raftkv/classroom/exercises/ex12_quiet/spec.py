@@ -1,0 +1,111 @@
+"""The specification of PreVote, CheckQuorum and leadership transfer."""
+
+# ruff: noqa: FBT003 (allowed results and the fields of messages are positional)
+
+from collections.abc import Iterator
+from itertools import combinations, product
+from typing import Any
+
+from raftkv.classroom.spec import Seen, Spec, State
+from raftkv.classroom.spec.elections import judge_log, judge_majority, voter_states
+from raftkv.classroom.spec.methods import DURABLE_INDEX, MATCH_INDEX, call_method
+from raftkv.classroom.spec.states import leader_states, leaders_of_changing_clusters
+from raftkv.raft import Role
+from raftkv.raft.messages import RequestPreVote
+
+SILENCE = "ticks since it heard from a leader (the election timeout is 10)"
+
+
+def pre_votes() -> Iterator[State]:
+    """Yield every small voter with every request, at several times after a leader's last message."""
+    for state, request in voter_states(3):
+        message = RequestPreVote(*request[:5])._replace(term=state.term + 1)
+        asked = state._replace(arguments={"message": message})
+        yield asked
+        if state.role is Role.FOLLOWER and state.node == 1:
+            yield from (asked._replace(facts={SILENCE: ticks}) for ticks in (0, 9, 10))
+    for state, index in product(leader_states(2, 2), (1, 2)):
+        yield state._replace(arguments={"message": RequestPreVote(2, 1, 3, index, index)})
+
+
+def ask(code: Any, state: State) -> dict[str, Any]:
+    """Call ``grant_pre_vote`` some time after a message from the leader n3, if there was one."""
+
+    def prepare(core: Any) -> None:
+        if SILENCE in state.facts:
+            core.follow(3)
+            core._election_elapsed = state.facts[SILENCE]  # noqa: SLF001 (a tick could start an election)
+
+    return call_method(code, state, "grant_pre_vote", prepare)
+
+
+def judge_pre_vote(state: State, seen: Seen) -> None:
+    """Require an up-to-date log and no current leader. votedFor does not matter, and does not change."""
+    request = state.arguments["message"]
+    if state.role is Role.LEADER or state.facts.get(SILENCE, 10) < 10:
+        seen.returns("quiet_return", False)
+    else:
+        _, is_up_to_date = judge_log(state, request.last_log_index, request.last_log_term)
+        seen.returns("silence_lets_elect" if is_up_to_date else "no_hopeless_election", is_up_to_date)
+    seen.expect("pre_vote_changes_nothing", "votedFor", state.vote)
+    seen.expect("pre_vote_changes_nothing", "currentTerm", state.term)
+
+
+def contacts() -> Iterator[State]:
+    """Yield leaders of every small configuration, with every set of peers that have replied."""
+    for state in leaders_of_changing_clusters():
+        peers = sorted({one for _, members in state.configurations for one in members.members} - {1})
+        for count in range(len(peers) + 1):
+            for active in combinations(peers, count):
+                yield state._replace(arguments={"active": list(active)})
+    for node in (2, 3):
+        for others in ([], [1], [5 - node]):
+            yield State((1, 2), 2, Role.LEADER, node, node=node, arguments={"active": others})
+
+
+def judge_contacts(state: State, seen: Seen) -> None:
+    """Require a majority of the voters, among which the leader counts only if it is one."""
+    present = {state.node, *state.arguments["active"]}
+    if judge_majority(state, present):
+        seen.returns("majority_leads_on", True)
+    elif state.node not in state.voters:
+        seen.returns("who_leaves_does_not_count", False)
+    elif present - set(state.voters):
+        seen.returns("learners_do_not_count", False)
+    else:
+        is_half = 2 * len(present) == len(state.voters)
+        seen.returns("half_is_no_majority" if is_half else "cut_off_leader_leaves", False)
+
+
+def transfers() -> Iterator[State]:
+    """Yield every small leader with every matchIndex of the target and of the third server."""
+    for state in (*leader_states(4, 3), State((1, *[2] * 20), 2, Role.LEADER, 1)):
+        last = len(state.log)
+        indexes = sorted({0, last - 2, last - 1, last})
+        for match, other, durable, target in product(indexes, indexes, (last, last - 1), (2, 3)):
+            facts = {MATCH_INDEX: {target: match, 5 - target: other}, DURABLE_INDEX: durable}
+            if sorted((match, other, durable))[1] >= state.commit or state.commit == 1:
+                yield state._replace(facts=facts, arguments={"target": target})
+
+
+def hand_over(code: Any, state: State) -> dict[str, Any]:
+    """Call ``may_take_over`` during a transfer, when all entries have been sent."""
+    target = state.arguments["target"]
+
+    def prepare(core: Any) -> None:
+        core.transferee, core.progress[target].next_index = target, len(state.log) + 1
+
+    return call_method(code, state, "may_take_over", prepare)
+
+
+def judge_transfer(state: State, seen: Seen) -> None:
+    """Require that the target has acknowledged the whole log, and nothing more."""
+    is_complete = state.facts[MATCH_INDEX][state.arguments["target"]] == len(state.log)
+    seen.returns("hands_over" if is_complete else "entries_first", is_complete)
+
+
+SPECS = (
+    Spec("grant_pre_vote", pre_votes, judge_pre_vote, ask, ("pre-vote denied", "pre-vote granted")),
+    Spec("hears_majority", contacts, judge_contacts, meaning=("it steps down", "it stays leader")),
+    Spec("may_take_over", transfers, judge_transfer, hand_over, ("wait", "send TimeoutNow")),
+)

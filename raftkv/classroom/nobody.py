@@ -1,0 +1,85 @@
+"""Lets an answer write None for "nobody", as the paper writes null, although raftkv writes ``NO_NODE``.
+
+Assigning None always works. Reading gives None only to a class whose code compares that value with None, so
+an answer that compares it with ``NO_NODE`` or 0 works too. raftkv's own code always reads ``NO_NODE``.
+"""
+
+import dis
+import sys
+from collections import defaultdict
+from collections.abc import Iterator
+from itertools import pairwise
+from types import CodeType, FunctionType
+from typing import Any
+
+from raftkv.raft import NO_NODE
+
+
+class NodeOrNobody:
+    """Descriptor for an attribute that holds a server's id. It stores ``NO_NODE`` for None."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def __set__(self, core: object, node: int | None) -> None:
+        vars(core)[self._name] = NO_NODE if node is None else node
+
+
+class NodeOrNone(NodeOrNobody):
+    """The same, but code outside raftkv reads None for nobody."""
+
+    def __get__(self, core: object, kind: type) -> Any:
+        if core is None:
+            return self
+        node = vars(core)[self._name]
+        reader = sys._getframe(1).f_globals.get("__name__", "")  # noqa: SLF001 (it has no public name)
+        return None if node == NO_NODE and not reader.startswith("raftkv.") else node
+
+
+class AcceptsNone:
+    """Base class for a core whose subclasses may use None in ``voted_for`` and ``leader``."""
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        if cls.__module__.startswith("raftkv."):
+            return
+        bases = [base for base in cls.__mro__ if not base.__module__.startswith("raftkv.")]
+        codes = [
+            one.__code__ for base in bases for one in vars(base).values() if isinstance(one, FunctionType)
+        ]
+        for name in ("voted_for", "leader"):
+            reads_none = any(_compares_with_none(inner, name) for code in codes for inner in _nested(code))
+            setattr(cls, name, (NodeOrNone if reads_none else NodeOrNobody)(name))
+
+    def nobody_as(self, name: str) -> Any:
+        """Return the value for nobody that this class expects in ``voted_for`` or ``leader``."""
+        return None if isinstance(getattr(type(self), name, None), NodeOrNone) else NO_NODE
+
+
+def _nested(code: CodeType) -> Iterator[CodeType]:
+    yield code
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from _nested(constant)
+
+
+def _compares_with_none(code: CodeType, name: str) -> bool:
+    """Return whether a line reads the attribute or variable ``name``, or a copy of it, and has a None.
+
+    It looks at the bytecode, because the sandbox cannot read source files.
+    """
+    names, found = {name}, defaultdict[Any, set[str]](set)
+    line = None
+    for one, following in pairwise(dis.get_instructions(code)):
+        line = (one.positions and one.positions.lineno) or line
+        values = one.argval if isinstance(one.argval, tuple | frozenset) else (one.argval,)
+        if one.opname.startswith(("LOAD_ATTR", "LOAD_FAST")) and names.intersection(values):
+            found[line].add("read")
+            if following.opname == "STORE_FAST":
+                names.add(following.argval)
+        is_stored = following.opname.startswith(("RETURN", "STORE"))
+        if "NONE" in one.opname or (one.opname == "LOAD_CONST" and None in values and not is_stored):
+            found[line].add("None")
+        if "NO_NODE" in values:
+            found[line].add("NO_NODE")
+    return {"read", "None"} in found.values()

@@ -1,0 +1,113 @@
+"""The specifications of granting and counting votes, which several exercises share."""
+
+from collections.abc import Iterable, Iterator
+from itertools import product
+from typing import Any
+
+from raftkv.classroom.spec import Seen, State
+from raftkv.classroom.spec.host import TIMEOUT
+from raftkv.classroom.spec.states import CURRENT, EARLIER, cluster, logs
+from raftkv.raft import NO_NODE, Role
+from raftkv.raft.messages import AppendEntries, RequestVote, RequestVoteReply
+
+DOUBLE_WEIGHT = "counts twice"
+"""The fact that lists the voters whose votes and replicas count twice."""
+
+
+def voter_states(length: int) -> Iterator[tuple[State, RequestVote]]:
+    """Yield voters with logs of up to ``length`` entries, each with every request of its current term."""
+    small = logs(length, (2, 3))
+    ends = dict.fromkeys(State(log).last for log in small)
+    for log, (term, index), (node, candidate, other) in product(
+        small, ends, ((1, 2, 3), (2, 3, 1), (3, 1, 2))
+    ):
+        for vote in (NO_NODE, candidate, other, node):
+            role = Role.CANDIDATE if vote == node else Role.FOLLOWER
+            yield State(log, 4, role, vote, node=node), RequestVote(candidate, node, 4, index, term)
+
+
+def judge_log(state: State, last_index: int, last_term: int) -> tuple[str, bool]:
+    """Return the property that decides whether a log with this last entry is up-to-date, and the result."""
+    term, index = state.last
+    if (last_term, last_index) < (term, index):
+        return "vote_for_up_to_date_log", False
+    return (
+        "later_term_wins" if last_term > term else "longer_log_wins" if last_index > index else "equal_logs",
+        True,
+    )
+
+
+def judge_vote(state: State, request: RequestVote) -> tuple[str, *tuple[bool, ...]]:
+    """Return the property that decides a request of the current term, and each allowed voteGranted."""
+    claim, is_up_to_date = judge_log(state, request.last_log_index, request.last_log_term)
+    if state.vote == request.source:  # the voter's log may have grown since, so it need not compare again
+        return "same_answer_again", True, is_up_to_date
+    if state.vote != NO_NODE:
+        return "one_vote_a_term", False
+    return "first_come" if claim == "equal_logs" else claim, is_up_to_date
+
+
+def judge_majority(state: State, servers: Iterable[int]) -> bool:
+    """Return whether ``servers`` include a majority of the voters."""
+    weights, present = (*state.voters, *state.facts.get(DOUBLE_WEIGHT, ())), set(servers)
+    return 2 * sum(voter in present for voter in weights) > len(weights)
+
+
+def elections(*, rival: bool) -> Iterator[State]:
+    """Yield elections among one to five voters, with granted, denied, duplicated and outdated votes.
+
+    With ``rival``, another candidate wins, and its AppendEntries arrives among the replies.
+    """
+    yield State(term=1, configurations=cluster(1), inputs=(TIMEOUT,))
+    for length, size in product(range(4), (3, 2, 4, 5)):
+        node = 2 if size == 4 else 1
+        peers = [peer for peer in range(1, size + 1) if peer != node]
+        start = State(term=1, configurations=cluster(size), node=node)
+        for replies in _replies(node, peers, length):
+            if not rival:
+                yield start._replace(inputs=(TIMEOUT, *replies))
+            granted = [reply for reply in replies if reply.granted]
+            voters = {node, *(reply.source for reply in granted)}
+            if rival and granted == list(replies) and peers[-1] not in voters:
+                heartbeat = AppendEntries(peers[-1], node, CURRENT, 1, 1, (), 1)
+                yield start._replace(inputs=(TIMEOUT, heartbeat, *replies))
+            if not rival and size > 3 and replies and granted == list(replies):
+                first, *rest = replies
+                yield start._replace(inputs=(TIMEOUT, first, TIMEOUT, *rest))
+                yield start._replace(inputs=(TIMEOUT, TIMEOUT, first._replace(term=EARLIER), *rest))
+
+
+def _replies(node: int, peers: list[int], length: int) -> Iterator[tuple[RequestVoteReply, ...]]:
+    """Yield the sequences of replies, up to a renaming of the peers. A peer never changes its mind."""
+    for sources in product(peers, repeat=length):
+        distinct = list(dict.fromkeys(sources))
+        if distinct == peers[: len(distinct)]:
+            for votes in product((True, False), repeat=len(distinct)):
+                yield tuple(RequestVoteReply(one, node, CURRENT, votes[peers.index(one)]) for one in sources)
+
+
+def judge_election(state: State, seen: Seen) -> None:
+    """Require that a candidate becomes leader once, as soon as a majority has voted for it in its term."""
+    votes: dict[Any, bool] = {}
+    won = follows = False
+    for item in state.inputs:
+        if item == TIMEOUT:
+            votes = {state.node: True}
+        elif isinstance(item, AppendEntries):
+            follows = True
+        elif item.term == CURRENT:
+            votes[item.source] = item.granted
+        won = won or (not follows and judge_majority(state, (one for one in votes if votes[one])))
+    if follows:
+        seen.expect("candidate_steps_down", "role", Role.FOLLOWER)
+    elif won:
+        claim = "majority_is_enough" if all(votes.values()) else "refusal_is_not_the_end"
+        seen.expect("only_voter_wins" if len(state.voters) == 1 else claim, "role", Role.LEADER)
+        claim = "wins_once" if seen["before"]["role"] is Role.LEADER else "leader_appends_no_op"
+        seen.expect(claim, "the log", (*state.log, seen["currentTerm"]))
+        peers = [one for one in state.configurations[-1][1].members if one != state.node]
+        seen.expect("match_begins_at_zero", "matchIndex", dict.fromkeys(peers, 0))
+    else:
+        can_win = judge_majority(state, (one for one in state.voters if votes.get(one, True)))
+        claim = "leader_has_majority" if seen["role"] is Role.LEADER else "refusal_is_not_the_end"
+        seen.expect(claim, "role", Role.CANDIDATE, *[Role.FOLLOWER] * (not can_win))

@@ -1,0 +1,221 @@
+"""Runs a core on a sequence of inputs through the ``Consensus`` interface, with a disk that is instant.
+
+It observes only messages, writes and status, so it works for a core of any design. An input is a message or
+an ``Event``. The other servers are instances of the same class, and exist only once ``Replicate`` needs them.
+"""
+
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from raftkv.classroom.claims import PROGRESS, VALID_VALUES
+from raftkv.classroom.script import Broken
+from raftkv.classroom.spec.methods import ELECTION_TICKS, act, look
+from raftkv.classroom.spec.states import CURRENT, EARLIER, LATER, State, entries_of
+from raftkv.lab.rafttest.cluster import MAX_READY, LongestTimeouts, SimulatedDisk
+from raftkv.raft import HardState, Message, Part, Role
+from raftkv.raft.messages import (
+    AppendEntries,
+    AppendEntriesReply,
+    PreVoteReply,
+    RequestPreVote,
+    RequestVote,
+    RequestVoteReply,
+    TimeoutNow,
+)
+from raftkv.trace import discard
+
+PEER_LOGS = "terms of the other logs"
+"""The fact that sets the logs of other servers, by id. The default is a copy of this server's log."""
+
+MAX_QUIET_TICKS = 4
+"""Ticks without a new state after which ``Replicate`` ends."""
+
+MAX_ROUNDS = 200
+"""Round trips after which ``Replicate`` ends in any case."""
+
+MAX_IN_FLIGHT = 2000
+"""Messages in flight above which the servers count as flooding each other."""
+
+_RNG = LongestTimeouts()
+
+
+class Event(NamedTuple):
+    """An input that is not a message: ``action`` is a method of ``Host``, and ``words`` describe it."""
+
+    words: str
+    action: str
+    arguments: tuple[Any, ...] = ()
+
+    def __str__(self) -> str:
+        """Return the description."""
+        return self.words
+
+
+TIMEOUT = Event("its election timeout elapses", "time_out")
+ELECTED = Event("it wins an election", "win")
+PROPOSAL = Event("a client proposes a command", "propose")
+RESTART = Event("it crashes and restarts", "restart")
+
+
+def ticks(count: int) -> Event:
+    """Return the input that lets ticks pass."""
+    return Event(f"{count} ticks pass", "tick", (count,))
+
+
+def replicate(limits: Mapping[int, int]) -> Event:
+    """Return the input that exchanges messages. No entry beyond its limit reaches a peer."""
+    reach = ", ".join(f"n{peer} up to index {index}" for peer, index in limits.items())
+    return Event(f"it replicates its log to {reach}", "replicate", (limits,))
+
+
+def duplicate(number: int) -> Event:
+    """Return the input that delivers an earlier AppendEntries reply again, counted from 1."""
+    return Event(f"a duplicate of AppendEntries reply number {number} arrives", "duplicate", (number,))
+
+
+class Host:
+    """One core and its disk. ``sent`` collects the messages that it sends."""
+
+    def __init__(self, code: Any, state: State) -> None:
+        self._code, self._state = code, state
+        self._election_ticks: int = state.facts.get(ELECTION_TICKS, 10)
+        entries = entries_of(state.log, state.configurations)
+        self._disk = SimulatedDisk(HardState(state.term, state.vote, 1), entries)
+        self._peers: dict[int, Host] = {}
+        self._delivered = 0
+        self._earlier_term = state.term - 1
+        self.sent: list[Message] = []
+        self.replies: list[AppendEntriesReply] = []
+        """The replies that ``replicate`` has delivered to this core."""
+        self.restart()
+
+    def feed(self, item: Any) -> None:
+        """Process one input."""
+        if isinstance(item, Event):
+            getattr(self, item.action)(*item.arguments)
+            return
+        if item.term < 0:
+            term = self.core.status().term
+            item = item._replace(
+                term={CURRENT: term, EARLIER: self._earlier_term, LATER: term + 1}[item.term]
+            )
+        self.core.step(item)
+        self._drain()
+
+    def restart(self) -> None:
+        """Start the core from its disk."""
+        disk = self._state.node, tuple(self._disk.entries), self._disk.hard_state
+        self.core = self._code(*disk, rng=_RNG, election_ticks=self._election_ticks, emit=discard)
+        self._drain()
+
+    def tick(self, count: int = 1) -> None:
+        """Let ticks pass."""
+        for _ in range(count):
+            self.core.tick()
+            self._drain()
+
+    def time_out(self) -> None:
+        """Let the core start an election, and grant its pre-votes if it asks for any."""
+        status, node = self.core.status(), self._state.node
+        self._earlier_term = status.term
+        if Part.TRANSFER in self.core.parts:
+            self.feed(TimeoutNow(node, node, status.term))
+        for _ in range(4 * self._election_ticks):
+            now, count = self.core.status(), len(self.sent)
+            if now.term > status.term or now.role is Role.LEADER:
+                return
+            self.tick()
+            for asked in self.sent[count:]:
+                if isinstance(asked, RequestPreVote):
+                    self.feed(PreVoteReply(asked.target, node, asked.term, granted=True))
+
+    def win(self) -> None:
+        """Let the core start an election, and grant it votes until it is leader."""
+        self.time_out()
+        for voter in reversed(self._state.voters):
+            if voter != self._state.node and self.core.status().role is Role.CANDIDATE:
+                self.feed(RequestVoteReply(voter, self._state.node, CURRENT, granted=True))
+
+    def propose(self) -> None:
+        """Propose a command, if the core is leader."""
+        if self.core.status().role is Role.LEADER:
+            self.core.propose(b"x")
+            self._drain()
+
+    def replicate(self, limits: Mapping[int, int]) -> None:
+        """Deliver the messages between the core and its peers, and tick it, until nothing new happens."""
+        quiet, seen = 0, set[object]()
+        for _ in range(MAX_ROUNDS):
+            in_flight, self._delivered = self.sent[self._delivered :], len(self.sent)
+            if len(in_flight) > MAX_IN_FLIGHT:
+                raise Broken(PROGRESS, "the servers flood each other with messages")
+            for message in in_flight:
+                if message.target in limits and not isinstance(message, RequestVote | RequestPreVote):
+                    self._exchange(message, limits[message.target])
+            now = *(peer[:2] for peer in self.core.status().peers.values()), *self.peer_states().values()
+            quiet = quiet + 1 if now in seen else 0
+            seen.add(now)
+            if quiet == MAX_QUIET_TICKS:
+                return
+            if quiet:
+                self.tick()
+
+    def duplicate(self, number: int) -> None:
+        """Deliver an earlier reply again, if there were that many."""
+        for reply in self.replies[number - 1 : number]:
+            self.feed(reply)
+
+    def peer_states(self) -> dict[int, tuple[tuple[int, ...], int]]:
+        """Return the terms on each peer's disk, and its commitIndex."""
+        return {node: peer._state_on_disk() for node, peer in self._peers.items()}  # noqa: SLF001
+
+    def _state_on_disk(self) -> tuple[tuple[int, ...], int]:
+        return tuple(entry.term for entry in self._disk.entries), self.core.status().commit_index
+
+    def _exchange(self, message: Message, limit: int) -> None:
+        node = message.target
+        if node not in self._peers:
+            log = self._state.facts.get(PEER_LOGS, {}).get(node, self._state.log)
+            self._peers[node] = Host(self._code, self._state._replace(node=node, log=log))
+        if isinstance(message, AppendEntries):
+            message = message._replace(entries=message.entries[: max(0, limit - message.prev_index)])
+        peer = self._peers[node]
+        peer.sent.clear()
+        peer.feed(message)
+        for reply in peer.sent:
+            if isinstance(reply, AppendEntriesReply):
+                self.replies.append(reply)
+            self.feed(reply)
+
+    def _drain(self) -> None:
+        for _ in range(MAX_READY):
+            if (ready := self.core.ready()) is None:
+                return
+            self.sent += ready.messages
+            if ready.committed:
+                self.core.applied(ready.committed[-1].index)
+            if ready.write is not None:
+                self._disk.store(ready.write)
+                self.core.persisted(ready.write.number)
+                self.sent += ready.write.after
+        raise Broken(VALID_VALUES, "ready() never returns None")
+
+
+def run_inputs(code: Any, state: State) -> dict[str, Any]:
+    """Feed a core its inputs. Return its state after the last one and ``before`` it, and its messages."""
+    host = Host(code, state)
+    *earlier, last = state.inputs
+    for item in earlier:
+        host.feed(item)
+    before, count = look(host.core.status()), len(host.sent)
+    act(host.feed, last)
+    after = look(host.core.status())
+    if None in (after["votedFor"], after["leader"]):
+        raise Broken(VALID_VALUES, "status() has None as its vote or its leader; report NO_NODE for nobody")
+    return after | {
+        "before": before,
+        "sent": tuple(host.sent[count:]),
+        "asked for votes": any(isinstance(one, RequestVote | RequestPreVote) for one in host.sent),
+        "acknowledged": tuple((one.source, one.index) for one in host.replies if one.success),
+        "peers": host.peer_states(),
+    }

@@ -1,0 +1,94 @@
+"""Builds a subclass of raftkv's core in a given state, and calls one of its methods there."""
+
+from collections.abc import Callable
+from copy import deepcopy
+from random import Random
+from typing import Any
+
+from raftkv.classroom.spec.states import RESULT, State, entries_of
+from raftkv.raft import NO_NODE, HardState, Role, Status
+
+ELECTION_TICKS = "election_ticks"
+"""The fact that sets the minimum election timeout. The default is 10."""
+
+MATCH_INDEX = "matchIndex"
+"""The fact that sets a leader's matchIndex, by peer."""
+
+DURABLE_INDEX = "last fsynced index"
+"""The fact that sets ``log.durable_index``. The default is the whole log."""
+
+_RNG = Random(0)
+"""Shared by the cores whose timeouts do not matter, because seeding a generator is slow."""
+
+
+def build(code: Any, state: State, rng: Random = _RNG) -> Any:
+    """Return a core in a state."""
+    entries, leads = entries_of(state.log, state.configurations), state.role is Role.LEADER
+    old = entries[: state.log.index(state.term)] if leads else entries
+    disk = HardState(state.term - leads, state.vote, state.commit)
+    core = code(state.node, old, disk, rng=rng, election_ticks=state.facts.get(ELECTION_TICKS, 10))
+    return _advance(core, state)
+
+
+def _advance(core: Any, state: State) -> Any:
+    """Bring a core to a state whose log continues its own.
+
+    A leader is elected by the core's own methods, so that an answer may keep notes in ``become_leader``.
+    """
+    entries = entries_of(state.log, state.configurations)
+    if state.role is Role.LEADER:
+        if core.role is Role.LEADER:
+            core.become_follower(state.term - 1, NO_NODE)
+            core.merge_entries(entries[: state.log.index(state.term)])
+        core.campaign()
+        if core.role is not Role.LEADER:
+            core.become_leader()
+        for entry in entries[core.log.last_index :]:
+            before = core.configuration
+            core._append(entry.kind, entry.data)  # noqa: SLF001 (a proposal could be refused)
+            core.update_progress(before, core.configuration)
+    core.role, core.commit_index = state.role, state.commit
+    core.log.durable_index = state.facts.get(DURABLE_INDEX, len(entries))
+    for peer, index in state.facts.get(MATCH_INDEX, {}).items():
+        progress = core.progress[peer]
+        progress.match_index, progress.next_index = index, max(progress.next_index, index + 1)
+    return core
+
+
+def look(status: Status) -> dict[str, Any]:
+    """Return a core's state by the paper's names. The log is the terms of the entries that it still has."""
+    log = status.log
+    return {
+        "role": status.role,
+        "currentTerm": status.term,
+        "votedFor": status.vote,
+        "leader": status.leader,
+        "commitIndex": status.commit_index,
+        "the log": tuple(entry.term for entry in log.slice(log.first_index, log.last_index)),
+        "the first index": log.first_index,
+        "the snapshot": status.snapshot,
+        MATCH_INDEX: {peer: one.match_index for peer, one in sorted(status.peers.items())},
+        "nextIndex": {peer: one.next_index for peer, one in sorted(status.peers.items())},
+    }
+
+
+def act(function: Callable[..., Any], *arguments: Any) -> Any:
+    """Make the call under test. ``raftkv.classroom.blame`` ignores the lines that ran before it."""
+    return function(*arguments)
+
+
+def call_method(
+    code: Any, state: State, method: str, prepare: Callable[[Any], object] = lambda core: None
+) -> dict[str, Any]:
+    """Call a method in a state, and return its result and the state afterwards.
+
+    ``prepare`` gets the core first, to set the facts that ``build`` does not know.
+    """
+    core = build(code, state.earlier or state)
+    if state.earlier is not None:
+        getattr(core, method)(*deepcopy([*state.earlier.arguments.values()]))
+        _advance(core, state)
+    prepare(core)
+    arguments = (list(one) if isinstance(one, list) else one for one in state.arguments.values())
+    result = act(getattr(core, method), *arguments)
+    return {RESULT: result if isinstance(result, int | tuple) else None, **look(core.status())}

@@ -1,0 +1,55 @@
+"""One function from an answer's source to its verdict as plain data, for a browser or another front end."""
+
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from raftkv.classroom.answer import load
+from raftkv.classroom.card import Card, Progress, summary, text
+from raftkv.classroom.claims import Claim, cite
+from raftkv.classroom.drawing import drawings, with_logs
+from raftkv.classroom.exercise import Effort, lessons
+from raftkv.classroom.page import page as page_of
+from raftkv.classroom.script import no_breakpoint
+from raftkv.classroom.script_check import all_passed
+
+NO_FAILURE = Card(Claim("", "", ""), "")
+
+
+def check_source(
+    number: int, source: str, *, twist: str = "", seed: int = 0, page: bool = False
+) -> dict[str, Any]:
+    """Check an answer to an exercise in this process, and return the verdict as a JSON object.
+
+    The keys are ``right``, ``report`` (the text of ``learn check``), ``property``, ``rule``, ``section``,
+    ``expected``, ``got``, ``state``, ``method``, ``line``, ``progress`` and ``hints``. For a right answer
+    those about the failure are empty. With ``page`` there is also the HTML of ``learn show``.
+    """
+    lesson, effort, html = lessons()[number].twisted(twist), Effort(seed), ""
+    title = f"exercise {number}, {lesson.exercise.title}"
+    with TemporaryDirectory() as directory, no_breakpoint():
+        path = Path(directory, f"{lesson.name}.py").resolve()
+        path.write_text(source, encoding="utf-8", errors="replace")
+        answer = load(path)
+        card = answer if isinstance(answer, Card) else lesson.exercise.check(answer, effort)
+        if card is not None and card.steps and not isinstance(answer, Card):
+            card = with_logs(lesson, answer, card)
+        if card is not None and page:
+            drawn = () if isinstance(answer, Card) else drawings(lesson, answer, card)
+            html = page_of(card, f"E{title[1:]}", drawn, source)
+    progress: tuple[Progress, ...] = card.progress if card else all_passed(lesson, effort)
+    failure = card or NO_FAILURE
+    return {
+        "right": card is None,
+        "report": text(card) if card else f"RIGHT  {title}\n" + f"  {summary(progress)}\n" * bool(progress),
+        "property": failure.claim.name,
+        "rule": failure.claim.text,
+        "section": cite(failure.claim.section),
+        "expected": failure.expected or failure.claim.text,
+        "got": failure.detail,
+        "state": list(failure.state),
+        "method": failure.method,
+        "line": failure.line,
+        "progress": [one._asdict() for one in progress],
+        "hints": list(lesson.hints_on(failure.method)),
+    } | ({"page": html} if page else {})
