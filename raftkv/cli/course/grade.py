@@ -30,6 +30,10 @@ def run(arguments: argparse.Namespace) -> int:
     source, roster = Path(arguments.directory), Path(arguments.roster) if arguments.roster else None
     if isinstance(sys.stdout, TextIOWrapper):
         sys.stdout.reconfigure(encoding="utf-8")  # the formats are UTF-8, whatever the locale
+    if arguments.kit:
+        return _write_kit(source, arguments)
+    if arguments.project or arguments.build or arguments.stage:
+        raise ConfigError("grading the project needs --kit; to grade a node here, use `learn project --node`")
     if arguments.hand_out:
         print(hand_out(find_students(source, roster), arguments.salt), end="")
         return Exit.OK
@@ -48,7 +52,7 @@ def run(arguments: argparse.Namespace) -> int:
         gradebook = Gradebook(arguments.out, students, Target(arguments.assignment, maximum, arguments.scale))
         left_out = [f"left out of the import until their files are sorted out: {', '.join(undecided)}"]
         warnings += _warn([*gradebook.warnings, *(left_out if undecided else [])])
-    grades = grade(students, exercises, arguments.salt)
+    grades = grade(students, exercises, arguments.salt, partial_credit=arguments.partial)
     texts = {name: write(grades, single=single) for name, write in FORMATS.items()}
     texts["html"] = html(grades, single=single, warnings=warnings)
     if gradebook is not None:
@@ -57,6 +61,35 @@ def run(arguments: argparse.Namespace) -> int:
     if arguments.into:
         _write_all(Path(arguments.into), texts)
     print(texts[arguments.out], end="")
+    return Exit.OK
+
+
+def _write_kit(directory: Path, arguments: argparse.Namespace) -> int:
+    from raftkv.classroom.grading.autograder import SALT_VARIABLE, Settings  # only a kit needs these imports
+    from raftkv.classroom.grading.kit import NEXT_STEP, write_kit
+
+    if bool(arguments.exercise) == bool(arguments.project):
+        raise ConfigError("--kit needs either --exercise or --project")
+    if (arguments.build or arguments.stage) and not arguments.project:
+        raise ConfigError("--build and --stage need --project")
+    if arguments.roster or arguments.hand_out or arguments.into:
+        raise ConfigError("a kit grades one submission at a time, without --roster, --hand-out or --into")
+    if arguments.salt and arguments.kit == "classroom":
+        raise ConfigError(
+            f"students could read a salt in the kit; set the Actions secret {SALT_VARIABLE} instead"
+        )
+    settings = Settings(
+        arguments.kit,
+        tuple(_exercises(arguments.exercise, [])),
+        arguments.salt,
+        arguments.partial,
+        arguments.project or "",
+        arguments.build,
+        tuple(arguments.stage or "123456"),
+    )
+    for file in write_kit(settings, directory):
+        print(f"wrote {file}")
+    print(NEXT_STEP[arguments.kit])
     return Exit.OK
 
 
