@@ -37,7 +37,8 @@ def test_finite_scope_is_explored_completely() -> None:
 
 
 @pytest.mark.parametrize(
-    ("mutant", "section", "steps"), [("E1", "§3.4", 7), ("L9", "§3.8", 6), ("L1", "§3.6.2", 13)]
+    ("mutant", "section", "steps"),
+    [("E1", "§3.4", 7), ("L9", "§3.8", 6), pytest.param("L1", "§3.6.2", 13, marks=pytest.mark.long)],
 )
 def test_injected_bug_is_found_with_a_shortest_trace(mutant: str, section: str, steps: int) -> None:
     """The bugs are a second vote, an early acknowledgement, and the commit bug of Figure 8."""

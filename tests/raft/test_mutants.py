@@ -103,12 +103,12 @@ def test_mutant_of_the_catalogue_fails_its_property(name):
     assert fails_property(FOUND_BY[name], CATALOGUE[name])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", FURTHER)
 def test_further_mutant_is_caught(name):
     assert is_caught(FURTHER[name], seeds=100)
 
 
-@pytest.mark.slow
-def test_reference_core_passes_the_same_search(long):
-    assert not is_caught(Raft, seeds=100 if long else 10)
+@pytest.mark.long
+def test_reference_core_passes_the_same_search():
+    assert not is_caught(Raft, seeds=100)

@@ -24,7 +24,8 @@ from raftkv.raft.quorum import majority
 MAX_SEEDS = 60
 """The bound of every search here. The mutants show within a few seeds, whichever those are."""
 
-QUICK = {"K1": "kv", "T7": "watch", "Z4": "lease", "Z2": "state", "Z5": "state", "B15": "state"}
+QUICK = {"K1": "kv", "T7": "watch", "Z4": "lease", "B15": "state"}
+SLOW = {"Z2": "state", "Z5": "state"}
 """Mutants above the core, each with a profile that catches it within seconds."""
 
 
@@ -60,9 +61,9 @@ def test_default_campaign_catches_an_easy_mutant_with_an_expected_check(name: st
     assert found.is_expected_check, f"{name} was found by {found.check}: {found.detail}"
 
 
-@pytest.mark.parametrize("name", QUICK)
+@pytest.mark.parametrize("name", [*QUICK, *(pytest.param(name, marks=pytest.mark.long) for name in SLOW)])
 def test_workload_catches_its_mutant(name: str) -> None:
-    first_failure(name, QUICK[name])
+    first_failure(name, (QUICK | SLOW)[name])
 
 
 @pytest.mark.long
