@@ -1,14 +1,10 @@
 """A cluster of real processes that a test starts and kills individually."""
 
 import os
-import shutil
 import sys
 import time
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Any
-
-import aiohttp
 
 from raftkv.lab.cluster import launcher
 from raftkv.lab.cluster.launcher import MemberChild, MemberConfig
@@ -29,19 +25,10 @@ class Member:
         self.url = self.config.client_url
         self.peer_url = self.config.peer_url
         self.process: MemberChild | None = None
-        self.starts = 0
 
     @property
     def data(self) -> Path:
         return self.folder / "data"
-
-    @property
-    def snapshots(self) -> Path:
-        return self.data / "member" / "snap"
-
-    @property
-    def segments(self) -> Path:
-        return self.data / "member" / "wal"
 
     @property
     def log(self) -> Path:
@@ -53,10 +40,6 @@ class Member:
 
     def log_tail(self) -> str:
         return launcher.log_excerpt(self.log)
-
-    def events(self, name: str) -> int:
-        """Count the logged events with this name."""
-        return self.log.read_text(encoding="utf-8", errors="replace").count(f'"event": "{name}"')
 
 
 class Processes:
@@ -77,7 +60,6 @@ class Processes:
         member.process = MemberChild(
             member.name, self.command(member), member.log, environment(), cwd=self.folder
         )
-        member.starts += 1
 
     def command(self, member: Member) -> list[str]:
         return [
@@ -108,9 +90,6 @@ class Processes:
             if member.process is not None:
                 member.process.crash()
 
-    def remove(self) -> None:
-        shutil.rmtree(self.folder, ignore_errors=True)
-
 
 def environment() -> dict[str, str]:
     return launcher.environment(os.environ) | {"PYTHONPATH": str(ROOT)}
@@ -118,11 +97,3 @@ def environment() -> dict[str, str]:
 
 def now() -> float:
     return time.monotonic()
-
-
-async def post(
-    session: aiohttp.ClientSession, member: Member, path: str, body: dict[str, Any]
-) -> tuple[int, dict[str, Any]]:
-    """Send a request to a member; return status and answer. Raises aiohttp.ClientError, TimeoutError."""
-    async with session.post(member.url + path, json=body) as reply:
-        return reply.status, await reply.json(content_type=None)

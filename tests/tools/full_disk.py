@@ -20,8 +20,7 @@ from typing import Any, NamedTuple, Protocol
 import aiohttp
 
 from tests.e2e.processes import MIB, Processes, now
-from tests.e2e.traffic import b64
-from tests.e2e.verdict import Content, content_of, differences, shown
+from tests.release.harness import b64
 
 NAMES = ("n1", "n2", "n3")
 VALUE_BYTES = 8192
@@ -156,19 +155,19 @@ class Scenario:
 
     async def _nothing_is_lost(self, full: str) -> None:
         """Check that all members hold every acknowledged put and no refused one."""
-        contents: dict[str, tuple[int, Content]] = {}
+        contents: dict[str, tuple[int, dict[str, Any]]] = {}
 
         async def equal() -> bool:
             for name in NAMES:
                 contents[name] = await self._content(name)
-            return not differences(contents)
+            return all(content == contents[full] for content in contents.values())
 
         await self._until(equal, f"{full} has caught up")
         pairs = contents[full][1]
-        lost = [key for key in self._acknowledged if key not in pairs]
-        assert lost == [], shown(lost)
-        entered = [key for key in self._refused if key in pairs]
-        assert entered == [], shown(entered)
+        lost = [key for key in self._acknowledged if b64(key) not in pairs]
+        assert lost == [], f"acknowledged puts are lost: {lost[:10]}"
+        entered = [key for key in self._refused if b64(key) in pairs]
+        assert entered == [], f"refused puts took effect: {entered[:10]}"
         self._report(
             f"{len(self._acknowledged)} acknowledged puts are on all, {len(self._refused)} refused on none"
         )
@@ -224,10 +223,11 @@ class Scenario:
     async def _status(self, name: str) -> dict[str, Any]:
         return (await self._post(name, "/v3/maintenance/status", {})).fields
 
-    async def _content(self, name: str) -> tuple[int, Content]:
+    async def _content(self, name: str) -> tuple[int, dict[str, Any]]:
         body = {"key": "AA==", "range_end": "AA==", "serializable": True}
         fields = (await self._post(name, "/v3/kv/range", body)).fields
-        return int(fields.get("header", {}).get("revision", 0)), content_of(fields.get("kvs", []))
+        pairs = {pair["key"]: pair for pair in fields.get("kvs", [])}
+        return int(fields.get("header", {}).get("revision", 0)), pairs
 
     async def _post(self, name: str, path: str, body: dict[str, Any]) -> Answer:
         try:

@@ -1,329 +1,221 @@
-"""Repeatedly kills real members under load, and checks that no acknowledged write is lost.
+"""A chaos run whose kills are timed: during recovery, and while a snapshot is written or received.
 
-    python -m tests.tools.killing [--restarts 100] [--seed 1] [--folder DIR] [--keep]
+    python -m tests.tools.killing --out DIR [--rounds 15] [--seed 1] [--check-rules]
 
-Three members run with small WAL segments and frequent snapshots, with clients on all of them. One, two or all
-three get SIGKILL: at random times, while writing or receiving a snapshot, and during recovery. At the end the
-members must agree with each other and with every response to the clients (``tests/e2e/verdict.py``). The exit
-code is 0 if they do.
+Three members run the workload ``kv`` with small WAL segments and frequent snapshots. Besides the usual
+checks, idle members must keep a bounded number of files, and ``raftkv wal verify`` must accept their logs.
+The exit code is 1 if a check fails, or if a kind of kill never hit its moment.
 """
 
 import argparse
 import asyncio
-import base64
-import shutil
-import subprocess
+import os
+import signal
 import sys
-import tempfile
-from collections import Counter
-from collections.abc import Callable
+import time
+from functools import partial
+from math import inf
 from pathlib import Path
 from random import Random
-from typing import Any
 
-import aiohttp
+from raftkv.lab.chaos.checks.verdict import violation
+from raftkv.lab.chaos.interface import Capability, Effect
+from raftkv.lab.chaos.nemesis import targets
+from raftkv.lab.chaos.nemesis.catalogue import KINDS, Kind, Lane
+from raftkv.lab.chaos.nemesis.schedule import Schedule
+from raftkv.lab.chaos.options import RunOptions, run_facts
+from raftkv.lab.chaos.record import Record, RunVerdict
+from raftkv.lab.chaos.report.run_dir import make_run_directory
+from raftkv.lab.chaos.run import Run
+from raftkv.lab.chaos.systems.etcd.build import components
+from raftkv.lab.chaos.systems.etcd.cluster import Cluster
+from raftkv.lab.cluster.launcher import raftkv_program
+from tests.e2e.processes import environment
 
-from tests.e2e.processes import MIB, Member, Processes, environment, now, post
-from tests.e2e.traffic import Clients
-from tests.e2e.verdict import Content, content_of, differences, shown, violations
+SEGMENT_BYTES = 64 * 1024
+SNAPSHOT_COUNT = 200
+TAIL_ENTRIES = 100
 
-CLIENTS = 12
-SEGMENT_BYTES = MIB
-SNAPSHOT_COUNT = 400
-TAIL_ENTRIES = 200
-MAX_SNAPSHOTS = 3 + 4
-"""Snapshot files that a member may keep: the registered ones, and those fetched in the last 30 s."""
+MAX_FILES = {"snap/*.snap": 3 + 4, "wal/*.wal": 12, "snap/*.draft": 0, "snap/*.part": 0}
+"""The files that an idle member may keep.
 
-MAX_SEGMENTS = 12
-"""WAL segments that a member may keep: those after its oldest snapshot, the tail and a spare."""
+Snapshots are the registered ones, and those fetched in the last 30 s. Segments are those after the oldest
+snapshot, the tail and a spare.
+"""
 
-PAGE = 5000
-QUICK = ("--heartbeat-interval", "50", "--election-timeout", "400")
-CALM_SECONDS = 40.0
-WATCH_SECONDS = 3.0
-SETTLE_SECONDS = 10.0
+WAIT_SECONDS = 30.0
+
+ATTEMPTS = 20
+"""Snapshots at which a kill is aimed. A small one takes milliseconds, and is easily missed."""
 
 
-class Killing:
-    """One run. The seed determines the kills, but the timing of the processes is not reproducible."""
+def files(node, pattern):
+    return list(node.data.glob(f"member/{pattern}"))
 
-    def __init__(self, processes: Processes, seed: int) -> None:
-        self.processes = processes
-        self.members = processes.members
-        self.clients = Clients(self.members, CLIENTS, seed)
-        self.kills: Counter[str] = Counter()
-        self.restarts = 0
-        self._rng = Random(seed)
 
-    async def run(self, restarts: int) -> None:
-        """Start the cluster, kill members until ``restarts`` restarts, and wait for it to recover."""
-        for member in self.members:
-            self.processes.start(member)
-        await self.calm()
-        load = asyncio.create_task(self.clients.run())
-        try:
-            while self.restarts < restarts:
-                assert not load.done(), "the clients stopped early"
-                await self._round()
-            await self.calm()
-            await asyncio.sleep(0.5)
-        finally:
-            self.clients.stop()
-            await load
+def stop_with_file(node, pattern):
+    """Stop a node's process at a moment when it has a matching file. Give up once its snapshots change."""
+    deadline, before = time.monotonic() + WAIT_SECONDS, set(files(node, "snap/*.snap"))
+    while time.monotonic() < deadline and before >= set(files(node, "snap/*.snap")):
+        if files(node, pattern):
+            os.kill(node.process.pid, signal.SIGSTOP)
+            time.sleep(0.01)  # for a system call in progress
+            if files(node, pattern):
+                return True
+            os.kill(node.process.pid, signal.SIGCONT)
+        time.sleep(0.0005)
+    return False
 
-    async def calm(self) -> None:
-        """Wait until every member answers a linearizable read."""
-        async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=10)) as session:
-            for member in self.members:
-                deadline = now() + CALM_SECONDS
-                while not await _reads(session, member):
-                    self.processes.check_runs(member)
-                    assert now() < deadline, f"no linearizable read; {member.log_tail()}"
-                    await asyncio.sleep(0.05)
 
-    async def _round(self) -> None:
-        moment = self._rng.choice(("random", "snapshot", "recovery", "install"))
-        if moment == "install":
-            targets = await self._while_installing()
-        elif moment == "snapshot":
-            found = await self._appears("*.draft", self._rng.sample(self.members, 3))
-            targets = self._with_others(found) if found is not None else self._some()
-        else:
-            await asyncio.sleep(self._rng.uniform(0, 1.5))
-            targets = self._some()
-        self._kill(moment, targets)
-        await asyncio.sleep(self._rng.uniform(0, 0.6))
-        self._restart(targets)
-        if moment == "recovery":
-            await asyncio.sleep(self._rng.uniform(0, 1.0))
-            again = [member for member in targets if member.runs]
-            self._kill(moment, again)
-            self._restart(again)
-        if self._rng.random() < 0.7:
-            await self.calm()
+class KillWriting(targets.NodeFault):
+    """Kills the chosen nodes while the first of them writes a snapshot."""
 
-    async def _while_installing(self) -> list[Member]:
-        """Keep one member down until it is far behind, start it, and wait until it receives a snapshot."""
-        behind = self._rng.choice(self.members)
-        self._kill("install", [behind])
-        begin = self.clients.acknowledged()
-        deadline = now() + 4 * WATCH_SECONDS
-        while self.clients.acknowledged() - begin < 4 * SNAPSHOT_COUNT and now() < deadline:
-            await asyncio.sleep(0.05)
-        self._restart([behind])
-        await self._appears("*.part", [behind])
-        others = [member for member in self.members if member is not behind]
-        return [behind] if self._rng.random() < 0.6 else [self._rng.choice(others)]
+    pattern, effect, hits = "snap/*.draft", "killed while writing a snapshot", 0
 
-    async def _appears(self, pattern: str, members: list[Member]) -> Member | None:
-        """Return the first member to have a matching snapshot file, or None on timeout."""
-        deadline = now() + WATCH_SECONDS
-        while now() < deadline:
-            for member in members:
-                if any(member.snapshots.glob(pattern)):
-                    return member
-            await asyncio.sleep(0.001)
-        return None
+    async def _inject(self, random):
+        node = self._system.by_name[self._names[0]]
+        for _ in range(ATTEMPTS):
+            await self._prepare()
+            if await asyncio.to_thread(stop_with_file, node, self.pattern):
+                break
+        await self._system.kill(self._names)
+        self.hits = len(files(node, self.pattern))
+        return f"kill -9 of {', '.join(self._names)}"
 
-    def _some(self) -> list[Member]:
-        return self._rng.sample(self.members, self._rng.choice((1, 1, 1, 2, 3)))
+    async def _prepare(self):
+        pass
 
-    def _with_others(self, first: Member) -> list[Member]:
-        others = [member for member in self.members if member is not first]
-        return [first, *self._rng.sample(others, self._rng.choice((0, 0, 1, 2)))]
+    async def _recover(self):
+        await self._system.start(self._names)
+        return [Effect(self.effect, self.hits)]
 
-    def _kill(self, moment: str, members: list[Member]) -> None:
-        seen = {
-            kind: sum(any(member.snapshots.glob(pattern)) for member in members)
-            for kind, pattern in (("while writing a snapshot", "*.draft"), ("while receiving one", "*.part"))
-        }
-        self.processes.kill(members)
-        self.kills[f"{moment}, {len(members)} at once"] += 1
-        self.kills.update(seen)
 
-    def _restart(self, members: list[Member]) -> None:
-        for member in members:
-            self.processes.start(member)
-            self.restarts += 1
+class KillReceiving(KillWriting):
+    """Keeps a node down until it needs a snapshot, and kills it again while it receives one."""
 
-    # ------------------------------------------------------------ final checks
+    pattern, effect = "snap/*.part", "killed while receiving a snapshot"
 
-    async def verdict(self) -> list[str]:
-        """Return all violations found, once the clients have stopped."""
-        async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=60)) as session:
-            contents = await self._contents(session)
-            first = next(iter(contents.values()))
-            return [
-                *self._idle(),
-                *self.clients.failures,
-                *differences(contents),
-                *violations(self.clients.attempts, first[1], first[0]),
-                *await self._history(session, first[0]),
-                *await self._files(),
-            ]
-
-    def _idle(self) -> list[str]:
-        """Report a run with too few acknowledged requests to prove anything."""
-        count = self.clients.acknowledged()
-        return [f"only {count} requests were acknowledged"] if count < 10 * self.restarts else []
-
-    async def _contents(self, session: aiohttp.ClientSession) -> dict[str, tuple[int, Content]]:
-        """Read each member's local content, after a linearizable read has brought it up to date."""
-        newest = 0
-        for member in self.members:
-            status, answer = await post(session, member, "/v3/kv/range", {"key": "AA=="})
-            assert status == 200, answer
-            newest = max(newest, int(answer["header"]["revision"]))
-        return {member.name: await everything(session, member, 0) for member in self.members}
-
-    async def _history(self, session: aiohttp.ClientSession, newest: int) -> list[str]:
-        """Check that all members have the same history back to the compacted revision, and none before."""
-        compacted = self.clients.compacted
-        if not compacted:
-            return []
-        found = []
-        for revision in (compacted, (compacted + newest) // 2):
-            past = {member.name: await everything(session, member, revision) for member in self.members}
-            found += [f"at revision {revision}: {text}" for text in differences(past)]
-        for member in self.members:
-            body = {"key": "AA==", "range_end": "AA==", "revision": str(compacted - 1), "serializable": True}
-            status, answer = await post(session, member, "/v3/kv/range", body)
-            if status == 200 or "compacted" not in str(answer):
-                found.append(f"{member.name} answers for revision {compacted - 1}, which was compacted")
-        return found
-
-    async def _files(self) -> list[str]:
-        """Check that idle members keep a bounded number of files."""
-        deadline = now() + SETTLE_SECONDS
-        while (found := self._too_many_files()) and now() < deadline:
+    async def _prepare(self):
+        system = self._system
+        await system.kill(self._names)
+        needed, deadline = await self._applied() + 3 * SNAPSHOT_COUNT, system.clock() + WAIT_SECONDS
+        while await self._applied() < needed and system.clock() < deadline:
             await asyncio.sleep(0.1)
-        return found
+        await system.launch(self._names[0])
 
-    def _too_many_files(self) -> list[str]:
-        found = []
-        for member in self.members:
-            found += [f"{member.name} left {path.name}" for path in self._unfinished(member)]
-            kept, segments = (
-                len(list(member.snapshots.glob("*.snap"))),
-                len(list(member.segments.glob("*.wal"))),
-            )
-            if kept > MAX_SNAPSHOTS:
-                found.append(f"{member.name} keeps {kept} snapshots")
-            if segments > MAX_SEGMENTS:
-                found.append(f"{member.name} keeps {segments} segments")
-        return found
-
-    def unsound_logs(self) -> list[str]:
-        """Kill all members and return the failures of ``raftkv wal verify`` on their logs."""
-        self.processes.kill(self.members)
-        found = []
-        for member in self.members:
-            command = [sys.executable, "-m", "raftkv", "wal", "verify", str(member.data)]
-            done = subprocess.run(command, env=environment(), capture_output=True, text=True, check=False)
-            if done.returncode:
-                found.append(f"{member.name}: wal verify: {done.stdout}{done.stderr}")
-        return found
-
-    def _unfinished(self, member: Member) -> list[Path]:
-        return [*member.snapshots.glob("*.draft"), *member.snapshots.glob("*.part")]
-
-    def summary(self) -> str:
-        """Return the statistics of the run."""
-        outcomes = Counter(f"{attempt.kind} {attempt.outcome}" for attempt in self.clients.attempts)
-        lines = [f"{self.restarts} restarts; kills: {_counts(self.kills)}", f"requests: {_counts(outcomes)}"]
-        for member in self.members:
-            events = {
-                name: member.events(name) for name in ("SnapshotTaken", "SnapshotInstalled", "TornTailCut")
-            }
-            files = {
-                "snapshots kept": len(list(member.snapshots.glob("*.snap"))),
-                "segments": len(list(member.segments.glob("*.wal"))),
-            }
-            lines.append(f"{member.name}: {member.starts} starts, {_counts(events)}, {_counts(files)}")
-        return "\n".join(lines)
+    async def _applied(self):
+        return max(state.applied for state in await self._system.poll())
 
 
-async def everything(session: aiohttp.ClientSession, member: Member, revision: int) -> tuple[int, Content]:
-    """Return a member's revision and its whole local content, read in pages."""
-    content: Content = {}
-    key, at = "AA==", revision
-    while True:
-        body: dict[str, Any] = {"key": key, "range_end": "AA==", "limit": str(PAGE), "serializable": True}
-        status, answer = await post(session, member, "/v3/kv/range", {**body, "revision": str(at)})
-        assert status == 200, f"{member.name}: {answer}"
-        at = at or int(answer["header"]["revision"])
-        pairs = answer.get("kvs", [])
-        content |= content_of(pairs)
-        if not answer.get("more"):
-            return at, content
-        key = after(pairs[-1]["key"])
+class KillRecovering(KillWriting):
+    """Kills the chosen nodes, and again at a random moment of their next start."""
+
+    effect = "killed before it served again"
+
+    async def _inject(self, random):
+        system = self._system
+        await system.kill(self._names)
+        for name in self._names:
+            await system.launch(name)
+        await asyncio.sleep(random.uniform(0, 1.0))
+        self.hits = sum(not state.role for state in await system.poll() if state.name in self._names)
+        await system.kill(self._names)
+        return f"kill -9 of {', '.join(self._names)}, twice"
 
 
-def after(key: str) -> str:
-    """Return the next key after ``key``, both in base64."""
-    return base64.b64encode(base64.b64decode(key) + b"\0").decode()
+TIMED = [
+    Kind(name, "kill", Capability.PROCESSES, Lane.LIFECYCLE, partial(fault, choose), outage=True)
+    for name, fault, choose in (
+        ("kill-writing", KillWriting, targets.some),
+        ("kill-receiving", KillReceiving, targets.one),
+        ("kill-recovering", KillRecovering, targets.some),
+    )
+]
 
 
-async def _reads(session: aiohttp.ClientSession, member: Member) -> bool:
-    try:
-        status, _ = await post(session, member, "/v3/kv/range", {"key": "AA=="})
-    except (aiohttp.ClientError, TimeoutError, ValueError):
-        return False
-    return status == 200
+class Rounds(Schedule):
+    """Each kind of fault once in each round, in random order. The cluster usually recovers in between."""
+
+    rounds = 1
+
+    async def run(self, seconds):
+        random = Random(self._seed)
+        for _ in range(self.rounds):
+            for kind in random.sample(self.kinds, len(self.kinds)):
+                await self._run_fault(kind, random, 1.0, inf)
+                if random.random() < 0.7:
+                    await self._system.heal()
+        await self._system.heal()
 
 
-def _counts(counter: Counter[str] | dict[str, int]) -> str:
-    return ", ".join(f"{name} {count}" for name, count in sorted(counter.items()))
+class Files:
+    """The check of the members' files. It stops the members, so it comes last."""
+
+    def __init__(self, system):
+        self._system, self._problems = system, []
+
+    async def observe(self):
+        pass
+
+    async def settle(self, record):
+        system = self._system
+        deadline = system.clock() + WAIT_SECONDS
+        while (problems := self._too_many()) and system.clock() < deadline:
+            await asyncio.sleep(0.1)
+        await system.kill(system.nodes)
+        for node in system.by_name.values():
+            command = [sys.executable, "-m", "raftkv", "wal", "verify", str(node.data)]
+            pipes = {"stdout": asyncio.subprocess.PIPE, "stderr": asyncio.subprocess.STDOUT}
+            process = await asyncio.create_subprocess_exec(*command, env=environment(), **pipes)
+            output, _ = await process.communicate()
+            problems += [f"{node.name}: wal verify: {output.decode()}"] if process.returncode else []
+        self._problems = problems
+
+    def _too_many(self):
+        return [
+            f"{node.name} keeps {count} files {pattern}"
+            for node in self._system.by_name.values()
+            for pattern, most in MAX_FILES.items()
+            if (count := len(files(node, pattern))) > most
+        ]
+
+    def conclude(self, record):
+        record.findings += [violation("files", "files", text) for text in self._problems]
 
 
-def run(
-    directory: Path, restarts: int, seed: int, report: Callable[[str], object], *, check_rules: bool = False
-) -> list[str]:
-    """Do a whole run in a directory and return the violations."""
-    flags = [*QUICK, "--snapshot-count", str(SNAPSHOT_COUNT), "--check-rules", str(check_rules).lower()]
-    processes = Processes(directory, flags, SEGMENT_BYTES, TAIL_ENTRIES)
-    killing = Killing(processes, seed)
-
-    async def both() -> list[str]:
-        await killing.run(restarts)
-        return await killing.verdict()
-
-    try:
-        found = asyncio.run(both())
-        report(killing.summary())
-        return [*found, *killing.unsound_logs()]
-    finally:
-        processes.end()
-
-
-def report(text: str) -> None:
-    """Print a line."""
-    sys.stdout.write(f"{text}\n")
-    sys.stdout.flush()
+async def run(out, rounds, seed, *, check_rules=False):
+    """Do a run, and return its record and the kinds of fault that had no effect."""
+    member = (sys.executable, "-m", "tests.e2e.member", str(SEGMENT_BYTES), str(TAIL_ENTRIES), "serve")
+    program = raftkv_program()._replace(arguments=member, environment=environment())
+    flags = ["--heartbeat-interval", "50", "--election-timeout", "400"]
+    flags += ["--snapshot-count", str(SNAPSHOT_COUNT), "--check-rules", str(check_rules).lower()]
+    system = Cluster(program, 3, out, Random(seed), flags)
+    options = RunOptions("raftkv", 3, "kv", "kill,compact", 1.0, seed, out, clients=12)
+    parts = components(system, options)
+    kinds = [*TIMED, *(kind for kind in KINDS if kind.name in ("kill-majority", "compact"))]
+    nemesis = Rounds(system, kinds, parts.clients.traffic, seed)
+    nemesis.rounds = rounds
+    facts = {"clients": parts.clients.count, "kinds": [[kind.name, kind.group] for kind in kinds]}
+    chaos = Run(parts._replace(checks=(*parts.checks, Files(system))), Record(run_facts(options) | facts))
+    make_run_directory(out)
+    await chaos.run_into(out, chaos.under_faults(nemesis, lambda progress: None))
+    return chaos.record, nemesis.missed
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
-    parser.add_argument("--restarts", type=int, default=100, help="restarts of members (default %(default)s)")
+def main():
+    parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
+    parser.add_argument("--out", type=Path, required=True, metavar="DIR", help="for the report and the logs")
+    parser.add_argument("--rounds", type=int, default=15, help="of all kinds of kill (default %(default)s)")
     parser.add_argument("--seed", type=int, default=1, help="seed for the kills (default %(default)s)")
-    parser.add_argument("--folder", type=Path, help="directory for the data (default: a temporary one)")
-    parser.add_argument("--keep", action="store_true", help="keep the data if the run fails")
     parser.add_argument("--check-rules", action="store_true", help="check Raft's invariants at every step")
     options = parser.parse_args()
-    directory = Path(tempfile.mkdtemp(prefix="raftkv-killing-", dir=options.folder))
-    processes_folder = directory / "cluster"
-    processes_folder.mkdir()
-    begin, found = now(), ["the run did not finish"]
-    try:
-        restarts, seed = options.restarts, options.seed
-        found = run(processes_folder, restarts, seed, report, check_rules=options.check_rules)
-    finally:
-        if found and options.keep:
-            report(f"kept: {directory}")
-        else:
-            shutil.rmtree(directory)
-    report(f"seed {options.seed}, {now() - begin:.0f} s: {'nothing wrong' if not found else shown(found)}")
-    return 1 if found else 0
+    record, missed = asyncio.run(
+        run(options.out, options.rounds, options.seed, check_rules=options.check_rules)
+    )
+    lines = [f"{fault.kind}: {fault.detail}; {dict(fault.effects) or fault.error}" for fault in record.faults]
+    lines += [*record.reasons, *(f"{kind} had no effect" for kind in missed), record.error]
+    print(*filter(None, lines), f"{record.verdict}: {options.out / 'report.html'}", sep="\n")  # noqa: T201
+    return int(record.verdict in (RunVerdict.FAILED, RunVerdict.ERROR) or bool(missed))
 
 
 if __name__ == "__main__":

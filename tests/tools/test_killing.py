@@ -1,22 +1,15 @@
 """A short run of ``python -m tests.tools.killing``."""
 
-import sys
-from pathlib import Path
-
 import pytest
 
-from tests.e2e.verdict import shown
-from tests.tools.killing import run
-
-RESTARTS = 8
+from raftkv.lab.checkers import Validity
+from tests.tools.killing import SNAPSHOT_COUNT, run
 
 
 @pytest.mark.e2e
-def test_kills_do_not_lose_duplicate_or_reorder_writes(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    summaries: list[str] = []
-    found = run(tmp_path, RESTARTS, seed=7, report=summaries.append)
-    with capsys.disabled():
-        sys.stdout.write(f"\n{summaries[0]}\n")
-    assert found == [], shown(found)
+async def test_kills_during_snapshots_and_recovery_lose_nothing(tmp_path):
+    record, missed = await run(tmp_path / "run", rounds=1, seed=7)
+    assert record.error == ""
+    assert any(one.model == "mvcc-kv" and one.operations > 3 * SNAPSHOT_COUNT for one in record.findings)
+    assert not {"kill-writing", "kill-receiving"} & set(missed)
+    assert [one.verdict.reason for one in record.findings if one.verdict.validity is not Validity.VALID] == []
