@@ -44,16 +44,13 @@ class CoreRules(ScriptCheck):
         self.kinds, self.length, self.settled = kinds, length, settled
 
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> CoreStage:
-        """See ``ScriptCheck``."""
         return CoreStage(code, begin, silent=silent)
 
     def begin(self, seed: int) -> str:
-        """See ``ScriptCheck``."""
         size, disks = (3, 5, 3, 4)[seed % 4], " slow disks" if seed % 3 else ""
         return f"cluster {size}{disks} chance {seed}"
 
     def draw(self, rng: Random, stage: Stage) -> Iterator[str]:
-        """See ``ScriptCheck``."""
         assert isinstance(stage, CoreStage), "see stage()"
         yield "timeout n1"
         for kind, who, detail in random_choices(rng, self.length):
@@ -64,5 +61,4 @@ class CoreRules(ScriptCheck):
             yield SETTLE
 
     def simpler(self, command: str, script: Script) -> list[str]:
-        """See ``ScriptCheck``."""
         return simpler(command, script)

@@ -366,60 +366,46 @@ class RemoteCore:
 
     @property
     def leader(self) -> int:
-        """See ``Consensus``."""
         return self._decoder.status.leader
 
     @property
     def current_term(self) -> int:
-        """See ``Consensus``."""
         return self._decoder.status.term
 
     def status(self) -> Status:
-        """See ``Consensus``."""
         return self._decoder.status
 
     def ready(self) -> Ready | None:
-        """See ``Consensus``."""
         if not self._ready:
             self._call("ready")
         return self._ready.popleft()
 
     def tick(self, intervals: int = 1) -> None:
-        """See ``Consensus``."""
         self._call("tick", intervals)
 
     def step(self, message: Message) -> None:
-        """See ``Consensus``."""
         self._call("step", message)
 
     def propose(self, data: bytes) -> None:
-        """See ``Consensus``."""
         self._call("propose", data)
 
     def read_index(self, context: int) -> None:
-        """See ``Consensus``."""
         self._call("read_index", context)
 
     def propose_change(self, change: Change, context: bytes) -> None:
-        """See ``Consensus``."""
         self._call("propose_change", change, context)
 
     def transfer_leadership(self, target: int) -> None:
-        """See ``Consensus``."""
         self._call("transfer_leadership", target)
 
     def report(self, peer: int, event: PeerEvent) -> None:
-        """See ``Consensus``."""
         self._call("report", peer, event)
 
     def persisted(self, number: int) -> None:
-        """See ``Consensus``."""
         self._call("persisted", number)
 
     def applied(self, index: int) -> None:
-        """See ``Consensus``."""
         self._call("applied", index)
 
     def compacted(self, snapshot: Snapshot, first_index: int) -> None:
-        """See ``Consensus``."""
         self._call("compacted", snapshot, first_index)

@@ -372,27 +372,21 @@ class Node:
     # ---------------------------------------------------------------- for the transport
 
     def receive(self, message: Message) -> None:
-        """See ``Receiver``."""
         self.ready_loop.receive(message)
 
     def stream_opened(self, peer: int, introduction: Introduction) -> None:
-        """See ``Receiver``."""
         self.ready_loop.stream_opened(peer, restarted=self.handshake.introduce(peer, introduction))
 
     def peer_event(self, peer: int, event: PeerEvent) -> None:
-        """See ``Receiver``."""
         self.ready_loop.peer_event(peer, event)
 
     def peer_access(self, peer: int) -> PeerAccess:
-        """See ``Receiver``."""
         return self._peers.access(peer)
 
     async def serve_snapshot(self, index: int, term: int, offset: int) -> SnapshotChunk | None:
-        """See ``Receiver``."""
         return await self._store.serve(index, term, offset)
 
     async def serve_rpc(self, request: bytes) -> bytes:
-        """See ``Receiver``."""
         return await self._leader_rpc.serve(request)
 
     # ---------------------------------------------------------------- lifecycle
@@ -455,7 +449,6 @@ class Node:
     # ---------------------------------------------------------------- events from the loop and the writer
 
     def on_applied(self, applied: Snapshot) -> None:
-        """See ``Observer``."""
         self._voting.applied(applied.term)
         self.lessor.applied(applied.term)
         self.compactor.applied()
@@ -466,7 +459,6 @@ class Node:
             self._recovered.set()
 
     def on_leader_change(self, leader: int, term: int) -> None:
-        """See ``Observer``."""
         self._transfer.leader_changed()
         self._leader_rpc.leader_changed()
         if leader == self.member_id:
@@ -476,11 +468,9 @@ class Node:
             self.lessor.demote()
 
     def on_peer_connected(self) -> None:
-        """See ``Observer``."""
         self._advance_cluster_version()
 
     def on_tick(self) -> None:
-        """See ``Observer``."""
         self._peers.tick()
         self._advance_cluster_version()
         self._waiters.stay_ahead_of(*self.machine.sessions.newest(self.member_id))

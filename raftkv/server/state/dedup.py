@@ -127,7 +127,6 @@ class Sessions:
         return CopiedDump(_encode(session) for session in [(), *copied])
 
     def load(self, data: bytes) -> None:
-        """See ``Section``."""
         match unpack_block(data):
             case ():
                 return

@@ -39,7 +39,6 @@ class OneEntryPerMessage(CoreRules):
     """
 
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> CoreStage:
-        """See ``ScriptCheck``."""
 
         def make(*arguments: Any, **options: Any) -> Consensus:
             core = code(*arguments, **options)

@@ -110,7 +110,6 @@ class LogStage:
             return None
 
     def status(self) -> list[str]:
-        """See ``Stage``."""
         return [f"log of {len(self.records)} records"]
 
 
@@ -123,7 +122,6 @@ class Recovery(ScriptCheck):
         super().__init__("MyLog", LogWithoutRecovery, ("recover",), None, cases, seeds=40)
 
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> LogStage:
-        """See ``ScriptCheck``."""
         return LogStage(code)
 
     def short_scripts(self) -> Iterator[tuple[str, ...]]:
@@ -142,11 +140,9 @@ class Recovery(ScriptCheck):
         yield BEGIN, f"write {long}", "write a", "restart", f"crash writing {long} after 200"
 
     def begin(self, seed: int) -> str:
-        """See ``ScriptCheck``."""
         return BEGIN
 
     def draw(self, rng: Random, stage: Stage) -> Iterator[str]:
-        """See ``ScriptCheck``."""
         assert isinstance(stage, LogStage), "see stage()"
         for _ in range(20):
             payload = "abcdefghijkl"[: rng.randrange(1, 12)]

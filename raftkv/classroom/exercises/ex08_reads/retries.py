@@ -19,7 +19,6 @@ class Account(AccountWithoutRetries):
     """The reference implementation. The real store does the same in ``raftkv.server.state.dedup``."""
 
     def apply(self, client: str, number: int, amount: int) -> int:
-        """See ``AccountWithoutRetries``."""
         if number > self.sessions.get(client, (0, 0))[0]:
             self.sessions[client] = number, self.deposit(amount)
         return self.sessions[client][1]
@@ -79,7 +78,6 @@ class AccountStage:
         return max((number for name, number in self.answers if name == client), default=0)
 
     def status(self) -> list[str]:
-        """See ``Stage``."""
         return [f"balance {self._account.balance}"]
 
 
@@ -100,7 +98,6 @@ class Retries(ScriptCheck):
         super().__init__("MyAccount", AccountWithoutRetries, ("apply",), Account, cases, seeds=40)
 
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> AccountStage:
-        """See ``ScriptCheck``."""
         return AccountStage(code)
 
     def short_scripts(self) -> Iterator[tuple[str, ...]]:
@@ -114,11 +111,9 @@ class Retries(ScriptCheck):
             yield from ((BEGIN, *done) for done in level if done[-1] != "snapshot")
 
     def begin(self, seed: int) -> str:
-        """See ``ScriptCheck``."""
         return BEGIN
 
     def draw(self, rng: Random, stage: Stage) -> Iterator[str]:
-        """See ``ScriptCheck``."""
         assert isinstance(stage, AccountStage), "see stage()"
         for _ in range(30):
             client = rng.choice(("anna", "bert", "cleo"))

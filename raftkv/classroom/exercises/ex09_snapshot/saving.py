@@ -80,7 +80,6 @@ class DiskStage:
         raise Broken(CLAIMS["snapshot_covers_the_gap"], self.lines[-1], expected=expected)
 
     def status(self) -> list[str]:
-        """See ``Stage``."""
         return [f"log {self._disk.log_begins} to {self._last_index}"]
 
 
@@ -93,7 +92,6 @@ class Saving(ScriptCheck):
         super().__init__("MySnapshots", SnapshotsWithoutOrder, ("save",), None, cases, seeds=40)
 
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> DiskStage:
-        """See ``ScriptCheck``."""
         return DiskStage(code)
 
     def short_scripts(self) -> Iterator[Script]:
@@ -109,11 +107,9 @@ class Saving(ScriptCheck):
             yield BEGIN, "append 3", *first, "append 1", *second
 
     def begin(self, seed: int) -> str:
-        """See ``ScriptCheck``."""
         return BEGIN
 
     def draw(self, rng: Random, stage: Stage) -> Iterator[str]:
-        """See ``ScriptCheck``."""
         for _ in range(12):
             keeping = rng.choice(("", " keeping names", " keeping all"))
             yield f"append {rng.randrange(1, 4)}"
@@ -121,6 +117,5 @@ class Saving(ScriptCheck):
             yield rng.choice(("save", f"crash{keeping}"))
 
     def simpler(self, command: str, script: Script) -> list[str]:
-        """See ``ScriptCheck``."""
         plain = command.partition(" keeping")[0]
         return [plain] if plain != command else []

@@ -30,7 +30,6 @@ class Client:
         self.is_live = False  # resumed, and its buffer has not overflowed since
 
     def wants(self, change: Change) -> bool:
-        """See ``Watcher``."""
         return change.key.startswith(self._prefix)
 
     def expected(self) -> list[Change]:
@@ -163,7 +162,6 @@ class HubStage:
                 raise client.broken(client.gap, "nothing")
 
     def status(self) -> list[str]:
-        """See ``Stage``."""
         return [f"{one.name} waits for revision {one.next}" for one in self.clients.values()]
 
 
@@ -177,7 +175,6 @@ class WatchCheck(ScriptCheck):
         super().__init__("MyHub", HubWithoutRules, ("publish", "resume"), Hub, cases, seeds=60)
 
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> HubStage:
-        """See ``ScriptCheck``."""
         return HubStage(code, *map(int, begin.split()[1:]))
 
     def short_scripts(self) -> Iterator[tuple[str, ...]]:
@@ -198,11 +195,9 @@ class WatchCheck(ScriptCheck):
             yield "hub 1", f"w1 watches {one} from 1", f"w2 watches {other} from 1", *sequel, *ending
 
     def begin(self, seed: int) -> str:
-        """See ``ScriptCheck``."""
         return "hub"
 
     def draw(self, rng: Random, stage: Stage) -> Iterator[str]:
-        """See ``ScriptCheck``."""
         assert isinstance(stage, HubStage), "see stage()"
         for _ in range(60):
             yield self._draw_one(rng, stage)

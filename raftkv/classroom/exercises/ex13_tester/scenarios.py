@@ -83,7 +83,6 @@ class ScenarioStage(CoreStage):
         super().__init__(self.make, begin, silent=silent, observer=observer)
 
     def do(self, command: str) -> None:
-        """See ``Stage``."""
         reject_too_large(command)
         super().do(command)
 
@@ -194,16 +193,13 @@ class CorrectRuns(CoreRules):
         )
 
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> ScenarioStage:
-        """See ``ScriptCheck``."""
         return checked_by(code, silent=silent)(begin)
 
     def begin(self, seed: int) -> str:
-        """See ``ScriptCheck``."""
         script = self._rare_run(seed)
         return f"{script[0]} chance {seed}" if script else super().begin(seed)
 
     def draw(self, rng: Random, stage: Stage) -> Iterator[str]:
-        """See ``ScriptCheck``."""
         assert isinstance(stage, ScenarioStage), "see stage()"
         script = self._rare_run(int(stage.schedule.commands[0].split()[-1]))
         return iter(script[1:]) if script else super().draw(rng, stage)

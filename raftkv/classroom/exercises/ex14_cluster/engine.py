@@ -71,7 +71,6 @@ class Server(AcceptsNone, Figure2):
             self._send_round()
 
     def step(self, message: Message) -> None:
-        """See ``Consensus``."""
         match message:
             case ForwardProposals() if self.role is Role.LEADER:
                 for data in message.commands:
@@ -90,14 +89,12 @@ class Server(AcceptsNone, Figure2):
                 super().step(message)
 
     def propose(self, data: bytes) -> None:
-        """See ``Consensus``."""
         if self.role is Role.LEADER:
             self.append(EntryKind.COMMAND, data)
         else:
             self.send(ForwardProposals(self.node_id, self._known_leader(), self.current_term, (data,)))
 
     def read_index(self, context: int) -> None:
-        """See ``Consensus``."""
         if self.role is Role.LEADER:
             self._waiting_reads.append(ReadRequest(self.node_id, (context,)))
         else:

@@ -48,7 +48,6 @@ class TwistedCore(WholeCore):
         self.observer = partial(Observer, (*(one for one in RULES if one not in instead_of), rule))
 
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> CoreStage:
-        """See ``ScriptCheck``."""
         return WholeCoreStage(code, begin, silent=silent, observer=self.observer)
 
     def all_cases(self) -> tuple[Case, ...]:
@@ -144,7 +143,6 @@ class _WitnessedCore(TwistedCore):
     """The check for the witness twist. Its random schedules never wait for the witness to time out."""
 
     def draw(self, rng: Random, stage: Stage) -> Iterator[str]:
-        """See ``ScriptCheck``."""
         assert isinstance(stage, CoreStage), "see stage()"
         never = f"timeout n{stage.schedule.group.voters[-1]}"
         return (command for command in super().draw(rng, stage) if command != never)

@@ -50,7 +50,6 @@ class WholeCore(CoreRules):
         self.own = Server
 
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> CoreStage:
-        """See ``ScriptCheck``."""
         return WholeCoreStage(code, begin, silent=silent)
 
     def code_of(self, answer: Answer) -> type | Card:

@@ -206,7 +206,6 @@ class _Upstream(asyncio.Protocol):
         self._connection = connection
 
     def data_received(self, data: bytes) -> None:
-        """See asyncio."""
         self._connection.upstream_data(data)
 
     def eof_received(self) -> bool:
@@ -215,13 +214,10 @@ class _Upstream(asyncio.Protocol):
         return True
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """See asyncio."""
         self._connection.upstream_lost()
 
     def pause_writing(self) -> None:
-        """See asyncio."""
         self._connection.upstream_full(full=True)
 
     def resume_writing(self) -> None:
-        """See asyncio."""
         self._connection.upstream_full(full=False)

@@ -172,14 +172,12 @@ class _Downstream(asyncio.Protocol):
         self._connection: Connection | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """See asyncio."""
         downstream = cast("asyncio.Transport", transport)
         self._connection = self._proxy.accept(downstream, self._port, self._over)
         if self._connection is None:
             downstream.abort()
 
     def data_received(self, data: bytes) -> None:
-        """See asyncio."""
         if self._connection is not None:
             self._connection.downstream_data(data)
 
@@ -190,18 +188,15 @@ class _Downstream(asyncio.Protocol):
         return True
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """See asyncio."""
         if self._connection is not None:
             self._connection.downstream_lost()
         elif not self._over.done():
             self._over.set_result(None)
 
     def pause_writing(self) -> None:
-        """See asyncio."""
         if self._connection is not None:
             self._connection.downstream_full(full=True)
 
     def resume_writing(self) -> None:
-        """See asyncio."""
         if self._connection is not None:
             self._connection.downstream_full(full=False)

@@ -120,7 +120,6 @@ class ApiWorkload:
         world.loop.call_world_at(0.0, self._record.sample)
 
     def client(self, number: int) -> ApiClient:
-        """Implement the ``Workload`` protocol."""
         return ApiClient(self._record, number)
 
     def draw(self, random: Random, number: int) -> Words:
