@@ -1,4 +1,4 @@
-"""A solution of the Raft project: ``python raft_node.py [BUG]``. Each bug breaks one rule."""
+"""A solution of the Raft project: a correct node with messages of its own."""
 
 # ruff: noqa: T201
 import json
@@ -8,7 +8,6 @@ import select
 import sys
 import time
 
-BUG = sys.argv[1] if len(sys.argv) > 1 else ""
 HEARTBEAT, ELECTION = 0.05, 0.3
 
 
@@ -26,7 +25,7 @@ class Node:
     def load(self, path):
         self.wal = open(path, "a+b", buffering=0)  # noqa: PTH123, SIM115
         self.wal.seek(0)
-        data = b"" if BUG == "no-persistence" else self.wal.read()
+        data = self.wal.read()
         data = data[: data.rfind(b"\n") + 1]  # without a torn last record
         self.wal.truncate(len(data))
         for line in data.splitlines():
@@ -49,7 +48,7 @@ class Node:
             return
         if self.role == "leader":
             self.replicate()
-        elif BUG != "fixed-leader" or self.name == "n1":
+        else:
             # Back off after a failed election, so that a slow machine still elects a leader.
             self.timeout = min(2.0, self.timeout * 1.3) if self.role == "candidate" else self.timeout
             self.role, self.leader, self.term, self.vote = "candidate", None, self.term + 1, self.name
@@ -72,10 +71,7 @@ class Node:
         getattr(self, f"on_{body['type']}")(src, body)
 
     def on_request(self, client, request):
-        is_local = BUG == "local-reads" and request["type"] == "read"
-        if self.role == "leader" and is_local and self.log[self.applied]["term"] == self.term:
-            self.send(client, in_reply_to=request["msg_id"], **self.execute(request))
-        elif self.role == "leader":
+        if self.role == "leader":
             self.append(client=client, request=request)
         elif self.leader:
             self.send(self.leader, type="forward", term=self.term, client=client, request=request)
@@ -87,7 +83,7 @@ class Node:
             self.append(client=body["client"], request=body["request"])
 
     def on_vote(self, src, body):
-        is_current = body["last"] >= [self.log[-1]["term"], len(self.log)] or BUG == "any-log-wins"
+        is_current = body["last"] >= [self.log[-1]["term"], len(self.log)]
         granted = body["term"] == self.term and self.vote in (None, src) and is_current
         if granted:
             self.vote = src
@@ -142,7 +138,7 @@ class Node:
 
     def advance_commit(self):
         matches = sorted([len(self.log) - 1, *self.match.values()], reverse=True)
-        index = matches[0 if BUG == "early-commit" else self.majority - 1]
+        index = matches[self.majority - 1]
         if self.log[index]["term"] == self.term:
             self.apply(index)
 
@@ -150,10 +146,8 @@ class Node:
         self.commit = max(self.commit, commit)
         while self.applied < self.commit:
             self.applied += 1
-            if BUG == "only-leader-applies" and self.role != "leader":
-                continue
             client, request = (self.log[self.applied].get(name) for name in ("client", "request"))
-            if client and (request["msg_id"] > self.last_ids.get(client, 0) or BUG == "no-deduplication"):
+            if client and request["msg_id"] > self.last_ids.get(client, 0):
                 self.last_ids[client] = request["msg_id"]
                 reply = self.execute(request)
                 if self.role == "leader":
@@ -165,7 +159,7 @@ class Node:
             return {"type": "error", "code": 20}
         if kind == "read":
             return {"type": "read_ok", "value": self.values[key]}
-        if kind == "cas" and self.values[key] != request["from"] and BUG != "blind-cas":
+        if kind == "cas" and self.values[key] != request["from"]:
             return {"type": "error", "code": 22}
         self.values[key] = request["value" if kind == "write" else "to"]
         return {"type": f"{kind}_ok"}

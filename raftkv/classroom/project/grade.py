@@ -1,18 +1,25 @@
-"""Runs stages against a student's node, and reports the results as text, JSON and JUnit."""
+"""Runs stages against a student's node, and writes the results."""
 
 import asyncio
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from raftkv.classroom.project.stages import SAFETY, STAGES, Stage
+from raftkv.classroom.project.dialect import Dialect
+from raftkv.classroom.project.observer import Observer
+from raftkv.classroom.project.peers import Interrupted, Program
+from raftkv.classroom.project.probe import Undocumented, learn_dialect
+from raftkv.classroom.project.results import Grading, Result
+from raftkv.classroom.project.rule_stage import REPORT, describe, listed, play_all
+from raftkv.classroom.project.rules import Broken
+from raftkv.classroom.project.stages import SAFETY, STAGES, ClusterStage, RuleStage
 from raftkv.classroom.project.trial import NotLinearizable, Trial
 from raftkv.lab.chaos.checks.coverage import Thresholds, measure
 from raftkv.lab.chaos.checks.verdict import verdict_of
-from raftkv.lab.chaos.errors import Violation
-from raftkv.lab.chaos.options import RunOptions
+from raftkv.lab.chaos.errors import ChaosError, Violation
+from raftkv.lab.chaos.options import TIMEOUT_SECONDS, RunOptions
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report.report import JUNIT, PAGE
 from raftkv.lab.chaos.report.run_dir import make_run_directory
@@ -20,16 +27,20 @@ from raftkv.lab.chaos.systems.maelstrom.clients import Clients
 from raftkv.lab.chaos.systems.maelstrom.history import LIN_KV
 from raftkv.lab.chaos.systems.maelstrom.network import Network
 from raftkv.lab.chaos.systems.maelstrom.node import parse_command
-from raftkv.lab.chaos.systems.maelstrom.run import TIMEOUT_SECONDS, new_record, record_run, watched
+from raftkv.lab.chaos.systems.maelstrom.run import new_record, record_run, watched
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.verdict import Validity
+from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.watchdog import Watchdog
-from raftkv.lab.junit import Case, suite
+from raftkv.platform import console
 
 RESULTS = "results.json"
 
 TIMEOUTS_PER_STAGE = 10
-"""A stage fails after this many times ``--timeout``, even if the nodes keep making a little progress."""
+"""A cluster stage fails after this many times ``--timeout``, even if it still makes a little progress."""
+
+STALL_SECONDS, MAX_STALLED_SHARE = 0.15, 0.3
+"""If the grader spends this share of a timeout in stalls this long, a lack of progress gives no verdict."""
 
 
 class Submission(NamedTuple):
@@ -40,105 +51,200 @@ class Submission(NamedTuple):
     seed: int = 0
     timeout: float = TIMEOUT_SECONDS
 
-
-class Result(NamedTuple):
-    """The result of a stage. ``status`` is passed, failed, skipped, or error if there is no verdict.
-
-    For a failure, ``check`` is safety, progress or protocol, ``observed`` is what clients saw, and ``cause``
-    names the rules that are usually behind it.
-    """
-
-    stage: int
-    title: str
-    status: str
-    seconds: float = 0.0
-    operations: int = 0
-    check: str = ""
-    observed: str = ""
-    cause: str = ""
-    report: str = ""
+    def repeat(self, number: int) -> list[str]:
+        """Return the arguments that run a stage again."""
+        words = ["learn", "project", "--node", self.command, "--stage", str(number), "--seed", str(self.seed)]
+        return words if self.timeout == TIMEOUT_SECONDS else [*words, "--timeout", f"{self.timeout:g}s"]
 
 
 async def grade(
-    submission: Submission, numbers: Sequence[int], on_result: Callable[[Result], None], *, keep_going: bool
-) -> list[Result]:
-    """Run stages in order and write the results. Raises ``ConfigError`` for a bad command or directory."""
+    submission: Submission,
+    points: Mapping[int, float],
+    on_result: Callable[[Result], None],
+    *,
+    keep_going: bool,
+) -> Grading:
+    """Run the cluster stages, and beside them the rule stages, and write the results.
+
+    Raises ``ConfigError`` for a bad command or directory. ``points`` has the chosen stages. If it is empty,
+    every stage that applies to the node is worth one point. Unless ``keep_going``, a failure skips the later
+    stages of its kind, except that one of stage 1 skips nothing.
+    """
     parse_command(submission.command)
     make_run_directory(submission.out)
-    results: list[Result] = []
+    chosen, loop = dict(sorted((points or dict.fromkeys(STAGES, 1)).items())), asyncio.get_running_loop()
+    finished: dict[int, asyncio.Future[Result | None]] = {number: loop.create_future() for number in chosen}
+
+    async def run_in_turn(kind: type[ClusterStage | RuleStage]) -> None:
+        is_stopped = False
+        for number in [one for one in chosen if isinstance(STAGES[one], kind)]:
+            if kind is RuleStage and not points and await grader.program() is None:
+                finished[number].set_result(None)
+                continue
+            result = Result(number, STAGES[number].title, "skipped", observed="an earlier stage did not pass")
+            result = result if is_stopped else await grader.run(number)
+            is_stopped |= result.status != "passed" and number > 1 and not keep_going
+            finished[number].set_result(result)
+
+    async def report_in_order() -> None:
+        for number, worth in chosen.items():
+            if result := await finished[number]:
+                result = result._replace(points=worth if result.status == "passed" else 0, max_points=worth)
+                grader.grading.results.append(result)
+                on_result(result)
+
     async with watched() as watchdog:
-        for number in numbers:
-            if keep_going or all(one.status == "passed" for one in results):
-                results.append(await run_stage(number, submission, watchdog))
-            else:
-                reason = "an earlier stage did not pass"
-                results.append(Result(number, STAGES[number].title, "skipped", observed=reason))
-            on_result(results[-1])
-    (submission.out / RESULTS).write_text(json.dumps(as_object(results), indent=1) + "\n", encoding="utf-8")
-    (submission.out / JUNIT).write_bytes(_junit(results))
-    return results
+        grader = Grader(submission, watchdog)
+        await _together(run_in_turn(ClusterStage), run_in_turn(RuleStage), report_in_order())
+    text = json.dumps(grader.grading.as_object(), indent=1)
+    (submission.out / RESULTS).write_text(text + "\n", encoding="utf-8")
+    (submission.out / JUNIT).write_bytes(grader.grading.junit())
+    return grader.grading
 
 
-async def run_stage(number: int, submission: Submission, watchdog: Watchdog) -> Result:
-    """Run one stage on new nodes, and write its run directory."""
-    stage, (command, _, seed, timeout) = STAGES[number], submission
-    out = submission.out / f"stage-{number}"
-    make_run_directory(out)
-    repeat = ["raftkv", "learn", "project", "--node", command, "--stage", str(number), "--seed", str(seed)]
-    options = RunOptions("", stage.nodes, LIN_KV, f"stage {number}, {stage.title}", 0.0, seed, out)
-    record = new_record(options, command, repeat)
-    network = Network(parse_command(command), stage.nodes, out, watchdog, seed=seed, timeout=timeout)
-    clients = Clients(network, LIN_KV, seed)
-
-    def decide() -> None:
-        record.facts |= {"time": round(network.clock(), 3), "clients": "scripted"}
-        thresholds = Thresholds((), record.facts["time"])
-        record.figures = measure(record.operations, (), record.faults, thresholds).as_object()
-        verdicts = [one.verdict for one in record.findings]
-        record.reasons = [one.reason for one in verdicts if one.validity is Validity.UNKNOWN]
-        record.verdict = verdict_of(record.findings, record.error, record.reasons)
-
-    await record_run(_play(stage, Trial(clients, record.faults, seed)), clients, record, out, decide)
-    return _result(number, record, out)
-
-
-async def _play(stage: Stage, trial: Trial) -> None:
-    limit = TIMEOUTS_PER_STAGE * trial.network.timeout
+async def _together(*works: Coroutine[Any, Any, None]) -> None:
+    """Run coroutines at the same time. If one fails, end the others and raise its error."""
+    tasks = [asyncio.create_task(work) for work in works]
     try:
-        async with asyncio.timeout(limit):
+        await asyncio.gather(*tasks)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+
+class Grader:
+    """Runs single stages, each on new nodes, and notes in ``grading`` which rules they tested."""
+
+    def __init__(self, submission: Submission, watchdog: Watchdog) -> None:
+        self.grading = Grading(submission.seed)
+        self._submission = submission
+        command = parse_command(submission.command)
+        self._program = Program(command, Dialect(), watchdog, submission.timeout, submission.seed)
+        self._probe: asyncio.Task[bool] | None = None
+
+    async def program(self) -> Program | None:
+        """Return the program with its dialect, or None if it does not use the documented messages."""
+        self._probe = self._probe or asyncio.create_task(
+            learn_dialect(self._program, self._submission.out / "probe")
+        )
+        try:
+            await self._probe
+        except Undocumented as error:
+            self.grading.undocumented = str(error)
+            return None
+        return self._program
+
+    async def run(self, number: int) -> Result:
+        """Run one stage, and write its directory."""
+        stage, out = STAGES[number], self._submission.out / f"stage-{number}"
+        make_run_directory(out)
+        repeat = command_hint(console.join(self._submission.repeat(number)))
+        result = Result(number, stage.title, "passed", repeat=repeat)
+        if isinstance(stage, RuleStage):
+            return await self._run_situations(stage, out, result)
+        return await self._run_cluster(stage, out, result)
+
+    async def _run_situations(self, stage: RuleStage, out: Path, result: Result) -> Result:
+        if (program := await self.program()) is None:
+            observed = f"this stage needs the documented messages, but {self.grading.undocumented}"
+            return result._replace(status="failed", check="protocol", observed=observed)
+        clock = asyncio.get_running_loop().time
+        begun, outcomes = clock(), await play_all(stage.situations, program, out)
+        passed = [one.situation for one in outcomes if not one.error]
+        self.grading.passed_situations += passed
+        remarks = tuple(dict.fromkeys(remark for one in outcomes for remark in one.remarks))
+        result = result._replace(seconds=round(clock() - begun, 3), report=str(out / REPORT))
+        result = result._replace(situations=len(passed), remarks=remarks)
+        if (error := outcomes[-1].error) is None:
+            return result
+        result = result._replace(status="failed", observed=describe(outcomes[-1]))
+        if isinstance(error, Interrupted):
+            return result._replace(status="error")
+        return self._blame(result, error) if isinstance(error, Broken) else result._replace(check="protocol")
+
+    def _blame(self, result: Result, error: Broken) -> Result:
+        self.grading.broken.add(error.rule)
+        return result._replace(check=error.check, cause=str(error.rule), rule=error.rule.title)
+
+    async def _run_cluster(self, stage: ClusterStage, out: Path, result: Result) -> Result:
+        command, _, seed, timeout = self._submission
+        # If the probe's cluster did not work, the dialect is a guess, and no invariant may rest on it.
+        is_watched = stage.nodes > 1 and await self.program() and self._probe and self._probe.result()
+        options = RunOptions("", stage.nodes, LIN_KV, f"stage {result.stage}, {stage.title}", 0.0, seed, out)
+        record = new_record(options, command, ["raftkv", *self._submission.repeat(result.stage)])
+        network = Network(
+            self._program.command, stage.nodes, out, self._program.watchdog, seed=seed, timeout=timeout
+        )
+        clients = Clients(network, LIN_KV, seed)
+        observer = Observer(self._program.dialect, network) if is_watched else None
+
+        def decide() -> None:
+            record.facts |= {"time": round(network.clock(), 3), "clients": "scripted"}
+            thresholds = Thresholds((), record.facts["time"])
+            record.figures = measure(record.operations, (), record.faults, thresholds).as_object()
+            verdicts = [one.verdict for one in record.findings]
+            record.reasons = [one.reason for one in verdicts if one.validity is Validity.UNKNOWN]
+            record.verdict = verdict_of(record.findings, record.error, record.reasons)
+
+        await record_run(
+            _play(stage, Trial(clients, record.faults, seed, observer)), clients, record, out, decide
+        )
+        result = _judged(result._replace(report=str(out / PAGE)), record)
+        if observer and (error := observer.broken):
+            return self._blame(result._replace(status="failed", observed=_explain(error, observer)), error)
+        self.grading.was_watched |= bool(observer) and result.status == "passed"
+        return result
+
+
+async def _play(stage: ClusterStage, trial: Trial) -> None:
+    """Run a stage's script until it ends, the time is up, or an invariant is broken."""
+    limit, observer = TIMEOUTS_PER_STAGE * trial.network.timeout, trial.observer
+    stalls: list[tuple[float, float]] = []
+    stall_watch = asyncio.create_task(_note_stalls(stalls, trial.network.clock))
+    try:
+        async with asyncio.timeout(limit) as timer:
+            if observer:
+                observer.on_broken = lambda: None if timer.expired() else timer.reschedule(0)
             with suppress(NotLinearizable):  # the final check reports it
                 await stage.script(trial)
     except TimeoutError:
-        raise Violation("progress", f"the stage did not finish within {limit:g} s") from None
+        if not (observer and observer.broken):
+            raise Violation("progress", f"the stage did not finish within {limit:g} s") from None
+    except Violation as error:
+        since = trial.network.clock() - trial.network.timeout
+        share = sum(end - max(begin, since) for begin, end in stalls if end > since) / trial.network.timeout
+        if error.check == "progress" and share > MAX_STALLED_SHARE:
+            text = f"the machine is too busy: the grader held up all messages for {share:.0%} of the time"
+            raise ChaosError(f"{text}, and {str(error).splitlines()[0]}") from None
+        raise
+    finally:
+        trial.network.tap = None
+        stall_watch.cancel()
+    if observer and observer.broken:
+        raise Violation(SAFETY, _explain(observer.broken, observer))
 
 
-def _result(number: int, record: Record, out: Path) -> Result:
-    stage = STAGES[number]
-    result = Result(number, stage.title, "passed", record.facts["time"], len(record.operations))
-    result = result._replace(report=str(out / PAGE))
+async def _note_stalls(stalls: list[tuple[float, float]], clock: Callable[[], float]) -> None:
+    """Note the periods in which this process, which is the nodes' network, did not run."""
+    while True:
+        due = clock() + STALL_SECONDS / 4
+        await asyncio.sleep(STALL_SECONDS / 4)
+        if clock() > due + STALL_SECONDS:
+            stalls.append((due, clock()))
+
+
+def _explain(error: Broken, observer: Observer) -> str:
+    return "\n".join([str(error), *listed(error.evidence), *observer.describe_logs()])
+
+
+def _judged(result: Result, record: Record) -> Result:
+    result = result._replace(seconds=record.facts["time"], operations=len(record.operations))
     if record.verdict is RunVerdict.PASSED:
         return result
     if record.verdict is not RunVerdict.FAILED:
         return result._replace(status="error", observed=record.error or "; ".join(record.reasons))
-    model, verdict, _ = next(one for one in record.findings if one.verdict.validity is Validity.INVALID)
-    check = SAFETY if model == CasRegister.name else model
+    model, verdict, *_ = next(one for one in record.findings if one.verdict.validity is Validity.INVALID)
     details = [f"{one.name}: {one.text}" for one in verdict.anomalies if one.text != verdict.reason]
-    observed = "\n".join([verdict.reason, *details])
-    cause = {SAFETY: stage.unsafe, "progress": stage.stuck}.get(check, "")
-    return result._replace(status="failed", check=check, observed=observed, cause=cause)
-
-
-def as_object(results: Sequence[Result]) -> dict[str, Any]:
-    """Return the results as a JSON object."""
-    passed = sum(one.status == "passed" for one in results)
-    return {"passed": passed, "total": len(results), "stages": [one._asdict() for one in results]}
-
-
-def _junit(results: Sequence[Result]) -> bytes:
-    """Return a case for each stage. A skipped stage is a failure, so that no autograder awards it."""
-    kinds = {"passed": "", "failed": "failure", "skipped": "failure", "error": "error"}
-    cases = [
-        (f"stage {one.stage}: {one.title}", kinds[one.status], f"{one.observed}\n{one.cause}".strip())
-        for one in results
-    ]
-    return suite("raft project", sum(one.seconds for one in results), [Case(*one) for one in cases])
+    check = SAFETY if model == CasRegister.name else model
+    return result._replace(status="failed", check=check, observed="\n".join([verdict.reason, *details]))

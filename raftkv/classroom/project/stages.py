@@ -1,16 +1,16 @@
-"""The six stages: what each does to the cluster, and the usual causes of a failure."""
+"""The stages, and what each cluster stage does to its nodes."""
 
+import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from itertools import product
 from typing import NamedTuple
 
+from raftkv.classroom.project import situations
+from raftkv.classroom.project.observer import Moment
+from raftkv.classroom.project.situations import Situation
 from raftkv.classroom.project.trial import Trial
-from raftkv.lab import partitions
 from raftkv.lab.chaos.errors import Violation
-from raftkv.lab.chaos.nemesis import targets
-from raftkv.lab.chaos.nemesis.links import Degraded, all_links
-from raftkv.lab.chaos.nemesis.partitions import Cut, Partition
-from raftkv.lab.chaos.nemesis.processes import Kill, Pause
-from raftkv.lab.chaos.systems.maelstrom.network import Conditions
+from raftkv.lab.chaos.systems.maelstrom.network import Conditions, Copies
 from raftkv.lab.chaos.systems.maelstrom.protocol import KEY_DOES_NOT_EXIST, PRECONDITION_FAILED
 from raftkv.lab.checkers.history import Outcome
 
@@ -20,36 +20,29 @@ SAFETY = "safety"
 UNRELIABLE = Conditions(delay=0.005, loss=0.05, duplication=0.3, reordering=0.1)
 
 
-class Stage(NamedTuple):
-    """A stage. ``unsafe`` and ``stuck`` are the usual causes of a wrong answer and of a lack of progress."""
+class ClusterStage(NamedTuple):
+    """A stage that runs a script on a cluster of real nodes."""
 
     title: str
     nodes: int
     script: Callable[[Trial], Awaitable[None]]
-    unsafe: str
-    stuck: str
 
 
-def _split(*sides: Sequence[str]) -> Partition:
-    """Return a partition into the given groups of nodes."""
-    ways = [
-        way for n, side in enumerate(sides) for other in sides[:n] for way in partitions.between(side, other)
-    ]
-    cut = Cut(tuple(ways), tuple(sides[0]), " | ".join(", ".join(side) for side in sides))
-    return Partition(lambda *_: cut)
+class RuleStage(NamedTuple):
+    """A stage that puts one node into situations. It needs the documented messages."""
 
-
-def _pause(name: str) -> Pause:
-    return Pause(targets.named(name))
+    title: str
+    situations: Sequence[Situation]
 
 
 async def _one_node(trial: Trial) -> None:
+    trial.situation = "by a node that is alone, and so is its own majority"
     key, nodes = trial.new_key(), trial.nodes
     read, write = {"type": "read", "key": key}, trial.write(key)
     mismatch = {"type": "cas", "key": key, "from": 0, "to": trial.clients.new_number()}
     match = {**mismatch, "from": write["value"], "to": trial.clients.new_number()}
     missing = {**mismatch, "key": trial.new_key()}
-    script = [(read, KEY_DOES_NOT_EXIST), (missing, KEY_DOES_NOT_EXIST), (write, None)]
+    script = [(read, None), (missing, KEY_DOES_NOT_EXIST), (write, None)]
     script += [(mismatch, PRECONDITION_FAILED), (read, None), (match, None), (read, None)]
     for request, code in script:
         call = await trial.insist(request, nodes)
@@ -68,7 +61,7 @@ async def _replication(trial: Trial) -> None:
             await trial.insist({"type": "read", "key": key}, other)
         trial.check()
     await trial.serve(nodes, 20)
-    async with trial.under(_split(*([node] for node in nodes))):
+    with trial.split(*([node] for node in nodes)):
         for call in await trial.probe([(node, trial.write(key)) for node in nodes]):
             if call.outcome is Outcome.OK:
                 raise Violation(
@@ -80,18 +73,17 @@ async def _leader_failure(trial: Trial) -> None:
     """Twice: a follower misses some writes, and returns and campaigns just as the leader fails."""
     for _ in range(2):
         await trial.serve(trial.nodes)
-        behind = trial.without(trial.network.likely_leader())[0]
-        async with trial.under(_split([behind], trial.without(behind))):
-            await trial.insist(trial.write(trial.new_key()), trial.without(behind))
+        behind, other = trial.without(trial.leader())
+        with trial.split([behind]):
+            await trial.insist(trial.write(), trial.without(behind))
             await trial.serve(trial.without(behind), 5)
-            await trial.await_message_from(behind)
-        leader = trial.network.likely_leader()
-        leader, voter = sorted(trial.without(behind), key=lambda node: node != leader)
-        async with trial.under(_split([leader], [behind, voter])), trial.under(_pause(leader)):
-            async with trial.under(_pause(voter)):  # so that the node with the short log asks for votes first
-                await trial.await_message_from(behind)
+            await trial.await_message(behind, other)
+        (voter,) = trial.without(behind, leader := trial.leader(trial.without(behind)))
+        with trial.split([leader]), trial.paused(leader):
+            with trial.paused(voter):  # so that the node with the short log asks for votes first
+                await trial.await_message(behind, voter)
             trial.situation = f"after the leader, {leader}, had failed"
-            await trial.insist(trial.write(trial.new_key()), [behind, voter])
+            await trial.insist(trial.write(), [behind, voter])
             await trial.read_back([behind, voter])
     await trial.serve(trial.nodes)
     await trial.read_back(trial.nodes)
@@ -102,13 +94,13 @@ async def _partitions(trial: Trial) -> None:
     await trial.insist(trial.write(key), trial.nodes)
     for size in (1, 2, 1):
         await trial.serve(trial.nodes)
-        leader = trial.network.likely_leader()
+        leader = trial.leader()
         minority = [leader, *trial.without(leader)][:size]
         majority = trial.without(*minority)
-        async with trial.under(_split(minority, majority)):
+        with trial.split(minority):
             await trial.insist(trial.write(key), majority)
             reads = [(node, {"type": "read", "key": key}) for node in minority]
-            await trial.probe([*reads, *((node, trial.write(trial.new_key())) for node in minority)])
+            await trial.probe([*reads, *((node, trial.write()) for node in minority)])
             await trial.read_back(majority)
         await trial.read_back(trial.nodes)
     await trial.serve(trial.nodes)
@@ -121,91 +113,198 @@ async def _unreliable_network(trial: Trial) -> None:
         with trial.network.copying() as copies:
             await trial.insist(trial.write(key), order)
         await trial.insist(trial.write(key), order)
-        trial.network.duplicate(copies)
+        trial.deliver(copies)
         trial.situation = "after old messages were delivered again"
         await trial.insist({"type": "read", "key": key}, order)
         trial.check()
-    async with trial.under(Degraded(all_links, UNRELIABLE), "unreliable-network"):
+    with trial.unreliable(UNRELIABLE):
         await trial.serve(trial.nodes, 40)
-        async with trial.under(_pause(leader := trial.network.likely_leader())):
+        with trial.paused(leader := trial.leader()):
             await trial.serve(trial.without(leader))
         await trial.serve(trial.nodes)
     await trial.read_back(trial.nodes)
 
 
 async def _crash_and_restart(trial: Trial) -> None:
-    for choose in (targets.everyone, targets.the_leader, targets.the_leader, targets.everyone):
-        await trial.insist(trial.write(trial.new_key()), trial.nodes)
+    for kills_all in (True, False, False, True):
+        await trial.insist(trial.write(), trial.nodes)
         async with trial.clients.working(6, trial.nodes):  # so that the crash interrupts requests
             await trial.clients.progress(5, ("read", "write"), trial.situation)
-            async with trial.under(Kill(choose), "crash"):
-                if survivors := list(trial.network.running):
-                    await trial.insist(trial.write(trial.new_key()), survivors)
+            leader = await trial.aim(Moment.REPLICATED, trial.nodes)
+            async with trial.killed(*(trial.nodes if kills_all else [leader])):
+                if not kills_all:
+                    await trial.insist(trial.write(), trial.without(leader))
         await trial.read_back(trial.nodes)
 
 
-STAGES = {
-    1: Stage(
-        "one node",
-        1,
-        _one_node,
-        "The state machine is wrong (paper §2). A read or cas of a missing key must return error 20. A cas "
-        'whose "from" differs from the stored value must return error 22 and change nothing.',
-        "A single node is its own majority. It must win the election with its own vote, and commit each "
-        "entry without waiting for a reply (paper §5.2, §5.3).",
-    ),
-    2: Stage(
-        "replication",
-        3,
-        _replication,
-        "A node answered from its own copy, or before the entry was committed. Only the leader may answer, "
-        "and only after a majority has stored the entry and the leader has applied it (paper §5.3, §8).",
-        "No leader is elected, or the leader never commits. Randomize the election timeouts, and send "
-        "heartbeats at a much shorter interval (paper §5.2). The leader must advance commitIndex when a "
-        "majority of the matchIndex values have reached an entry (paper §5.3).",
-    ),
-    3: Stage(
-        "leader failure",
-        3,
-        _leader_failure,
-        "A new leader lacked a committed entry. A node must not vote for a candidate whose log is less up "
-        "to date than its own (paper §5.4.1). Followers must apply committed entries too (paper §5.3). A new "
-        "leader must commit an entry of its own term before it serves reads (paper §8).",
-        "Followers must start an election when heartbeats stop, and any node must step down on seeing a "
-        "higher term (paper §5.1, §5.2). The leader must lower nextIndex until a returning follower's log "
-        "matches (paper §5.3).",
-    ),
-    4: Stage(
-        "partitions",
-        5,
-        _partitions,
-        "A deposed leader in the minority kept answering. Put reads through the log, or confirm leadership "
-        "with a majority before each read (paper §8). Commit only with a majority of all nodes, and replace "
-        "conflicting entries after the partition heals (paper §5.3).",
-        "The majority must elect a leader without waiting for the minority (paper §5.2). After the "
-        "partition heals, the old leader must step down (paper §5.1) and replace its conflicting entries "
-        "(paper §5.3).",
-    ),
-    5: Stage(
-        "unreliable network",
-        5,
-        _unreliable_network,
-        "A late or repeated message was treated as new. Apply a forwarded request only once: recognize a "
-        "repeat by its client and msg_id (paper §8). Truncate the log only where an entry has the same index "
-        "as the leader's but a different term. Count each node's vote or reply only once, and "
-        "ignore replies from earlier terms (paper figure 2).",
-        "A lost message was never sent again. The leader must retry AppendEntries until it succeeds (paper "
-        "§5.3, §5.5), and a candidate must start a new election after a timeout (paper §5.2).",
-    ),
-    6: Stage(
-        "crash and restart",
-        3,
-        _crash_and_restart,
-        "A node forgot something that it had promised. Write currentTerm, votedFor and the log to "
-        "$NODE_DATA_DIR before sending any message that depends on them, and load them on 'init' (paper "
-        "figure 2, persistent state).",
-        "A restarted node must load its state, start as a follower, and apply its log again as commitIndex "
-        "advances (paper figure 2). A new leader must commit an entry of its own term, because entries of "
-        "earlier terms are committed only together with one (paper §5.4.2).",
-    ),
+async def _stale_logs(trial: Trial) -> None:
+    await _long_stale_log(trial)
+    await _old_messages(trial)
+    await _figure_8(trial)
+
+
+async def _long_stale_log(trial: Trial) -> None:
+    """Let an isolated leader collect a long log and campaign first. Once its log is repaired, let it lead."""
+    old = await trial.settled_leader()
+    with trial.split([old]):
+        await trial.probe([(old, trial.write()) for _ in range(12)], 0.1)
+        for _ in range(2):
+            await trial.insist(trial.write(), trial.without(old))
+        (voter,) = trial.without(old, new := trial.leader(trial.without(old)))
+    with trial.split([new]):
+        await trial.favour(old, voter)
+        await trial.insist(trial.write(), [old, voter])
+        await trial.read_back([old, voter])
+    if (leader := await trial.settled_leader()) != old:
+        with trial.split([leader]):
+            await trial.favour(old, *trial.without(old, leader))
+            await trial.read_back([old, *trial.without(old, leader)])
+
+
+async def _old_messages(trial: Trial) -> None:
+    """Cut off the leader and give it a write. Then deliver its old requests, and their replies, again."""
+    leader = await trial.settled_leader()
+    followers = trial.without(leader)
+    with trial.network.copying() as copies:
+        for _ in range(3):
+            await trial.insist(trial.write(), [leader, *followers])
+        with trial.split([leader], keeping=product([leader], followers)):
+            await trial.probe([(leader, trial.write())], 0.15)
+    with trial.split([leader]):
+        await trial.probe([(leader, trial.write())], 0.05)
+        trial.deliver(reversed(copies))
+        await trial.insist(trial.write(), followers)
+        await trial.read_back(followers)
+
+
+async def _figure_8(trial: Trial) -> None:
+    """Give two leaders in turn a write while they are cut off. Let the first lead again, then the second."""
+    first = await trial.settled_leader()
+    with trial.split([first]):
+        (call,) = await trial.probe([(first, trial.write())], 0.1)
+        others = trial.without(first)
+        for _ in range(4):  # an election and heartbeats, without any request that would make an entry
+            await trial.await_message(others[0], others[1])
+        (voter,) = trial.without(first, second := trial.leader(others))
+    with trial.split([second]):
+        await trial.probe([(second, trial.write())], 0.05)
+        await trial.favour(first, voter)
+        await trial.until(lambda: call.outcome is Outcome.OK, 0.5)
+    with trial.split([first]):
+        await trial.favour(second, voter)
+        await trial.insist(trial.write(), [second, voter])
+        await trial.read_back([second, voter])
+    await trial.read_back(trial.nodes)
+
+
+async def _rival_candidates(trial: Trial) -> None:
+    """Two followers campaign in the same term. Their requests wait until both have."""
+    for shares_voters in (True, False, True):
+        leader = await trial.settled_leader()
+        first, second, *voters = trial.without(leader)
+        with trial.network.copying() as copies, trial.split([first], [second]):
+            await asyncio.gather(*(trial.await_message(rival, voters[-1]) for rival in (first, second)))
+            with trial.split(*([node] for node in trial.nodes)):
+                await _poll(trial, copies, first, voters if shares_voters else voters[:1])
+                await _poll(trial, copies, second, voters if shares_voters else voters[1:])
+        await _use_both(trial, (first, second), voters)
+
+
+async def _poll(trial: Trial, copies: Copies, candidate: str, voters: Sequence[str]) -> None:
+    """Deliver a cut-off candidate's requests to voters, and their replies twice."""
+    replies = asyncio.gather(*(trial.await_message(voter, candidate, 0.3) for voter in voters))
+    trial.deliver([(src, one) for src, one in copies if src == candidate and one.dest in voters])
+    await replies
+    trial.deliver([(src, one) for src, one in copies if src in voters and one.dest == candidate] * 2)
+
+
+async def _use_both(trial: Trial, rivals: Sequence[str], voters: Sequence[str]) -> None:
+    """Let two nodes that may both have been elected reach the voters, and give each a write and the reads."""
+    ways = [*product(rivals, voters), *product(voters, rivals)]
+    with trial.split(*([node] for node in trial.nodes), keeping=ways):
+        await asyncio.sleep(0.02)  # for the votes to be counted
+        calls = await trial.probe([(rival, trial.write()) for rival in rivals])
+        await trial.probe(
+            [(one, {"type": "read", "key": call.request["key"]}) for one in rivals for call in calls]
+        )
+    await trial.read_back(trial.nodes)
+
+
+async def _partial_restarts(trial: Trial) -> None:
+    for keeps_leader in (False, True):
+        leader = await trial.settled_leader()
+        *behind, first, second = trial.without(leader)
+        with trial.split(behind):  # so that a bare majority has the next write
+            await trial.insist(trial.write(), [leader, first, second])
+            leader = trial.leader([leader, first, second])
+            keeper = leader if keeps_leader else trial.without(leader, *behind)[0]
+            async with trial.killed(*trial.without(keeper, *behind)):
+                await trial.restart(keeper)
+                with trial.split(trial.nodes):
+                    await trial.insist(trial.write(), [*behind, keeper])
+                    await trial.read_back([*behind, keeper])
+    for starts_quickly in (True, False, True):
+        await _voters_crash(trial, starts_quickly=starts_quickly)
+
+
+async def _voters_crash(trial: Trial, *, starts_quickly: bool) -> None:
+    """Two followers campaign in the same term, and the voters are restarted between their requests.
+
+    The voters must be up before the second candidate times out again, but not time out before it asks.
+    """
+    leader = await trial.settled_leader()
+    first, second, *voters = trial.without(leader)
+    with trial.network.copying() as copies, trial.split([first]):
+        await trial.await_message(first, voters[-1])
+        with trial.split([first], voters):  # the old leader keeps the second rival quiet
+            await _poll(trial, copies, first, voters)
+        with trial.split(*([node] for node in trial.nodes)):
+            campaign = asyncio.ensure_future(trial.await_message(second, voters[-1]))
+            async with trial.killed(*voters):
+                await (campaign if starts_quickly else asyncio.sleep(0))
+            await campaign
+            await _poll(trial, copies, second, voters)
+    await _use_both(trial, (first, second), voters)
+
+
+async def _leader_churn(trial: Trial) -> None:
+    """Under load and on a bad network, leaders are cut off and voters are killed at the worst moments."""
+
+    async def progress() -> None:
+        await trial.clients.progress(2, ("read", "write"), trial.situation)
+
+    with trial.unreliable(UNRELIABLE):
+        async with trial.clients.working(9, trial.nodes):
+            for moment in (Moment.ELECTED, Moment.VOTED) * 2:
+                await progress()
+                old = await trial.aim(Moment.REPLICATED, trial.nodes)
+                with trial.split([old]):
+                    if trial.observer is None:
+                        await progress()
+                    target = await trial.aim(moment, trial.without(old))
+                    if moment is Moment.VOTED:
+                        await trial.restart(target)
+                if moment is Moment.ELECTED:
+                    with trial.split([target]):
+                        await progress()
+                trial.check()
+    await trial.read_back(trial.nodes)
+
+
+STAGES: dict[int, ClusterStage | RuleStage] = {
+    1: ClusterStage("one node", 1, _one_node),
+    2: ClusterStage("replication", 3, _replication),
+    3: ClusterStage("leader failure", 3, _leader_failure),
+    4: ClusterStage("partitions", 5, _partitions),
+    5: ClusterStage("unreliable network", 5, _unreliable_network),
+    6: ClusterStage("crash and restart", 3, _crash_and_restart),
+    7: RuleStage("voter rules", situations.VOTES),
+    8: RuleStage("follower rules", situations.LOG),
+    9: RuleStage("candidate rules", situations.ELECTIONS),
+    10: RuleStage("leader rules", situations.LEADERS),
+    11: RuleStage("persistent state", situations.PERSISTENCE),
+    12: ClusterStage("stale logs", 3, _stale_logs),
+    13: ClusterStage("rival candidates", 5, _rival_candidates),
+    14: ClusterStage("partial restarts", 5, _partial_restarts),
+    15: ClusterStage("leader churn", 3, _leader_churn),
 }

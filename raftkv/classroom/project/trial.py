@@ -1,16 +1,19 @@
-"""The actions from which the stages are built. Each ends as soon as it has seen enough."""
+"""The actions from which the cluster stages are built. Each ends as soon as it has seen enough."""
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
-from itertools import count, cycle
+from collections import Counter, deque
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
+from itertools import count, cycle, permutations
 from random import Random
 
+from raftkv.classroom.project.observer import Moment, Observer
 from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.interface import Fault, FaultRecord
-from raftkv.lab.chaos.systems.maelstrom.clients import PAUSE_SECONDS, POLL_SECONDS, Clients
+from raftkv.lab.chaos.interface import FaultRecord
+from raftkv.lab.chaos.systems.maelstrom.clients import PAUSE_SECONDS, Clients
 from raftkv.lab.chaos.systems.maelstrom.history import Call
-from raftkv.lab.chaos.systems.maelstrom.protocol import Body
+from raftkv.lab.chaos.systems.maelstrom.network import RECENT_MESSAGES, Conditions
+from raftkv.lab.chaos.systems.maelstrom.protocol import Body, Message
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.verdict import Validity
 
@@ -22,34 +25,62 @@ WORKERS_PER_NODE = 2
 CAMPAIGN_SECONDS = 5.0
 """Seconds to wait for a node to start an election. If it does not, the stage continues anyway."""
 
+POLL_SECONDS = 0.005
+
+Way = tuple[str, str]
+
 
 class NotLinearizable(RaftKvError):
     """The history is already invalid, so the rest of the stage is pointless."""
 
 
 class Trial:
-    """One stage's run against a cluster. ``situation`` describes the present faults, for messages."""
+    """One stage's run against a cluster. ``observer`` is None unless the nodes use the documented messages.
 
-    def __init__(self, clients: Clients, faults: list[FaultRecord], seed: int) -> None:
+    ``situation`` describes the present faults, for messages. ``sent`` counts the messages on each link.
+    """
+
+    def __init__(
+        self, clients: Clients, faults: list[FaultRecord], seed: int, observer: Observer | None = None
+    ) -> None:
         self.clients = clients
         self.network = clients.network
         self.nodes = clients.network.nodes
+        self.observer = observer
         self.situation = "without any fault"
+        self.random = Random(f"{seed}:stage")
+        self.sent = Counter[Way]()
         self._faults = faults
-        self._random = Random(f"{seed}:stage")
         self._keys = count(FIRST_KEY)
+        self._recent = deque[str](maxlen=RECENT_MESSAGES)
+        self.network.tap = self._tap
+
+    def _tap(self, sender: str, message: Message) -> bool:
+        if message.src == sender != message.dest:
+            self.sent[sender, message.dest] += 1
+            self._recent.append(sender)
+            if self.observer:
+                self.observer.see(sender, message)
+        return True
 
     def without(self, *names: str) -> list[str]:
         """Return the other nodes."""
         return [node for node in self.nodes if node not in names]
 
+    def leader(self, among: Sequence[str] = ()) -> str:
+        """Return the latest leader, or else the node that sent the most of the recent messages."""
+        among = among or self.nodes
+        return (self.observer and self.observer.leader(among)) or max(among, key=self._recent.count)
+
+    # ---------------------------------------------------------------- requests
+
     def new_key(self) -> int:
         """Return a key that has never been used."""
         return next(self._keys)
 
-    def write(self, key: int) -> Body:
-        """Return a request that writes a new value."""
-        return {"type": "write", "key": key, "value": self.clients.new_number()}
+    def write(self, key: int | None = None) -> Body:
+        """Return a request that writes a new value, by default to a new key."""
+        return {"type": "write", "key": key or self.new_key(), "value": self.clients.new_number()}
 
     def check(self) -> None:
         """Raise ``NotLinearizable`` if the history so far is invalid."""
@@ -68,17 +99,11 @@ class Trial:
                 return done[0]
         raise self.clients.stalled(request["type"], self.situation, attempts)
 
-    async def probe(self, requests: Sequence[tuple[str, Body]]) -> list[Call]:
-        """Send requests to nodes that must not serve them, and give them half a second to do so anyway."""
-        calls = (self.clients.call(FIRST_WORKER + n, *request, 0.5) for n, request in enumerate(requests))
+    async def probe(self, requests: Sequence[tuple[str, Body]], seconds: float = 0.5) -> list[Call]:
+        """Send requests to nodes that need not serve them, and give them a moment to do so anyway."""
+        first = FIRST_WORKER + 1
+        calls = (self.clients.call(n, *request, seconds) for n, request in enumerate(requests, first))
         return await asyncio.gather(*calls)
-
-    async def await_message_from(self, name: str) -> None:
-        """Wait until a node that hears nothing sends a message, as it does when it starts an election."""
-        node, deadline = self.network.running[name], self.network.clock() + CAMPAIGN_SECONDS
-        before = node.lines
-        while node.lines == before and self.network.clock() < deadline:  # noqa: ASYNC110
-            await asyncio.sleep(POLL_SECONDS)
 
     async def serve(self, nodes: Sequence[str], needed: int = 10) -> None:
         """Run concurrent clients until ``needed`` reads and as many writes have been acknowledged."""
@@ -94,18 +119,100 @@ class Trial:
             nodes = [call.node, *(node for node in nodes if node != call.node)]
         self.check()
 
-    @asynccontextmanager
-    async def under(self, fault: Fault, kind: str = "") -> AsyncIterator[None]:
-        """Inject a fault for the duration of the block. ``kind`` is its name, by default its class's."""
-        clock, group = self.network.clock, type(fault).__name__.lower()
-        kind = kind or group
-        begun = clock()
-        targets, detail = await fault.begin(self.network, self._random)
-        record = FaultRecord(kind, group, targets, detail, begun, begun)
+    async def settled_leader(self) -> str:
+        """Commit a write, wait for a few rounds of messages after it, and return the leader."""
+        await self.insist(self.write(), self.nodes)
+        rounds = self.sent.total() + 4 * len(self.nodes)
+        await self.until(lambda: self.sent.total() >= rounds)
+        return self.leader()
+
+    # ---------------------------------------------------------------- waiting
+
+    async def until(self, done: Callable[[], object], seconds: float = CAMPAIGN_SECONDS) -> None:
+        """Wait until ``done()`` is true, or the time is up."""
+        deadline = self.network.clock() + seconds
+        while not done() and self.network.clock() < deadline:  # noqa: ASYNC110
+            await asyncio.sleep(POLL_SECONDS)
+
+    async def await_message(self, src: str, dest: str, seconds: float = CAMPAIGN_SECONDS) -> None:
+        """Wait until a node sends another a message, as one that hears nothing does in an election."""
+        before = self.sent[src, dest]
+        await self.until(lambda: self.sent[src, dest] > before, seconds)
+
+    async def aim(self, moment: Moment, among: Sequence[str]) -> str:
+        """Wait for a moment and return the node that it concerns. From outside, guess the leader."""
+        if self.observer and (node := await self.observer.await_moment(moment, CAMPAIGN_SECONDS)):
+            return node
+        await asyncio.sleep(self.random.uniform(0, 0.2))
+        return self.leader(among)
+
+    async def favour(self, candidate: str, voter: str) -> None:
+        """Let a node campaign before the only other node that it reaches, and in a higher term."""
+        await self.await_message(voter, candidate, 0.2)  # if it still leads, this reply deposes it
+        with self.paused(voter):
+            for _ in range(2):
+                await asyncio.sleep(PAUSE_SECONDS)
+                await self.await_message(candidate, voter)
+
+    # ---------------------------------------------------------------- faults
+
+    @contextmanager
+    def _fault(self, kind: str, group: str, targets: Sequence[str], detail: str) -> Iterator[None]:
+        begun = self.network.clock()
         self.situation = f"during the fault {kind} ({detail})"
         try:
             yield
-            record = record._replace(effects=tuple(await fault.end()))
             self.situation = f"after the end of the fault {kind} ({detail})"
         finally:
-            self._faults.append(record._replace(ended=clock()))
+            self._faults.append(FaultRecord(kind, group, tuple(targets), detail, begun, self.network.clock()))
+
+    @contextmanager
+    def split(self, *sides: Sequence[str], keeping: Iterable[Way] = ()) -> Iterator[None]:
+        """Partition the nodes into ``sides`` and the rest. The one-way links ``keeping`` still work."""
+        sides = (*sides, *filter(None, [self.without(*(node for side in sides for node in side))]))
+        kept = sorted(keeping)
+        inside = {way for side in sides for way in permutations(side, 2)}
+        before, self.network.cut = self.network.cut, frozenset(permutations(self.nodes, 2)) - inside - {*kept}
+        detail = " | ".join(", ".join(side) for side in sides)
+        detail += "".join(f"; {src} reaches {dest}" for src, dest in kept)
+        with self._fault("partition", "partition", sides[0], detail):
+            yield
+        self.network.cut = before
+
+    @contextmanager
+    def paused(self, name: str) -> Iterator[None]:
+        """Stop a node's process during the block."""
+        self.network.pause([name], paused=True)
+        with self._fault("pause", "pause", [name], f"{name} paused"):
+            yield
+        self.network.pause([name], paused=False)
+
+    @contextmanager
+    def unreliable(self, conditions: Conditions) -> Iterator[None]:
+        """Lose, delay, duplicate and reorder messages during the block."""
+        self.network.conditions = conditions
+        with self._fault("unreliable-network", "links", (), "loss, delay, duplicates and reordering"):
+            yield
+        self.network.conditions = Conditions()
+
+    @asynccontextmanager
+    async def killed(self, *names: str) -> AsyncIterator[None]:
+        """Kill nodes, and start them again after the block."""
+        with self._fault("crash", "kill", names, f"{', '.join(names)} killed"):
+            await self.network.kill(names)
+            for name in names if self.observer else ():
+                assert self.observer is not None
+                self.observer.wire.restarted(name)
+            yield
+            await self.network.start(names)
+
+    async def restart(self, *names: str) -> None:
+        """Kill nodes and start them again."""
+        async with self.killed(*names):
+            pass
+
+    def deliver(self, copies: Iterable[tuple[str, Message]]) -> None:
+        """Deliver copies of earlier messages now, also over links that are cut."""
+        cut, self.network.cut = self.network.cut, frozenset()
+        self.network.duplicate(deque(copies))
+        self.network.cut = cut

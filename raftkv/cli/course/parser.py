@@ -76,8 +76,11 @@ def _add_project(learn: Any) -> None:
     add = subcommand(learn, "project", text, Later("course.project.run"), JSON).add_argument
     add("--starter", choices=("python", "go"), help="write node.py or node.go, a node without Raft")
     add("--node", metavar="COMMAND", help="grade the node that this command starts")
-    text = "run only this stage, from 1 to 6; may be repeated (default: all, up to the first that fails)"
-    add("--stage", type=int, choices=range(1, 7), action="append", default=[], metavar="N", help=text)
+    text = (
+        "run only these stages, from 1 to 15, and give each POINTS (default: 1), as in 3 or 1-6=5,7-11=10; "
+        "may be repeated (default: all that apply to the node, up to the first of each kind that fails)"
+    )
+    add("--stage", action="append", default=[], metavar="N[-M][=POINTS]", help=text)
     add("--keep-going", action="store_true", help="continue after a stage fails")
     add("--seed", type=int, default=0, metavar="N", help="seed for the requests and faults (default: 0)")
     text = "how long nodes may take to start, or to acknowledge the next request (default: 30s)"

@@ -2,12 +2,12 @@
 
 import argparse
 import json
+import re
 import shutil
-import textwrap
 from pathlib import Path
 
 from raftkv.classroom.project import STARTERS, starter, task
-from raftkv.classroom.project.grade import Result, Submission, as_object, grade
+from raftkv.classroom.project.grade import Submission, grade
 from raftkv.classroom.project.stages import STAGES
 from raftkv.cli.args import parse_seconds
 from raftkv.cli.exits import Exit
@@ -57,27 +57,29 @@ def _grade(arguments: argparse.Namespace) -> int:
     )
     check_junit_path(arguments.junit)
     show = print_stderr if arguments.json else print_verdict
-    numbers = sorted(set(arguments.stage or STAGES))
-    keep_going = arguments.keep_going or bool(arguments.stage)
-    results = run_with_cleanup(
-        grade(submission, numbers, lambda one: show(_text(one)), keep_going=keep_going)
-    )
+    points = {number: worth for text in arguments.stage for number, worth in parse_stages(text).items()}
+    keep_going = arguments.keep_going or bool(points)
+    grading = run_with_cleanup(grade(submission, points, lambda one: show(str(one)), keep_going=keep_going))
     if arguments.junit:
         shutil.copyfile(out / JUNIT, arguments.junit)
-    found = as_object(results)
-    summary = f"{found['passed']} of {found['total']} stages passed; results in {out}"
-    print_verdict(json.dumps(found) if arguments.json else summary)
+    found = grading.as_object()
+    show(f"{grading.summary()}; results in {out}")
+    if arguments.json:
+        print_verdict(json.dumps(found))
     return Exit.OK if found["passed"] == found["total"] else Exit.FAILED
 
 
-def _text(result: Result) -> str:
-    head = f"stage {result.stage}, {result.title}: {result.status}"
-    if result.status == "skipped":
-        return head
-    head += f" ({result.operations} requests, {result.seconds:.1f} s)"
-    if result.status == "passed":
-        return head
-    lines = [f"{result.check or 'no verdict'}: {result.observed}"]
-    lines += textwrap.wrap(f"Usual cause: {result.cause}", 100) if result.cause else []
-    lines.append(f"report: {result.report}")
-    return f"{head}\n" + textwrap.indent("\n".join(lines), "  ")
+def parse_stages(text: str) -> dict[int, float]:
+    """Return the points by stage for a value of ``--stage``, such as ``3`` or ``1-6=5,7-11=10``."""
+    points: dict[int, float] = {}
+    for part in text.split(","):
+        found = re.fullmatch(r"(\d{1,3})(?:-(\d{1,3}))?(?:=(\d{1,6}(?:\.\d{1,6})?))?", part.replace(" ", ""))
+        numbers = range(int(found[1]), int(found[2] or found[1]) + 1) if found else range(0)
+        if not found or not numbers or not STAGES.keys() >= set(numbers):
+            raise ConfigError(
+                f"--stage {text}: give stages from 1 to {len(STAGES)}, each with its points if you like, "
+                "such as 3, 1-6 or 1-6=5,7-11=10"
+            )
+        worth = float(found[3] or 1)
+        points |= dict.fromkeys(numbers, int(worth) if worth.is_integer() else worth)
+    return points

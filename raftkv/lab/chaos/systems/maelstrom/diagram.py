@@ -18,6 +18,9 @@ BEFORE_SECONDS, AFTER_SECONDS = 3.0, 0.2
 MAX_MESSAGES, MAX_CALLS = 1000, 500
 """The diagram starts later if it would have more messages or requests."""
 
+UNKNOWN = "The nodes are seen from outside, so their roles, terms and logs are not known."
+INFERRED = "Roles, terms and logs are drawn as the nodes' messages show them."
+
 Step = dict[str, Any]
 
 
@@ -43,7 +46,7 @@ def diagram(record: Record, network: Network, calls: Sequence[Call], stopped: fl
         (one.text for one in finding.verdict.anomalies), finding.verdict.reason
     ).splitlines()
     failure = {"t": moment, "lane": lane, "text": detail, "weight": 2}
-    notes = [{**one, "t": max(begin, one["t"])} for one in network.annotations if one["t"] <= end]
+    notes, entries = _annotations(network, begin, end)
     steps = sorted(
         [*_states(network, begin, end), *notes, *_arrivals(traced, lanes, end), failure], key=itemgetter("t")
     )
@@ -57,11 +60,11 @@ def diagram(record: Record, network: Network, calls: Sequence[Call], stopped: fl
         "format": FORMAT,
         "title": f"Messages before the violation: {record.facts['workload']} on {record.facts['system']}",
         "facts": [["seed", str(record.facts["seed"])]],
-        "notes": [*context, "The nodes are seen from outside, so their roles, terms and logs are not known."],
+        "notes": [*context, INFERRED if notes else UNKNOWN],
         "lanes": lanes,
         "begin": begin,
         "end": end,
-        "entries": [],
+        "entries": entries,
         "steps": steps,
         "messages": [_message(one, lanes, end) for one in traced],
         "spans": spans,
@@ -70,6 +73,17 @@ def diagram(record: Record, network: Network, calls: Sequence[Call], stopped: fl
         "failure": {"step": steps.index(failure), "check": finding.model, "rule": "", "source": ""}
         | {"detail": detail},
     }
+
+
+def _annotations(network: Network, begin: float, end: float) -> tuple[list[Step], list[Any]]:
+    """Return the annotations as steps, and the log entries that they list under ``entries``."""
+    steps, entries = [], dict[tuple[Any, ...], int]()
+    for one in network.annotations:
+        if one["t"] <= end:
+            step = {**one, "t": max(begin, one["t"])}
+            added = [entries.setdefault(tuple(entry), len(entries)) for entry in step.pop("entries", ())]
+            steps.append(step | {"add": added})
+    return steps, list(entries)
 
 
 def _states(network: Network, begin: float, end: float) -> list[Step]:

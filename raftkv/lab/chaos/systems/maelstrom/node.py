@@ -132,10 +132,16 @@ class Node(asyncio.SubprocessProtocol):
         self._tree = ProcessTree.of(self._transport.get_pid(), self._tree.mark)
         await self._register(watchdog, running=True)
 
+    def kill_now(self) -> None:
+        """Kill the node's process group without any delay, and ignore its output. ``kill`` must follow."""
+        self._silenced = True
+        if self._transport is not None and self._transport.get_returncode() is None:
+            self._tree.kill_group()
+
     async def kill(self, watchdog: Watchdog) -> None:
         """Kill the process tree, and wait until it is gone."""
-        self._silenced = True
-        self._tree.kill()
+        self.kill_now()
+        await asyncio.to_thread(self._tree.kill)  # noqa: TID251 - this scans all processes
         if self._transport is not None:
             with suppress(TimeoutError):
                 async with asyncio.timeout(EXIT_SECONDS):

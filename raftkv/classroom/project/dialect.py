@@ -1,0 +1,293 @@
+"""The documented messages between nodes, and one program's variation of them.
+
+A program may choose its first log index, put anything into an entry, and add fields to any message. A
+``Dialect`` reads its messages into one form, in which the first entry has index 1, and writes messages that
+look like the program's own.
+"""
+
+import json
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import groupby
+from typing import Any, NamedTuple
+
+from raftkv.lab.chaos.systems.maelstrom.protocol import Body, excerpt
+
+REQUEST_VOTE, VOTE = "request_vote", "request_vote_res"
+APPEND, APPENDED = "append_entries", "append_entries_res"
+
+FIELDS = {
+    REQUEST_VOTE: ("term", "candidate_id", "last_log_index", "last_log_term"),
+    VOTE: ("term", "vote_granted"),
+    APPEND: ("term", "leader_id", "prev_log_index", "prev_log_term", "entries", "leader_commit"),
+    APPENDED: ("term", "success"),
+}
+"""The documented fields of each type. They are those of Maelstrom's Raft tutorial."""
+
+ENVELOPE = ("type", "msg_id", "in_reply_to")
+
+MAX_SAMPLES = 200
+"""A dialect learns from this many messages of each type, the newest."""
+
+
+class Entry(NamedTuple):
+    """A log entry, with the ``fields`` that it had in a message."""
+
+    term: int
+    fields: Body
+
+    @property
+    def requests(self) -> list[str]:
+        """The clients' requests in the entry, as far as they can be recognized."""
+        return list(_requests(self.fields))
+
+    def holds(self, value: int) -> bool:
+        """Return whether this is the entry of the write of ``value``, which must be a long number."""
+        return str(value) in json.dumps(self.fields)
+
+
+def _requests(value: Any) -> Iterator[str]:
+    if isinstance(value, dict) and value.get("type") in ("read", "write", "cas") and "key" in value:
+        yield f"{value['type']} key {value['key']}" + (
+            ""
+            if value["type"] == "read"
+            else f" = {value.get('value' if value['type'] == 'write' else 'to')}"
+        )
+    elif isinstance(value, dict | list):
+        for part in value.values() if isinstance(value, dict) else value:
+            yield from _requests(part)
+
+
+Log = tuple[Entry, ...]
+
+
+class Place(NamedTuple):
+    """An entry's term and index. The greater of two last places belongs to the more up-to-date log."""
+
+    term: int
+    index: int  # type: ignore[assignment]
+
+
+def end_of(log: Sequence[Entry]) -> Place:
+    """Return the place of a log's last entry."""
+    return Place(log[-1].term if log else 0, len(log))
+
+
+class RequestVote(NamedTuple):
+    """``request_vote``."""
+
+    term: int
+    last: Place
+
+
+class Append(NamedTuple):
+    """``append_entries``."""
+
+    term: int
+    previous: Place
+    entries: Log = ()
+    commit: int = 0
+
+    @property
+    def end(self) -> int:
+        """The index of the last new entry."""
+        return self.previous.index + len(self.entries)
+
+    def matches(self, log: Log) -> bool:
+        """Return whether a log passes the consistency check."""
+        return end_of(log[: self.previous.index]) == self.previous
+
+    def applied_to(self, log: Log) -> Log:
+        """Return a matching log after rules 3 and 4 of AppendEntries."""
+        overlap = log[self.previous.index : self.end]
+        is_known = [one.term for one in overlap] == [one.term for one in self.entries]
+        return log if is_known else log[: self.previous.index] + self.entries
+
+
+class Reply(NamedTuple):
+    """``request_vote_res`` or ``append_entries_res``."""
+
+    term: int
+    ok: bool
+
+
+Rpc = RequestVote | Append | Reply
+
+
+class Sent(NamedTuple):
+    """A message as it was sent. ``rpc`` is None unless it is one of the documented four."""
+
+    src: str
+    dest: str
+    body: Body
+    rpc: Rpc | None = None
+    note: str = ""
+
+    @property
+    def words(self) -> str:
+        """The body as short text. Entries are shown by their terms."""
+        kind = self.body.get("type")
+        names = FIELDS[str(kind)] if self.rpc else [name for name in self.body if name not in ENVELOPE]
+        values = {name: json.dumps(self.body[name]) for name in names if name in self.body}
+        if isinstance(self.rpc, Append):
+            values["entries"] = f"[{terms(self.rpc.entries)}]"
+        words = [f"{name}={value}" for name, value in values.items() if not name.endswith("_id")]
+        return excerpt(" ".join([str(kind), *words]).encode()) + (f" ({self.note})" if self.note else "")
+
+    def __str__(self) -> str:
+        return f"{self.src} -> {self.dest}: {self.words}"
+
+
+def terms(log: Sequence[Entry]) -> str:
+    """Return a log's terms as text, such as ``1 1 2`` or ``1 2x150``."""
+    runs = [(term, len(list(run))) for term, run in groupby(one.term for one in log)]
+    return " ".join(f"{term}x{count}" if count > 5 else " ".join([str(term)] * count) for term, count in runs)
+
+
+Facts = Mapping[str, Any]
+"""What a sender knew when it wrote a message: names, the request's fields, and indexes."""
+
+
+@dataclass
+class Extras:
+    """The undocumented fields of one kind of message, and how their values follow from the facts."""
+
+    samples: list[tuple[Facts, Body]] = field(default_factory=list)
+
+    def learn(self, facts: Facts, body: Body, documented: Sequence[str]) -> None:
+        """Add an example."""
+        extras = {name: value for name, value in body.items() if name not in documented}
+        self.samples = [*self.samples[-MAX_SAMPLES:], (facts, extras)]
+
+    def imitate(self, facts: Facts) -> Body:
+        """Return the extra fields that the program would probably send."""
+        names = dict.fromkeys(name for _, extras in self.samples for name in extras)
+        return {name: value for name in names for value in self._guess(name, facts)}
+
+    def _guess(self, name: str, facts: Facts) -> list[Any]:
+        """Return a field's value, or nothing. It is an echo, a constant, or a fact plus a constant."""
+        seen = [(known, extras[name]) for known, extras in self.samples if name in extras]
+        latest = seen[-1][1]
+        if all(name in known and known[name] == value for known, value in seen):
+            return [facts[name]] if name in facts else []
+        is_constant = all(value == latest for _, value in seen)
+        for fact, now in facts.items():
+            pairs = [(known.get(fact), value) for known, value in seen]
+            if all(one == other for one, other in pairs) and (not is_constant or isinstance(now, str)):
+                return [now]
+            if not is_constant and all(type(one) is type(other) is type(now) is int for one, other in pairs):
+                offsets = {other - one for one, other in pairs}
+                if len(offsets) == 1:
+                    return [now + offsets.pop()]
+        return [latest] if len(seen) == len(self.samples) else []
+
+
+@dataclass
+class Dialect:
+    """How one program writes the documented messages.
+
+    ``empty_vote`` and ``empty_log`` are how RequestVote and AppendEntries refer to the start of the log.
+    ``writes`` are entries that the program made, by the value that each writes to a key of the same number.
+    ``index_fields`` are the fields in which an entry repeats its index.
+    """
+
+    empty_vote: Place = Place(0, 0)  # noqa: RUF009 (immutable)
+    empty_log: Place = Place(0, 0)  # noqa: RUF009
+    writes: dict[int, Entry] = field(default_factory=dict)
+    index_fields: Sequence[str] = ()
+    _extras: dict[str, Extras] = field(default_factory=lambda: defaultdict(Extras))
+
+    def read(self, src: str, dest: str, body: Body) -> Sent:
+        """Interpret a message. A missing field counts as zero, as Go's ``omitempty`` has it."""
+        try:
+            return Sent(src, dest, body, self._read(body))
+        except (TypeError, AttributeError):
+            return Sent(src, dest, body)
+
+    def _read(self, body: Body) -> Rpc | None:
+        def place(name: str, empty: Place) -> Place:
+            index = _number(body, f"{name}_index") - empty.index
+            return Place(_number(body, f"{name}_term"), index) if index else Place(0, 0)
+
+        kind = body.get("type")
+        if kind == REQUEST_VOTE:
+            return RequestVote(_number(body, "term"), place("last_log", self.empty_vote))
+        if kind == APPEND:
+            entries = tuple(Entry(_number(one, "term"), one) for one in body.get("entries") or ())
+            commit = max(0, _number(body, "leader_commit") - self.empty_log.index)
+            return Append(_number(body, "term"), place("prev_log", self.empty_log), entries, commit)
+        if kind in (VOTE, APPENDED):
+            return Reply(_number(body, "term"), bool(body.get(FIELDS[kind][1])))
+        return None
+
+    def request(self, src: str, dest: str, rpc: RequestVote | Append, number: int) -> Sent:
+        """Write a request whose ``msg_id`` is ``number``."""
+        values: tuple[Any, ...]
+        if isinstance(rpc, RequestVote):
+            kind, values = REQUEST_VOTE, _written(rpc.last, self.empty_vote)
+        else:
+            entries = [self._entry(*one) for one in enumerate(rpc.entries, rpc.previous.index + 1)]
+            commit = rpc.commit + self.empty_log.index
+            kind, values = APPEND, (*_written(rpc.previous, self.empty_log), entries, commit)
+        body = {"type": kind, "msg_id": number} | dict(
+            zip(FIELDS[kind], (rpc.term, src, *values), strict=True)
+        )
+        extras = self._extras[kind].imitate(_facts(Sent(src, dest, body, rpc)))
+        return Sent(src, dest, body | extras, rpc)
+
+    def reply(self, request: Sent, rpc: Reply, length: int = 0) -> Sent:
+        """Write the reply of a node whose log now has ``length`` entries."""
+        kind = f"{request.body['type']}_res"
+        body = {"type": kind, "in_reply_to": request.body.get("msg_id", 0)}
+        body |= dict(zip(FIELDS[kind], rpc, strict=True))
+        extras = self._extras[_reply_kind(kind, rpc)].imitate(_facts(request) | {"length": length})
+        is_success = isinstance(request.rpc, Append) and rpc.ok
+        note = f"up to index {self.number(request.rpc.end)}" if is_success else ""  # type: ignore[union-attr]
+        return Sent(request.dest, request.src, body | extras, rpc, note)
+
+    def _entry(self, index: int, entry: Entry) -> Body:
+        return entry.fields | dict.fromkeys(self.index_fields, self.number(index)) | {"term": entry.term}
+
+    def learn_request(self, request: Sent) -> None:
+        """Learn from one of the program's requests."""
+        kind = request.body["type"]
+        documented = ENVELOPE + FIELDS[kind]
+        plain = request._replace(body={name: request.body.get(name, 0) for name in documented})
+        self._extras[kind].learn(_facts(plain), request.body, documented)
+
+    def learn_reply(self, request: Sent, reply: Sent, length: int) -> None:
+        """Learn from the reply of a node whose log then had ``length`` entries."""
+        assert isinstance(reply.rpc, Reply)
+        kind, facts = reply.body["type"], _facts(request) | {"length": length}
+        self._extras[_reply_kind(kind, reply.rpc)].learn(facts, reply.body, ENVELOPE + FIELDS[kind])
+
+    def number(self, index: int) -> int:
+        """Return an index as the program's AppendEntries counts it."""
+        return index + self.empty_log.index
+
+    def name(self, place: Place) -> str:
+        """Return an entry's name for a report."""
+        return f"entry {self.number(place.index)} of term {place.term}"
+
+
+def _number(body: Body, name: str) -> int:
+    value = body.get(name) or 0
+    if type(value) is not int:
+        raise TypeError(name)
+    return value
+
+
+def _written(place: Place, empty: Place) -> tuple[int, int]:
+    return place.index + empty.index, place.term if place.index else empty.term
+
+
+def _reply_kind(kind: str, reply: Reply) -> str:
+    return f"{kind} {reply.ok}" if kind == APPENDED else kind
+
+
+def _facts(request: Sent) -> dict[str, Any]:
+    facts: dict[str, Any] = {"src of request": request.src, "dest of request": request.dest}
+    if isinstance(request.rpc, Append):
+        facts |= {"last new entry": request.rpc.end, "number of entries": len(request.rpc.entries)}
+    return facts | request.body

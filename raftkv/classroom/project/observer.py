@@ -1,0 +1,137 @@
+"""Checks the invariants in a cluster that uses the documented messages, and follows each node's state."""
+
+import asyncio
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from enum import Enum
+from typing import Any
+
+from raftkv.classroom.project.dialect import (
+    VOTE,
+    Append,
+    Dialect,
+    Log,
+    Place,
+    Reply,
+    RequestVote,
+    Sent,
+    terms,
+)
+from raftkv.classroom.project.rules import Broken
+from raftkv.classroom.project.wire import Wire
+from raftkv.lab.chaos.systems.maelstrom.network import Network
+from raftkv.lab.chaos.systems.maelstrom.protocol import Message
+
+
+class Moment(Enum):
+    """A moment at which a fault does the most harm."""
+
+    ELECTED = "a leader has sent its first message"
+    REPLICATED = "a follower has stored an entry that its leader has not yet committed"
+    VOTED = "a node has granted its vote"
+
+
+class Observer:
+    """The observer of a network. ``broken`` is the first violation, and ``logs`` are as last shown."""
+
+    def __init__(self, dialect: Dialect, network: Network) -> None:
+        self.wire = Wire(dialect, len(network.nodes))
+        self.logs: dict[str, Log] = dict.fromkeys(network.nodes, ())
+        self.broken: Broken | None = None
+        self.on_broken: Callable[[], None] = lambda: None
+        self._network = network
+        self._states: dict[str, dict[str, Any]] = {name: {} for name in network.nodes}
+        self._awaited: dict[Moment, asyncio.Future[str]] = {}
+
+    def see(self, sender: str, message: Message) -> None:
+        """Record a message between nodes."""
+        sent = self.wire.dialect.read(sender, message.dest, message.body)
+        if sent.rpc is None or self.broken:
+            return
+        try:
+            self.wire.observe(sent)
+        except Broken as error:
+            self.broken = error
+            self.on_broken()
+        self._follow(sent)
+
+    def leader(self, among: Sequence[str]) -> str | None:
+        """Return the one of these nodes that has led the highest term."""
+        leaders = (leader.first.src for _, leader in sorted(self.wire.leaders.items(), reverse=True))
+        return next((name for name in leaders if name in among), None)
+
+    async def await_moment(self, moment: Moment, seconds: float) -> str | None:
+        """Return the leader or voter of the next such moment, or None if the time is up first."""
+        self._awaited[moment] = asyncio.get_running_loop().create_future()
+        with suppress(TimeoutError):
+            return await asyncio.wait_for(self._awaited[moment], seconds)
+        return None
+
+    def describe_logs(self) -> list[str]:
+        """Return a line for each node's log."""
+        lines = [
+            f"  {name}, term {self._states[name].get('term', 0)}: [{terms(log)}]"
+            for name, log in self.logs.items()
+        ]
+        return ["the terms in each log, as far as the messages show them:", *lines]
+
+    def _reach(self, moment: Moment, node: str) -> None:
+        if (waiting := self._awaited.pop(moment, None)) and not waiting.done():
+            waiting.set_result(node)
+
+    def _follow(self, sent: Sent) -> None:
+        rpc, node, number = sent.rpc, sent.src, self.wire.dialect.number
+        if isinstance(rpc, RequestVote):
+            self._show(node, rpc.term, self._log_to(node, rpc.last), role="candidate", vote=node, leader="")
+        elif isinstance(rpc, Append):
+            if self.wire.leaders[rpc.term].first is sent:
+                self._reach(Moment.ELECTED, node)
+            self._show(
+                node, rpc.term, self._after(node, rpc), role="leader", leader=node, commit=number(rpc.commit)
+            )
+        elif isinstance(rpc, Reply) and rpc.ok and sent.body["type"] == VOTE:
+            self._reach(Moment.VOTED, node)
+            self._show(node, rpc.term, self.logs[node], role="follower", vote=sent.dest)
+        elif rpc and rpc.ok and (request := self.wire.request_of(sent)) and isinstance(request.rpc, Append):
+            append = request.rpc
+            if append.end > max(append.commit, len(self.wire.committed)):
+                self._reach(Moment.REPLICATED, sent.dest)
+            commit = max(self._states[node].get("commit", 0), number(min(append.commit, append.end)))
+            self._show(
+                node, rpc.term, self._after(node, append), role="follower", leader=sent.dest, commit=commit
+            )
+        elif rpc:
+            self._show(node, rpc.term, self.logs[node])
+
+    def _log_to(self, node: str, last: Place) -> Log:
+        log = self.logs[node]
+        if Append(0, last).matches(log):
+            return log[: last.index]
+        known = self.wire.log_to(last)
+        return tuple(known.values()) if len(known) == last.index else log
+
+    def _after(self, node: str, rpc: Append) -> Log:
+        log = self.logs[node] if rpc.matches(self.logs[node]) else self._log_to(node, rpc.previous)
+        return rpc.applied_to(log) if rpc.matches(log) else log
+
+    def _show(self, node: str, term: int, log: Log, **fields: Any) -> None:
+        """Add a step to the diagram if a node's state has changed."""
+        state, old = self._states[node], self.logs[node]
+        if term < state.get("term", 0):
+            return
+        if term > state.get("term", 0):
+            fields = {"role": "follower", "vote": "", "leader": ""} | fields
+        number = self.wire.dialect.number
+        fields |= {"term": term, "first": number(1), "last": number(len(log))}
+        if log is old and fields.items() <= state.items():
+            return
+        state |= fields
+        self.logs[node] = log
+        same = next((n for n, (a, b) in enumerate(zip(old, log, strict=False)) if a.term != b.term), len(old))
+        added = [
+            [number(index), entry.term, "command" if entry.requests else "noop", ", ".join(entry.requests)]
+            for index, entry in enumerate(log[same:], same + 1)
+        ]
+        text = f"{node} is {state.get('role', 'follower')} in term {term}; its log ends at {number(len(log))}"
+        step = {"t": self._network.clock(), "lane": self._network.nodes.index(node), "text": text}
+        self._network.annotations.append(step | {"set": dict(state), "entries": added, "weight": 0})

@@ -1,0 +1,588 @@
+"""One real node, and the grader playing all its peers and clients.
+
+``Peers`` keeps a model of the node's term, vote and log, and judges every reply by Figure 2. The node's timer
+is not under its control: if it fires in the middle of a situation, the attempt is void and is repeated. So a
+slow machine costs time, but does not change a verdict.
+"""
+
+import asyncio
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager, suppress
+from dataclasses import dataclass
+from itertools import count
+from math import inf
+from pathlib import Path
+from random import Random
+from tempfile import mkdtemp
+from typing import NamedTuple
+
+from raftkv.classroom.project.dialect import (
+    Append,
+    Dialect,
+    Entry,
+    Log,
+    Place,
+    Reply,
+    RequestVote,
+    Sent,
+    end_of,
+    terms,
+)
+from raftkv.classroom.project.rules import Broken, Rule
+from raftkv.classroom.project.wire import Wire
+from raftkv.errors import RaftKvError
+from raftkv.lab.chaos.errors import Violation
+from raftkv.lab.chaos.systems.maelstrom import node as process
+from raftkv.lab.chaos.systems.maelstrom.protocol import DEFINITE_ERRORS, Body, Message, check_reply, encode
+from raftkv.lab.cluster.watchdog import Watchdog
+
+TERM_STEP = 10
+"""Played terms are multiples of this, so that the node's own elections rarely reach one."""
+
+PATIENCE_SECONDS = 1.0
+"""How long to wait for a reply that the node need not send. No failure follows from this limit."""
+
+MAX_MESSAGES = 10_000
+"""A wait that has not ended after this many messages never will, and fails before its timeout."""
+
+FIRST_VALUE = 8_100_001
+"""Written values count up from here. They are long, so that they can be found inside any entry."""
+
+SILENT = -1
+
+
+class Interrupted(RaftKvError):
+    """The node's election timer fired in the middle of a situation."""
+
+
+class Suspected(Broken):
+    """A rule seems broken, but unlucky timing could look the same. It counts if it happens repeatedly."""
+
+
+class Program(NamedTuple):
+    """The program under test, and the options of its grading."""
+
+    command: Sequence[str]
+    dialect: Dialect
+    watchdog: Watchdog
+    timeout: float
+    seed: int
+
+
+@dataclass
+class Call:
+    """A client's request, and the node's reply if there is one yet."""
+
+    request: Body
+    reply: Body | None = None
+
+
+class Peers:
+    """The peers of the node ``name``.
+
+    ``term`` is the highest term that the node has shown, and ``log`` what its log must be. While it leads,
+    each peer is a correct follower with the log ``logs[peer]``. It answers the requests that end at or before
+    the index ``reach[peer]``; the others wait in ``held``.
+    """
+
+    def __init__(self, program: Program, stderr: process.Log, size: int) -> None:
+        self.program, self.dialect = program, program.dialect
+        self.random = Random(program.seed)
+        self.nodes = [f"n{number}" for number in range(1, size + 1)]
+        self.transcript: list[Sent | str] = []
+        self.remarks: list[str] = []
+        self.is_last_attempt = False
+        self.clock = asyncio.get_running_loop().time
+        self._stderr = stderr
+        self._numbers, self._values = count(1), count(FIRST_VALUE)
+        self._entries: dict[Place, Entry] = {}
+        self._changed = asyncio.Event()
+        self._failure: RaftKvError | None = None
+        self._node: process.Node | None = None
+
+    # ---------------------------------------------------------------- the process
+
+    async def start(self, name: str = "n1") -> None:
+        """Start a node with an empty directory."""
+        await self.kill()
+        self.name, self.others = name, [one for one in self.nodes if one != name]
+        self.wire = Wire(self.dialect, len(self.nodes), self.others)
+        self.term = self._played = self._saved_term = self._leading = 0
+        self.log: Log = ()
+        self.logs: dict[str, Log] = dict.fromkeys(self.others, ())
+        self.reach: dict[str, float] = dict.fromkeys(self.others, SILENT)
+        self.held: list[Sent] = []
+        self.appends = Counter[str]()
+        self.campaigns: dict[int, dict[str, Sent]] = {}
+        self._replies: dict[tuple[str, int], Sent] = {}
+        self._calls: dict[str, Call] = {}
+        self._directory = Path(mkdtemp(dir=self.program.watchdog.directory))
+        await self._boot()
+
+    async def restart(self) -> None:
+        """Kill the node, and start it again on its directory."""
+        await self.kill()
+        self.note(f"{self.name} is killed and started again")
+        self.wire.restarted(self.name)
+        self.term = self._saved_term = self.wire.promised(self.name)
+        self.campaigns.clear()
+        self.stop_following()
+        await self._boot()
+
+    async def kill(self) -> None:
+        """End the process."""
+        node, self._node = self._node, None
+        if node is not None:
+            killing = asyncio.create_task(node.kill(self.program.watchdog))
+            try:
+                await asyncio.shield(killing)
+            finally:
+                await killing  # also if the situation is cancelled
+
+    async def _boot(self) -> None:
+        self._may_disregard, self._dying, self._kills_at = True, False, ""
+        node = self._node = process.Node(self.name, self._stderr, self._receive, self._fail)
+        await node.start(self.program.command, self._directory, self.program.watchdog)
+        call = self.call({"type": "init", "node_id": self.name, "node_ids": self.nodes})
+        if not await self.wait(lambda: call.reply is not None, self.program.timeout):
+            advice = "end each message with a newline, and flush stdout"
+            node.fail(f"did not answer init within {self.program.timeout:g} s; {advice}")
+        await self.wait(lambda: True, 0)
+
+    def _fail(self, text: str) -> None:
+        if not self._dying:
+            self._failure = self._failure or Violation("protocol", text)
+            self._changed.set()
+
+    # ---------------------------------------------------------------- messages
+
+    def note(self, text: str) -> None:
+        """Add a line to the transcript."""
+        self.transcript.append(text)
+
+    def own_appends(self) -> list[Append]:
+        """Return the node's AppendEntries."""
+        rpcs = [one.rpc for one in self.transcript if isinstance(one, Sent) and one.src == self.name]
+        return [one for one in rpcs if isinstance(one, Append)]
+
+    def exchanged_with(self, peer: str) -> list[Sent]:
+        """Return the messages to and from a peer."""
+        return [one for one in self.transcript if isinstance(one, Sent) and peer in (one.src, one.dest)]
+
+    def played_requests(self) -> list[Sent | str]:
+        """Return the AppendEntries that the node got, and the notes."""
+        return [
+            one
+            for one in self.transcript
+            if isinstance(one, str) or (isinstance(one.rpc, Append) and one.dest == self.name)
+        ]
+
+    def send(self, sent: Sent) -> None:
+        """Give the node a message."""
+        assert self._node is not None
+        if sent.body["type"] != "init":
+            self.transcript.append(sent)
+        self.wire.observe(sent)
+        self._node.write(encode(sent.src, sent.dest, sent.body).line)
+
+    def _receive(self, message: Message) -> None:
+        if self._dying or self._failure:
+            return
+        sent = self.dialect.read(self.name, message.dest, message.body)
+        if sent.body.get("type") != "init_ok" and (sent.dest in self._calls or sent.dest in self.nodes):
+            self.transcript.append(sent)
+        try:
+            if sent.dest in self._calls:
+                self._on_client_reply(self._calls[sent.dest], sent.body)
+            elif sent.dest == self.name and self._node:
+                self._node.write(message.line)
+            elif sent.dest in self.others and sent.rpc:
+                self._on_rpc(sent)
+        except Broken as error:
+            self._failure = error
+        self._changed.set()
+
+    def _on_rpc(self, sent: Sent) -> None:
+        rpc = sent.rpc
+        assert rpc is not None
+        if isinstance(rpc, Reply):
+            if type(number := sent.body.get("in_reply_to")) is int:
+                self._replies[sent.dest, number] = sent
+            if self._node and sent.dest == self._kills_at:
+                self._node.kill_now()  # before it can save what it should have saved before this reply
+                self._dying = True
+        if rpc.term < self._saved_term:
+            text = (
+                f"{self.name} was in term {self._saved_term} before the restart, and in term {rpc.term} after"
+            )
+            raise Broken(Rule.PERSIST_TERM, text)
+        self.wire.observe(sent)
+        self.term = max(self.term, rpc.term)
+        if isinstance(rpc, RequestVote):
+            self.campaigns.setdefault(rpc.term, {})[sent.dest] = sent
+            self._may_disregard &= rpc.term <= self._played
+        elif isinstance(rpc, Append):
+            self._may_disregard = True
+            self.appends[sent.dest] += 1
+            if rpc.term == self._leading and rpc.previous.index >= 0:
+                if rpc.matches(self.log):
+                    self.log = rpc.applied_to(self.log)
+                self.held.append(sent)
+                self._answer_within_reach()
+
+    async def wait(self, done: Callable[[], object], seconds: float) -> bool:
+        """Wait until ``done()`` is true, and return False if the time is up first."""
+        limit = len(self.transcript) + MAX_MESSAGES
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while not (self._failure or done() or len(self.transcript) > limit):
+                    self._changed.clear()
+                    await self._changed.wait()
+        if self._failure:
+            raise self._failure
+        return bool(done())
+
+    async def expect(self, done: Callable[[], object], rule: Rule, what: str) -> None:
+        """Wait for the node to do ``what``, which ``rule`` demands."""
+        begun = self.clock()
+        await self.wait(lambda: done() or 0 < self._leading < self.term, self.program.timeout)
+        if not done():
+            self._check_still_leading()
+            raise Broken(
+                rule, f"{self.name} did not {what} in {self.clock() - begun:.0f} s", check="progress"
+            )
+
+    def _check_still_leading(self) -> None:
+        if 0 < self._leading < self.term:
+            raise Interrupted(f"{self.name} gave up its leadership")
+
+    @contextmanager
+    def blaming(self, rule: Rule, *others: Rule) -> Iterator[None]:
+        """Report ``others`` as ``rule`` during the block. The node must have shown that it keeps them."""
+        try:
+            yield
+        except Broken as error:
+            error.rule = rule if error.rule in others else error.rule
+            raise
+
+    # ---------------------------------------------------------------- playing candidates and leaders
+
+    def new_term(self) -> int:
+        """Return a term that is well above every term so far."""
+        self._played = (max(self.term, self._played) + TERM_STEP * 3 // 2) // TERM_STEP * TERM_STEP
+        return self._played
+
+    def make_log(self, *entry_terms: int, after: Log = ()) -> Log:
+        """Return a log with these terms. Its entries are writes that the program itself has encoded."""
+        writes, log = list(self.dialect.writes.values()), list(after)
+        for term in entry_terms:
+            new = Entry(term, writes[len(self._entries) % len(writes)].fields)
+            log.append(self._entries.setdefault(Place(term, len(log) + 1), new))
+        return tuple(log)
+
+    def used_values(self) -> list[int]:
+        """Return the values, which are also the keys, of the writes in the logs made so far."""
+        return list(self.dialect.writes)[: len(self._entries)]
+
+    def post(self, src: str, rpc: RequestVote | Append) -> Sent:
+        """Send a request without waiting for its reply."""
+        self.send(sent := self.dialect.request(src, self.name, rpc, next(self._numbers)))
+        return sent
+
+    def reply_to(self, request: Sent) -> Sent | None:
+        """Return the node's reply to a request, if it has come."""
+        return self._replies.get((request.src, request.body["msg_id"]))
+
+    async def _ask(self, src: str, rpc: RequestVote | Append, *, is_due: bool, kill: bool) -> Reply | None:
+        """Send a request, and check the reply's term. Return None if the node ignores the request.
+
+        Unless a reply ``is_due``, silence is as good as a refusal, and is not waited out.
+        """
+        self._kills_at = src if kill else ""
+        term, elections, request = self.term, len(self.campaigns), self.post(src, rpc)
+        if not is_due and not self._leading:
+            await self.wait(
+                lambda: self.reply_to(request) or len(self.campaigns) > elections, self.program.timeout
+            )
+        await self.wait(lambda: self.reply_to(request), self.program.timeout if is_due else PATIENCE_SECONDS)
+        if (sent := self.reply_to(request)) is None:
+            if is_due and rpc.term <= term and not self.is_last_attempt:
+                raise Interrupted(f"{self.name} may have been in a later term when it ignored a request")
+            self._played = max(self._played, self.term)
+            return None
+        reply = sent.rpc
+        assert isinstance(reply, Reply)
+        if rpc.term < term and reply.ok:
+            raise Broken(
+                Rule.STALE_TERM, f"{self.name} was in term {term}, but accepted a request of term {rpc.term}"
+            )
+        is_disregarded = isinstance(rpc, RequestVote) and self._may_disregard and not reply.ok
+        if reply.term < (term if is_disregarded else max(term, rpc.term)):
+            rule = Rule.STALE_TERM if rpc.term < term else Rule.HIGHER_TERM
+            text = f"{self.name} has seen term {max(term, rpc.term)}, but its reply has term {reply.term}"
+            raise Broken(rule, text)
+        if reply.term > self._played:
+            raise Interrupted(f"{self.name} started an election")
+        return reply
+
+    async def vote(self, src: str, last: Place | None = None, term: int = 0, *, kill: bool = False) -> int:
+        """Ask for a vote, by default in a new term and with an equal log. Return the term.
+
+        A node that has just heard from a leader may disregard a candidate (§6). Then ask again later.
+        """
+        own = end_of(self.log)
+        rpc = RequestVote(term or self.new_term(), own if last is None else last)
+        is_stale, voted = rpc.term < self.term, self.wire.vote_of(self.name, rpc.term)
+        may_disregard = self._may_disregard
+        is_due = not (may_disregard or is_stale or voted or rpc.last < own)
+        reply = await self._ask(src, rpc, is_due=is_due, kill=kill)
+        theirs = f"{src}, whose log {self._ends(rpc.last)}; its own log {self._ends(own)}"
+        if reply and reply.ok:
+            if rpc.last < own:
+                raise Broken(Rule.UP_TO_DATE, f"{self.name} voted for {theirs}")
+        elif may_disregard and not term and (rpc.last >= own or not reply or reply.term < rpc.term):
+            await (self.restart() if kill else self.campaign())
+            return await self.vote(src, last, kill=False)
+        elif voted == src and not is_stale:
+            self.remarks.append(
+                f"{self.name} refuses a repeated request of the candidate that it voted for. That is safe, "
+                "but Figure 2 grants it, in case the first reply was lost."
+            )
+        elif is_due:
+            verb = "refused" if reply else "ignored"
+            text = f"{self.name} had not voted in term {rpc.term}, but {verb} {theirs}"
+            raise Broken(Rule.GRANT_VOTE, text, check="progress")
+        return rpc.term
+
+    def _ends(self, last: Place) -> str:
+        return (
+            f"ends at index {last.index + self.dialect.empty_vote.index}, term {last.term}"
+            if last.index
+            else "is empty"
+        )
+
+    async def append(
+        self, src: str, term: int, log: Log, previous: int = 0, commit: int = 0, *, kill: bool = False
+    ) -> bool:
+        """Send the entries of ``log`` after index ``previous``, and return whether the node accepts them."""
+        rpc = Append(term, end_of(log[:previous]), log[previous:], commit)
+        is_stale, matches = term < self.term and term < self._played, rpc.matches(self.log)
+        if not is_stale:
+            self.stop_following()
+            self._may_disregard = True
+        reply = await self._ask(src, rpc, is_due=not is_stale, kill=kill)
+        if is_stale:
+            return False
+        if matches and reply and not reply.ok and not kill:  # as a node may while it changes its role
+            reply = await self._ask(src, rpc, is_due=True, kill=False)
+        if reply is None:
+            raise Broken(Rule.PREVIOUS_ENTRY, f"{self.name} did not answer append_entries", check="progress")
+        if reply.ok != matches:
+            verb, has = ("accepted", "lacks") if reply.ok else ("refused", "has")
+            wanted = self.dialect.name(rpc.previous) if previous else "the start of every log"
+            text = f"{self.name} {verb} append_entries, although its log [{terms(self.log)}] {has} {wanted}"
+            raise Broken(Rule.PREVIOUS_ENTRY, text)
+        self.log = rpc.applied_to(self.log) if matches else self.log
+        return matches
+
+    async def load(self, log: Log, src: str = "n2", commit: int = 0) -> int:
+        """Send a whole log as the leader of a new term, and return that term."""
+        term = self.new_term()
+        await self.append(src, term, log, 0, commit)
+        return term
+
+    # ---------------------------------------------------------------- playing voters
+
+    async def campaign(self) -> int:
+        """Wait until the node has asked every peer for its vote in a new term, and return that term."""
+        self.stop_following()
+        floor = self.term
+
+        def newest() -> int:
+            return max(
+                (term for term, asked in self.campaigns.items() if len(asked) == len(self.others)), default=0
+            )
+
+        what = f"ask every peer for its vote in a term above {floor}"
+        await self.expect(lambda: newest() > floor, Rule.ELECTION_TIMEOUT, what)
+        self._played = max(self._played, newest())
+        return newest()
+
+    async def check_log(self, rule: Rule) -> None:
+        """Wait for an election, whose requests show where the node's log ends."""
+        sent = self.campaigns[await self.campaign()][self.others[0]]
+        assert isinstance(sent.rpc, RequestVote)
+        if sent.rpc.last != end_of(self.log):
+            text = (
+                f"{self.name} should have the log [{terms(self.log)}], which {self._ends(end_of(self.log))}"
+            )
+            raise Broken(rule, f"{text}, but its request_vote says that its log {self._ends(sent.rpc.last)}")
+
+    def grant(self, term: int, *voters: str, ok: bool = True, reply_term: int = 0) -> None:
+        """Answer the node's requests for votes in a term."""
+        for voter in voters:
+            self.send(self.dialect.reply(self.campaigns[term][voter], Reply(reply_term or term, ok)))
+
+    async def elect(self, reach: float = inf, logs: Sequence[Log] = (), voters: Sequence[str] = ()) -> int:
+        """Give the node a bare majority of votes, and return its term. The peers have its log by default."""
+        deadline = self.clock() + self.program.timeout
+        voters = voters or self.others[: len(self.nodes) // 2]
+        while self.clock() < deadline:
+            term = await self.campaign()
+            self.logs = dict(zip(self.others, logs or [self.log] * len(self.others), strict=True))
+            self.reach, self._leading = dict.fromkeys(self.others, reach), term
+            self.grant(term, *voters)
+            await self.wait(lambda: term in self.wire.leaders or self.term > term, deadline - self.clock())  # noqa: B023
+            if term in self.wire.leaders:
+                return term
+        text = f"{self.name} got the votes of {' and '.join(voters)}, but sent no append_entries"
+        raise Broken(Rule.WIN_ELECTION, f"{text} in {self.program.timeout:g} s", check="progress")
+
+    async def settle(self) -> None:
+        """Wait until the node has acted on everything so far: for two heartbeats, or for an election."""
+        await self.catch_up()
+        before, term = self.appends.copy(), self.term
+        await self.wait(
+            lambda: self.term > term or max((self.appends - before).values(), default=0) > 1,
+            self.program.timeout,
+        )
+
+    async def catch_up(self) -> None:
+        """Wait until the node has read everything so far, by sending a stale request after it."""
+        mark = len(self.transcript)
+        request = self.post(self.others[-1], RequestVote(max(0, self.term - 1), Place(0, 0)))
+        try:
+            await self.wait(lambda: self.reply_to(request), PATIENCE_SECONDS)
+        finally:
+            reply, later = self.reply_to(request), self.transcript[mark + 1 :]
+            self.transcript[mark:] = [one for one in later if one is not reply]
+        if reply and reply.rpc and reply.rpc.term > self._played:
+            raise Interrupted(f"{self.name} started an election")
+
+    # ---------------------------------------------------------------- playing followers
+
+    def stop_following(self) -> None:
+        """Stop answering the node as its followers."""
+        self._leading = 0
+        self.held = []
+
+    def let(self, reach: float, *peers: str) -> None:
+        """Let peers acknowledge the node's log up to an index."""
+        self.reach |= dict.fromkeys(peers, reach)
+        self._answer_within_reach()
+
+    def _answer_within_reach(self) -> None:
+        waiting, self.held = self.held, []
+        for request in waiting:
+            assert isinstance(request.rpc, Append)
+            is_refused = self.reach[request.dest] > SILENT and not request.rpc.matches(
+                self.logs[request.dest]
+            )
+            if is_refused or request.rpc.end <= self.reach[request.dest]:
+                self.answer(request)
+            else:
+                self.held.append(request)
+
+    def answer(self, request: Sent) -> None:
+        """Answer an AppendEntries as a correct follower does."""
+        rpc, peer = request.rpc, request.dest
+        assert isinstance(rpc, Append)
+        if ok := rpc.matches(self.logs[peer]):
+            self.logs[peer] = rpc.applied_to(self.logs[peer])
+        self.send(self.dialect.reply(request, Reply(rpc.term, ok), len(self.logs[peer])))
+
+    async def held_for(self, peer: str, index: int = 0) -> Sent:
+        """Wait for an unanswered AppendEntries to a peer that reaches ``index``, and return it."""
+
+        def found() -> list[Sent]:
+            appends = [(one, one.rpc) for one in self.held if one.dest == peer]
+            return [one for one, rpc in appends if isinstance(rpc, Append) and rpc.end >= index]
+
+        what = f"entry {self.dialect.number(index)}" if index else "append_entries"
+        await self.expect(found, Rule.REPLICATE, f"send {what} to {peer}")
+        self.held.remove(request := found()[-1])
+        return request
+
+    # ---------------------------------------------------------------- playing clients
+
+    def call(self, request: Body) -> Call:
+        """Send a request from a new client."""
+        client = f"c{next(self._numbers)}"
+        self._calls[client] = Call(request)
+        self.send(Sent(client, self.name, request | {"msg_id": 1}))
+        return self._calls[client]
+
+    def new_write(self) -> Body:
+        """Return a request that writes a new value to a key of the same number."""
+        value = next(self._values)
+        return {"type": "write", "key": value, "value": value}
+
+    def _on_client_reply(self, call: Call, reply: Body) -> None:
+        check_reply(call.request, reply)
+        call.reply = call.reply or reply
+        if reply["type"] == "write_ok" and not self._is_committed(call):
+            value = call.request["value"]
+            text = f"{self.name} acknowledged the write of {value}, which is not committed"
+            if self._leading in self.wire.leaders:
+                index = next((index for index, one in enumerate(self.log, 1) if one.holds(value)), 0)
+                text += f": {self.wire.support(self._leading, index)}" if index else ""
+            raise Broken(Rule.CLIENT_REPLY, text)
+
+    def _is_committed(self, call: Call) -> bool:
+        return any(one.holds(call.request["value"]) for one in self.wire.log_to(self.wire.safe).values())
+
+    def check_refusals(self) -> None:
+        """Check that no write that got a definite error has been committed."""
+        for call in self._calls.values():
+            code = (call.reply or {}).get("code") if (call.reply or {}).get("type") == "error" else None
+            is_unique = sum(one.request == call.request for one in self._calls.values()) == 1
+            if (
+                call.request["type"] == "write"
+                and is_unique
+                and code in [*DEFINITE_ERRORS]
+                and self._is_committed(call)
+            ):
+                text = f"{self.name} answered the write of {call.request['value']} with error {code}"
+                raise Broken(
+                    Rule.CLIENT_REPLY, f"{text}, which promises no effect, but its entry was committed"
+                )
+
+    async def propose(self) -> int:
+        """Send the leader a write, and return its index once the leader has sent it to any peer."""
+        value = self.call(self.new_write()).request["value"]
+        await self.expect(
+            lambda: any(one.holds(value) for one in self.log),
+            Rule.REPLICATE,
+            f"replicate the write of {value}",
+        )
+        return next(index for index, one in enumerate(self.log, 1) if one.holds(value))
+
+    async def serve(self, request: Body, rule: Rule = Rule.COMMIT) -> Body:
+        """Send the leader a request until it answers. A new leader may refuse or drop it for a while."""
+        calls: list[Call] = []
+        deadline = self.clock() + self.program.timeout
+
+        def answers() -> list[Body]:
+            replies = [call.reply for call in calls if call.reply]
+            return [one for one in replies if one["type"] != "error" or one.get("code") == 20]
+
+        while self.clock() < deadline:
+            calls.append(self.call(request))
+            if await self.wait(answers, PATIENCE_SECONDS / 4):
+                return answers()[0]
+            self._check_still_leading()
+        have = [peer for peer, log in self.logs.items() if end_of(log) == end_of(self.log)]
+        text = f"{self.name} did not answer a {request['type']} in {self.program.timeout:g} s"
+        text += f"; the followers with its whole log are: {', '.join(have) or 'none'}"
+        raise Broken(rule, text, check="progress")
+
+
+@asynccontextmanager
+async def playing(program: Program, stderr: process.Log, size: int) -> AsyncIterator[Peers]:
+    """Provide the peers of a node that is not started yet, and kill the node at the end."""
+    peers = Peers(program, stderr, size)
+    try:
+        yield peers
+    finally:
+        await peers.kill()

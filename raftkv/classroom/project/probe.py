@@ -1,0 +1,230 @@
+"""Finds out whether a program uses the documented messages, and learns its ``Dialect``.
+
+The probe watches three real nodes, and then tries its imitation on one. It takes only the easiest path, so
+that a bug cannot pass for a dialect.
+"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from raftkv.classroom.project.dialect import (
+    APPEND,
+    APPENDED,
+    ENVELOPE,
+    FIELDS,
+    REQUEST_VOTE,
+    VOTE,
+    Append,
+    Dialect,
+    Entry,
+    Place,
+    Reply,
+    Sent,
+    end_of,
+)
+from raftkv.classroom.project.peers import Peers, Program
+from raftkv.classroom.project.rule_stage import play
+from raftkv.classroom.project.rules import Broken, Rule
+from raftkv.classroom.project.situations import Situation
+from raftkv.classroom.project.trial import FIRST_WORKER, Trial
+from raftkv.errors import RaftKvError
+from raftkv.lab.chaos.errors import Violation
+from raftkv.lab.chaos.report.run_dir import make_run_directory
+from raftkv.lab.chaos.systems.maelstrom.clients import Clients
+from raftkv.lab.chaos.systems.maelstrom.network import Network
+from raftkv.lab.chaos.systems.maelstrom.protocol import Message, excerpt
+
+VALUES = range(7_100_001, 7_100_013)
+"""The values of the writes whose entries the grader later sends as a leader."""
+
+IDLE_MESSAGES, MAX_WATCHED = 8, 5000
+
+
+class Undocumented(RaftKvError):
+    """The program does not use the documented messages. The text says how it differs."""
+
+
+async def learn_dialect(program: Program, out: Path) -> bool:
+    """Fill in ``program.dialect``, and return whether a cluster without faults works.
+
+    Raises ``Undocumented``. ``out`` gets the nodes' stderr.
+    """
+    make_run_directory(out)
+    seen, works = await _watch(program, out)
+    _check_form(seen, works=works)
+    _learn(program.dialect, seen, works=works)
+    scripts = (
+        [_sample_refusals, _sample_successes] if any(one.body.get("type") == APPENDED for one in seen) else []
+    )
+    for script in [*scripts, _lead] if works else scripts:
+        outcome = await play(Situation(Rule.COMMIT, "", script, 3), program, out / "logs" / "alone.log")
+        error = outcome.error
+        is_bug = script is _sample_refusals or (isinstance(error, Broken) and error.check == "safety")
+        if error and works and not is_bug:
+            raise Undocumented(
+                f"it works with its own kind, but not when the grader plays its peers: {error}"
+            )
+    return works
+
+
+async def _watch(program: Program, out: Path) -> tuple[list[Sent], bool]:
+    """Return the messages of a cluster without faults, and whether it served its clients."""
+    network = Network(program.command, 3, out, program.watchdog, seed=program.seed, timeout=program.timeout)
+    trial = Trial(Clients(network, "lin-kv", program.seed), [], program.seed)
+    seen: list[Sent] = []
+
+    def tap(sender: str, message: Message) -> bool:
+        if sender != message.dest and len(seen) < MAX_WATCHED:
+            seen.append(program.dialect.read(sender, message.dest, message.body))
+        # The rule stages test a new n1, which must not find its own requests in the entries that it gets.
+        return (sender, message.body.get("type")) != ("n1", REQUEST_VOTE) or seen[0].rpc is None
+
+    async def work() -> None:
+        nodes = ["n2", "n3"]
+        for worker, value in enumerate(VALUES, FIRST_WORKER):
+            call = await trial.insist({"type": "write", "key": value, "value": value}, nodes, worker)
+            nodes.sort(key=lambda node: node != call.node)
+            if not seen or seen[0].rpc is None:
+                return
+        await trial.insist({"type": "read", "key": VALUES[0]}, nodes)
+        busy = len(seen)
+        await trial.until(lambda: len(seen) >= busy + IDLE_MESSAGES, program.timeout)
+        if len(idle := seen[busy:]) >= IDLE_MESSAGES and not any(one.rpc for one in idle):
+            raise Undocumented(f"its idle leader sends {idle[0].words}, and not append_entries")
+
+    network.tap = tap
+    try:
+        await network.run(work())
+    except Violation as error:
+        if not seen:
+            raise Undocumented(f"it sent its peers nothing: {str(error).splitlines()[0]}") from None
+        return seen, False
+    return seen, True
+
+
+def _check_form(seen: Sequence[Sent], *, works: bool) -> None:
+    """Check the fields of each type. A cluster that does not work may never get to some of them."""
+    if not seen:
+        raise Undocumented("it sent its peers nothing")
+    if seen[0].body.get("type") != REQUEST_VOTE:
+        raise Undocumented(f"its first message to a peer is not request_vote, but {seen[0].words}")
+    for kind, names in FIELDS.items():
+        found = [one for one in seen if one.body.get("type") == kind]
+        if not found and works:
+            raise Undocumented(f"it sends no {kind}")
+        if odd := [one for one in found if one.rpc is None]:
+            raise Undocumented(f"a field has the wrong type in {odd[0].words}")
+        # Go leaves out a field that is zero, as those of the log are at first.
+        needed = [name for name in names if not name.startswith("last_log") and (works or name == "term")]
+        for name in [*needed, "in_reply_to" if kind in (VOTE, APPENDED) else "msg_id"]:
+            if found and not any(name in one.body for one in found):
+                raise Undocumented(f'its {kind} has no "{name}"')
+    appends = [one for one in seen if isinstance(one.rpc, Append)]
+    if len({(one.src, one.dest, repr(one.body.get("msg_id"))) for one in appends}) < len(appends) / 2:
+        raise Undocumented('its append_entries do not each have a new "msg_id"')
+    kinds = {(one.src, repr(_flags(one))) for one in seen if one.body.get("type") == REQUEST_VOTE}
+    if len(kinds) > len({src for src, _ in kinds}):
+        raise Undocumented("it sends two kinds of request_vote, as PreVote does")
+
+
+def _flags(request: Sent) -> list[tuple[str, object]]:
+    extras = [
+        (name, value) for name, value in request.body.items() if name not in ENVELOPE + FIELDS[REQUEST_VOTE]
+    ]
+    return [(name, value) for name, value in extras if isinstance(value, bool | str)]
+
+
+def _learn(dialect: Dialect, seen: Sequence[Sent], *, works: bool) -> None:
+    """Learn the first index, the extra fields and the form of an entry."""
+    requests = {
+        (one.src, one.dest, repr(one.body.get("msg_id", 0))): one
+        for one in seen
+        if one.rpc and not isinstance(one.rpc, Reply)
+    }
+    replies = [one for one in seen if isinstance(one.rpc, Reply) and one.rpc.ok]
+    pairs = [
+        (requests[key], one)
+        for one in replies
+        if (key := (one.dest, one.src, repr(one.body.get("in_reply_to", 0)))) in requests
+    ]
+    appends = [
+        one for one in [*(request for request, _ in pairs), *requests.values()] if one.body["type"] == APPEND
+    ]
+    dialect.empty_vote = _start(seen[0], "last_log")
+    dialect.empty_log = _start(appends[0], "prev_log") if appends else dialect.empty_vote
+    entries: dict[int, Entry] = {}
+    for sent in requests.values():
+        dialect.learn_request(request := dialect.read(*sent[:3]))
+        if isinstance(request.rpc, Append):
+            entries |= dict(enumerate(request.rpc.entries, request.rpc.previous.index + 1))
+    for sent, reply in pairs:
+        request = dialect.read(*sent[:3])
+        dialect.learn_reply(request, reply, request.rpc.end if isinstance(request.rpc, Append) else 0)
+    _learn_entries(dialect, entries, works=works)
+
+
+def _learn_entries(dialect: Dialect, entries: dict[int, Entry], *, works: bool) -> None:
+    """Keep the entry of each write. If the cluster made none, assume the form of the task's example."""
+    if works and not all(one.term > 0 for one in entries.values()):
+        raise Undocumented('its entries have no "term"')
+    for value in VALUES:
+        if found := [one for one in entries.values() if [n for n in VALUES if one.holds(n)] == [value]]:
+            dialect.writes[value] = found[0]
+    if len(dialect.writes) < len(VALUES) // 2:
+        if works:
+            example = excerpt(repr(list(entries.values())[-1].fields).encode()) if entries else "nothing"
+            raise Undocumented(f"its entries do not show the clients' keys and values; one is {example}")
+        for value in VALUES:
+            op = {"type": "write", "key": value, "value": value, "msg_id": 1, "client": f"c{value}"}
+            dialect.writes[value] = Entry(0, {"op": op})
+    elif len(entries) > 1:
+        names = next(iter(entries.values())).fields.keys() - {"term"}
+        dialect.index_fields = [
+            name
+            for name in sorted(names)
+            if all(one.fields.get(name) == dialect.number(n) for n, one in entries.items())
+        ]
+
+
+def _start(first: Sent, name: str) -> Place:
+    return Place(first.body.get(f"{name}_term") or 0, first.body.get(f"{name}_index") or 0)
+
+
+async def _sample(peers: Peers, rpc: Append, length: int) -> bool:
+    """Learn from the node's reply to a request, and return whether it is a success."""
+    request = peers.post("n2", rpc)
+    await peers.expect(lambda: peers.reply_to(request), Rule.PREVIOUS_ENTRY, "answer append_entries")
+    reply = peers.reply_to(request)
+    assert reply is not None
+    assert isinstance(reply.rpc, Reply)
+    peers.dialect.learn_reply(request, reply, length)
+    return reply.rpc.ok
+
+
+async def _sample_refusals(peers: Peers) -> None:
+    """Played followers refuse as a node with an empty log does. Such a hint is never too optimistic."""
+    log = peers.make_log(1, 1, 2, 3, 3, 3, 3)
+    for previous, end in ((2, 2), (4, 7)):
+        rpc = Append(peers.new_term(), end_of(log[:previous]), log[previous:end])
+        request = peers.post("n2", rpc)
+        await peers.wait(lambda: peers.reply_to(request) or len(peers.campaigns) > 1, peers.program.timeout)  # noqa: B023
+        if (reply := peers.reply_to(request)) and reply.rpc == Reply(rpc.term, ok=False):
+            peers.dialect.learn_reply(request, reply, 0)
+
+
+async def _sample_successes(peers: Peers) -> None:
+    log = peers.make_log(1, 1, 1, 1, 1)
+    if not await _sample(peers, Append(peers.new_term(), Place(0, 0), log), len(log)):
+        raise Violation("progress", f"{peers.name} refused the first entries")
+    with suppress(Broken):  # the reply to this shows whether a field is the last new entry or the last entry
+        await _sample(peers, Append(peers.new_term(), end_of(log[:2])), len(log))
+    request = peers.campaigns[await peers.campaign()]["n2"]
+    if missing := [name for name in FIELDS[REQUEST_VOTE] if name not in request.body]:
+        raise Violation("protocol", f'its request_vote has no "{missing[0]}"')
+
+
+async def _lead(peers: Peers) -> None:
+    await peers.elect(voters=peers.others)
+    await peers.serve(write := peers.new_write())
+    await peers.serve({"type": "read", "key": write["key"]})

@@ -1,0 +1,245 @@
+"""Raft's invariants, checked on the messages that nodes send, and the logs that those messages reveal.
+
+No check depends on the order in which a node handled its messages, so they hold for nodes with threads. A
+vote or an acknowledgement counts from when it is sent, even if it is then lost.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from raftkv.classroom.project.dialect import (
+    VOTE,
+    Append,
+    Dialect,
+    Entry,
+    Place,
+    Reply,
+    RequestVote,
+    Sent,
+)
+from raftkv.classroom.project.rules import Broken, Rule
+from raftkv.lab.chaos.systems.maelstrom.protocol import Body
+
+INVARIANTS = (
+    Rule.ONE_VOTE,
+    Rule.MAJORITY_VOTES,
+    Rule.COMMIT_MAJORITY,
+    Rule.COMMIT_OWN_TERM,
+    Rule.ELECTION_SAFETY,
+    Rule.LEADER_APPEND_ONLY,
+    Rule.LOG_MATCHING,
+    Rule.LEADER_COMPLETENESS,
+)
+"""The rules that a ``Wire`` checks."""
+
+
+class Shown(NamedTuple):
+    """The term of the entry at some index, and the message that showed it."""
+
+    term: int
+    sent: Sent
+
+
+class Link(NamedTuple):
+    """An entry, the term of the entry before it, and the first message that carried it."""
+
+    entry: Entry
+    previous_term: int
+    sent: Sent
+
+
+@dataclass
+class Leader:
+    """A term's leader: its first message, its log and sent entries by index, and its followers' successes."""
+
+    first: Sent
+    log: dict[int, Shown] = field(default_factory=dict)
+    carried: dict[int, Body] = field(default_factory=dict)
+    matches: dict[str, tuple[int, Sent, Sent]] = field(default_factory=dict)
+
+
+class Wire:
+    """The observer of one cluster. The nodes in ``played`` are the grader's, and need no votes.
+
+    ``safe`` is the last entry that a leader may commit. ``committed`` has the entries that leaders have
+    announced as committed.
+    """
+
+    def __init__(self, dialect: Dialect, size: int, played: Sequence[str] = ()) -> None:
+        self.dialect = dialect
+        self.leaders: dict[int, Leader] = {}
+        self.links: dict[Place, Link] = {}
+        self.safe = Place(0, 0)
+        self.committed: dict[int, Shown] = {}
+        self._size, self._majority, self._played = size, size // 2 + 1, played
+        self._votes: dict[int, dict[str, tuple[str, Sent]]] = {}
+        self._campaigns: dict[tuple[str, int], Sent] = {}
+        self._requests: dict[tuple[str, str, str, int], Sent] = {}
+        self._promised: dict[str, int] = {}
+
+    def observe(self, sent: Sent) -> None:
+        """Record a message. Raises ``Broken``."""
+        rpc = sent.rpc
+        if isinstance(rpc, RequestVote):
+            self._campaigns[sent.src, rpc.term] = sent
+            self._vote(sent, rpc.term, sent.src)
+        elif rpc is not None:
+            self._promised[sent.src] = max(rpc.term, self.promised(sent.src))
+            if isinstance(rpc, Append):
+                self._append(sent, rpc)
+            elif rpc.ok and sent.body["type"] == VOTE:
+                self._vote(sent, rpc.term, sent.dest)
+            elif rpc.ok:
+                self._acknowledge(sent, rpc)
+
+    def promised(self, node: str) -> int:
+        """Return the highest term that a node must have saved: it has replied or led in that term."""
+        return self._promised.get(node, 0)
+
+    def restarted(self, node: str) -> None:
+        """Allow a node to forget a candidacy that it had not yet saved, which harms nobody."""
+        for term, votes in self._votes.items():
+            if term > self.promised(node):
+                votes.pop(node, None)
+
+    def vote_of(self, node: str, term: int) -> str | None:
+        """Return the candidate for which a node has voted in a term."""
+        return self._votes.get(term, {}).get(node, (None,))[0]
+
+    def request_of(self, reply: Sent) -> Sent | None:
+        """Return the AppendEntries of the same term that a reply answers."""
+        assert reply.rpc is not None
+        return self._requests.get(
+            (reply.dest, reply.src, repr(reply.body.get("in_reply_to", 0)), reply.rpc.term)
+        )
+
+    def log_to(self, last: Place) -> dict[int, Entry]:
+        """Return the log that ends at ``last`` by index, as far back as its entries have been sent."""
+        entries = {}
+        while link := self.links.get(last):
+            entries[last.index], last = link.entry, Place(link.previous_term, last.index - 1)
+        return dict(reversed(entries.items()))
+
+    def _vote(self, sent: Sent, term: int, candidate: str) -> None:
+        earlier, first = self._votes.setdefault(term, {}).setdefault(sent.src, (candidate, sent))
+        if earlier != candidate and sent.src not in self._played:
+            names = ["itself" if one == sent.src else one for one in (earlier, candidate)]
+            text = f"{sent.src} voted for {names[0]} and for {names[1]} in term {term}"
+            raise Broken(Rule.ONE_VOTE, text, [first, sent])
+
+    def _append(self, sent: Sent, rpc: Append) -> None:
+        self._requests[sent.src, sent.dest, repr(sent.body.get("msg_id", 0)), rpc.term] = sent
+        leader = self.leaders.get(rpc.term) or self._elect(sent, rpc.term)
+        if leader.first.src != sent.src:
+            text = f"{leader.first.src} and {sent.src} both lead term {rpc.term}"
+            raise Broken(Rule.ELECTION_SAFETY, text, [leader.first, sent])
+        previous = rpc.previous
+        self._show(leader, previous, sent)
+        for index, entry in enumerate(rpc.entries, previous.index + 1):
+            if leader.carried.get(index) != entry.fields:  # most entries are sent again and again
+                leader.carried[index] = entry.fields
+                before = rpc.entries[index - previous.index - 2] if index > previous.index + 1 else previous
+                self._show(leader, place := Place(entry.term, index), sent)
+                self._link(place, Link(entry, before.term, sent))
+        if sent.src in self._played:
+            self._may_commit(leader, min(rpc.commit, rpc.end))
+        elif rpc.commit > self.safe.index:
+            raise self._early_commit(leader, sent, rpc)
+        for index in range(len(self.committed) + 1, rpc.commit + 1):
+            if index not in leader.log:
+                break
+            self.committed[index] = Shown(leader.log[index].term, sent)
+
+    def _elect(self, sent: Sent, term: int) -> Leader:
+        leader = self.leaders[term] = Leader(sent)
+        if sent.src in self._played:
+            return leader
+        votes = {voter: vote for voter, (name, vote) in self._votes.get(term, {}).items() if name == sent.src}
+        if len(votes) < self._majority:
+            text = (
+                f"{sent.src} acts as the leader of term {term} with {len(votes)} of {self._size} votes in "
+                f"that term ({', '.join(votes) or 'not even its own'}); it needs {self._majority}"
+            )
+            raise Broken(Rule.MAJORITY_VOTES, text, [*votes.values(), sent])
+        if campaign := self._campaigns.get((sent.src, term)):
+            assert isinstance(campaign.rpc, RequestVote)
+            last = campaign.rpc.last
+            self._check_complete(leader, Place(0, last.index + 1), campaign)
+            self._show(leader, last, campaign)
+            for index, entry in self.log_to(last).items():
+                self._show(leader, Place(entry.term, index), campaign)
+        return leader
+
+    def _show(self, leader: Leader, place: Place, sent: Sent) -> None:
+        """Record that a leader's log has an entry."""
+        if place.index <= 0:
+            return
+        if place.index not in leader.log:
+            self._check_complete(leader, place, sent)
+        term, earlier = leader.log.setdefault(place.index, Shown(place.term, sent))
+        if term != place.term:
+            rule = Rule.LAST_ENTRY if isinstance(earlier.rpc, RequestVote) else Rule.LEADER_APPEND_ONLY
+            old, new = self.dialect.name(Place(term, place.index)), self.dialect.name(place)
+            raise Broken(rule, f"{sent.src} had {old}, but as leader it now has {new}", [earlier, sent])
+
+    def _check_complete(self, leader: Leader, place: Place, sent: Sent) -> None:
+        """Compare a leader's entry, or with term 0 the lack of one, with what earlier terms committed."""
+        if (known := self.committed.get(place.index)) and known.term != place.term:
+            assert known.sent.rpc is not None
+            assert leader.first.rpc is not None
+            if known.sent.rpc.term < (term := leader.first.rpc.term):
+                entry = self.dialect.name(Place(known.term, place.index))
+                text = f"{sent.src} leads term {term} without {entry}, which {known.sent.src} had committed"
+                raise Broken(Rule.LEADER_COMPLETENESS, text, [known.sent, sent, leader.first])
+
+    def _link(self, place: Place, link: Link) -> None:
+        first = self.links.setdefault(place, link)
+        if first.previous_term != link.previous_term:
+            text = f"follows an entry of term {first.previous_term}, and one of term {link.previous_term}"
+        elif first.entry != link.entry and first.entry.requests != link.entry.requests:
+            text = " and also ".join(f"is {one.entry.requests or 'no request'}" for one in (first, link))
+        else:
+            return
+        raise Broken(Rule.LOG_MATCHING, f"{self.dialect.name(place)} {text}", [first.sent, link.sent])
+
+    def _acknowledge(self, sent: Sent, rpc: Reply) -> None:
+        if (request := self.request_of(sent)) is None:
+            return
+        assert isinstance(request.rpc, Append)
+        leader = self.leaders[rpc.term]
+        if request.rpc.end > leader.matches.get(sent.src, (0,))[0]:
+            leader.matches[sent.src] = (request.rpc.end, request, sent)
+            index = self._stored_by(leader, self._majority)
+            if index in leader.log and leader.log[index].term == rpc.term:
+                self._may_commit(leader, index)
+            self._may_commit(leader, self._stored_by(leader, self._size))  # allowed by §5.4.2
+
+    def _stored_by(self, leader: Leader, count: int) -> int:
+        """Return the highest index that ``count`` nodes have, the leader included."""
+        matches = sorted((index for index, _, _ in leader.matches.values()), reverse=True)
+        return matches[count - 2] if len(matches) >= count - 1 else 0
+
+    def _may_commit(self, leader: Leader, index: int) -> None:
+        if index > self.safe.index and index in leader.log:
+            self.safe = Place(leader.log[index].term, index)
+
+    def _early_commit(self, leader: Leader, sent: Sent, rpc: Append) -> Broken:
+        number = self.dialect.number
+        text = f"{sent.src}, the leader of term {rpc.term}, has committed entry {number(rpc.commit)}"
+        if sent is leader.first and leader.log.get(rpc.commit, (0,))[0] != rpc.term:
+            text += (
+                f" before its election, but the leaders had committed only up to {number(self.safe.index)}"
+            )
+            return Broken(Rule.FOLLOWER_COMMIT, text)
+        evidence = [*(one for _, *pair in leader.matches.values() for one in pair), sent]
+        if rpc.commit <= self._stored_by(leader, self._majority):
+            text += f", which is of an earlier term, before a majority has any entry of term {rpc.term}"
+            return Broken(Rule.COMMIT_OWN_TERM, text, evidence)
+        return Broken(Rule.COMMIT_MAJORITY, f"{text}, but {self.support(rpc.term, rpc.commit)}", evidence)
+
+    def support(self, term: int, index: int) -> str:
+        """Say which followers have acknowledged an index to the leader of a term."""
+        have = [name for name, (match, _, _) in self.leaders[term].matches.items() if match >= index]
+        names = f"only {', '.join(have)}" if have else "no follower"
+        return f"{names} acknowledged it in term {term}, and a majority is {self._majority} of {self._size}"

@@ -1,0 +1,245 @@
+"""The Raft project: correct nodes pass every stage, and each bug fails the stage that is meant for it."""
+
+import asyncio
+import json
+import re
+import sys
+import time
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+
+from raftkv.classroom.project import starter, task
+from raftkv.classroom.project.grade import Grader, Submission
+from raftkv.classroom.project.rules import Rule
+from raftkv.classroom.project.stages import STAGES, ClusterStage
+from raftkv.cli.main import main
+from raftkv.lab.chaos.systems.maelstrom.run import watched
+from raftkv.platform import console
+from tests.classroom import raft_node
+from tests.classroom.project import figure2_node, threaded_node
+from tests.classroom.project.figure2_node import BUGS
+
+CLUSTER_STAGES = [number for number, stage in STAGES.items() if isinstance(stage, ClusterStage)]
+RULE_STAGES = sorted(STAGES.keys() - CLUSTER_STAGES)
+
+CORRECT = {
+    "plain": (figure2_node,),
+    "with options": (figure2_node, "no-op", "small-batches", "sticky", "null-reads"),
+    "threaded": (threaded_node,),
+}
+
+FROM_OUTSIDE = {
+    "early-commit": 2,
+    "any-log-wins": 3,
+    "last-term-only": 3,
+    "only-leader-applies": 3,
+    "local-reads": 4,
+    "no-deduplication": 5,
+    "log-not-saved": 6,
+    "longest-log-wins": 12,
+    "no-prev-term-check": 12,
+    "always-truncates": 12,
+    "never-truncates": 12,
+    "stale-append-accepted": 12,
+    "leader-stays": 12,
+    "match-from-log-end": 12,
+    "replies-by-index": 12,
+    "commits-old-terms": 12,
+    "votes-twice": 13,
+    "counts-refusals": 13,
+    "counts-duplicate-votes": 13,
+    "vote-not-saved": 14,
+    "term-not-saved": 14,
+    "leader-log-not-saved": 14,
+}
+"""The cluster stage that exposes a bug in a node with messages of its own."""
+
+
+def command(program, *words):
+    return console.join([sys.executable, "-IS", str(getattr(program, "__file__", program)), *words])
+
+
+async def run(out, node, stages, seed=0, seconds=30):
+    """Run stages, two at a time, and return their results."""
+    slots = asyncio.Semaphore(2)
+
+    async def in_turn(number):
+        async with slots:
+            return await grader.run(number)
+
+    async with watched() as watchdog:
+        grader = Grader(Submission(command(*node), out, seed, seconds), watchdog)
+        return await asyncio.gather(*map(in_turn, stages))
+
+
+def failures(results):
+    return [str(one) for one in results if one.status != "passed"]
+
+
+def learn_project(tmp_path, capsys, node, *options):
+    code = main(["learn", "project", "--node", command(*node), "--out", str(tmp_path / "out"), *options])
+    return code, capsys.readouterr().out, json.loads((tmp_path / "out" / "results.json").read_text())
+
+
+# ---------------------------------------------------------------- correct nodes
+
+
+async def test_a_node_with_many_choices_of_its_own_passes_the_rule_stages(tmp_path):
+    assert failures(await run(tmp_path, CORRECT["threaded"], RULE_STAGES)) == []
+
+
+async def test_a_correct_node_passes_the_cluster_stages(tmp_path):
+    assert failures(await run(tmp_path, CORRECT["plain"], CLUSTER_STAGES)) == []
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("name", CORRECT)
+def test_correct_nodes_pass_everything(name, seed, tmp_path, capsys):
+    code, output, found = learn_project(tmp_path, capsys, CORRECT[name], "--seed", str(seed))
+    assert (code, found["total"]) == (0, len(STAGES)), output
+    assert f"rules that held: all {len(Rule)}" in output
+
+
+@pytest.mark.long
+def test_a_correct_node_with_its_own_messages_still_gets_exit_code_0(tmp_path, capsys):
+    code, output, found = learn_project(tmp_path, capsys, (raft_node,))
+    assert (code, [one["stage"] for one in found["stages"]]) == (0, CLUSTER_STAGES), output
+    assert f"rules not tested: all {len(Rule)}" in output
+
+
+@pytest.mark.long
+def test_a_node_that_cannot_run_alone_loses_only_that_stage(tmp_path, capsys):
+    _, output, found = learn_project(tmp_path, capsys, (figure2_node, "no-single-node"), "--timeout", "15s")
+    assert [one["stage"] for one in found["stages"] if one["status"] != "passed"] == [1], output
+    assert "its own majority" in output
+
+
+async def test_a_stalled_grader_gives_no_verdict_on_progress(tmp_path):
+    async def stall():
+        while True:
+            time.sleep(0.3)  # noqa: ASYNC251
+            await asyncio.sleep(0.05)
+
+    stalling = asyncio.create_task(stall())
+    (result,) = await run(tmp_path, (figure2_node, "no-single-node"), [1], seconds=5)
+    stalling.cancel()
+    assert (result.status, "the machine is too busy" in result.observed) == ("error", True)
+
+
+# ---------------------------------------------------------------- bugs
+
+QUICK_BUGS = (
+    "longest-log-wins",
+    "no-prev-term-check",
+    "half-is-majority",
+    "commits-old-terms",
+    "term-not-saved",
+)
+
+
+@pytest.mark.parametrize(
+    "bug",
+    [bug if bug in QUICK_BUGS else pytest.param(bug, marks=pytest.mark.long) for bug in BUGS if BUGS[bug]],
+)
+async def test_a_rule_stage_names_the_broken_rule(bug, tmp_path):
+    stage, rule = BUGS[bug]
+    (result,) = await run(tmp_path, (figure2_node, bug), [stage], seconds=15)
+    assert (result.status, result.rule) == ("failed", rule), str(result)
+    assert len(str(result).splitlines()) < 30
+    assert result.observed in Path(result.report).read_text()
+
+
+@pytest.mark.parametrize(
+    "bug",
+    [bug if bug == "early-commit" else pytest.param(bug, marks=pytest.mark.long) for bug in FROM_OUTSIDE],
+)
+async def test_a_cluster_stage_finds_a_bug_from_outside_and_guesses_no_cause(bug, tmp_path):
+    """These stages use real time, so on a busy machine a run can miss its bug."""
+    for seed in range(3):
+        (tmp_path / str(seed)).mkdir()
+        (result,) = await run(
+            tmp_path / str(seed), (figure2_node, bug, "own-messages"), [FROM_OUTSIDE[bug]], seed, 15
+        )
+        if result.status != "passed":
+            break
+    assert (result.status, result.cause) == ("failed", ""), str(result)
+    assert Path(result.report).with_name("messages.html").exists()
+
+
+async def test_a_cluster_stage_names_a_broken_invariant_and_draws_the_logs(tmp_path):
+    (result,) = await run(tmp_path, (figure2_node, "early-commit"), [2])
+    assert (result.status, result.rule) == ("failed", "commit majority"), str(result)
+    assert re.search(r"n\d, term \d+: \[\d", result.observed)
+    assert "write key 1000 = " in Path(result.report).with_name("messages.html").read_text()
+
+
+# ---------------------------------------------------------------- the command
+
+
+def test_the_starter_passes_only_stage_1_and_autograders_get_every_stage(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    assert main(["learn", "project", "--starter", "python"]) == 0
+    capsys.readouterr()
+    assert main(["learn", "project", "--node", command("node.py"), "--json", "--junit", "out.xml"]) == 1
+    found = json.loads(capsys.readouterr().out)
+    assert [one["status"] for one in found["stages"]] == ["passed", "failed", *["skipped"] * 8]
+    assert found == json.loads(Path("project-run-1/results.json").read_text())
+    released = {"stage", "title", "status", "seconds", "operations", "check", "observed", "cause", "report"}
+    assert released <= found["stages"][0].keys()
+    assert {one["status"] for one in found["rules"]} == {"not tested"}
+    cases = ElementTree.parse("out.xml").getroot()
+    assert [case.find("failure") is None for case in cases] == [True, *[False] * 9]
+
+
+def test_a_teacher_chooses_stages_and_points(tmp_path, capsys):
+    node = (figure2_node, "own-messages", "null-reads")
+    code, output, found = learn_project(
+        tmp_path, capsys, node, "--stage", "7-8=10", "--stage", "1=2.5", "--seed", "4"
+    )
+    assert (code, found["score"], found["max_score"]) == (1, 2.5, 22.5)
+    assert "1 of 3 stages passed, 2.5 of 22.5 points; seed 4" in output
+    assert "not request_vote, but my_request_vote" in found["stages"][1]["observed"]
+    assert found["stages"][1]["repeat"].endswith("--stage 7 --seed 4")
+
+
+@pytest.mark.parametrize("text", ["0", "16", "6-1", "1=", "1=-2", "1=nan", "x", "", "1,", "1-999"])
+def test_a_wrong_choice_of_stages_is_refused(text, tmp_path, capsys):
+    assert (
+        main(
+            [
+                "learn",
+                "project",
+                "--node",
+                command(figure2_node),
+                f"--stage={text}",
+                "--out",
+                str(tmp_path / "o"),
+            ]
+        )
+        == 2
+    )
+    assert "give stages from 1 to 15" in capsys.readouterr().err
+    assert not (tmp_path / "o").exists()
+
+
+def test_stage_1_checks_the_error_codes(tmp_path, capsys):
+    (tmp_path / "node.py").write_text(starter("python").replace('"code": 22', '"code": 20'))
+    code, output, _ = learn_project(tmp_path, capsys, (tmp_path / "node.py",), "--stage", "1")
+    assert (code, "expected error 22" in output) == (1, True)
+
+
+def test_a_starter_never_overwrites_a_file(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    Path("node.go").write_text("mine")
+    assert main(["learn", "project", "--starter", "go"]) == 2
+    assert "node.go already exists" in capsys.readouterr().err
+    assert Path("node.go").read_text() == "mine"
+
+
+def test_the_task_describes_every_stage(capsys):
+    assert main(["learn", "project"]) == 0
+    assert capsys.readouterr().out == task()
+    assert all(f"\n{number}. {stage.title.capitalize()}. " in task() for number, stage in STAGES.items())
