@@ -1,4 +1,4 @@
-"""A three-member cluster of the released commit is upgraded member by member while clients write.
+"""A three-member cluster of each release is upgraded member by member while clients write.
 
 The released code comes from the repository's history, so these tests need a full clone.
 """
@@ -9,6 +9,8 @@ import threading
 from contextlib import ExitStack, contextmanager
 from http.client import HTTPException
 from itertools import count
+from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
@@ -21,8 +23,6 @@ from tests.release import RELEASES, check_out_release
 
 pytestmark = pytest.mark.e2e
 
-RELEASED_LEVEL = 3
-
 START_SECONDS = 180
 """Timeout for a process to start. Imports alone can take most of a minute on an overloaded machine."""
 
@@ -31,36 +31,58 @@ TAIL_ENTRIES = 50
 
 CURRENT = (sys.executable, "-m", "tests.e2e.member", str(1 << 20), str(TAIL_ENTRIES), "serve")
 RELEASED_MAIN = f"""
-import raftkv.cli.main, raftkv.node.log_tail
-raftkv.node.log_tail.TAIL_ENTRIES = {TAIL_ENTRIES}
+import importlib, sys, raftkv.cli.main
+importlib.import_module(sys.argv.pop(1)).TAIL_ENTRIES = {TAIL_ENTRIES}
 raise SystemExit(raftkv.cli.main.main())
 """
-RELEASED = (sys.executable, "-c", RELEASED_MAIN, "serve")
 
 
-@pytest.fixture(scope="module")
-def released_code(tmp_path_factory):
+class Release(NamedTuple):
+    """A release: its feature level, its module with ``TAIL_ENTRIES``, and its words for a higher level."""
+
+    level: int
+    module: str
+    too_new: str
+    code: Path = Path()
+
+    @property
+    def command(self):
+        return sys.executable, "-c", RELEASED_MAIN, self.module
+
+
+KNOWN = {
+    "0.1.0": Release(3, "raftkv.node.log_tail", "known here"),
+    "0.2.0": Release(4, "raftkv.server.node.snapshots.retention", "needs a later version"),
+}
+
+
+@pytest.fixture(scope="module", params=RELEASES)
+def release(request, tmp_path_factory):
     directory = tmp_path_factory.mktemp("released")
     try:
-        check_out_release("0.1.0", directory)
+        check_out_release(request.param, directory)
     except subprocess.CalledProcessError as error:  # ALLOWED_SKIP in tests/conftest.py
-        pytest.skip(f"git does not have commit {RELEASES['0.1.0']}: {error.stderr.decode().strip()}")
-    return directory
+        pytest.skip(f"git does not have commit {RELEASES[request.param]}: {error.stderr.decode().strip()}")
+    return KNOWN[request.param]._replace(code=directory)
 
 
 class Cluster:
     """Three members, each running the released code or the current code."""
 
-    def __init__(self, directory, released_code, stack):
+    def __init__(self, directory, release, stack):
         self.members = [Place.free(directory, name) for name in ("n1", "n2", "n3")]
         self._upgraded = set()
         self._processes = {}
-        self._released_code = released_code
+        self._release = release
         self._stack = stack
 
     def start(self, member):
         started = count_events(member, "Started")
-        program, code = (CURRENT, None) if member in self._upgraded else (RELEASED, self._released_code)
+        program, code = (
+            (CURRENT, None)
+            if member in self._upgraded
+            else ((*self._release.command, "serve"), self._release.code)
+        )
         process = running(
             program, member, self.members, code=code, log_format="json", election_timeout="1000"
         )
@@ -178,15 +200,15 @@ def needing_a_snapshot(cluster, load, member):
     assert count_events(member, "SnapshotInstalled") > installed
 
 
-def test_a_rolling_upgrade_under_load_loses_no_acknowledged_write(tmp_path, released_code):
+def test_a_rolling_upgrade_under_load_loses_no_acknowledged_write(tmp_path, release):
     with ExitStack() as stack:
-        cluster = Cluster(tmp_path, released_code, stack)
+        cluster = Cluster(tmp_path, release, stack)
         stack.callback(cluster.print_logs)
         n1, n2, n3 = members = cluster.members
         for member in members:
             cluster.start(member)
         wait_healthy(*members)
-        assert wait_until(lambda: cluster.levels() == {RELEASED_LEVEL}, SECONDS)
+        assert wait_until(lambda: cluster.levels() == {release.level}, SECONDS)
         assert post(n1, "/v3/lease/grant", {"ID": 7, "TTL": 3600}).status == 200
         assert post(n1, "/v3/kv/put", {"key": text(b"leased"), "value": "eA==", "lease": 7}).status == 200
         load = Load(members)
@@ -203,7 +225,7 @@ def test_a_rolling_upgrade_under_load_loses_no_acknowledged_write(tmp_path, rele
                 cluster.start(n3)
             cluster.make_leader(n3)
             load.wait_for(members)
-            assert cluster.levels() == {RELEASED_LEVEL}
+            assert cluster.levels() == {release.level}
             cluster.stop(n3)
             cluster.upgrade(n3)
             assert wait_until(lambda: cluster.levels() == {SUPPORTED_LEVEL}, SECONDS)
@@ -221,31 +243,27 @@ def test_a_rolling_upgrade_under_load_loses_no_acknowledged_write(tmp_path, rele
             assert '"failed": true' not in log_of(member)
 
 
-def test_the_released_command_saves_a_backup_of_a_current_member(tmp_path, released_code):
+def test_a_backup_that_a_release_saves_of_a_current_member_opens(tmp_path, release):
     member, backup = Place.free(tmp_path), tmp_path / "backup"
     with running(RAFTKV, member, [member]):
         wait_healthy(member)
         assert put(member, b"key", b"value").status == 200
-        command = [*RELEASED[:-1], "snapshot", "save", backup, "--endpoints", member.client_url]
-        released = environment(PYTHONPATH=str(released_code))
-        subprocess.run(command, env=released, cwd=released_code, check=True, timeout=START_SECONDS)
+        command = [*release.command, "snapshot", "save", backup, "--endpoints", member.client_url]
+        released = environment(PYTHONPATH=str(release.code))
+        subprocess.run(command, env=released, cwd=release.code, check=True, timeout=START_SECONDS)
     assert load_backup(backup).store.live_keys == 1
 
 
-def test_a_downgrade_works_or_is_refused_without_loss(tmp_path, released_code):
+def test_a_downgrade_is_refused_without_loss(tmp_path, release):
     member = Place.free(tmp_path)
     with running(RAFTKV, member, [member]):
         wait_healthy(member)
         assert wait_until(lambda: level_of(member) == SUPPORTED_LEVEL, SECONDS)
         assert put(member, b"key", b"value").status == 200
         written = keys_of(member)
-    with running(RAFTKV, member, [member], code=released_code) as process:
-        if SUPPORTED_LEVEL > RELEASED_LEVEL:
-            assert process.wait(SECONDS) == 1
-            assert "known here" in log_of(member).splitlines()[-1]
-        else:
-            wait_healthy(member)
-            assert keys_of(member) == written
+    with running(RAFTKV, member, [member], code=release.code) as process:
+        assert process.wait(SECONDS) == 1
+        assert release.too_new in log_of(member).splitlines()[-1]
     with running(RAFTKV, member, [member]):
         wait_healthy(member)
         assert keys_of(member) == written

@@ -20,7 +20,7 @@ def fixtures(*kinds):
     """Return the fixtures of these kinds in all releases, as VERSION/KIND."""
     return [
         pytest.param(f"{version}/{kind}", marks=[pytest.mark.long] * (kind in UNCHANGED.get(version, ())))
-        for version in RELEASES
+        for version in (*RELEASES, "level-5")  # the level is not in a release yet
         for kind in kinds
         if (FIXTURES / version / f"{kind}.tar.xz").exists()
     ]

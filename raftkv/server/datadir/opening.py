@@ -9,6 +9,7 @@ from raftkv.server.config import Config, cluster_id
 from raftkv.server.datadir.bootstrap import bootstrap_members
 from raftkv.server.datadir.force import force_new_cluster
 from raftkv.server.datadir.layout import FORCE_GUARD, DataDir, create_force_guard
+from raftkv.server.node.transport import REJOIN
 from raftkv.server.peer.bootstrap import Tls, discover_ids, started_before
 from raftkv.server.state.membership import encode_bootstrap
 from raftkv.server.storage.disk import Disk
@@ -81,8 +82,7 @@ async def _initial_state(config: Config, tls: Tls) -> tuple[Metadata, HardState,
         raise DataDirMismatch(
             f"member {config.name!r} ({own:x}) has been part of this cluster before, but "
             f"{config.data_folder} is empty: a member that forgot its votes and its log could lose "
-            f"acknowledged writes. Bring the directory back; or, from a running member, remove this one "
-            f"(raftkv member remove), add it again and start that with --initial-cluster-state existing"
+            f"acknowledged writes. Put its own directory back. {REJOIN}"
         )
     entry = bootstrap_entry(ids, encode_bootstrap([member._replace(name="") for member in members]))
     return Metadata(cluster_id(ids), own, config.name), HardState(term=1, commit=1), [entry]

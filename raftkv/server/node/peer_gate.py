@@ -11,18 +11,12 @@
 from raftkv.errors import MemberRefused
 from raftkv.raft import NO_NODE, Consensus, Message, PeerEvent
 from raftkv.raft.quorum import is_majority
-from raftkv.server.node.transport import Introduction
+from raftkv.server.node.transport import REJOIN, Introduction
 from raftkv.server.node.voting import VotingRule
 from raftkv.trace import Emit, PeerLostEntries
 
 MAX_INTRODUCTIONS = 256
 """Introductions kept; beyond this, those of peers that are not members are dropped."""
-
-REPLACE_MEMBER = (
-    "Put its own data directory back, or replace the member: raftkv member remove, raftkv member add, "
-    "then start it with an empty data directory and --initial-cluster-state existing. If the others have no "
-    "quorum, first start one of them with --force-new-cluster"
-)
 
 _NOBODY = Introduction()
 
@@ -71,8 +65,8 @@ class PeerGate:
         elif self._began_alone and self._core.status().configuration.members == (self._member_id,):
             self._reason_to_stop = (
                 f"this member began as a new, empty cluster, but its peer URL belongs to a member of "
-                f"cluster {other_cluster:x}, whose data it lacks. {REPLACE_MEMBER}. If that cluster is no "
-                f"longer wanted, stop its members"
+                f"cluster {other_cluster:x}, whose data it lacks. If that cluster is no longer wanted, stop "
+                f"its members. Otherwise put this member's own directory back. {REJOIN}"
             )
 
     def refused_by(self, peer: int, reason: str) -> None:
@@ -159,5 +153,5 @@ class PeerGate:
 def _wrong_storage(member: int) -> str:
     return (
         f"member {member:x} runs on another data directory than the one the cluster recorded for it, so it "
-        f"may have lost votes and acknowledged writes. {REPLACE_MEMBER}"
+        f"may have lost votes and acknowledged writes. Put its own directory back. {REJOIN}"
     )

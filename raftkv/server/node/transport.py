@@ -12,6 +12,13 @@ from typing import NamedTuple, Protocol
 from raftkv.raft.messages import Message
 from raftkv.raft.types import PeerEvent
 
+REJOIN = (
+    "To join the running cluster without the data, use raftkv member remove and raftkv member add, then "
+    "start with an empty data directory and --initial-cluster-state existing. If the cluster has no quorum, "
+    "first start one of its members with --force-new-cluster"
+)
+"""The advice at the end of every refusal of a data directory."""
+
 
 class SnapshotChunk(NamedTuple):
     """A chunk of a snapshot file: ``data`` starts at byte ``offset``.

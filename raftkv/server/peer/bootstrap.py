@@ -15,6 +15,7 @@ import aiohttp
 
 from raftkv.errors import ConfigError, DataDirMismatch
 from raftkv.server.config import Config
+from raftkv.server.node.transport import REJOIN
 from raftkv.server.peer.context import client_ssl
 from raftkv.server.peer.handshake import printable
 from raftkv.server.state.cluster_version import FIRST_LEVEL, SUPPORTED_LEVEL
@@ -113,28 +114,24 @@ async def discover_ids(config: Config, tls: Tls = None) -> JoinIds:
 def _ids_in(response: MembersResponse, config: Config) -> JoinIds:
     """Find this member in one peer's member list. Raises as ``discover_ids`` does."""
     named = {tuple(sorted(urls)): name for name, urls in config.initial_cluster.items()}
+    own: Any = next((one for one in response.members if named.get(_peer_urls(one)) == config.name), {})
+    if own.get("name"):  # first: a member's flags list the cluster as it was when that member joined
+        raise DataDirMismatch(
+            f"member {config.name!r} has been started before, but {config.data_folder} is empty: a member "
+            f"that forgot its votes and its log could lose acknowledged writes. Put its own directory back. "
+            f"{REJOIN}"
+        )
     if len(response.members) != len(named):
         raise ConfigError(
             f"--initial-cluster names {len(named)} members, and the cluster has {len(response.members)}: "
             f"{ADVICE}"
         )
-    own = None
-    for member in response.members:
-        urls = _peer_urls(member)
+    for urls in map(_peer_urls, response.members):
         if urls not in named:
             raise ConfigError(
                 f"--initial-cluster has no member at {printable(','.join(urls), 200)}, where the cluster has "
                 f"one: {ADVICE}"
             )
-        if named[urls] == config.name:
-            own = member
-    assert own is not None, "every member matched a different set of URLs"
-    if own.get("name"):
-        raise DataDirMismatch(
-            f"member {config.name!r} has been started before, but {config.data_folder} is empty: a member "
-            f"that forgot its votes and its log could lose acknowledged writes. Restore the directory, or "
-            f"remove the member (raftkv member remove), add it again and start it with an empty directory"
-        )
     return JoinIds(response.cluster_id, _id_of(own))
 
 

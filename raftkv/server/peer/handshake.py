@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from raftkv import __version__
 from raftkv.errors import ConfigError
 from raftkv.server.config import check_url
-from raftkv.server.node.transport import Introduction
+from raftkv.server.node.transport import REJOIN, Introduction
 from raftkv.server.state.cluster_version import FIRST_LEVEL, SUPPORTED_LEVEL
 
 STREAM_PATH: Final = "/raftkv/peer/stream/v1"
@@ -38,9 +38,7 @@ WRONG_STORAGE: Final = 409
 
 OTHER_ORIGIN: Final = (
     "Their histories have different origins: one was restored from a backup, started with "
-    "--force-new-cluster, or bootstrapped with other --initial-* flags. To join a running cluster, use "
-    "raftkv member remove and raftkv member add, then start with an empty data directory and "
-    "--initial-cluster-state existing"
+    f"--force-new-cluster, or bootstrapped with other --initial-* flags. {REJOIN}"
 )
 
 _OTHER_CLUSTER: Final = " belongs to cluster "

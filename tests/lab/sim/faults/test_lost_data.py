@@ -14,6 +14,7 @@ from raftkv.schema.kv import PutRequest, RangeRequest
 from raftkv.schema.lease import LeaseGrantRequest
 from raftkv.server.node.leader_rpc import KeepAlive
 from raftkv.server.node.peer_gate import PeerGate
+from raftkv.server.storage.wal import Wal
 from raftkv.trace import DiskStalled, PeerLostEntries
 from tests.lab.sim.cluster import SimCluster
 
@@ -250,6 +251,24 @@ def test_a_leader_with_a_hung_disk_hands_over(cluster):
     assert [number for number in cluster.world.members if cluster.call(number, is_stalled)] == [leader]
     assert len(cluster.seen(DiskStalled)) == 1
     cluster.put(follower, b"second")
+
+
+@pytest.mark.parametrize("healthy", range(4))
+def test_leadership_goes_from_a_full_disk_only_to_a_member_that_can_write(make_cluster, healthy):
+    cluster = make_cluster(nodes=5)
+    first, wanted = cluster.first_leader, cluster.followers[healthy]
+    term = cluster.member(first).node.term
+    for number in cluster.world.members:
+        if number != wanted:
+            cluster.member(number).node.wal.__class__ = FullWal
+    cluster.wait_for(lambda: cluster.leaders() not in ([], [first]), 15)
+    assert (cluster.leaders(), cluster.member(wanted).node.term) == ([wanted], term + 1)
+
+
+class FullWal(Wal):
+    """Cannot reserve its next segment, while the current one still has room."""
+
+    has_space = False
 
 
 @pytest.mark.parametrize("seconds", [0.3, 0.6, 1.1, 3.0])

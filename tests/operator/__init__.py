@@ -1,0 +1,9 @@
+"""A generated operator, who starts, replaces, wipes, restores and upgrades members in any order.
+
+The members run their real start-up path, peer transport and files. Only time and sockets are simulated.
+
+- ``network.py``: an event loop with virtual time and in-memory connections.
+- ``hosts.py``: a host with its flags, its data directory and its process, of this version or of a release.
+- ``model.py``: the operator's actions, and what must hold after each of them.
+- ``test_operator.py``: the Hypothesis state machine, and the sequences that it found.
+"""

@@ -1,0 +1,213 @@
+"""Hosts on which ``raftkv serve`` and the ``snapshot`` commands run, in this version or in a release."""
+
+import asyncio
+import io
+import random
+import re
+import shutil
+import sys
+import time
+from concurrent.futures import Future
+from contextlib import suppress
+from importlib import import_module
+
+import aiohttp
+
+from raftkv.lab.sim.world.loop import Incarnation
+from tests.operator.network import Connector, NetworkLoop
+from tests.release import check_out_release
+
+SEGMENT_BYTES = 32 << 10
+HEARTBEAT_SECONDS, ELECTION_SECONDS = 0.5, 2.5
+"""Long, because the cost of a simulated second is its heartbeats."""
+
+
+class Version:
+    """The modules of one version of raftkv, by their paths below the package."""
+
+    def __init__(self, package):
+        self.package = package
+
+    def __call__(self, module):
+        return import_module(f"{self.package}.{module}")
+
+    @classmethod
+    def released(cls, version, directory):
+        """Unpack a release under another package name, so that it can run beside this version."""
+        package = f"raftkv_{version.replace('.', '_')}"
+        check_out_release(version, directory)
+        root = (directory / "raftkv").rename(directory / package)
+        for path in root.rglob("*.py"):
+            text = re.sub(
+                r'(from |import |")raftkv(?=\.\w| import)', rf"\1{package}", path.read_text("utf-8")
+            )
+            path.write_text(text, "utf-8")
+        sys.path.insert(0, str(directory))
+        try:
+            import_module(package)
+        finally:
+            sys.path.remove(str(directory))
+        return cls(package)
+
+
+CURRENT = Version("raftkv")
+
+
+def _run_now(_pool, call, *arguments):
+    future = Future()
+    try:
+        future.set_result(call(*arguments))
+    except Exception as error:  # noqa: BLE001 - as a worker thread does
+        future.set_exception(error)
+    return future
+
+
+async def _listen_nowhere(*_arguments, **_options):
+    """The operator calls the services directly."""
+
+
+def new_loop(patch, versions):
+    """Return a loop, and make everything on it repeatable with ``patch``, a ``pytest.MonkeyPatch``."""
+    loop = NetworkLoop()
+    patch.setattr(aiohttp, "TCPConnector", Connector)
+    patch.setattr(random, "_urandom", random.Random(0).randbytes)  # behind SystemRandom and secrets
+    patch.setattr(time, "time_ns", lambda: int((1e9 + loop.now) * 1e9))
+    for name in ("fsync", "fdatasync"):  # no power fails here
+        patch.setattr(f"os.{name}", lambda _: None, raising=False)
+    for version in versions:
+        patch.setattr(version("thread_pool").ThreadPool, "submit", _run_now)
+        patch.setattr(version("server.storage.disk"), "MAX_INLINE_BYTES", -1, raising=False)
+        patch.setattr(version("server.api.listener").ClientListener, "start", _listen_nowhere)
+        patch.setattr(version("server.hooks"), "SEGMENT_BYTES", SEGMENT_BYTES)
+        patch.setitem(version("server.storage.wal").Wal.create.__kwdefaults__, "segment_bytes", SEGMENT_BYTES)
+    return loop
+
+
+class Host:
+    """One machine. ``refusal`` is the message with which its last process stopped by itself, or ""."""
+
+    def __init__(self, name, loop, root, version):
+        self.name, self.url, self.path = name, f"http://{name}:2380", root / name
+        self.version = version
+        self.flags = {}
+        self.refusal = ""
+        self.log = io.StringIO()
+        self._loop = loop
+        self._process = self._task = self._server = None
+
+    def __repr__(self):
+        return self.name
+
+    @property
+    def is_running(self):
+        return self._task is not None and not self._task.done()
+
+    @property
+    def node(self):
+        """The running node; None if there is none."""
+        return self._server.node if self.is_running and self._server else None
+
+    @property
+    def last_node(self):
+        """The node of the latest process, even if that has ended; None if it was refused at its start."""
+        return self._server and self._server.node
+
+    def config(self, **flags):
+        urls = (self.url,)
+        return self.version("server.config").Config(
+            name=self.name,
+            data_dir=str(self.path),
+            listen_peer_urls=urls,
+            initial_advertise_peer_urls=urls,
+            heartbeat_interval=int(HEARTBEAT_SECONDS * 1000),
+            election_timeout=int(ELECTION_SECONDS * 1000),
+            **self.flags | flags,
+        )
+
+    def start(self, **flags):
+        """Start the process, and return once it has a node or was refused."""
+        self.refusal, self._server, self._process = "", None, Incarnation(self.name)
+        built = self._loop.create_future()
+        self._task = self._loop.spawn(self._process, self._serve(self.config(**flags), built), self.name)
+        self._loop.run_until_complete(built)
+
+    async def _serve(self, config, built):
+        main, errors = self.version("server.main"), self.version("errors")
+        try:
+            try:
+                self._server = await main.build(config, main.EventLog(config, self.log))
+            finally:
+                built.set_result(None)
+            await self._server.run()
+        except* errors.MemberRemoved:
+            pass
+        except* errors.RaftKvError as group:
+            self.refusal = "; ".join(map(str, main.leaves(group)))
+
+    def check_for_bugs(self):
+        """Raise the exception, other than a refusal, that ended the process."""
+        if self._task is not None and self._task.done():
+            self._task.result()
+
+    def stop(self):
+        """Send SIGTERM, and wait for the exit."""
+        if self.is_running:
+            self._server.stop()
+            self._loop.run_until_complete(self._task)
+
+    def kill(self):
+        """Send SIGKILL. The process cleans up unplugged, and then its files are put back as they were."""
+        if self.is_running:
+            self._loop.unplug(self._process)
+            copy = shutil.copytree(self.path, self.path.with_suffix(".killed"))
+            self.stop()
+            shutil.rmtree(self.path)
+            copy.rename(self.path)
+
+    def call(self, request, seconds):
+        """Await ``request(node)`` in the process. Return its result; None after an error or a timeout."""
+
+        async def run():
+            with suppress(TimeoutError, self.version("errors").RaftKvError):
+                async with asyncio.timeout(seconds):
+                    return await request(node)
+
+        node = self.node
+        return node and self._loop.run_until_complete(self._loop.spawn(self._process, run(), "request"))
+
+    def put(self, key):
+        """Return whether a write was acknowledged."""
+        request = self.version("schema.kv").PutRequest(key=key, value=b"v")
+        return self.call(lambda node: node.propose(request), HEARTBEAT_SECONDS) is not None
+
+    def read(self, *, serializable=False):
+        """Return all keys; None if the member does not serve."""
+        if self.node is None or not (serializable or self.node.has_leader):
+            return None
+        request = self.version("schema.kv").RangeRequest(b"\0", b"\0", serializable=serializable)
+        service = self.version("server.service.kv").KvService
+        response = self.call(lambda node: service(node).range(request), HEARTBEAT_SECONDS)
+        return response and {pair.key for pair in response.kvs}
+
+    def member(self, verb, **fields):
+        """Run ``raftkv member VERB`` against this member; return whether it succeeded."""
+        request = getattr(self.version("schema.cluster"), f"Member{verb.title()}Request")(**fields)
+        service = self.version("server.service.cluster").ClusterService
+        method = getattr(service, f"member_{verb}")
+        return self.call(lambda node: method(service(node, self._loop.time), request), 30) is not None
+
+    def save_backup(self, path):
+        """Run ``raftkv snapshot save --data-dir`` on a copy of the directory."""
+        copy = shutil.copytree(self.path, self.path.with_suffix(".copy"))
+        directory = self.version("server.datadir.layout").DataDir(str(copy))
+        with path.open("wb") as file:
+            self._loop.run_until_complete(
+                self.version("server.backup").save_stopped_member(directory, file.write)
+            )
+        shutil.rmtree(copy)
+
+    def restore(self, path):
+        """Run ``raftkv snapshot restore`` with this host's flags."""
+        backup = self.version("server.backup")
+        machine, described = backup.open_backup(path)
+        self._loop.run_until_complete(backup.restore(machine, self.config(), described.digest))
