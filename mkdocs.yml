@@ -60,6 +60,7 @@ nav:
       - guide/lab.md
   - Course:
       - course/student.md
+      - course/site.md
       - course/project.md
       - course/scenarios.md
       - course/teacher.md

@@ -180,11 +180,12 @@ function writeTable(states) {
   hasFaults = isChaos();
 }
 
-// Keep a recent election in the caption, until an entry follows it. Say so if it did not wait for a timer.
+// Keep a recent election in the caption, until a write follows it. Say so if it did not wait for a timer.
 function writeElection() {
-  const { steps, lanes } = recording.trace, recent = steps.slice(steps.findLastIndex((one) => one.t < now() - ELECTION_NEWS_SECONDS) + 1);
+  const { steps, lanes, entries } = recording.trace, recent = steps.slice(steps.findLastIndex((one) => one.t < now() - ELECTION_NEWS_SECONDS) + 1);
   const won = recent.findLast((one) => one.set?.role === "leader" && !one.set.state);
-  if (!won || recent.some((one) => one.add && one.t > won.t + SAME_FAILURE_SECONDS)) return;
+  const isWrite = (entry) => entry[2] === "command" && !isInternal(entry);
+  if (!won || recent.some((one) => one.t > won.t && one.add?.some((place) => isWrite(entries[place])))) return;
   const gone = recent.find((one) => one.text === UNREACHABLE && Math.abs(won.t - one.t) < SAME_FAILURE_SECONDS);
   const shortcut = gone ? ` The followers saw ${lanes[gone.lane]}'s connections close, and did not wait for their timers.` : "";
   at("caption-count").textContent = `${won.t.toFixed(3)} s`;

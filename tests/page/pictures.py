@@ -3,6 +3,7 @@
 import re
 import sys
 import tempfile
+import threading
 from pathlib import Path
 
 from playwright.sync_api import Page, expect, sync_playwright
@@ -12,6 +13,7 @@ from raftkv.classroom.drawing import drawings
 from raftkv.classroom.exercise import Effort, lessons
 from raftkv.classroom.lecture import LECTURES, record_lecture
 from raftkv.classroom.page import page as failure_page
+from raftkv.classroom.site.builder import site_server, write_site
 from raftkv.lab.cluster import LocalCluster, free_ports
 from raftkv.viewer import render
 from tests.page.tab import PROJECTOR, Tab
@@ -42,6 +44,25 @@ def failure_picture(page: Page, work: Path, images: Path) -> None:
     (work / "failure.html").write_text(failure_page(card, title, drawn, WRONG.read_text()), encoding="utf-8")
     page.goto((work / "failure.html").as_uri())
     page.screenshot(path=images / "card.png")
+
+
+def site_pictures(page: Page, work: Path, images: Path) -> None:
+    """Photograph the site's front page, and Figure 8 in the playground with a wrong commit rule."""
+    write_site(work / "site", [lessons()[6]], solutions=False)
+    with site_server(work / "site", 0) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        page.goto(f"http://127.0.0.1:{server.server_port}/#write/6")
+        page.locator(".cm-content").press("ControlOrMeta+a")
+        page.keyboard.insert_text(WRONG.read_text(encoding="utf-8"))
+        page.evaluate("location.hash = 'play/scenario/figure-8/10'")
+        expect(page.locator("#invariants")).to_contain_text("have held", timeout=300_000)
+        page.get_by_label("Core").select_option("6")
+        expect(page.locator("#invariants")).to_contain_text("is lost")
+        page.screenshot(path=images / "playground.png")
+        page.locator("#home-link").click()
+        page.locator("#front-view [data-log=n5]", has_text="x=2").wait_for(timeout=300_000)
+        page.screenshot(path=images / "site.png")
+        server.shutdown()
 
 
 def live_pictures(page: Page, work: Path, images: Path) -> None:
@@ -90,7 +111,7 @@ def main() -> None:
     images = Path(sys.argv[1]) if sys.argv[1:] else IMAGES
     with tempfile.TemporaryDirectory() as work, sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=require("chromium"))
-        for take in (cluster_picture, failure_picture, live_pictures):
+        for take in (cluster_picture, failure_picture, site_pictures, live_pictures):
             take(browser.new_page(viewport=PROJECTOR), Path(work), images)
         browser.close()
 

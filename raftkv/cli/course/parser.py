@@ -69,6 +69,18 @@ def _add_learn(subparsers: Any) -> None:
     solution = subcommand(learn, "solution", text, _learn("solution"), _NUMBER)
     solution.add_argument("--give-up", action="store_true", help="print it even if you have not passed")
     _add_project(learn)
+    _add_site(learn)
+
+
+def _add_site(learn: Any) -> None:
+    text = "write the course as a static web site, with exercises that are checked in the browser"
+    add = subcommand(learn, "site", text, Later("course.site.run")).add_argument
+    add("directory", metavar="DIR", help="where to write it; the first build needs npm and a network")
+    text = "offer this exercise; may be repeated (default: all)"
+    add("--exercise", type=int, action="append", default=[], metavar="N", help=text)
+    add("--solutions", action="store_true", help="let students see the reference solutions")
+    add("--serve", action="store_true", help="then serve the site on this machine, until Ctrl-C")
+    add("--port", type=int, default=8000, metavar="PORT", help="the port for --serve (default: 8000)")
 
 
 def _add_project(learn: Any) -> None:

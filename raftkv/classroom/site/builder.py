@@ -1,0 +1,191 @@
+"""Writes the static site: ``index.html``, and everything that it loads under ``raftkv-site/``."""
+
+import gzip
+import hashlib
+import json
+import re
+import shutil
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from io import BytesIO
+from pathlib import Path
+from typing import Any
+from zipfile import ZipFile, ZipInfo
+
+import msgpack
+from markdown_it import MarkdownIt
+
+import raftkv
+from raftkv import viewer
+from raftkv.classroom.exercise import Lesson
+from raftkv.classroom.lecture import LECTURES, record_lecture
+from raftkv.classroom.site.packages import Package, cache_directory, fetch, pinned
+from raftkv.classroom.site.playground import core_check, demonstration
+from raftkv.errors import ConfigError
+from raftkv.viewer.frame import csp_hash, substitute
+
+ASSETS = "raftkv-site"
+"""The subdirectory that every build replaces. Nothing else is touched, except for ``index.html``."""
+
+PAGE_DIRECTORY = Path(__file__).with_name("page")
+
+PYODIDE_FILES = (
+    "pyodide.mjs",
+    "pyodide.asm.mjs",
+    "pyodide.asm.wasm",
+    "python_stdlib.zip",
+    "pyodide-lock.json",
+)
+
+_markdown = MarkdownIt("commonmark", {"html": False}).enable("table").render
+
+
+def write_site(directory: Path, lessons: Sequence[Lesson], *, solutions: bool) -> int:
+    """Write the site with these exercises, and return its size in bytes. Raises ConfigError."""
+    index, assets = directory / "index.html", directory / ASSETS
+    try:
+        if directory.exists() and not directory.is_dir():
+            raise ConfigError(f"{directory} is not a directory")
+        if index.exists() and ASSETS.encode() not in index.read_bytes():
+            raise ConfigError(f"{index} exists and is not raftkv's; choose another directory")
+        files = site_files(lessons, solutions=solutions)
+        if assets.exists():
+            shutil.rmtree(assets)  # an earlier build may have had the solutions
+        for name, data in files.items():
+            (directory / name).parent.mkdir(parents=True, exist_ok=True)
+            (directory / name).write_bytes(data)
+    except OSError as error:
+        raise ConfigError(f"cannot write the site: {error.filename}: {error.strerror}") from error
+    return sum(map(len, files.values()))
+
+
+def site_files(lessons: Sequence[Lesson], *, solutions: bool) -> dict[str, bytes]:
+    """Return the site's files by path."""
+    packages, cache = pinned(), cache_directory()
+    fetch(packages, cache)
+    contents = {one: one.files(cache) for one in packages}
+    editor = {one: found for one, found in contents.items() if one.module != "-"}
+    pyodide = next(found for one, found in contents.items() if one.name == "pyodide")
+    runtime = {name: pyodide[name] for name in PYODIDE_FILES} | {"raftkv.zip": _python_archive()}
+    downloads = dict(_download(name, data) for name, data in runtime.items())
+    course = {
+        "downloads": {
+            name: [path, len(downloads[path])] for name, path in zip(runtime, downloads, strict=True)
+        },
+        "exercises": [_exercise(lesson, solutions=solutions) for lesson in lessons],
+        "scenarios": {name: _scenario(name) for name in LECTURES},
+        "demonstration": demonstration(),
+    }
+    assets = {file.name: file.read_bytes() for file in PAGE_DIRECTORY.iterdir() if file.name != "index.html"}
+    assets |= downloads | {f"editor/{one.stem}.js": found[one.module] for one, found in editor.items()}
+    texts = {
+        "course.json": json.dumps(course, separators=(",", ":")),
+        "viewer.js": viewer.joined(viewer.CLUSTER_SCRIPTS),
+        "viewer.css": viewer.joined(viewer.STYLES),
+        "licenses.txt": _licenses(contents),
+        **{f"scenarios/{name}.html": viewer.render(record_lecture(one)) for name, one in LECTURES.items()},
+    }
+    assets |= {name: text.encode() for name, text in texts.items()}
+    return {"index.html": _index(list(editor))} | {f"{ASSETS}/{name}": data for name, data in assets.items()}
+
+
+def _index(editor: Sequence[Package]) -> bytes:
+    """Return the page. Its policy also covers the failure pages inside it, so it allows their script."""
+    imports = json.dumps({"imports": {one.name: f"./{ASSETS}/editor/{one.stem}.js" for one in editor}})
+    hashes = " ".join(f"'{csp_hash(text)}'" for text in (imports, viewer.joined(viewer.SCRIPTS)))
+    template = (PAGE_DIRECTORY / "index.html").read_text(encoding="utf-8")
+    return substitute(template, {"IMPORTS": imports, "HASHES": hashes, "ASSETS": ASSETS}).encode()
+
+
+def _download(name: str, data: bytes) -> tuple[str, bytes]:
+    """Return the path and contents of one file of the Python runtime.
+
+    It is compressed here, because many file servers do not compress. The path has its hash, so that a browser
+    never mixes cached files of two builds.
+    """
+    return f"python/{name}.{hashlib.sha256(data).hexdigest()[:12]}.bin", gzip.compress(data, 6, mtime=0)
+
+
+def _python_archive() -> bytes:
+    """Return raftkv without the exercises' solutions, and msgpack's pure-Python part, as a zip archive."""
+    buffer = BytesIO()
+    with ZipFile(buffer, "w") as archive:  # stored, because gzip does better on the whole archive
+        for package in (raftkv, msgpack):
+            root = Path(package.__file__ or "").parent
+            for file in sorted(root.rglob("*")):
+                if _is_needed(file, root):
+                    archive.writestr(ZipInfo(file.relative_to(root.parent).as_posix()), file.read_bytes())
+    return buffer.getvalue()
+
+
+def _is_needed(file: Path, root: Path) -> bool:
+    is_source = file.suffix in (".py", ".txt", ".md", ".js", ".css", ".html")
+    return is_source and file.name != "solution.py" and file.relative_to(root).parts[0] != "cli"
+
+
+def _exercise(lesson: Lesson, *, solutions: bool) -> dict[str, Any]:
+    """Return what the page shows of an exercise. The texts are HTML, and are keyed by twist."""
+    variants = {twist: lesson.twisted(twist) for twist in ("", *lesson.exercise.twists)}
+    return {
+        "number": lesson.number,
+        "file": f"{lesson.name}.py",
+        "title": lesson.exercise.title,
+        "minutes": lesson.exercise.minutes,
+        "stub": lesson.stub.read_text(encoding="utf-8"),
+        "tasks": {twist: _markdown(one.text) for twist, one in variants.items()},
+        "solutions": {twist: one.answer for twist, one in variants.items()} if solutions else None,
+        "hasCore": core_check(lesson) is not None,
+        "hints": _hints(lesson),
+        "reasons": {name: _markdown(lesson.why(name)) for name in _explained(lesson)},
+    }
+
+
+def _hints(lesson: Lesson) -> dict[str, list[str]]:
+    """Return the hints under the key "", and under a method's name those for a failure in that method."""
+    names = re.findall(r"`(\w+)`", " ".join(lesson.hints))
+    own = {name: hints for name in names if (hints := lesson.hints_on(name)) != lesson.hints}
+    return {name: list(map(_markdown, hints)) for name, hints in {"": lesson.hints, **own}.items()}
+
+
+def _explained(lesson: Lesson) -> Iterator[str]:
+    for line in (lesson.folder / "text.md").read_text(encoding="utf-8").splitlines():
+        if line.startswith("## Why "):
+            yield line.removeprefix("## Why ")
+
+
+def _scenario(name: str) -> dict[str, Any]:
+    """Return a scenario's script for the playground, and the number of moves after each narrated step."""
+    lecture = LECTURES[name]
+    script, ends = [f"cluster {lecture.size}"], []
+    for commands in lecture.commands:
+        script += commands
+        ends.append(len(script))
+    found = {"title": lecture.title, "source": lecture.source, "core": lecture.core}
+    return found | {"script": script, "ends": ends}
+
+
+def _licenses(contents: Mapping[Package, Mapping[str, bytes]]) -> str:
+    parts = [f"raftkv {raftkv.__version__} and msgpack: Apache License 2.0.\n"]
+    for one, files in contents.items():
+        about = json.loads(files["package.json"])
+        text = files.get(
+            "LICENSE", f"License: {about['license']}. Source: {about.get('homepage')}\n".encode()
+        )
+        parts.append(f"{one.name} {one.version}\n\n{text.decode()}")
+    return "\n----\n\n".join(parts)
+
+
+class _Handler(SimpleHTTPRequestHandler):
+    extensions_map = {".js": "text/javascript"}  # Windows may have registered another type
+
+    def log_message(self, format: str, *args: Any) -> None:
+        """Log nothing."""
+
+
+def site_server(directory: Path, port: int) -> ThreadingHTTPServer:
+    """Return a file server for a directory, on this machine only. Raises ConfigError."""
+    try:
+        return ThreadingHTTPServer(("127.0.0.1", port), partial(_Handler, directory=str(directory)))
+    except (OSError, OverflowError) as error:
+        raise ConfigError(f"cannot serve on port {port}: {error}; choose another with --port") from error

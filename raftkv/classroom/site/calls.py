@@ -1,0 +1,138 @@
+"""The functions that the page calls in its Web Worker. Arguments and results are JSON."""
+
+import base64
+import json
+from collections.abc import Callable
+from importlib import import_module
+from io import BytesIO
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING, Any, cast
+from zipfile import ZIP_DEFLATED, ZipFile
+
+from raftkv.classroom.exercise import lessons
+from raftkv.errors import ConfigError
+
+if TYPE_CHECKING:
+    from raftkv.classroom.site.playground import Playground
+    from raftkv.lab.rafttest.cluster import CoreMaker
+
+Core = str | dict[str, Any]
+"""A key of ``raftkv.classroom.lecture.CORES``, or the ``number``, ``twist`` and ``source`` of an answer."""
+
+
+def prepare(number: int | None = None) -> None:
+    """Import an exercise, or the playground, while the student reads. Importing takes longer than a check."""
+    import_module("raftkv.classroom.verdict")
+    _ = import_module("raftkv.classroom.site.playground") if number is None else lessons()[number].package
+
+
+def check(number: int, source: str, options: dict[str, Any]) -> dict[str, Any]:
+    """Check an answer as ``learn check`` does."""
+    from raftkv.classroom.verdict import check_source
+
+    return check_source(number, source, **options)
+
+
+def pack(files: dict[str, str]) -> str:
+    """Return answers, by file name, as a zip archive in base 64."""
+    buffer = BytesIO()
+    with ZipFile(buffer, "w", ZIP_DEFLATED) as archive:
+        for name, source in files.items():
+            archive.writestr(name, source)
+    return base64.b64encode(buffer.getvalue()).decode()
+
+
+def unpack(files: list[tuple[str, str]]) -> dict[str, Any]:
+    """Read uploaded files, each a name and its contents in base 64, as ``grade`` does.
+
+    Return the ``answers`` by exercise number, and a sentence in ``problems`` for whatever was not used.
+    """
+    from raftkv.classroom.grading.uploads import list_uploads
+
+    with TemporaryDirectory() as directory:
+        for name, data in files:
+            Path(directory, Path(name).name[-100:]).write_bytes(base64.b64decode(data))
+        uploads = [one for one in list_uploads(Path(directory)) if not one.is_directory]
+    answers: dict[int, str] = {}
+    problems = []
+    for one in uploads:
+        if one.problem or one.exercise is None:
+            problems.append(
+                f"{one.path}: {one.problem or 'it is not named like an answer (ex06_commit.py)'}."
+            )
+        elif any(other.exercise == one.exercise and other.source != one.source for other in uploads):
+            problems.append(f"{one.path}: another file also answers exercise {one.exercise}.")
+        else:
+            answers[one.exercise] = one.source
+    return {"answers": answers, "problems": problems}
+
+
+class Player:
+    """Runs the page's scripts. It keeps the last run, so that a longer script continues it."""
+
+    def __init__(self) -> None:
+        self._core: Core = ""
+        self._playground: Playground | None = None
+
+    def play(self, core: Core, script: list[str], options: dict[str, bool]) -> dict[str, Any]:
+        """Run a script, and with the option ``advance`` one more move in which time passes.
+
+        Return ``Playground.update``. ``isNew`` says that it starts from the first move, which the option
+        ``restart`` demands.
+        """
+        from raftkv.classroom.site.playground import MAX_MOVES, check_script
+
+        last = self._playground
+        if (
+            options.get("restart")
+            or core != self._core
+            or (last and script[: len(last.script)] != last.script)
+        ):
+            last = None
+        check_script(script, len(last.script) if last else 0)
+        playground = last or _playground(core, script[0])
+        self._core, self._playground = core, playground
+        for move in script[len(playground.script) :]:
+            playground.play(move)
+        if options.get("advance") and not playground.stopped:
+            if len(script) == MAX_MOVES:
+                raise ConfigError(f"a run has at most {MAX_MOVES} steps; rewind, or start a new one")
+            playground.play(playground.next_move())
+        return playground.update() | {"isNew": last is None}
+
+
+def _playground(core: Core, first: str) -> "Playground":
+    from raftkv.classroom.answer import load
+    from raftkv.classroom.card import Card
+    from raftkv.classroom.lecture import CORES
+    from raftkv.classroom.site.playground import Playground, core_check
+
+    if isinstance(core, str):
+        return Playground(CORES[core], first)
+    lesson = lessons()[core["number"]].twisted(core["twist"])
+    path, rules = Path(f"{lesson.name}.py").resolve(), core_check(lesson)
+    assert rules is not None, "the page offers only exercises on the core"
+    path.write_text(core["source"], encoding="utf-8")
+    answer = load(path)
+    code = answer if isinstance(answer, Card) else rules.code_of(answer)
+    if isinstance(code, Card):
+        raise ConfigError(f"your code cannot run ({code.place}): {code.detail}")
+    return Playground(cast("CoreMaker", code), first, path)
+
+
+CALLS: dict[str, Callable[..., Any]] = {
+    "prepare": prepare,
+    "check": check,
+    "pack": pack,
+    "unpack": unpack,
+    "play": Player().play,
+}
+
+
+def call(name: str, arguments: str) -> str:
+    """Call a function. Return its ``result``, or the ``error`` to show for bad input."""
+    try:
+        return json.dumps({"result": CALLS[name](*json.loads(arguments))})
+    except ConfigError as error:
+        return json.dumps({"error": str(error)})

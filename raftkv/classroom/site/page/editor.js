@@ -1,0 +1,41 @@
+// The code editor: CodeMirror for Python, with a mark on the line that a report blames.
+import { defaultKeymap, history, historyKeymap, indentWithTab } from "@codemirror/commands";
+import { python } from "@codemirror/lang-python";
+import { bracketMatching, indentOnInput, indentUnit, syntaxHighlighting } from "@codemirror/language";
+import { EditorState, StateEffect, StateField } from "@codemirror/state";
+import { Decoration, EditorView, highlightSpecialChars, keymap, lineNumbers } from "@codemirror/view";
+import { classHighlighter } from "@lezer/highlight";
+
+const blame = StateEffect.define(); // the position of a line, or null
+const blamedLine = StateField.define({
+  create: () => Decoration.none,
+  update(marks, { changes, effects }) {
+    const effect = effects.find((one) => one.is(blame));
+    if (!effect) return marks.map(changes);
+    return Decoration.set(effect.value === null ? [] : [Decoration.line({ class: "blamed" }).range(effect.value)]);
+  },
+  provide: (field) => EditorView.decorations.from(field),
+});
+
+export function createEditor(parent, onChange, onCheck) {
+  const view = new EditorView({ parent });
+  const extensions = [
+    lineNumbers(), history(), highlightSpecialChars(), bracketMatching(), indentOnInput(), indentUnit.of("    "),
+    python(), syntaxHighlighting(classHighlighter), blamedLine,
+    keymap.of([{ key: "Mod-Enter", run: () => (onCheck(), true) }, ...defaultKeymap, ...historyKeymap, indentWithTab]),
+    EditorView.contentAttributes.of({ "aria-label": "Your answer. Press Escape and then Tab to leave the editor.", tabindex: "0" }),
+    EditorView.updateListener.of((update) => update.docChanged && onChange(update.state.doc.toString())),
+  ];
+  return {
+    // Open another file, with a new undo history.
+    open: (source) => view.setState(EditorState.create({ doc: source, extensions })),
+    // Replace the text in a way that can be undone.
+    replace(source) {
+      if (source !== view.state.doc.toString()) view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert: source } });
+    },
+    mark(line) {
+      const place = line && line <= view.state.doc.lines ? view.state.doc.line(line).from : null;
+      view.dispatch({ effects: [blame.of(place), ...(place === null ? [] : [EditorView.scrollIntoView(place, { y: "center" })])] });
+    },
+  };
+}

@@ -1,0 +1,91 @@
+// Calls Python in the Web Worker, one call at a time. A worker that hangs or crashes is replaced.
+
+const STUCK_SECONDS = 5; // without a pulse; see worker.js
+const DOWNLOAD_SHARE = 0.85; // of the progress bar; the rest is Python's start
+
+// The call did not return: `reason` is "stuck", "stopped" or "crash".
+export class Interrupted extends Error {
+  constructor(reason, message) {
+    super(message);
+    this.reason = reason;
+  }
+}
+
+let downloads, worker = null, loaded, queue = Promise.resolve(), pending = null, silentSeconds = 0, stops = 0;
+
+function showState(text, share) {
+  at("python-text").textContent = text;
+  Object.assign(at("python-progress"), { hidden: share === undefined, value: share ?? 0 });
+  document.body.dataset.python = text ? "loading" : "ready";
+}
+
+function send(name, values) {
+  return new Promise((resolve, reject) => {
+    pending = { name, resolve, reject };
+    silentSeconds = 0;
+    worker.postMessage({ name, values });
+  });
+}
+
+function onMessage({ data }) {
+  silentSeconds = 0;
+  if (data.pulse) return;
+  if (data.progress) return showState(data.progress < 1 ? "Loading Python" : "Starting Python", data.progress * DOWNLOAD_SHARE);
+  if (data.crash) return interrupt(data.reason, data.crash);
+  const { resolve, reject } = pending;
+  pending = null;
+  if (data.error) reject(new Error(data.error)); else resolve(data.result);
+}
+
+function start() {
+  // A worker made from a blob inherits the page's content security policy.
+  const source = `import ${JSON.stringify(new URL("worker.js", import.meta.url))};`;
+  worker = new Worker(URL.createObjectURL(new Blob([source], { type: "text/javascript" })), { type: "module" });
+  worker.onmessage = onMessage;
+  worker.onerror = (event) => interrupt("crash", event.message ?? "the worker did not start");
+  showState("Loading Python", 0);
+  loaded = send("load", [downloads]).then(() => showState(""), (error) => {
+    showState(`Python did not load: ${clipped(error.message, 60)}`);
+    document.body.dataset.python = "failed";
+    throw new Error(`Python did not load (${error.message}). Check the connection and try again.`);
+  });
+  loaded.catch(() => {}); // the next call reports it
+}
+
+// End the running call and its worker.
+function interrupt(reason, message = "") {
+  if (!pending) return;
+  const { name, reject } = pending;
+  worker.terminate();
+  worker = pending = null;
+  reject(new Interrupted(reason, message));
+  if (name !== "load") start();
+}
+
+// Call a function of calls.py. Rejects with its error for bad input, or with Interrupted.
+export function python(name, ...values) {
+  const stopsBefore = stops;
+  const result = queue.then(async () => {
+    if (!worker) start();
+    await loaded;
+    if (name === "check" && stops !== stopsBefore) throw new Interrupted("stopped");
+    return send(name, values);
+  });
+  queue = result.catch(() => {});
+  return result;
+}
+
+// Give up the checks that are running or waiting.
+export function stopChecks() {
+  stops++;
+  if (pending?.name === "check") interrupt("stopped");
+}
+
+export function startPython(files) {
+  downloads = Object.fromEntries(Object.entries(files).map(([name, [path, size]]) => [name, [new URL(path, import.meta.url).href, size]]));
+  start();
+  // Seconds are counted and not read from a clock, so that a sleeping laptop does not look like a stuck call.
+  setInterval(() => {
+    if (pending && pending.name !== "load" && ++silentSeconds > STUCK_SECONDS) interrupt("stuck", "a call never returns");
+  }, 1000);
+}

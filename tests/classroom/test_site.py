@@ -1,0 +1,274 @@
+"""The site's Python side, natively: the playground, uploads, the npm cache and the builder."""
+
+import base64
+import gzip
+import hashlib
+import json
+import subprocess
+from io import BytesIO
+from pathlib import Path
+from zipfile import ZipFile
+
+import pytest
+
+from raftkv.classroom.exercise import lessons
+from raftkv.classroom.lecture import LECTURES
+from raftkv.classroom.site import builder, packages
+from raftkv.classroom.site.calls import Player, call, pack, unpack
+from raftkv.classroom.site.packages import Package, fetch
+from raftkv.classroom.site.playground import MAX_MOVES, demonstration
+from raftkv.cli.main import main
+from raftkv.errors import ConfigError
+from tests.programs import require
+
+ELECTED = ["cluster 5 chance 1", "timeout n1", "stabilize"]
+
+COUNTS_OLD_TERMS = """
+from raftkv.classroom.exercises.ex06_commit import RaftWithoutCommit
+
+class MyRaft(RaftWithoutCommit):
+    def committed_up_to(self, match_indexes):
+        return max(self.commit_index, sorted(match_indexes)[(len(match_indexes) - 1) // 2])
+"""
+
+
+@pytest.fixture(autouse=True)
+def in_tmp_path(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)  # the playground saves an answer in the current directory
+
+
+def script_of(name):
+    lecture = LECTURES[name]
+    return [f"cluster {lecture.size}", *(command for step in lecture.commands for command in step)]
+
+
+def answer(number, source=None):
+    return {"number": number, "twist": "", "source": source or lessons()[number].answer}
+
+
+def frames(script, core="raftkv"):
+    return Player().play(core, script, {})["frames"]
+
+
+def news(played):
+    return [line for frame in played for line in frame["news"]]
+
+
+def advanced(script, core, moves):
+    """Return the frames of a script, followed by those of ``moves`` in which time passes."""
+    player = Player()
+    played = player.play(core, script, {})["frames"]
+    for _ in range(moves):
+        played += player.play(core, [frame["move"] for frame in played], {"advance": True})["frames"]
+    return played
+
+
+# ---------------------------------------------------------------- the playground
+
+
+@pytest.mark.parametrize("name", LECTURES)
+def test_every_scenario_can_be_taken_over(name):
+    played = frames(script_of(name), LECTURES[name].core)
+    assert played[-1]["violations"] == []
+    assert not [line for line in news(played) if "not possible" in line]
+
+
+def test_figure_8_with_a_wrong_commit_rule_loses_an_entry():
+    violations = frames(script_of("figure-8"), answer(6, COUNTS_OLD_TERMS))[-1]["violations"]
+    names = [one["name"] for one in violations]
+    assert names[:2] == ["commit_own_term", "leader_completeness"]
+    assert violations[names.index("lost")]["detail"].startswith("Entry 3 of term 2 (x=1) was committed")
+
+
+@pytest.mark.parametrize("number", [number for number in lessons() if number not in (0, 10, 13)])
+def test_reference_solutions_run_figure_8_without_a_violation(number):
+    played = frames(script_of("figure-8"), answer(number))
+    assert played[-1]["violations"] == []
+    assert "n5 becomes leader of term 5" in news(played)
+
+
+@pytest.mark.parametrize("core", ["paper", "raftkv"])
+def test_a_leader_is_elected_although_a_scenario_has_equal_timeouts(core):
+    assert any("becomes leader" in line for line in news(advanced(["cluster 5"], core, 80)))
+
+
+def test_a_continued_run_equals_its_replay_and_a_shorter_script_starts_anew():
+    played = advanced([*ELECTED, "propose n1 x=1", "crash n1"], "raftkv", 60)
+    script, player = [frame["move"] for frame in played], Player()
+    assert player.play("raftkv", script, {})["frames"] == played
+    rewound = player.play("raftkv", [*script[:3], "crash n2"], {})
+    assert rewound["isNew"]
+    assert rewound["frames"][:3] == played[:3]
+
+
+def test_a_message_is_delayed_and_dropped_by_its_address():
+    script = [*ELECTED, "propose n1 x=1"]
+    first, second, *rest = frames(script)[-1]["flights"]
+    held, dropped, released = frames(
+        [*script, f"hold m1 {first['address']}", f"drop {second['address']}", "release m1"]
+    )[-3:]
+    assert held["held"] == [first | {"address": "m1"}]
+    assert dropped["flights"] == rest
+    assert (released["held"], released["flights"][-1]["kind"]) == ([], "AppendEntriesReply")
+
+
+def test_only_the_new_leader_answers_a_read():
+    assert [line for line in news(frames(script_of("stale-read"))) if "answers" in line] == [
+        "n2 answers a read: x=2"
+    ]
+
+
+def test_refused_and_impossible_moves_are_explained_and_the_run_goes_on():
+    played = frames(["cluster 3", "propose n1 x", "restart n1", "crash n9", "timeout n1"])
+    assert [frame["news"] for frame in played[1:4]] == [
+        ["a client asks n1 to write x", "refused: no leader is known"],
+        ["restart n1 is not possible: n1 is running"],
+        ["crash n9 is not possible: there is no n9"],
+    ]
+    assert not played[-1]["stopped"]
+
+
+@pytest.mark.parametrize(
+    ("body", "detail"), [("return 1 // 0", "ZeroDivisionError"), ("while True: pass", "never returns")]
+)
+def test_a_failing_answer_stops_the_run_and_names_its_line(body, detail):
+    source = COUNTS_OLD_TERMS.partition("return")[0] + body
+    played = frames([*ELECTED, "heal"], answer(6, source))
+    assert len(played) <= len(ELECTED)
+    assert detail in played[-1]["violations"][-1]["detail"]
+    assert played[-1]["violations"][-1]["source"] == "ex06_commit.py:6 committed_up_to"
+
+
+def test_an_answer_that_does_not_load_is_refused():
+    assert (
+        "your code cannot run" in json.loads(call("play", json.dumps([answer(6, "("), ELECTED, {}])))["error"]
+    )
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        [],
+        ["heal"],
+        ["cluster 99"],
+        ["cluster 3", "cluster 9"],
+        ["cluster 3", "tick all 99999999"],
+        ["cluster 3", "propose n1 x*999999999"],
+        ["cluster 3", "heal; import os"],
+        ["cluster 3", ""],
+        ["cluster 3", *["heal"] * MAX_MOVES],
+    ],
+)
+def test_a_script_from_a_bad_link_is_refused(script):
+    assert set(json.loads(call("play", json.dumps(["raftkv", script, {}])))) == {"error"}
+
+
+def test_the_front_page_shows_a_failover_between_two_writes():
+    told = [line for line in news(demonstration()["frames"]) if "leader" in line or "committed" in line]
+    assert [line.split()[1] for line in told] == ["becomes", "is", "becomes", "is"]
+
+
+# ---------------------------------------------------------------- uploads
+
+
+def test_uploads_are_read_as_grade_reads_them():
+    def encoded(data):
+        return base64.b64encode(data).decode()
+
+    found = unpack(
+        [
+            ("answers.zip", pack({"ex02_vote.py": "# é\n", "ex03_win.py": "one"})),
+            ("ex03_win (1).py", encoded(b"two")),
+            ("EX06-commit.py", encoded("six".encode("utf-16"))),
+            ("notes.txt", encoded(b"hello")),
+            ("broken.zip", encoded(b"PK")),
+        ]
+    )
+    assert found["answers"] == {2: "# é\n", 6: "six"}
+    assert [problem.partition(":")[0] for problem in found["problems"]] == [
+        "answers.zip/ex03_win.py",
+        "broken.zip",
+        "ex03_win (1).py",
+        "notes.txt",
+    ]
+
+
+# ---------------------------------------------------------------- npm
+
+PACKAGE = Package(
+    "@a/b", "1.0.0", "-", "sha512-" + base64.b64encode(hashlib.sha512(b"right").digest()).decode()
+)
+
+
+@pytest.fixture
+def npm(monkeypatch):
+    """A stand-in for npm that takes its next archive from the returned list, and fails if that is empty."""
+    archives = []
+
+    def run(command, **options):
+        if not archives:
+            return subprocess.CompletedProcess(command, 1, b"", b"npm error code ENOTFOUND")
+        Path(command[command.index("--pack-destination") + 1], "a-b-1.0.0.tgz").write_bytes(archives.pop())
+        return subprocess.CompletedProcess(command, 0, b"", b"")
+
+    monkeypatch.setattr(packages.shutil, "which", lambda name: name)
+    monkeypatch.setattr(packages.subprocess, "run", run)
+    return archives
+
+
+def test_only_an_archive_with_the_right_checksum_is_cached(npm, tmp_path):
+    npm += [b"right", b"right", b"wrong"]
+    with pytest.raises(ConfigError, match="checksum"):
+        fetch([PACKAGE], tmp_path)
+    assert list(tmp_path.iterdir()) == []
+    fetch([PACKAGE], tmp_path)
+    fetch([PACKAGE], tmp_path)
+    assert len(npm) == 1
+    PACKAGE.archive(tmp_path).write_bytes(b"damaged")
+    fetch([PACKAGE], tmp_path)
+    assert PACKAGE.archive(tmp_path).read_bytes() == b"right"
+
+
+def test_a_missing_network_or_npm_is_explained(npm, tmp_path, monkeypatch):
+    with pytest.raises(ConfigError, match=r"(?s)check the network.*ENOTFOUND"):
+        fetch([PACKAGE], tmp_path)
+    monkeypatch.setattr(packages.shutil, "which", lambda name: None)
+    with pytest.raises(ConfigError, match=r"install Node\.js"):
+        fetch([PACKAGE], tmp_path)
+
+
+# ---------------------------------------------------------------- the builder
+
+
+@pytest.mark.e2e
+def test_a_build_replaces_the_previous_one_and_has_no_solutions_unless_asked(tmp_path):
+    require("npm")
+    assets = tmp_path / builder.ASSETS
+    assets.mkdir()
+    (assets / "old").write_text("a solution")
+    (tmp_path / "CNAME").write_text("the teacher's")
+    assert main(["learn", "site", str(tmp_path), "--exercise", "6", "--exercise", "2"]) == 0
+    assert {one.name for one in tmp_path.iterdir()} == {"CNAME", "index.html", builder.ASSETS}
+    assert not (assets / "old").exists()
+    course = json.loads((assets / "course.json").read_text())
+    assert [(one["number"], one["solutions"]) for one in course["exercises"]] == [(2, None), (6, None)]
+    archive = ZipFile(BytesIO(gzip.decompress((assets / course["downloads"]["raftkv.zip"][0]).read_bytes())))
+    assert not [name for name in archive.namelist() if "solution" in name]
+    files = (one for one in tmp_path.rglob("*") if one.is_file())
+    sizes = (
+        one.stat().st_size if one.suffix == ".bin" else len(gzip.compress(one.read_bytes(), 1))
+        for one in files
+    )
+    assert sum(sizes) < 10_000_000
+
+
+def test_bad_arguments_change_nothing(tmp_path, capsys):
+    (tmp_path / "index.html").write_text("my page")
+    for arguments, error in (
+        ([str(tmp_path)], "is not raftkv's"),
+        ([str(tmp_path / "index.html")], "is not a directory"),
+        ([str(tmp_path / "new"), "--exercise", "99"], "there is no exercise 99"),
+    ):
+        assert main(["learn", "site", *arguments]) == 2
+        assert error in capsys.readouterr().err
+    assert [one.read_text() for one in tmp_path.iterdir()] == ["my page"]
