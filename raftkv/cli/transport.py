@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from raftkv.client import SyncClient, WrongAnswer
 from raftkv.client.endpoint import Endpoint
 from raftkv.errors import ConfigError
+from raftkv.platform.signals import interruptible
 from raftkv.text.urls import unix_path, uses_tls
 
 if TYPE_CHECKING:
@@ -80,6 +81,7 @@ class Connection(http.client.HTTPConnection):
             _set_keepalive(self.sock, self._options)
         if self._tls is not None:
             self.sock = self._tls.wrap_socket(self.sock, server_hostname=self.host)
+        interruptible(self.sock)
 
     def request(self, method: str, url: str, body: Any = None, headers: Any = None, **more: Any) -> None:
         """Send a request, with the token if there is one."""

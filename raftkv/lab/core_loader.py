@@ -42,7 +42,7 @@ def core_named(name: str) -> Callable[..., Consensus]:
 def load_class(flag: str, name: str) -> Any:
     """Load the ``FILE.py:CLASS`` or ``package.module:CLASS`` that a flag names. Raises ConfigError."""
     place, _, wanted = name.rpartition(":")
-    if not place or not wanted:
+    if not place or not wanted or name.endswith(".py") or "\\" in wanted:  # the colon may be a drive's
         raise ConfigError(f"{flag} {name}: use FILE.py:CLASS")
     if place.endswith(".py"):
         if not Path(place).is_file():

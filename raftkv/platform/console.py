@@ -12,6 +12,9 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+IS_POSIX = sys.platform != "win32"
+"""Whether the user's shell has POSIX quoting."""
+
 PYTHON = ("python" if shutil.which("py") is None else "py") if sys.platform == "win32" else "python3"
 """The usual name of the interpreter, for hints."""
 

@@ -1,15 +1,18 @@
 """Requests to stop: Ctrl-C, SIGTERM and SIGHUP.
 
 Windows cannot send SIGTERM. There ``Process.terminate`` sets a named event, which a process that uses
-``on_stop`` turns into that signal.
+``on_stop`` turns into that signal. Nor does Ctrl-C end a blocking call there; ``wait`` and ``interruptible``
+make up for that.
 """
 
 import os
 import signal
+import socket
 import sys
 import threading
+import weakref
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import cache
 from typing import TYPE_CHECKING
 
@@ -18,6 +21,9 @@ if TYPE_CHECKING:
 
 if sys.platform == "win32":
     from raftkv.platform import _windows
+
+_WAKE_SECONDS = 0.1
+"""Interval at which a waiting main thread on Windows runs its signal handlers."""
 
 _FROM_TERMINAL = [getattr(signal, name) for name in ("SIGHUP", "SIGBREAK") if hasattr(signal, name)]
 
@@ -34,7 +40,7 @@ def on_stop(loop: "AbstractEventLoop", stop: Callable[[], object]) -> None:
             loop.call_soon_threadsafe(stop)
 
     def wake() -> None:
-        loop.call_later(0.1, wake)  # a signal does not interrupt select() on Windows
+        loop.call_later(_WAKE_SECONDS, wake)  # a signal does not interrupt select() on Windows
 
     for number in (signal.SIGTERM, signal.SIGINT, *_FROM_TERMINAL):
         signal.signal(number, handle)
@@ -52,6 +58,37 @@ def _listen_for_terminate() -> None:
                 signal.raise_signal(signal.SIGTERM)
 
         threading.Thread(target=relay, name="raftkv-stop", daemon=True).start()
+
+
+def wait(until: Callable[[float | None], object]) -> None:
+    """Block until ``until(timeout)`` is true, as with ``Event.wait``, in a way that Ctrl-C interrupts."""
+    while not until(_WAKE_SECONDS if sys.platform == "win32" else None):
+        pass
+
+
+def interruptible(connection: socket.socket) -> None:
+    """Let Ctrl-C interrupt the main thread while it reads from this blocking socket."""
+    if sys.platform == "win32" and threading.current_thread() is threading.main_thread():
+        _connections_to_interrupt().add(connection)
+
+
+@cache
+def _connections_to_interrupt() -> weakref.WeakSet[socket.socket]:
+    """Return a set of sockets that a thread shuts down on Ctrl-C, once KeyboardInterrupt is pending."""
+    connections = weakref.WeakSet[socket.socket]()
+    reader, writer = socket.socketpair()
+    writer.setblocking(False)  # noqa: FBT003 - takes no keyword
+    signal.set_wakeup_fd(writer.fileno(), warn_on_full_buffer=False)
+
+    def run() -> None:
+        with reader, writer, suppress(OSError):
+            while numbers := reader.recv(64):
+                for connection in list(connections) if signal.SIGINT in numbers else ():
+                    with suppress(OSError):
+                        socket.socket.shutdown(connection, socket.SHUT_RDWR)  # below any TLS
+
+    threading.Thread(target=run, name="raftkv-interrupt", daemon=True).start()
+    return connections
 
 
 def ignore_stop() -> None:

@@ -260,3 +260,25 @@ def test_member_and_client_work_after_the_main_thread_has_ended(tmp_path):
     assert (done.returncode, done.stderr) == (0, "")
     with EmbeddedMember(tmp_path) as member, member.client() as client:
         assert client.get_prefix("", count_only=True).count == 2
+
+
+FEW_FILES = """
+import logging, resource, sys
+from raftkv.errors import RaftKvError
+from raftkv.server import EmbeddedMember
+resource.setrlimit(resource.RLIMIT_NOFILE, (256, 256))
+logging.basicConfig(stream=sys.stdout)
+watches = []
+with EmbeddedMember() as member, member.client(timeout=2) as client:
+    try:
+        while True:
+            watches.append(client.watch("key"))
+    except RaftKvError:
+        print(len(watches), "watches")
+"""
+
+
+def test_connections_scale_with_the_default_open_file_limit_of_macos_and_one_warning_is_logged():
+    done = subprocess.run([sys.executable, "-c", FEW_FILES], capture_output=True, text=True, check=True)
+    assert "96 watches" in done.stdout
+    assert done.stdout.count("turned a client away: the open-file limit allows only 96 connections") == 1

@@ -105,3 +105,17 @@ def test_both_clusters_have_the_same_methods():
         return {name: inspect.signature(one) for name, one in found if name == "__init__" or name[0] != "_"}
 
     assert methods(LocalCluster) == methods(BlockingCluster)
+
+
+OLD_PYTEST = """
+import sys, pytest
+current = pytest.hookimpl
+pytest.hookimpl = lambda *, hookwrapper=False, tryfirst=False, trylast=False: current(hookwrapper=hookwrapper)
+import raftkv.testing.plugin
+print(*sorted(name for name in sys.modules if name.startswith("raftkv.")))
+"""
+
+
+def test_the_plugin_imports_nothing_of_the_store_and_needs_only_the_keywords_of_pluggy_1_0():
+    imported = subprocess.check_output([sys.executable, "-c", OLD_PYTEST], text=True).split()
+    assert imported == ["raftkv._moved", "raftkv.lazy", "raftkv.testing", "raftkv.testing.plugin"]

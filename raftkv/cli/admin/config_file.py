@@ -69,6 +69,9 @@ _SYNTAX_ADVICE = (
 )
 """Advice for a syntax error, by a pattern in its line or the one before."""
 
+_WINDOWS_PATH = re.compile(r'"((?:[A-Za-z]:|\.\.?)\\(?!\\)[^"\n]*)"')
+"""A path in double quotes whose backslashes are not doubled, as Windows's "Copy as path" gives it."""
+
 _TAG = "tag:yaml.org,2002:"
 
 
@@ -90,6 +93,13 @@ class _Loader(yaml.SafeLoader):  # type: ignore[misc]
             if self.aliases > MAX_ALIASES:
                 raise _BadLine(self.peek_event(), f"more than {MAX_ALIASES} aliases; write the values out")
         return super().compose_node(parent, index)
+
+    def scan_flow_scalar(self, style: str) -> Any:
+        if not (path := _WINDOWS_PATH.match(self.buffer, self.pointer)):
+            return super().scan_flow_scalar(style)
+        start = self.get_mark()  # YAML would read the \n of C:\new as a line break
+        self.forward(len(path[0]))
+        return yaml.ScalarToken(path[1], plain=False, start_mark=start, end_mark=self.get_mark(), style=style)
 
 
 def read_config_file(path: str, warn: Warn) -> tuple[dict[str, str], dict[str, int]]:

@@ -18,13 +18,7 @@ from raftkv.lab.cluster import LocalCluster, default_root
 from raftkv.lab.cluster.clients import Clients
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.layout import parse_ports
-
-_EXAMPLE = """\
-try:
-  {curl} {url}/v3/kv/put -d '{{"key":"Zm9v","value":"YmFy"}}'
-  {curl} {url}/v3/kv/range -d '{{"key":"Zm9v"}}'
-  open {page} in a browser
-"""
+from raftkv.platform import console
 
 WATCH_SECONDS = 1.0
 
@@ -114,11 +108,18 @@ def _up(root: Path, arguments: argparse.Namespace) -> int:
     if cluster.layout.temporary:
         print(f"the data is temporary and is deleted by: {command_hint('down')}")
     print()
-    url = cluster.layout.members[0].client_url
-    tls = cluster.layout.members[0].tls
-    curl = "curl -s" if tls is None else f"curl -s --cacert {tls.cacert}"
-    print(_EXAMPLE.format(curl=curl, url=url, page=_live_page_url(cluster)), end="")
+    print("try:", *_examples(cluster), f"open {_live_page_url(cluster)} in a browser", sep="\n  ")
     return Exit.OK
+
+
+def _examples(cluster: LocalCluster) -> list[str]:
+    """Return a write and a read to paste into a shell. Those of Windows would mangle curl's JSON."""
+    url, tls = cluster.layout.members[0].client_url, cluster.layout.members[0].tls
+    trust = "" if tls is None else f" --cacert {console.quote(str(tls.cacert))}"
+    if not console.IS_POSIX:
+        return [command_hint(f"{words} --endpoints {url}{trust}") for words in ("put foo bar", "get foo")]
+    bodies = {"put": '{"key":"Zm9v","value":"YmFy"}', "range": '{"key":"Zm9v"}'}
+    return [f"curl -s{trust} {url}/v3/kv/{route} -d '{body}'" for route, body in bodies.items()]
 
 
 def _live_page_url(cluster: LocalCluster) -> str:

@@ -20,6 +20,7 @@ from raftkv.client import OutcomeUnknown, SyncClient
 from raftkv.client.retry import backoff, is_transient
 from raftkv.client.sync import reconnecting
 from raftkv.errors import ConfigError, RaftKvError
+from raftkv.platform import signals
 from raftkv.platform.processes import OWN_GROUP, Process, ProcessTree
 
 ELECTION_TTL_SECONDS = 60
@@ -189,7 +190,7 @@ def _hold(client: SyncClient, key: str, lost: threading.Event, arguments: argpar
     response = client.read("/v3/kv/range", {"key": key})
     try:
         print_streamed(RangePrinter(response, arguments), arguments)
-        lost.wait()
+        signals.wait(lost.wait)
     except KeyboardInterrupt:
         return Exit.OK
     raise OwnershipLost(f"{arguments.name} was lost: the lease could not be renewed in time, or was revoked")

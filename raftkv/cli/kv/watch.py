@@ -28,6 +28,7 @@ from raftkv.cli.output import Table, print_stderr, print_streamed
 from raftkv.client.keys import prefix_of
 from raftkv.client.sync import watch
 from raftkv.errors import ConfigError, RaftKvError
+from raftkv.platform import signals
 
 
 class Event:
@@ -173,6 +174,11 @@ def _run_lines(options: argparse.Namespace) -> int:
             continue
         threads.append(threading.Thread(target=follow, args=(arguments,), daemon=True))
         threads[-1].start()
-    for thread in threads:
-        thread.join()
+
+    def all_ended(timeout: float | None) -> bool:
+        for thread in threads:
+            thread.join(timeout)
+        return not any(thread.is_alive() for thread in threads)
+
+    signals.wait(all_ended)
     return Exit.FAILED if failures else Exit.OK

@@ -112,7 +112,7 @@ def test_a_harmless_unknown_key_and_an_empty_file_get_a_warning(read):
         ("peer-transport-security:\n\tauto-tls: true\n", "line 2: not valid YAML"),
         ("```yaml\nname: a\n```\n", "remove the Markdown fences"),
         ("name: 'a\n", "at line 1"),
-        ('data-dir: "C:\\backup"\n', "put a backslash in single quotes"),
+        ('data-dir: "my\\backup"\n', "put a backslash in single quotes"),
         ('name: "\\UFFFFFFFF"\n', "out of range"),
         ("name: a\x01\n", "control character U+0001"),
         ("name: !!python/name:os.system\n", "is not supported"),
@@ -142,3 +142,9 @@ def test_mistakes_are_refused_with_the_place_and_a_remedy(read, content, text):
 def test_a_missing_file_is_named(tmp_path):
     with pytest.raises(ConfigError, match=r"--config-file .*absent: No such file"):
         read_config_file(str(tmp_path / "absent"), print)
+
+
+@pytest.mark.parametrize("path", [r"C:\new\table", r"c:\Users\Zoë Ann\n1", r".\raft\n1", "D:\\"])
+def test_a_windows_path_is_read_as_written_with_any_quotes(read, path):
+    for text in (f'"{path}"', f"'{path}'", path, json.dumps(path)):
+        assert read(f"data-dir: {text}\r\nname: a\r\n") == ({"data-dir": path, "name": "a"}, [])
