@@ -106,10 +106,6 @@ class Process(NamedTuple):
         """Wait until all that ``kill`` acts on has exited. Return False if it has not after ``seconds``."""
         return wait_until(lambda: not self.is_alive() and not self._targets(), seconds)
 
-    def send(self, number: signal.Signals) -> bool:
-        """Send a Unix signal."""
-        return self._apply(lambda process: process.send_signal(number))
-
     def _targets(self) -> list["psutil.Process"]:
         if sys.platform == "win32":
             return _tree(self)

@@ -21,7 +21,7 @@ from urllib.parse import urlsplit
 
 from raftkv.errors import ConfigError, MemberRemoved, RaftKvError
 from raftkv.platform import limits, signals
-from raftkv.platform.network import loop_factory as loop_factory  # noqa: PLC0414
+from raftkv.platform.network import loop_factory
 from raftkv.raft import Consensus
 from raftkv.server import api
 from raftkv.server.api.debug.message_tap import MessageTap

@@ -9,8 +9,6 @@ from raftkv.lab.cluster.layout import DEFAULT_PORTS, HOST
 from raftkv.platform.network import reuse_address
 from raftkv.platform.processes import command_line, is_port_closing, port_holder
 
-holder = port_holder
-
 _COMMAND_WIDTH = 120
 _MIN_PORT, _MAX_PORT = 10_000, 32_768
 """Range of ``free_ports``. Ephemeral ports start at 32768 on Linux and at 49152 on macOS and Windows."""

@@ -5,9 +5,8 @@ from pathlib import Path
 
 from raftkv.platform import files
 from raftkv.platform.processes import MARK_PREFIX, Process, command_line, wait_until
-from raftkv.platform.processes import ProcessTree as ProcessGroup
 
-__all__ = ["Process", "ProcessGroup", "command_line", "load", "save", "wait_until"]
+__all__ = ["Process", "command_line", "load", "save", "wait_until"]
 
 
 def save(process: Process, path: Path) -> None:

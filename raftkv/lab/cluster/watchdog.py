@@ -94,10 +94,6 @@ class Watchdog:
         with self._lock:
             self._call({"tree": tree, "running": running})
 
-    def track_group(self, group: int, *, running: bool) -> None:
-        """Like ``track``, for an unmarked process."""
-        self.track(Process.of(group), running=running)
-
     def close(self) -> None:
         """Stop all processes and delete the directory. Safe to call repeatedly."""
         with self._lock:
@@ -130,7 +126,7 @@ def main(directory: Path) -> None:
     """Serve requests until the owner is done or gone, then clean up."""
     signals.ignore_stop()
     started: list[Process] = []
-    tracked: dict[str | int, Process] = {}
+    tracked: dict[str, Process] = {}
     try:
         with suppress(OSError):  # the owner exited before it read a response
             while line := sys.stdin.readline().strip():
@@ -143,11 +139,11 @@ def main(directory: Path) -> None:
     os._exit(0)  # a normal exit would flush stdout, whose reader may be gone
 
 
-def _track(request: dict[str, Any], tracked: dict[str | int, Process]) -> dict[str, Any]:
+def _track(request: dict[str, Any], tracked: dict[str, Process]) -> dict[str, Any]:
     tree = Process(*request["tree"])._replace(command=())
-    tracked[tree.mark or tree.pid] = tree
+    tracked[tree.mark] = tree
     if not request["running"]:
-        del tracked[tree.mark or tree.pid]
+        del tracked[tree.mark]
     return {}
 
 

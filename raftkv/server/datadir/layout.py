@@ -171,7 +171,7 @@ class DataDir:
     def check_replaceable(self) -> None:
         """Raise ConfigError if renaming ``member`` would fail, or would move data off its own volume."""
         for path in map(Path, (self.member, self.wal, self.snap)):
-            if path.is_symlink() or path.is_mount():
+            if path.is_symlink() or os.path.ismount(path):
                 raise ConfigError(
                     f"--force-new-cluster cannot replace {path}, which is a mount point or a link: use "
                     f"raftkv snapshot save FILE --data-dir {self.path}, then raftkv snapshot restore"

@@ -19,7 +19,7 @@ from raftkv.lab.chaos.proxy.network import CLIENTS, Network, since
 from raftkv.lab.chaos.proxy.pipe import MAX_BUFFERED_BYTES, Pipe
 from raftkv.lab.chaos.systems.etcd.cluster import External
 from raftkv.lab.cluster import free_ports
-from raftkv.server.main import loop_factory
+from raftkv.platform.network import loop_factory
 from raftkv.server.peer.handshake import Hello
 from tests.lab.chaos.proxy.echo import Echo, is_broken, until
 
