@@ -97,3 +97,19 @@ def test_stale_read_is_still_refused() -> None:
     assert narrowed(history, Truth(changes)) == history
     (finding,) = workload_of(history).check(Truth(changes))
     assert finding.verdict.validity is Validity.INVALID
+
+
+def test_a_repeated_value_neither_convicts_a_failed_write_nor_hides_a_stale_read():
+    def verdict(last_read):
+        steps = [("write", "0"), ("write", ""), ("write", "0"), ("write", "")]
+        history = [
+            Operation(1, at, at + 0.5, (f, "r1", value), None, Outcome.FAIL if at == 3 else Outcome.OK)
+            for at, (f, value) in enumerate(steps)
+        ]
+        history.append(Operation(1, 4, 4.5, ("read", "r1"), last_read, Outcome.OK))
+        changes = [
+            Change(at + 2, b"r1", value.encode(), 2, at + 1, 0) for at, (_, value) in enumerate(steps[:3])
+        ]
+        return workload_of(history).check(Truth(changes))[0].verdict.validity
+
+    assert (verdict("0"), verdict("")) == (Validity.VALID, Validity.INVALID)

@@ -186,6 +186,7 @@ def _explain(wrong: Call, calls: Sequence[Call]) -> str:
     value = wrong.request.get("from", wrong.output)
     sources = [one for one in calls if one.written is not None and one.written == value]
     sources = [one for one in sources if one.sent < _returned(wrong)] or sources
-    shown = [*sources[-1:], *changes[-2:], *earlier[-CONTEXT_CALLS:]]
+    readers = [one for one in earlier if one.f == "read" and one.output == value]
+    shown = [*sources[-1:], *readers[-1:], *changes[-2:], *earlier[-CONTEXT_CALLS:]]
     lines = [f"  {one}" for one in calls if one in shown and one is not wrong]
     return "\n".join([str(wrong), *(["other requests on that key:", *lines] if lines else [])])

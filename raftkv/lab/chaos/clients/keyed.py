@@ -34,7 +34,8 @@ from raftkv.lab.checkers.verdict import Validity, Verdict
 from raftkv.lab.workloads.port import Finding
 from raftkv.lab.workloads.record import MAX_CLIENTS
 
-CLIENTS_PER_NODE = 2
+CLIENTS_PER_NODE, MIN_CLIENTS = 2, 6
+"""The default number of clients. Half of them write, and most anomalies need several writers."""
 
 READ_SHARE = 0.25
 """The share of reads among the operations of a client that also writes."""
@@ -74,7 +75,7 @@ class Plan(NamedTuple):
             options.workload,
             generator,
             options.seed,
-            options.clients or CLIENTS_PER_NODE * options.nodes,
+            options.clients or max(MIN_CLIENTS, CLIENTS_PER_NODE * options.nodes),
             mix,
             options.seconds,
             options.rate,

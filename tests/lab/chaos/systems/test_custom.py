@@ -42,6 +42,9 @@ class Store:
             return [[g, k, self.apply(g, k, v)] for g, k, v in value]
         if f in ("read", "r"):
             return old
+        if f == "w":
+            self.data[key] = value
+            return value
         if f == "append":
             self.data[key] = [*(old or ()), value]
             return value
@@ -104,6 +107,13 @@ class Exits(Store):
         return ["sh", "-c", "echo bad flag"]
     def role(self, node):
         raise ConnectionRefusedError
+
+class BadSetup(Store):
+    def setup_node(self, node):
+        raise OSError("no disk")
+
+class BadClaim(Store):
+    consistency = "strong"
 
 class Incomplete(Store):
     def perform(self, operation):
@@ -182,6 +192,7 @@ def test_redis_is_linearizable_under_all_faults_if_reads_go_to_the_primary(tmp_p
     ("words", "model"),
     [
         ("Store --workload append", "list-append"),
+        ("Store --workload rw-register --nodes 1", "rw-register"),
         ("Store --workload mutex", "mutex"),
         ("Store --model s.py:Swap", "custom"),
         pytest.param("Store", "cas-register", marks=pytest.mark.long),
@@ -209,6 +220,7 @@ def test_a_correct_store_passes_and_leaves_no_process(tmp_path, words, model):
         ("s.py:ReadOnly", 7, "no write succeeded: OSError: read-only"),
         ("s.py:NeverReleases --workload mutex", 7, "no release succeeded: it always returned False"),
         ("s.py:NoSteps --workload append", 1, "the steps [] are not those of the invocation"),
+        ("s.py:BadSetup", 1, "BadSetup.setup_node failed for n1: OSError: no disk"),
         ("s.py:Missing", 1, "the program no-such-program was not found"),
         ("s.py:Exits", 1, "exited during startup; it must stay in the foreground\nbad flag"),
     ],
@@ -224,6 +236,7 @@ def test_a_wrong_system_is_explained(tmp_path, words, code, message):
     [
         ("s.py", "use FILE.py:CLASS"),
         ("s.py:Incomplete", "needs a method perform(self, node, f, key, value)"),
+        ("s.py:BadClaim", "consistency must be one of read-uncommitted"),
         ("s.py:Store --workload watch", "use register, read-write"),
         ("s.py:Store --faults compact", "does not support the fault group compact"),
         ("s.py:Store --tls", "--tls applies only to raftkv and etcd"),

@@ -1,0 +1,133 @@
+"""What the clients of ``--node`` can see, and Maelstrom's command line."""
+
+import json
+import shlex
+import sys
+from pathlib import Path
+
+import pytest
+
+from raftkv.cli.lab.chaos_options import run_options
+from raftkv.cli.main import main
+from raftkv.cli.parser import build_parser
+from tests.classroom import raft_node
+from tests.lab.chaos.systems.maelstrom import store_node
+from tests.lab.chaos.systems.maelstrom.test_run import page_data, python
+
+TUTORIAL = (
+    "test -w lin-kv --bin {} --node-count 3 --concurrency 4n --rate 30 --time-limit 60 --nemesis partition "
+    "--nemesis-interval 10"
+)
+
+
+def store(capsys, out, quirk, *options):
+    """Run the store. However slow the machine is, the requests at the end reach ``--min-ops``."""
+    words = ["--node", python(store_node.__file__, quirk), "--faults", "none", "--time", "0.3s", *options]
+    code = main(["chaos", "run", *words, "--out", str(out)])
+    return code, capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("quirk", "options", "expected"),
+    [
+        ("talks-first", "", ""),
+        ("no-code", "", 'had no integer "code"'),
+        ("n0", "--node-count 3", ""),
+        ("", "--nodes a,b --latency 5 --latency-dist exponential --availability total", ""),
+        ("", "-w txn-list-append", "satisfies strict-serializable"),
+        ("", "-w txn-rw-register --consistency-models read-committed", "satisfies strict-serializable"),
+    ],
+)
+def test_a_node_that_maelstrom_accepts_has_no_violation(quirk, options, expected, tmp_path, capsys):
+    code, output = store(capsys, tmp_path, quirk, *options.split())
+    assert code in (0, 7), output  # a loaded machine may acknowledge too little in 0.3 s
+    assert expected in output
+    assert main(["chaos", "check", str(tmp_path)]) == code
+
+
+@pytest.mark.parametrize(
+    ("quirk", "options", "expected"),
+    [
+        ("zero-is-missing", "--key-count 1 --clients 24 --min-ops 60", "cas-register: invalid"),
+        ("skips-repeats", "--key-count 1 --clients 24 --min-ops 60", "cas-register: invalid"),
+        ("loses-writes", "-w txn-list-append --min-ops 40", "the history rules out"),
+        ("loses-writes", "-w txn-rw-register --min-ops 40", "the history rules out"),
+        ("no-code", "--availability total", "availability: invalid"),
+        ("n0", "", "the nodes are n1, n2, n3; with --node-count they start at n0"),
+    ],
+)
+def test_a_wrong_node_fails(quirk, options, expected, tmp_path, capsys):
+    code, output = store(capsys, tmp_path, quirk, *options.split())
+    assert (code, expected in output, "    the check: " in output) == (1, True, True), output
+    assert (tmp_path / "messages.html").exists()
+
+
+def idle_leader_node(tmp_path):
+    """Return a Raft whose leader reads locally if it has applied its whole log, as a public one does."""
+    source, condition = Path(raft_node.__file__).read_text(), 'self.log[self.applied]["term"] == self.term'
+    assert source.count(condition) == 1
+    (tmp_path / "node.py").write_text(
+        source.replace(condition, f"{condition} and not self.log[self.applied + 1 :]")
+    )
+    return python(tmp_path / "node.py", "local-reads")
+
+
+@pytest.mark.parametrize(
+    "options",
+    ["--faults partition --nemesis-interval 1 --time 15s", pytest.param("", marks=pytest.mark.long)],
+)
+def test_an_idle_leader_that_reads_locally_fails(options, tmp_path, capsys):
+    words = ["--node", idle_leader_node(tmp_path), *options.split(), "--out", str(tmp_path / "run")]
+    assert main(["chaos", "run", *words]) == 1
+    output = capsys.readouterr().out
+    assert "first wrong answer" in output
+    assert "faults active at the violation" in output
+    roles = {
+        one[2] for lane in page_data(tmp_path / "run" / "report.html")["lanes"] for one in lane["stretches"]
+    }
+    assert roles <= {"running", "paused"}
+
+
+def options_of(line):
+    return run_options(build_parser().parse_args(shlex.split(line)), Path())
+
+
+def test_the_tutorials_command_line_is_understood_and_can_be_repeated():
+    options = options_of(TUTORIAL.format(sys.executable) + " -- -I node.py")
+    assert options[1:5] == (3, "lin-kv", "partition", 60)
+    assert (options.node_names, options.clients) == (["n0", "n1", "n2"], 12)
+    assert (options.rate, options.nemesis_interval) == (30, 10)
+    assert shlex.split(options.node) == [sys.executable, "-I", "node.py"]
+    assert options_of(shlex.join(options.command()[1:])) == options
+
+
+def test_bin_selects_maelstroms_defaults():
+    options = options_of(f"test --bin {sys.executable} --log-stderr")
+    assert (options.nodes, options.clients, options.rate, options.faults) == (5, 5, 5, "none")
+
+
+def test_test_count_repeats_a_run_with_other_seeds(tmp_path, capsys):
+    store(capsys, tmp_path, "", "--test-count", "2", "--nodes", "1", "--seed", "5")
+    assert [json.loads(path.read_text())["seed"] for path in sorted(tmp_path.glob("*/run.json"))] == [5, 6]
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("test --bin missing", "there is no such file"),
+        ("chaos run --node cat stray", "only --bin takes arguments"),
+        ("chaos run --node cat -w broadcast", "choose from: lin-kv"),
+        ("chaos run --node cat --concurrency n", "such as 2n"),
+        ("chaos run --node cat --nodes ../a,b", "different names"),
+        ("chaos run --node cat --nodes 0", "a positive number"),
+        ("chaos run --node cat --node-count 999999999", "at most 25 nodes"),
+        ("chaos run --node cat --consistency serializable", "give --workload txn-list-append or"),
+        ("chaos run -w append --consistency strong", "must be one of read-uncommitted"),
+        ("chaos run -w append --consistency strong-read-committed,serializable", "one at a time"),
+        ("chaos run --latency 10", "--latency applies only to --node"),
+    ],
+)
+def test_bad_options_are_refused(line, expected, tmp_path, capsys):
+    assert main([*line.split(), "--out", str(tmp_path / "run")]) == 2
+    assert expected in capsys.readouterr().err
+    assert not (tmp_path / "run").exists()
