@@ -4,6 +4,7 @@ Needs psycopg. ISOLATION is the SQL isolation level. PGBIN is the directory of t
 are neither on PATH nor where Debian puts them.
 """
 
+# ruff: noqa: S603
 import os
 import shutil
 import subprocess

@@ -17,11 +17,10 @@ LEVELS = [
 
 
 @pytest.mark.parametrize("workload", ["append", pytest.param("rw-register", marks=pytest.mark.long)])
-@pytest.mark.parametrize(("isolation", "claim", "stronger"), LEVELS)
-def test_each_level_passes_its_claim_and_fails_the_next(
-    isolation, claim, stronger, workload, tmp_path, monkeypatch
-):
+@pytest.mark.parametrize("level", LEVELS, ids=lambda level: level[0])
+def test_each_level_passes_its_claim_and_fails_the_next(level, workload, tmp_path, monkeypatch):
     require("postgresql")
+    isolation, claim, stronger = level
     monkeypatch.setenv("ISOLATION", isolation)
     words = ["--workload", workload, "--nodes", 1, "--clients", 12, "--consistency", claim]
     done = run(tmp_path, SYSTEM, *words, *ENOUGH, faults="client-links", time="1s")

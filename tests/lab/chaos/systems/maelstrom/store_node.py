@@ -1,4 +1,4 @@
-"""A node for lin-kv and the txn workloads: ``python store_node.py [QUIRK]``. The first node stores everything."""
+"""A node for lin-kv and transactions: ``python store_node.py [QUIRK]``. The first node stores everything."""
 
 # ruff: noqa: T201
 import json
