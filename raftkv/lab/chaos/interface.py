@@ -15,6 +15,9 @@ from raftkv.lab.chaos.proxy.link import Impairment, Way
 RUNNING = "running"
 """The role of a node that is up, in a system that does not reveal its roles."""
 
+UNFINISHED = "the run ended first"
+"""The ``error`` of a fault that was active when its run was cut short."""
+
 
 class Capability(StrEnum):
     """A class of faults that a system supports."""

@@ -157,6 +157,12 @@ class KeyedClients(ABC, Generic[C]):
             record.histories = {self.plan.generator.model: self._lines()}
         record.findings[:0] = [self.check(), *(self._check_outcomes() if self.count else ())]
         record.report = self._report
+        if record.findings[0].model == CasRegister.name and (wrong := record.findings[0].verdict.anomalies):
+            calls = [call for call in self.calls if call.key == wrong[0].operations[0].input[1]]
+            text = "\n".join(
+                history_lines(calls, {"model": CasRegister.name})
+            )  # draw the key that the text names
+            record.report = report_text(text, "history", CheckOptions(), CasRegister.name)
         if self._report is not None and "satisfies" in self._report.examined.facts:
             record.facts["consistency"] = self.plan.consistency or STRICT
             record.facts["anomaly_types"] = self._report.examined.facts["anomaly_types"]

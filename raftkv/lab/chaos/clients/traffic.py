@@ -11,7 +11,7 @@ SILENT_FROM, READS_FROM, QUIET_UNTIL = 0.45, 0.49, 0.58
 """A quiet period, as fractions of the cycle: first without any request, then with reads only."""
 
 IDLE_SECONDS = 0.7
-"""Seconds without new writes after which a system counts as idle."""
+"""Seconds without new requests after which a system counts as idle."""
 
 WAIT_SECONDS = 0.02
 """Seconds for which a client waits if it may send nothing."""
@@ -58,6 +58,7 @@ class Traffic:
     def __init__(self, clock: Callable[[], float], seconds: float = 0.0, rate: float = 0.0) -> None:
         self.rate = rate
         self.read_only: Sequence[str] = ()
+        self.is_silent = False
         self.acknowledged: list[float] = []
         self.writes = 0
         self._clock = clock
@@ -69,7 +70,7 @@ class Traffic:
         if self.rate:
             self._last_turn = max(self._clock(), self._last_turn + random.uniform(0, 2 / self.rate))
             await asyncio.sleep(self._last_turn - self._clock())
-        while SILENT_FROM <= self._phase() < READS_FROM:  # noqa: ASYNC110
+        while self.is_silent or SILENT_FROM <= self._phase() < READS_FROM:  # noqa: ASYNC110
             await asyncio.sleep(WAIT_SECONDS)
 
     def may_write(self, node: str) -> bool:
@@ -81,9 +82,12 @@ class Traffic:
         self.acknowledged.append(self._clock())
         self.writes += is_write
 
-    async def let_idle(self, nodes: Sequence[str]) -> None:
-        """Stop the writes to ``nodes``, and give those in flight time to finish."""
-        self.read_only = nodes
+    async def let_idle(self) -> None:
+        """Stop all requests until ``is_silent`` is reset, and give those in flight time to finish.
+
+        Even a read keeps a leader busy if it goes through the log.
+        """
+        self.is_silent = True
         await asyncio.sleep(IDLE_SECONDS)
 
     def _phase(self) -> float:

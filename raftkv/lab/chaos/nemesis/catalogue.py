@@ -34,7 +34,7 @@ class Kind(NamedTuple):
     An ``outage`` leaves no quorum, so it is kept short. A kind that ``impairs`` disables or isolates some
     nodes, so two of them together may cause an outage. ``min_seconds`` is the shortest duration at which it
     has an effect, however many faults are still due. ``preferred_seconds`` is its minimum when the run has
-    time for its whole lane to run long. An ``idle`` kind begins after a moment without writes, and its
+    time for its whole lane to run long. An ``idle`` kind begins after a moment without requests, and its
     targets then get only reads.
     """
 

@@ -15,7 +15,7 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS, kinds_needed
 from raftkv.lab.chaos.clients.traffic import Traffic
 from raftkv.lab.chaos.errors import FaultFailed, NotApplicable
-from raftkv.lab.chaos.interface import FaultRecord, System
+from raftkv.lab.chaos.interface import UNFINISHED, FaultRecord, System
 from raftkv.lab.chaos.nemesis.catalogue import Kind, Lane
 
 MAX_FAULT_SECONDS = 6.0
@@ -204,12 +204,12 @@ class Schedule:
         lasting = max(MIN_FAULT_SECONDS, kind.min_seconds, preferred, random.uniform(0.7, 1.0) * longest)
         try:
             if kind.idle:
-                await traffic.let_idle(self._system.nodes)
+                await traffic.let_idle()
             if not await self._inject(kind, random, lasting, inf if kind.idle else end):
                 return False
         finally:
             if kind.idle:
-                traffic.read_only = ()
+                traffic.read_only, traffic.is_silent = (), False
         await asyncio.sleep(max(0.0, min(lasting * PAUSE_SHARE, end - self._clock())))
         return True
 
@@ -224,20 +224,24 @@ class Schedule:
             self.records.append(record._replace(ended=self._clock(), error=str(error)))
             return False
         if kind.idle:
-            traffic.read_only = targets
+            traffic.read_only, traffic.is_silent = targets, False
         self.active.append(kind.name)
         needed = traffic.writes + FAILOVER_WRITES
-        await asyncio.sleep(max(0.0, min(seconds, end - self._clock())))
-        if self._system.recovers_unseen and kind.min_seconds and len(self._system.nodes) > 2:
-            await self._wait(lambda: traffic.writes >= needed, min(end, now + RECOVERY_SECONDS))
         try:
+            await asyncio.sleep(max(0.0, min(seconds, end - self._clock())))
+            if self._system.recovers_unseen and kind.min_seconds and len(self._system.nodes) > 2:
+                await self._wait(lambda: traffic.writes >= needed, min(end, now + RECOVERY_SECONDS))
             record = record._replace(effects=tuple(effect for effect in await fault.end() if effect.amount))
         except FaultFailed as error:
             record = record._replace(leak=str(error))
         except RaftKvError as error:
             record = record._replace(error=str(error))
-        self.active.remove(kind.name)
-        self.records.append(record._replace(targets=targets, detail=detail, ended=self._clock()))
+        except asyncio.CancelledError:
+            record = record._replace(error=UNFINISHED)
+            raise
+        finally:
+            self.active.remove(kind.name)
+            self.records.append(record._replace(targets=targets, detail=detail, ended=self._clock()))
         return True
 
     async def _wait(self, condition: Callable[[], bool], end: float) -> None:

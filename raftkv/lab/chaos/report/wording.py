@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator
 
 from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS
+from raftkv.lab.chaos.interface import UNFINISHED, FaultRecord
 from raftkv.lab.chaos.record import Record, RunVerdict, client_name
 from raftkv.lab.checkers.assumptions import describe_check
 from raftkv.lab.checkers.elle.levels import STRICT, describe_levels
@@ -74,18 +75,24 @@ def _moment(operation: Operation) -> float:
 
 
 def faults_at_violation(record: Record) -> Iterator[str]:
-    """Yield a sentence on the faults at the first violation, if that has a time."""
+    """Yield a sentence on the faults at the first violation, or else at an early end of the run."""
     if (first := first_violation(record.findings)) is None:
+        if active := [one for one in record.faults if one.error == UNFINISHED]:
+            yield f"faults active when the run ended: {_listed(active)}"
         return
     operation = culprit(first[1])
     moment = _moment(operation)
     active = [one for one in record.faults if one.begun <= moment and one.ended >= operation.call]
     earlier = [one for one in record.faults if moment - RECOVERY_SECONDS <= one.ended < operation.call]
-    text = "; ".join(f"{one.kind} ({one.detail})" for one in active) or "none"
+    text = _listed(active) or "none"
     if earlier and not active:
         last = max(earlier, key=lambda one: one.ended)
         text += f"; {last.kind} ({last.detail}) had ended {moment - last.ended:.1f} s before"
     yield f"faults active at the violation ({moment:.1f} s): {text}"
+
+
+def _listed(faults: Iterable[FaultRecord]) -> str:
+    return "; ".join(f"{one.kind} ({one.detail})" for one in faults)
 
 
 def notes(record: Record) -> Iterator[str]:
@@ -94,8 +101,11 @@ def notes(record: Record) -> Iterator[str]:
     if (anomalies := record.facts.get("anomaly_types")) is not None:
         yield from (f"the history {text}" for text in describe_levels(anomalies))
     yield from record.facts.get("notes", ())
-    fired, leaked = record.figures.get("fired", {}), {one.kind for one in record.faults if one.leak}
-    if futile := sorted({one.kind for one in record.faults} - {*fired} - leaked):
+    fired, others = (
+        record.figures.get("fired", {}),
+        {one.kind for one in record.faults if one.leak or one.error == UNFINISHED},
+    )
+    if futile := sorted({one.kind for one in record.faults} - {*fired} - others):
         yield f"these faults had no effect, and do not count: {', '.join(futile)}"
 
 

@@ -297,16 +297,16 @@ def test_an_interval_spaces_the_faults_and_begins_with_the_idle_leader(loop):
     assert 8 < median(one.ended - one.begun for one in records) < 12
 
 
-def test_the_idle_leader_gets_no_write_from_before_its_isolation_until_the_end(loop):
+def test_the_idle_leader_is_isolated_in_silence_and_then_gets_only_reads(loop):
     class Watching(Stub):
         async def begin(self, system, random):
-            seen.append([*made._traffic.read_only])
+            seen.append((made._traffic.is_silent, made._traffic.may_write("n2")))
             return ("n2",), ""
 
         async def end(self):
-            seen.append([*made._traffic.read_only])
+            seen.append((made._traffic.is_silent, made._traffic.may_write("n2")))
             return await super().end()
 
     seen, made = [], schedule(loop, 1, [kind for kind in KINDS if kind.idle], Watching)
     run(loop, made, 1)
-    assert (seen, made._traffic.read_only) == ([["n1", "n2", "n3"], ["n2"]], ())
+    assert (seen, made._traffic.may_write("n2")) == ([(True, True), (False, False)], True)

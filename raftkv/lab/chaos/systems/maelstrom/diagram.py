@@ -1,11 +1,12 @@
 """The message diagram around a violation, as a document for ``raftkv.viewer``."""
 
 from collections.abc import Sequence
+from itertools import pairwise
 from operator import itemgetter
 from typing import Any
 
 from raftkv.lab.chaos.record import Record, client_name
-from raftkv.lab.chaos.report.wording import culprit, first_violation
+from raftkv.lab.chaos.report.wording import check_sentence, check_title, culprit, first_violation
 from raftkv.lab.chaos.systems.maelstrom.history import Call
 from raftkv.lab.chaos.systems.maelstrom.network import Network, Traced
 from raftkv.lab.chaos.systems.maelstrom.protocol import excerpt
@@ -68,10 +69,15 @@ def diagram(record: Record, network: Network, calls: Sequence[Call], stopped: fl
         "steps": steps,
         "messages": [_message(one, lanes, end) for one in traced],
         "spans": spans,
-        "cuts": [],
+        "cuts": [
+            {"from": lanes.index(source), "to": lanes.index(dest), "begin": since, "end": min(until, end)}
+            for (since, ways), (until, _) in pairwise([*network.cuts, (end, frozenset())])
+            if since <= end and until >= begin
+            for source, dest in sorted(ways)
+        ],
         "operations": [_operation(call, lanes) for call in calls],
-        "failure": {"step": steps.index(failure), "check": finding.model, "rule": "", "source": ""}
-        | {"detail": detail},
+        "failure": {"step": steps.index(failure), "check": check_title(finding.model), "source": ""}
+        | {"rule": check_sentence(finding.model, record), "detail": detail},
     }
 
 

@@ -115,6 +115,7 @@ class Network(System):
         self.tap: Callable[[str, Message], bool] | None = None
         self.annotations: list[dict[str, Any]] = []
         self.states: list[tuple[float, str, str]] = []
+        self.cuts: list[tuple[float, frozenset[Way]]] = []
         self.running: dict[str, Node] = {}
         self.stopped = 0.0
         self._command = command
@@ -128,7 +129,7 @@ class Network(System):
         self._talkative: set[str] = set()
         self._held_bytes = Counter[str]()
         self._in_flight_bytes = Counter[str]()
-        self._recent = deque[str](maxlen=RECENT_MESSAGES)
+        self._recent = deque[Way](maxlen=RECENT_MESSAGES)
         self._copies: Copies | None = None
         self._last_ids: dict[str, int] = {}
         self._waiting: dict[tuple[str, int], tuple[Body, Callable[[Body], None]]] = {}
@@ -263,8 +264,12 @@ class Network(System):
         self.states = [(0.0, name, "up") for name in self.nodes]
 
     def likely_leader(self) -> str:
-        """Return the node that sent the most of the recent messages, as a leader does."""
-        return max(self.nodes, key=self._recent.count)
+        """Return the node that sent or received the most of the recent messages, as a leader does.
+
+        The sent ones alone would mislead: followers that forward many requests can send more than the leader.
+        """
+        senders, receivers = (Counter(way[end] for way in self._recent) for end in (0, 1))
+        return max(self.nodes, key=lambda name: (senders[name] + receivers[name], senders[name]))
 
     def _fail(self, text: str) -> None:
         if not self._violation.done():
@@ -274,9 +279,11 @@ class Network(System):
 
     def block(self, ways: Sequence[Way], *, reset: bool = False) -> Undo:
         self.cut, before = frozenset(ways), self.counts["cut off"]
+        self.cuts.append((self.clock(), self.cut))
 
         def undo() -> Sequence[Effect]:
             self.cut = frozenset()
+            self.cuts.append((self.clock(), self.cut))
             return [Effect("messages dropped", self.counts["cut off"] - before)]
 
         return undo
@@ -333,7 +340,8 @@ class Network(System):
             self._send(sender, message, 0.0, lose=True)
             return
         if message.src in self.nodes:
-            self._recent.append(sender)
+            if (sender, message.dest) not in self.cut and message.dest in self.running.keys() - self._paused:
+                self._recent.append((sender, message.dest))
             if self._copies is not None and len(message.line) <= MAX_COPY_BYTES:
                 self._copies.append((sender, message))
         is_degraded = self._degraded is None or (sender, message.dest) in self._degraded

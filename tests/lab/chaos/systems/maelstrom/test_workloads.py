@@ -4,12 +4,15 @@ import json
 import shlex
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from raftkv.cli.lab.chaos_options import run_options
 from raftkv.cli.main import main
 from raftkv.cli.parser import build_parser
+from raftkv.lab.chaos.systems.maelstrom.network import Network
+from raftkv.lab.chaos.systems.maelstrom.protocol import encode
 from tests.classroom import raft_node
 from tests.lab.chaos.systems.maelstrom import store_node
 from tests.lab.chaos.systems.maelstrom.test_run import page_data, python
@@ -74,7 +77,7 @@ def idle_leader_node(tmp_path):
 
 @pytest.mark.parametrize(
     "options",
-    ["--faults partition --nemesis-interval 1 --time 15s", pytest.param("", marks=pytest.mark.long)],
+    ["--faults partition --nemesis-interval 1 --time 8s", pytest.param("", marks=pytest.mark.long)],
 )
 def test_an_idle_leader_that_reads_locally_fails(options, tmp_path, capsys):
     words = ["--node", idle_leader_node(tmp_path), *options.split(), "--out", str(tmp_path / "run")]
@@ -131,3 +134,11 @@ def test_bad_options_are_refused(line, expected, tmp_path, capsys):
     assert main([*line.split(), "--out", str(tmp_path / "run")]) == 2
     assert expected in capsys.readouterr().err
     assert not (tmp_path / "run").exists()
+
+
+async def test_the_leader_is_recognised_although_its_followers_send_more(tmp_path):
+    network = Network(["cat"], 3, tmp_path, seed=0, timeout=1)
+    network.running = {name: Mock() for name in network.nodes}
+    for sender, dest in [("n2", "n1"), ("n2", "n3"), *[("n1", "n2"), ("n3", "n2")] * 5]:
+        network._route(sender, encode(sender, dest, {}))
+    assert network.likely_leader() == "n2"
