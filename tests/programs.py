@@ -12,6 +12,7 @@ PACKAGES = {
     "curl": ("curl",),
     "etcd-client": ("etcdctl",),
     "npm": ("npm",),
+    "postgresql": ("pg_ctlcluster", "initdb"),
     "redis-server": ("redis-server", "valkey-server"),
 }
 """Debian package -> the programs of which any one will do. ``.ci/run`` installs the same packages."""
