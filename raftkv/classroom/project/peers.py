@@ -34,7 +34,14 @@ from raftkv.classroom.project.wire import Wire
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.errors import Violation
 from raftkv.lab.chaos.systems.maelstrom import node as process
-from raftkv.lab.chaos.systems.maelstrom.protocol import DEFINITE_ERRORS, Body, Message, check_reply, encode
+from raftkv.lab.chaos.systems.maelstrom.protocol import (
+    DEFINITE_ERRORS,
+    Body,
+    Message,
+    ProtocolError,
+    check_reply,
+    encode,
+)
 from raftkv.lab.cluster.watchdog import Watchdog
 
 TERM_STEP = 10
@@ -42,6 +49,8 @@ TERM_STEP = 10
 
 PATIENCE_SECONDS = 1.0
 """How long to wait for a reply that the node need not send. No failure follows from this limit."""
+
+STEP_SECONDS, NUDGE_SECONDS = 0.005, 0.03
 
 MAX_MESSAGES = 10_000
 """A wait that has not ended after this many messages never will, and fails before its timeout."""
@@ -98,8 +107,11 @@ class Peers:
         self._numbers, self._values = count(1), count(FIRST_VALUE)
         self._entries: dict[Place, Entry] = {}
         self._changed = asyncio.Event()
-        self._failure: RaftKvError | None = None
+        self._failure: Exception | None = None
         self._node: process.Node | None = None
+        self._nudging: asyncio.TimerHandle | None = None
+        self._last_sent: Sent | None = None
+        self._pings: list[int] = []
 
     # ---------------------------------------------------------------- the process
 
@@ -108,7 +120,7 @@ class Peers:
         await self.kill()
         self.name, self.others = name, [one for one in self.nodes if one != name]
         self.wire = Wire(self.dialect, len(self.nodes), self.others)
-        self.term = self._played = self._saved_term = self._leading = 0
+        self.term = self._played = self._leading = 0
         self.log: Log = ()
         self.logs: dict[str, Log] = dict.fromkeys(self.others, ())
         self.reach: dict[str, float] = dict.fromkeys(self.others, SILENT)
@@ -125,7 +137,7 @@ class Peers:
         await self.kill()
         self.note(f"{self.name} is killed and started again")
         self.wire.restarted(self.name)
-        self.term = self._saved_term = self.wire.promised(self.name)
+        self.term = self.wire.promised(self.name)
         self.campaigns.clear()
         self.stop_following()
         await self._boot()
@@ -134,6 +146,7 @@ class Peers:
         """End the process."""
         node, self._node = self._node, None
         if node is not None:
+            node.kill_now()
             killing = asyncio.create_task(node.kill(self.program.watchdog))
             try:
                 await asyncio.shield(killing)
@@ -184,13 +197,45 @@ class Peers:
         if sent.body["type"] != "init":
             self.transcript.append(sent)
         self.wire.observe(sent)
+        self._last_sent = sent
         self._node.write(encode(sent.src, sent.dest, sent.body).line)
+        if isinstance(sent.rpc, Reply) and self._nudging is None:
+            self._nudge(self._node, None, NUDGE_SECONDS)
+
+    def _nudge(self, node: process.Node, last: Sent | None, seconds: float) -> None:
+        """Follow a burst of replies with stale requests, until the node answers one.
+
+        A node that calls select() on a buffered stdin sees the rest of a burst only when more input arrives.
+        Among real nodes, more always does.
+        """
+
+        def send() -> None:
+            self._nudging = None
+            if node is self._node and seconds < PATIENCE_SECONDS and not (last and self.reply_to(last)):
+                self._nudge(node, self._ping(), seconds * 2)
+            elif node is self._node and last and self._last_sent is not last:
+                self._nudge(node, None, NUDGE_SECONDS)
+
+        self._nudging = asyncio.get_running_loop().call_later(seconds, send)
+
+    def _ping(self) -> Sent:
+        """Send a request that changes nothing. The transcript leaves out it and its reply."""
+        rpc = RequestVote(max(0, self.term - 1), Place(0, 0))
+        request = self.dialect.request(self.others[-1], self.name, rpc, number := next(self._numbers))
+        self._pings.append(number)
+        self.send(request)
+        self.transcript.pop()
+        return request
 
     def _receive(self, message: Message) -> None:
         if self._dying or self._failure:
             return
         sent = self.dialect.read(self.name, message.dest, message.body)
-        if sent.body.get("type") != "init_ok" and (sent.dest in self._calls or sent.dest in self.nodes):
+        is_ping = (
+            sent.rpc == Reply(sent.body.get("term", 0), ok=False)
+            and sent.body.get("in_reply_to") in self._pings
+        )
+        if sent.body.get("type") != "init_ok" and not is_ping and sent.dest in (*self._calls, *self.nodes):
             self.transcript.append(sent)
         try:
             if sent.dest in self._calls:
@@ -199,7 +244,9 @@ class Peers:
                 self._node.write(message.line)
             elif sent.dest in self.others and sent.rpc:
                 self._on_rpc(sent)
-        except Broken as error:
+        except ProtocolError:
+            raise
+        except Exception as error:  # noqa: BLE001 (``wait`` raises it; the event loop would only log it)
             self._failure = error
         self._changed.set()
 
@@ -212,11 +259,6 @@ class Peers:
             if self._node and sent.dest == self._kills_at:
                 self._node.kill_now()  # before it can save what it should have saved before this reply
                 self._dying = True
-        if rpc.term < self._saved_term:
-            text = (
-                f"{self.name} was in term {self._saved_term} before the restart, and in term {rpc.term} after"
-            )
-            raise Broken(Rule.PERSIST_TERM, text)
         self.wire.observe(sent)
         self.term = max(self.term, rpc.term)
         if isinstance(rpc, RequestVote):
@@ -243,6 +285,14 @@ class Peers:
             raise self._failure
         return bool(done())
 
+    async def watch(self, done: Callable[[], object], seconds: float) -> list[float]:
+        """Wait as ``wait`` does, in short steps. Return their durations, which show the grader's stalls."""
+        steps, deadline = [], self.clock() + seconds
+        while (before := self.clock()) < deadline and not done():
+            await self.wait(done, STEP_SECONDS)
+            steps.append(self.clock() - before)
+        return steps or [inf]
+
     async def expect(self, done: Callable[[], object], rule: Rule, what: str) -> None:
         """Wait for the node to do ``what``, which ``rule`` demands."""
         begun = self.clock()
@@ -263,7 +313,8 @@ class Peers:
         try:
             yield
         except Broken as error:
-            error.rule = rule if error.rule in others else error.rule
+            if error.rule in others:
+                error.rule, error.evidence = rule, ()
             raise
 
     # ---------------------------------------------------------------- playing candidates and leaders
@@ -450,13 +501,9 @@ class Peers:
 
     async def catch_up(self) -> None:
         """Wait until the node has read everything so far, by sending a stale request after it."""
-        mark = len(self.transcript)
-        request = self.post(self.others[-1], RequestVote(max(0, self.term - 1), Place(0, 0)))
-        try:
-            await self.wait(lambda: self.reply_to(request), PATIENCE_SECONDS)
-        finally:
-            reply, later = self.reply_to(request), self.transcript[mark + 1 :]
-            self.transcript[mark:] = [one for one in later if one is not reply]
+        request = self._ping()
+        await self.wait(lambda: self.reply_to(request), PATIENCE_SECONDS)
+        reply = self.reply_to(request)
         if reply and reply.rpc and reply.rpc.term > self._played:
             raise Interrupted(f"{self.name} started an election")
 

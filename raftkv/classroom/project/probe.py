@@ -192,13 +192,14 @@ def _start(first: Sent, name: str) -> Place:
 
 
 async def _sample(peers: Peers, rpc: Append, length: int) -> bool:
-    """Learn from the node's reply to a request, and return whether it is a success."""
+    """Return whether the node accepts a request, and if so learn from its reply."""
     request = peers.post("n2", rpc)
     await peers.expect(lambda: peers.reply_to(request), Rule.PREVIOUS_ENTRY, "answer append_entries")
     reply = peers.reply_to(request)
     assert reply is not None
     assert isinstance(reply.rpc, Reply)
-    peers.dialect.learn_reply(request, reply, length)
+    if reply.rpc.ok:
+        peers.dialect.learn_reply(request, reply, length)
     return reply.rpc.ok
 
 
@@ -215,7 +216,8 @@ async def _sample_refusals(peers: Peers) -> None:
 
 async def _sample_successes(peers: Peers) -> None:
     log = peers.make_log(1, 1, 1, 1, 1)
-    if not await _sample(peers, Append(peers.new_term(), Place(0, 0), log), len(log)):
+    first = Append(peers.new_term(), Place(0, 0), log)
+    if not (await _sample(peers, first, len(log)) or await _sample(peers, first, len(log))):
         raise Violation("progress", f"{peers.name} refused the first entries")
     with suppress(Broken):  # the reply to this shows whether a field is the last new entry or the last entry
         await _sample(peers, Append(peers.new_term(), end_of(log[:2])), len(log))

@@ -53,7 +53,10 @@ class Rule(Enum):
     WIN_ELECTION = "§5.2", "A candidate with votes from a majority, its own included, becomes leader."
     MAJORITY_VOTES = "§5.2", invariants.leader_has_majority.text
     CANDIDATE_YIELDS = "§5.2", "A candidate that gets AppendEntries in its own term becomes a follower."
-    HEARTBEATS = "§5.2", "An idle leader keeps sending AppendEntries to every follower."
+    HEARTBEATS = (
+        "§5.2",
+        "A leader stays in office, and sends every follower a heartbeat before it can time out.",
+    )
     REPLICATE = "§5.3, §5.5", "A leader sends its entries to every follower until that follower has them."
     BACK_UP = "§5.3", "After a refused AppendEntries, the leader lowers nextIndex and tries again."
     COMMIT = (
@@ -70,7 +73,13 @@ class Rule(Enum):
         "§5.3, §8",
         "A write is acknowledged only if its entry is committed, and refused only if it never will be.",
     )
-    FRESH_READ = "§8", "A new leader commits an entry of its own term before it answers a read."
+    FRESH_READ = (
+        "§8",
+        (
+            "A leader answers a read only after it has committed an entry of its own term, and while "
+            "a majority still follows it."
+        ),
+    )
     PERSIST_TERM = "Figure 2", "currentTerm is on stable storage before the node replies."
     PERSIST_VOTE = "Figure 2", "votedFor is on stable storage before the node replies."
     PERSIST_LOG = "Figure 2", "The log is on stable storage before the node replies."

@@ -7,17 +7,18 @@ the right one.
 
 # ruff: noqa: D401, D205 (the docstring of a situation describes the situation)
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from inspect import getdoc
-from itertools import pairwise, product
+from itertools import pairwise, product, takewhile
 from math import ceil, inf, isnan, nan
 from typing import Any, NamedTuple
 
 from raftkv.classroom.project.dialect import Append, Log, Place, Reply, RequestVote, Sent, end_of, terms
 from raftkv.classroom.project.peers import PATIENCE_SECONDS, SILENT, Interrupted, Peers, Suspected
 from raftkv.classroom.project.rules import Broken, Rule
+from raftkv.classroom.spec.replication import append_requests
 
 Script = Callable[..., Awaitable[None]]
 
@@ -208,6 +209,20 @@ async def _figure_7_follower(peers: Peers, variant: Sequence[int]) -> None:
     await peers.check_log(Rule.CONFLICT)
 
 
+@situation(LOG, Rule.CONFLICT)
+async def _every_small_case(peers: Peers) -> None:
+    """For every two short logs, n1 gets one of them, and then each request from a leader with the other."""
+    for theirs, own, request in append_requests(3, (2, 3)):
+        peers.transcript.clear()
+        base = peers.new_term()  # so that these logs conflict with the last ones from their first entry on
+        await peers.load(old := peers.make_log(*(base + term for term in own)))
+        log = peers.make_log(*(base + term for term in theirs))[: request.prev_index + len(request.entries)]
+        if await peers.append("n3", peers.new_term(), log, request.prev_index):
+            with peers.blaming(Rule.KEEP_ENTRIES if peers.log == old else Rule.CONFLICT, Rule.PREVIOUS_ENTRY):
+                for known in (peers.log, old):
+                    await peers.append("n4", peers.new_term(), known, len(known))
+
+
 async def _check_state(peers: Peers, rule: Rule) -> None:
     """Make the node leader, and read every key that an entry from the grader writes."""
     log = peers.log
@@ -379,13 +394,18 @@ async def _refused_with_higher_term(peers: Peers) -> None:
 
 
 async def _measure_timeout(peers: Peers) -> float:
-    """Return the shorter of two election timeouts. A slow machine makes it too long, but never too short."""
-    seconds = []
-    for _ in range(2):
-        begun = peers.clock()
-        await peers.load(peers.log)
-        await peers.campaign()
+    """Return the shortest of a few election timeouts. A slow machine makes it too long, never too short."""
+    seconds, exact = [], 0
+    while exact < 2 and len(seconds) < 5:
+        begun, term = peers.clock(), await peers.load(peers.log)
+        delay = peers.clock() - begun
+        delay += (await peers.watch(lambda: peers.term > term, peers.program.timeout))[-1]  # noqa: B023
+        if peers.term == term:
+            raise Broken(
+                Rule.ELECTION_TIMEOUT, f"{peers.name} started no election after term {term}", (), "progress"
+            )
         seconds.append(peers.clock() - begun)
+        exact += delay < seconds[-1] / 5
     return min(seconds)
 
 
@@ -409,6 +429,14 @@ async def _repeat(peers: Peers, send: Callable[[], Sent], interval: float, secon
             return peers.clock() - (begun if is_earlier else answered)
         answered = begun if reply else answered
     return None
+
+
+@situation(ELECTIONS, Rule.GRANT_VOTE)
+async def _vote_after_stepping_down(peers: Peers) -> None:
+    """n1 is a candidate, and learns of a higher term from a refusal. Then a candidate of that term asks."""
+    peers.grant(await peers.campaign(), "n2", ok=False, reply_term=(term := peers.new_term()))
+    await peers.catch_up()
+    await peers.vote("n2", term=term)
 
 
 @situation(ELECTIONS, Rule.ELECTION_TIMER, "heartbeats", "heartbeats that do not match its log", "votes")
@@ -451,14 +479,13 @@ async def _timer_is_not_reset(peers: Peers, variant: str) -> None:
 
 async def _time_of_election(peers: Peers) -> float:
     """Wait for an election and return its time, or NaN if the grader was too busy to know that exactly."""
-    term, deadline = peers.term, peers.clock() + peers.program.timeout
-    while (before := peers.clock()) < deadline and not await peers.wait(lambda: peers.term > term, 0.005):
-        pass
+    term = peers.term
+    steps = await peers.watch(lambda: peers.term > term, peers.program.timeout)
     if peers.term == term:
         raise Broken(
             Rule.ELECTION_TIMEOUT, f"{peers.name} started no election after term {term}", check="progress"
         )
-    return peers.clock() if peers.clock() - before < 0.012 else nan
+    return peers.clock() if steps[-1] < 0.012 else nan
 
 
 def _most_common(seconds: Sequence[float]) -> list[float]:
@@ -518,10 +545,20 @@ async def _replicated(peers: Peers, rule: Rule) -> None:
 
 @situation(LEADERS, Rule.HEARTBEATS)
 async def _heartbeats(peers: Peers) -> None:
-    """n1 is elected, and gets no requests."""
-    await peers.elect()
-    what = "send three append_entries to every peer"
-    await peers.expect(lambda: all(peers.appends[one] > 2 for one in peers.others), Rule.HEARTBEATS, what)
+    """n1 is elected. It gets no requests, and its followers answer at once."""
+    timeout = await _measure_timeout(peers)
+    term = await peers.elect()
+    stall = max(await peers.watch(lambda: peers.term > term, 2.5 * timeout))
+    if (fewest := min(peers.appends[one] for one in peers.others)) > 2 and peers.term == term:
+        return
+    if stall >= timeout / 2:
+        raise Interrupted("the grader was late")
+    if peers.term > term:
+        raise Suspected(Rule.HEARTBEATS, f"{peers.name} left term {term} while it led", check="progress")
+    text = f"{peers.name} sent a follower {fewest} append_entries in {2.5 * timeout:.2f} s"
+    raise Suspected(
+        Rule.HEARTBEATS, f"{text}; its election timeout is about {timeout:.2f} s", check="progress"
+    )
 
 
 @situation(LEADERS, Rule.COMMIT, sizes=(3, 4, 5))
@@ -644,6 +681,29 @@ async def _read_after_election(peers: Peers) -> None:
         )
 
 
+@situation(LEADERS, Rule.FRESH_READ)
+async def _read_when_cut_off(peers: Peers) -> None:
+    """n1 leads, and hears nothing for longer than an election takes. It gets a read, and then old replies."""
+    timeout = await _measure_timeout(peers)
+    await _lead(peers)
+    peers.let(SILENT, *peers.others)
+    await peers.wait(lambda: len(peers.held) >= len(peers.others), timeout)
+    old, term = list(peers.held), peers.term
+    if await peers.wait(lambda: peers.term > term, 2 * timeout):
+        return
+    call = peers.call({"type": "read", "key": peers.new_write()["key"]})
+    with suppress(Interrupted):
+        await peers.catch_up()
+        for request in old:
+            peers.answer(request)
+        await peers.settle()
+    if call.reply and (call.reply["type"] == "read_ok" or call.reply.get("code") == 20):
+        text = (
+            f"{peers.name} answered a read, but no peer had answered any request of the last {timeout:.1f} s"
+        )
+        raise Broken(Rule.FRESH_READ, text)
+
+
 @situation(LEADERS, Rule.HIGHER_TERM, "reply", "append_entries", "request_vote")
 async def _deposed(peers: Peers, variant: str) -> None:
     """n1 leads, and gets a message with a higher term."""
@@ -710,6 +770,12 @@ def _batch(peers: Peers) -> int:
     return MAX_BATCH_BYTES // max(len(str(one.fields)) for one in peers.dialect.writes.values())
 
 
+def _rounds(peers: Peers) -> Iterator[int]:
+    """Count the kills of a situation. A node that saves just after it replies often beats the kill."""
+    deadline = peers.clock() + 5
+    return takewhile(lambda number: number < 8 or peers.clock() < deadline, range(16))
+
+
 async def _grow(peers: Peers, *, kill: bool = False) -> None:
     """Send many entries. Saving them takes a while, so a kill gets between an early reply and the save."""
     term = peers.new_term()
@@ -742,10 +808,13 @@ async def _saved_log(peers: Peers) -> None:
     """n1 is killed right after it has acknowledged entries."""
     await peers.load(peers.make_log(1))
     await peers.check_log(Rule.LAST_ENTRY)
-    for _ in range(4):
+    for _ in _rounds(peers):
         await _grow(peers, kill=True)
         await peers.restart()
-        await peers.check_log(Rule.PERSIST_LOG)
+        with peers.blaming(Rule.PERSIST_LOG, Rule.PREVIOUS_ENTRY):
+            await peers.append("n3", peers.new_term(), peers.log, len(peers.log))
+        peers.transcript.clear()
+    await peers.check_log(Rule.PERSIST_LOG)
 
 
 @situation(PERSISTENCE, Rule.PERSIST_LOG, 1, 3)
@@ -766,9 +835,12 @@ async def _saved_conflict(peers: Peers, variant: int) -> None:
 @situation(PERSISTENCE, Rule.PERSIST_VOTE, "in a new term", "in a known term", "for itself")
 async def _saved_vote(peers: Peers, variant: str) -> None:
     """n1 votes, and is killed right after its reply. Then another candidate asks in that term."""
-    await _grow(peers)
-    for kill in (False, True, True, True):
-        term = await peers.campaign()
+    for _ in _rounds(peers) if variant == "in a new term" else range(1):
+        await _grow(peers)
+    term = await peers.vote("n4", term=peers.new_term())
+    is_sticky = peers.wire.vote_of(peers.name, term) is None  # it votes only after a timeout (§6)
+    for kill in map(bool, _rounds(peers) if variant == "in a new term" else range(3)):
+        term = await peers.campaign() if variant != "in a new term" or is_sticky else 0
         if variant != "for itself":
             term = await peers.vote("n4", Place(0, 0)) if variant == "in a known term" else peers.new_term()
         await peers.vote("n2", term=term, kill=kill)

@@ -21,18 +21,6 @@ from raftkv.classroom.project.dialect import (
 from raftkv.classroom.project.rules import Broken, Rule
 from raftkv.lab.chaos.systems.maelstrom.protocol import Body
 
-INVARIANTS = (
-    Rule.ONE_VOTE,
-    Rule.MAJORITY_VOTES,
-    Rule.COMMIT_MAJORITY,
-    Rule.COMMIT_OWN_TERM,
-    Rule.ELECTION_SAFETY,
-    Rule.LEADER_APPEND_ONLY,
-    Rule.LOG_MATCHING,
-    Rule.LEADER_COMPLETENESS,
-)
-"""The rules that a ``Wire`` checks."""
-
 
 class Shown(NamedTuple):
     """The term of the entry at some index, and the message that showed it."""
@@ -77,10 +65,14 @@ class Wire:
         self._campaigns: dict[tuple[str, int], Sent] = {}
         self._requests: dict[tuple[str, str, str, int], Sent] = {}
         self._promised: dict[str, int] = {}
+        self._saved: dict[str, int] = {}
 
     def observe(self, sent: Sent) -> None:
         """Record a message. Raises ``Broken``."""
         rpc = sent.rpc
+        if rpc and rpc.term < (saved := self._saved.get(sent.src, 0)):
+            text = f"{sent.src} was in term {saved} before its restart, and is in term {rpc.term} after it"
+            raise Broken(Rule.PERSIST_TERM, text, () if self._played else [sent])
         if isinstance(rpc, RequestVote):
             self._campaigns[sent.src, rpc.term] = sent
             self._vote(sent, rpc.term, sent.src)
@@ -98,7 +90,8 @@ class Wire:
         return self._promised.get(node, 0)
 
     def restarted(self, node: str) -> None:
-        """Allow a node to forget a candidacy that it had not yet saved, which harms nobody."""
+        """Note a crash. The node may forget a candidacy that it had not yet saved, which harms nobody."""
+        self._saved[node] = self.promised(node)
         for term, votes in self._votes.items():
             if term > self.promised(node):
                 votes.pop(node, None)

@@ -50,6 +50,12 @@ BUGS = {
     "mismatch-keeps-timer": (9, "election timer"),
     "vote-keeps-timer": (9, "election timer"),
     "fixed-timeout": (9, "random timeout"),
+    "reply-keeps-vote": (9, "grant vote"),
+    "leader-times-out": (10, "heartbeats"),
+    "slow-heartbeats": (10, "heartbeats"),
+    "unconfirmed-reads": (10, "fresh read"),
+    "grants-before-saving": (11, "persist vote"),
+    "checks-first-entry-only": (8, "conflict"),
     "early-commit": (10, "client reply"),
     "commit-needs-all": (10, "commit"),
     "commit-at-half": (10, "client reply"),
@@ -135,7 +141,9 @@ class Node:
     def tick(self):
         if time.monotonic() < self.deadline:
             return
-        if self.role == "leader":
+        if self.role == "leader" and (
+            "leader-times-out" not in ON or time.monotonic() < self.elected + ELECTION
+        ):
             self.replicate(self.peers)
             return
         self.role, self.leader, self.term = "candidate", None, self.term + 1
@@ -161,7 +169,9 @@ class Node:
             kind, ""
         ) + "-reply-term-ignored" in ON
         if body.get("term", 0) > self.term and not is_ignored:
+            vote = self.vote
             self.step_down(body["term"])
+            self.vote = vote if "reply-keeps-vote" in ON and "in_reply_to" in body else self.vote
         getattr(self, f"on_{kind}")(src, body)
 
     def has_leader(self):
@@ -180,7 +190,10 @@ class Node:
             self.waiting.clear()
 
     def on_request(self, client, request):
-        if self.role == "leader" and "local-reads" in ON and request["type"] == "read":
+        is_local = "local-reads" in ON or (
+            "unconfirmed-reads" in ON and self.log[self.commit]["term"] == self.term
+        )
+        if self.role == "leader" and is_local and request["type"] == "read":
             self.send(client, in_reply_to=request["msg_id"], **self.execute(request))
         elif self.role == "leader":
             self.on_forward(None, {"client": client, "request": request})
@@ -213,7 +226,8 @@ class Node:
         )
         if granted or (is_current and is_free and "refusal-uses-vote" in ON):
             self.vote = src
-            self.save()
+            if "grants-before-saving" not in ON:
+                self.save()
         if (granted and "vote-keeps-timer" not in ON) or (
             "any-request-resets-timer" in ON and self.role != "leader"
         ):
@@ -221,6 +235,8 @@ class Node:
         self.send(
             src, type="request_vote_res", in_reply_to=body["msg_id"], term=self.term, vote_granted=granted
         )
+        if "grants-before-saving" in ON:
+            self.save()
 
     def on_request_vote_res(self, src, body):
         is_current = body["term"] == self.term or "counts-stale-votes" in ON
@@ -233,7 +249,7 @@ class Node:
         if len(self.votes) < ((len(self.peers) + 2) // 2 if "half-is-majority" in ON else self.majority):
             return
         print("leader in term", self.term, file=sys.stderr)
-        self.role = "leader"
+        self.role, self.elected = "leader", time.monotonic()
         self.next = dict.fromkeys(self.peers, len(self.log))
         self.match = dict.fromkeys(self.peers, 0) | (self.match if "match-survives-election" in ON else {})
         if "no-op" in ON:
@@ -249,7 +265,7 @@ class Node:
 
     def replicate(self, peers):
         if peers is self.peers:
-            self.deadline = time.monotonic() + HEARTBEAT
+            self.deadline = time.monotonic() + (1 if "slow-heartbeats" in ON else HEARTBEAT)
         for peer in peers:
             index = min(self.next[peer], len(self.log))
             entries = self.log[index : index + (2 if "small-batches" in ON else 200)]
@@ -301,6 +317,8 @@ class Node:
             self.log[index:] = entries
         elif "never-truncates" in ON:
             self.log += entries[max(0, len(self.log) - index) :]
+        elif "checks-first-entry-only" in ON and entries and self.log[index : index + 1] == entries[:1]:
+            self.log += entries[len(self.log) - index :]
         elif "overwrites-in-place" in ON:
             self.log[index : index + len(entries)] = entries
         else:
