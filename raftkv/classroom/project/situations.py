@@ -395,7 +395,8 @@ async def _refused_with_higher_term(peers: Peers) -> None:
 
 async def _measure_timeout(peers: Peers) -> float:
     """Return the shortest of a few election timeouts. A slow machine makes it too long, never too short."""
-    seconds, exact = [], 0
+    seconds: list[float] = []
+    exact = 0
     while exact < 2 and len(seconds) < 5:
         begun, term = peers.clock(), await peers.load(peers.log)
         delay = peers.clock() - begun
