@@ -36,8 +36,8 @@ def claims_in(section: str, claims: Iterable[Claim]) -> list[Claim]:
 
 
 def claim_of(rule: Rule) -> Claim:
-    """Convert an invariant to a ``Claim``."""
-    return Claim(rule.name, rule.section, rule.text)
+    """Convert an invariant to a ``Claim``. The course says server for a member, as the paper does."""
+    return Claim(rule.name, rule.section, re.sub(r"\bmember(?=s?\b)", "server", rule.text))
 
 
 CONTRACT = "contract"

@@ -21,6 +21,7 @@ ACCESSOR = re.compile(r"\.py:\d+ (status|ready|applied|parts|term|slice|first_in
 
 PLAINER = (
     (re.compile(r", for the leader|(?<=:\d) \d+\.\d+|(?<=:\d\d) \d+\.\d+| of nobody"), ""),
+    (re.compile(r"\bmember(?=s?\b)"), "server"),
     (re.compile(r", durable (\d+), commit (\d+)"), r", fsynced up to \1, commitIndex \2"),
 )
 """Replacements in the output of scripts, which leave out what only the harness needs."""

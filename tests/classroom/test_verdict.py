@@ -5,9 +5,12 @@ import json
 
 import pytest
 
+from raftkv.classroom.card import Card, CardStep, Line, text
+from raftkv.classroom.claims import PROGRESS
 from raftkv.classroom.exercise import Effort, lessons
 from raftkv.classroom.grading.formats import FORMATS
 from raftkv.classroom.grading.judge import grade, points_of
+from raftkv.classroom.page import page
 from raftkv.classroom.script_check import all_passed, checks_of
 from raftkv.classroom.spec_check import run_spec
 from raftkv.classroom.verdict import check_source
@@ -34,10 +37,17 @@ def test_a_report_is_short_and_names_the_assignment_and_draws_the_state_at_the_v
     assert source.splitlines()[verdict["line"] - 1].strip() == "self.commit_index = min(m.commit, last)"
     lines = verdict["report"].splitlines()
     assert len(lines) <= 40 and lines[1].startswith("  Expected: ") and lines[2].startswith("  Got: ")
-    assert any(line.split()[:2] == ["n2", "follower,"] and "[2]" in line for line in lines)
+    assert "n2 follower, term 2 [1]| 2 2" in [" ".join(line.split()) for line in lines]
     assert [one["passed"] == one["total"] for one in verdict["progress"]] == [True, True, False, False, False]
     assert all(hint.startswith("`on_append_entries`: ") for hint in verdict["hints"])
-    assert "The smallest case that fails" in verdict["page"] and "more lines</summary>" in verdict["page"]
+    assert "The smallest case that fails" in verdict["page"]
+
+
+def test_a_long_run_is_folded_but_keeps_its_commands_and_its_end():
+    steps = [CardStep(f"tick n1 {n}", tuple(Line(f"event {n}.{k}") for k in range(200))) for n in range(20)]
+    card = Card(PROGRESS, "nothing.", steps=tuple(steps))
+    assert text(card).count("\n") <= 40 and "tick n1 0; " in text(card) and "event 19.199" in text(card)
+    assert page(card, "title").count("188 more lines</summary>") == 20
 
 
 @pytest.mark.parametrize(
@@ -133,6 +143,6 @@ def test_the_projector_page_has_sentences_and_examples_but_nothing_of_any_studen
     }
     grades = grade(hand_in(tmp_path, answers), [2], "", 1)
     page = FORMATS["projector"](grades, single=False)
-    assert "Exercise 2, 2 students:</b> A member votes for at most one candidate" in page
+    assert "Exercise 2, 2 students:</b> A server votes for at most one candidate" in page
     assert "votedFor n3" in page and "Expected: grant_vote returns False" in page
     assert not [name for name in answers if name in page]

@@ -23,7 +23,7 @@ td.number { text-align: right; white-space: nowrap; }
 #grades td, #grades thead th + th { padding: 0; width: 3.3em; text-align: center; position: relative; }
 #grades thead th + th { position: sticky; } #grades td.number { padding: 0 .6em; text-align: right; }
 #grades tfoot td { font-size: 12px; }
-.student { min-width: 12em; overflow-wrap: anywhere; line-height: 1.2; }
+.student { min-width: 19em; overflow-wrap: anywhere; line-height: 1.2; }
 .student small { display: inline-block; font-weight: normal; color: var(--dim); }
 .right { background: var(--good-back); } .wrong { background: var(--alarm-back); color: var(--alarm); }
 .none { color: var(--dim); } .undecided { background: var(--weak-back); }

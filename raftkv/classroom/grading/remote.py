@@ -21,8 +21,9 @@ from raftkv.classroom.core_stage import as_claims
 from raftkv.classroom.grading.codec import unpack
 from raftkv.classroom.script import Broken
 from raftkv.errors import MemberRemoved, ProposalDropped, RaftKvError
+from raftkv.lab.cores.wrapper import CoreWrapper
 from raftkv.lab.rafttest.cluster import ELECTION_TICKS, LongestTimeouts
-from raftkv.raft import Change, Entry, HardState, Message, Part, PeerEvent, Ready, Snapshot, Status
+from raftkv.raft import Entry, HardState, Part, Ready, Status
 from raftkv.raft.log import RaftLog
 from raftkv.trace import Emit, Event
 
@@ -331,14 +332,14 @@ class RemoteCoreFactory:
         return RemoteCore(self._code((self._number, state), disk, options), self.parts, emit)
 
 
-class RemoteCore:
+class RemoteCore(CoreWrapper):
     """Proxy for one core in the sandbox. Implements ``raftkv.raft.Consensus``.
 
     Each response carries everything that the harness reads next, so ``status`` needs no request.
     """
 
     def __init__(self, remote: RemoteObject, parts: frozenset[Part], emit: Emit) -> None:
-        self.parts = parts
+        self.parts = parts  # type: ignore[misc]  # those of the core inside
         self._remote, self._emit = remote, emit
         self._ready: deque[Ready | None] = deque()
         self._decoder = StatusDecoder()
@@ -364,14 +365,6 @@ class RemoteCore:
         if result.refusal is not None:
             raise (MemberRemoved if result.removed else ProposalDropped)(result.refusal)
 
-    @property
-    def leader(self) -> int:
-        return self._decoder.status.leader
-
-    @property
-    def current_term(self) -> int:
-        return self._decoder.status.term
-
     def status(self) -> Status:
         return self._decoder.status
 
@@ -379,33 +372,3 @@ class RemoteCore:
         if not self._ready:
             self._call("ready")
         return self._ready.popleft()
-
-    def tick(self, intervals: int = 1) -> None:
-        self._call("tick", intervals)
-
-    def step(self, message: Message) -> None:
-        self._call("step", message)
-
-    def propose(self, data: bytes) -> None:
-        self._call("propose", data)
-
-    def read_index(self, context: int) -> None:
-        self._call("read_index", context)
-
-    def propose_change(self, change: Change, context: bytes) -> None:
-        self._call("propose_change", change, context)
-
-    def transfer_leadership(self, target: int) -> None:
-        self._call("transfer_leadership", target)
-
-    def report(self, peer: int, event: PeerEvent) -> None:
-        self._call("report", peer, event)
-
-    def persisted(self, number: int) -> None:
-        self._call("persisted", number)
-
-    def applied(self, index: int) -> None:
-        self._call("applied", index)
-
-    def compacted(self, snapshot: Snapshot, first_index: int) -> None:
-        self._call("compacted", snapshot, first_index)

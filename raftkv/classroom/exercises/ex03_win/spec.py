@@ -9,6 +9,7 @@ from raftkv.classroom.spec.elections import elections, judge_election, judge_maj
 from raftkv.classroom.spec.host import TIMEOUT, Host, run_inputs
 from raftkv.classroom.spec.methods import act
 from raftkv.classroom.spec.states import CURRENT, cluster
+from raftkv.raft import Role
 from raftkv.raft.messages import RequestVoteReply
 
 
@@ -25,13 +26,13 @@ def ask(code: Any, state: State) -> dict[str, Any]:
     host = Host(code, state)
     for item in state.inputs:
         host.feed(item)
-    return {RESULT: act(host.core.has_won), "votes": len(host.core.votes)}
+    return {RESULT: act(host.core.has_won), "votes": len(host.core.votes), "role": host.core.role}
 
 
 def judge_tally(state: State, seen: Seen) -> None:
     """Require a majority, if ``self.votes`` has the votes. An answer may keep a tally of its own instead."""
-    if seen["votes"] == len(state.inputs):
-        won = judge_majority(state, (state.node, *(reply.source for reply in state.inputs[1:])))
+    won = judge_majority(state, (state.node, *(reply.source for reply in state.inputs[1:])))
+    if seen["votes"] == len(state.inputs) and not (won and seen["role"] is Role.LEADER):
         enough = "only_voter_wins" if len(state.voters) == 1 else "majority_is_enough"
         seen.returns(enough if won else "leader_has_majority", won)
 

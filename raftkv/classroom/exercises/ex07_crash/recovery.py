@@ -23,12 +23,12 @@ KEPT, CUT, REFUSED = (
     PROPERTIES[name] for name in ("written_is_kept", "torn_end_is_cut", "damage_is_refused")
 )
 
-PAYLOADS = "a", "bcd", "-", "0e0"
-"""Payloads of the short scripts. ``-`` is an empty one, and ``0`` stands for a zero byte."""
+PAYLOADS = "a", "bcd", "00", "0e0"
+"""Payloads of the short scripts. ``0`` stands for a zero byte."""
 
 
 def _record(payload: str) -> bytes:
-    return record(payload.strip("-").replace("0", "\0").encode())
+    return record(payload.replace("0", "\0").encode())
 
 
 class LogStage:

@@ -32,6 +32,7 @@ from raftkv.classroom.spec.states import (
     LATER,
     cluster,
     common_prefix,
+    entries_of,
     log_pairs,
     logs,
     show,
@@ -311,13 +312,33 @@ def late_replies() -> Iterator[State]:
 
 
 def judge_late_reply(state: State, seen: Seen) -> None:
-    """Require that matchIndex is the highest index that was acknowledged, and that nextIndex is above it."""
-    match = max((index for _, index in seen["acknowledged"]), default=0)
-    claim = "match_is_durable" if seen[MATCH_INDEX].get(2, 0) > match else "match_grows"
-    seen.expect(claim, MATCH_INDEX, {2: match, 3: 0})
-    if seen["nextIndex"][2] <= match:
+    """Require that matchIndex is the highest index that was acknowledged, and that nextIndex is above it.
+
+    It may lag among the entries of earlier terms, which commit nothing.
+    """
+    highest, match = max((index for _, index in seen["acknowledged"]), default=0), seen[MATCH_INDEX].get(2, 0)
+    if not seen["before"][MATCH_INDEX].get(2, 0) <= match <= highest <= len(state.log):
+        claim = "match_is_durable" if match > highest else "match_grows"
+        seen.expect(claim, MATCH_INDEX, {2: highest, 3: 0})
+    if seen["nextIndex"].get(2, 0) <= match:
         expected = f"nextIndex of n2 is above its matchIndex, {match}"
-        raise Mismatch("match_grows", "nextIndex", expected, f"it is {seen['nextIndex'][2]}")
+        raise Mismatch("match_grows", "nextIndex", expected, f"it is {seen['nextIndex'].get(2)}")
+
+
+def second_terms() -> Iterator[State]:
+    """Yield a leader that replicates, is deposed, may lose or gain entries, and is elected again."""
+    for previous, terms in ((2, ()), (2, (4,)), (1, (4,)), (2, (4, 4, 4))):
+        log = (*(1, 2)[:previous], *terms)
+        append = AppendEntries(3, 1, 4, previous, log[previous - 1], entries_of(log)[previous:], 1)
+        start = State(term=1, configurations=cluster(5))
+        yield start._replace(inputs=(ELECTED, PROPOSAL, replicate({2: 3}), append, ELECTED))
+
+
+def judge_second_term(state: State, seen: Seen) -> None:
+    """Require that nothing is left of the first term's matchIndex and nextIndex."""
+    seen.expect("majority_is_enough", "role", Role.LEADER)
+    seen.expect("match_begins_at_zero", MATCH_INDEX, dict.fromkeys(state.voters[1:], 0))
+    seen.expect("leader_appends_no_op", "the log", (*seen["before"]["the log"], seen["currentTerm"]))
 
 
 # ---------------------------------------------------------------- commit
@@ -404,6 +425,20 @@ def judge_restart(state: State, seen: Seen) -> None:
     seen.expect("restart_recovers", "role", Role.FOLLOWER)
 
 
+def replies_after_restart() -> Iterator[State]:
+    """Yield a restarted candidate or leader, which gets the replies to what it had sent."""
+    for role in (TIMEOUT, ELECTED):
+        yield State((1, 2), 3, inputs=(role, RESTART, RequestVoteReply(2, 1, CURRENT, True)))
+    for success, index in ((True, 3), (False, 2)):
+        yield State((1, 2), 3, inputs=(ELECTED, RESTART, AppendEntriesReply(2, 1, CURRENT, success, index)))
+
+
+def judge_reply_after_restart(state: State, seen: Seen) -> None:
+    """Require that a follower ignores replies."""
+    _unchanged(seen, "deposed_leader_is_silent", "role", "currentTerm", "the log", "commitIndex")
+    seen.expect("deposed_leader_is_silent", "sent", ())
+
+
 def _twisted(states: Callable[[], Iterator[State]], twist: str) -> Iterator[State]:
     """Yield the states that a twist allows, with the facts that it adds."""
     by_twist: dict[str, dict[str, Any]] = {
@@ -440,8 +475,10 @@ def specs(twist: str = "") -> tuple[Spec, ...]:
         spec("replication", "on_vote_reply", partial(elections, rival=True), judge_election),
         spec("replication", "on_append_reply", repairs, judge_repair),
         spec("replication", "on_append_reply", late_replies, judge_late_reply),
+        spec("replication", "become_leader", second_terms, judge_second_term),
         *_written("commit"),
         spec("commit", "on_append_entries", leader_commits, judge_leader_commit),
         spec("commit", "advance_commit", replicas, judge_replicas),
         spec("restart", "grant_vote", restarts, judge_restart),
+        spec("restart", "on_append_reply", replies_after_restart, judge_reply_after_restart),
     )
