@@ -223,7 +223,9 @@ class ScriptCheck(ABC):
         for spec in (one for one in self.specs if one.stage == stage):
             outcomes.append(outcome := run_spec(spec, code, path, self.properties, counts=effort.explain))
             passed[stage or spec.method] += outcome.passed
-            if outcome.failure is not None and outcome.failure.claim in (RETURNS, WRITTEN)[: 1 + bool(stage)]:
+            if outcome.failure is None or (outcome.failure.claim == WRITTEN and not stage):
+                continue
+            if outcome.failure.claim in (RETURNS, WRITTEN) or not effort.explain:
                 break
         if not any(one.failure for one in outcomes):
             return None

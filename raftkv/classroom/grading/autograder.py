@@ -86,7 +86,7 @@ def _project(settings: Settings, submission: Path) -> list[dict[str, Any]]:
 
 
 def _stage_test(service: str, stage: dict[str, Any], problem: str) -> dict[str, Any]:
-    passed, points = stage["status"] == "passed", stage.get("max_points", 1)
+    passed, points = stage["status"] == "passed", stage["max_points"]
     why = "" if passed else problem or f"{stage['observed']}\n{stage['cause']}".strip()
     test = {
         "name": f"stage {stage['stage']}: {stage['title']}",

@@ -67,6 +67,8 @@ def run(arguments: argparse.Namespace) -> int:
 def _write_kit(directory: Path, arguments: argparse.Namespace) -> int:
     from raftkv.classroom.grading.autograder import SALT_VARIABLE, Settings  # only a kit needs these imports
     from raftkv.classroom.grading.kit import NEXT_STEP, write_kit
+    from raftkv.classroom.project.stages import STAGES
+    from raftkv.cli.course.project import parse_stages
 
     if bool(arguments.exercise) == bool(arguments.project):
         raise ConfigError("--kit needs either --exercise or --project")
@@ -78,6 +80,8 @@ def _write_kit(directory: Path, arguments: argparse.Namespace) -> int:
         raise ConfigError(
             f"students could read a salt in the kit; set the Actions secret {SALT_VARIABLE} instead"
         )
+    for stages in arguments.stage:
+        parse_stages(stages)
     settings = Settings(
         arguments.kit,
         tuple(_exercises(arguments.exercise, [])),
@@ -85,7 +89,7 @@ def _write_kit(directory: Path, arguments: argparse.Namespace) -> int:
         arguments.partial,
         arguments.project or "",
         arguments.build,
-        tuple(arguments.stage or "123456"),
+        tuple(arguments.stage or [f"1-{len(STAGES)}"]),
     )
     for file in write_kit(settings, directory):
         print(f"wrote {file}")

@@ -144,7 +144,7 @@ def _add_grade(subparsers: Any) -> None:
     add("--project", metavar="COMMAND", help=text)
     text = "with --project: run this command first, for example to compile the node"
     add("--build", default="", metavar="COMMAND", help=text)
-    text = "with --project: grade these stages, as for `learn project`; may be repeated (default: 1 to 6)"
+    text = "with --project: grade these stages, as for `learn project`; may be repeated (default: all)"
     add("--stage", action="append", default=[], metavar="STAGES", help=text)
     text = "grade this exercise even if nobody submitted it; may be repeated (default: all submitted ones)"
     add("--exercise", type=int, action="append", default=[], metavar="N", help=text)

@@ -111,11 +111,11 @@ def test_gradescope_builds_and_grades_the_project(tmp_path):
 
 
 def test_a_failed_build_gets_no_points_out_of_the_same_maximum(tmp_path):
-    flags = ["--build", "echo no compiler; false", "--project", "./node", "--stage", "1", "--stage", "2"]
+    flags = ["--build", "echo no compiler; false", "--project", "./node", "--stage", "1-2=5"]
     result = classroom(tmp_path, flags, {})["project"]
     assert (result["status"], result["max_score"], [one["score"] for one in result["tests"]]) == (
         "fail",
-        2,
+        10,
         [0, 0],
     )
     assert "no compiler" in result["tests"][0]["message"]
@@ -129,6 +129,7 @@ def test_a_failed_build_gets_no_points_out_of_the_same_maximum(tmp_path):
         (["--kit", "gradescope", "--exercise", "99"], "can't be graded"),
         (["--kit", "gradescope", "--exercise", "2", "--build", "make"], "need --project"),
         (["--kit", "classroom", "--exercise", "2", "--salt", "secret"], "students could read"),
+        (["--kit", "gradescope", "--project", "./node", "--stage", "99"], "give stages from 1"),
         (["--project", "./node"], "needs --kit"),
     ],
 )

@@ -76,7 +76,7 @@ def judge_offer(state: State, seen: Seen) -> None:
     elif term_at(state.log, snapshot.index) == snapshot.term:
         may_replace = [()] if snapshot.index == len(state.log) else []
         seen.expect("newer_entries_stay", "the log", kept, *may_replace)
-        seen.expect("committed_is_on_majority", "commitIndex", state.commit, snapshot.index)
+        seen.expect("committed_is_on_majority", "commitIndex", *range(state.commit, snapshot.index + 1))
     else:
         claim = "follower_behind" if snapshot.index > len(state.log) else "conflicting_log_goes"
         seen.expect(claim, "the log", ())

@@ -180,7 +180,7 @@ class WatchCheck(ScriptCheck):
     def short_scripts(self) -> Iterator[tuple[str, ...]]:
         """Yield each short history and start of a watcher with each short sequel, and then pairs of watchers.
 
-        A buffer holds one batch, so that it is full soon. The ending shows whether the watcher is still
+        A buffer mostly holds one batch, so that it is full soon. The ending shows if the watcher is still
         served.
         """
         ending = "w1 reads", "put a1", "w1 reads", "w1 resumes"
@@ -190,6 +190,8 @@ class WatchCheck(ScriptCheck):
                 start = "hub 1", *(f"put {keys}" for keys in past), *[f"compact {oldest}"] * (oldest > 1)
                 for sequel in product(moves, repeat=count if revision >= oldest else 0):
                     yield *start, f"w1 watches a from {revision}", *sequel, *ending
+                    if count < 2:
+                        yield "hub 3", *start[1:], f"w1 watches all from {revision}", *sequel, *ending
         moves = "put a1", "put b1", "w1 reads", "w2 reads", "compact 2"
         for (one, other), sequel in product((("a", "all"), ("all", "b")), product(moves, repeat=4)):
             yield "hub 1", f"w1 watches {one} from 1", f"w2 watches {other} from 1", *sequel, *ending
