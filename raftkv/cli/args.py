@@ -20,7 +20,7 @@ MAX_DURATION_SECONDS = 1e9
 """A longer duration is refused."""
 
 
-class Later:
+class LazyHandler:
     """A subcommand's handler, named by string so that its module is imported only when it runs.
 
     ``path`` is ``MODULE.FUNCTION`` below ``raftkv.cli``. A handler that serves several subcommands receives
@@ -213,7 +213,12 @@ def parent(*names: str, **options: Any) -> argparse.ArgumentParser:
 
 
 def subcommand(
-    subparsers: Any, name: str, summary: str, run: Later, *parents: argparse.ArgumentParser, **options: Any
+    subparsers: Any,
+    name: str,
+    summary: str,
+    run: LazyHandler,
+    *parents: argparse.ArgumentParser,
+    **options: Any,
 ) -> Any:
     """Add a subcommand whose handler is ``run``, and return its parser."""
     parser = subparsers.add_parser(
@@ -224,7 +229,12 @@ def subcommand(
 
 
 def client_subcommand(
-    subparsers: Any, name: str, summary: str, run: Later, *parents: argparse.ArgumentParser, **options: Any
+    subparsers: Any,
+    name: str,
+    summary: str,
+    run: LazyHandler,
+    *parents: argparse.ArgumentParser,
+    **options: Any,
 ) -> Any:
     """Add a subcommand that takes the client options, in any position, and return its parser."""
     return subcommand(subparsers, name, summary, run, *parents, _CLIENT, intermixed=True, **options)

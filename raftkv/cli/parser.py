@@ -1,6 +1,6 @@
 """The top-level parser, the overview that ``raftkv --help`` prints, and the tree of subcommands.
 
-No parser module imports a handler; see ``Later``.
+No parser module imports a handler; see ``LazyHandler``.
 """
 
 import argparse
@@ -12,7 +12,7 @@ from raftkv.cli.args import (
     CLIENT_OPTIONS,
     JSON,
     JsonParser,
-    Later,
+    LazyHandler,
     Parser,
     add_client_options,
     client_subcommand,
@@ -128,24 +128,30 @@ def _add_all(subparsers: Any) -> None:
 
 
 def _add_tools(subparsers: Any) -> None:
-    parser = subcommand(subparsers, "help", "print the help of a subcommand", Later("parser.print_help"))
+    parser = subcommand(
+        subparsers, "help", "print the help of a subcommand", LazyHandler("parser.print_help")
+    )
     text = "a subcommand, such as put or lease grant (default: list them all)"
     parser.add_argument("path", nargs="*", default=[], metavar="SUBCOMMAND", help=text)
 
-    parser = subcommand(subparsers, "manual", "print the reference of all subcommands", Later("manual.run"))
+    parser = subcommand(
+        subparsers, "manual", "print the reference of all subcommands", LazyHandler("manual.run")
+    )
     formats = ("text", "markdown", "man")
     parser.add_argument("--format", choices=formats, default="text", help="output format (default: text)")
 
     text = "run subcommands at a prompt, with tab completion and a command history"
-    client_subcommand(subparsers, "shell", text, Later("shell.run"))
+    client_subcommand(subparsers, "shell", text, LazyHandler("shell.run"))
 
-    parser = subcommand(subparsers, "completion", "print a shell completion script", Later("completion.run"))
+    parser = subcommand(
+        subparsers, "completion", "print a shell completion script", LazyHandler("completion.run")
+    )
     parser.add_argument("shell", choices=("bash", "zsh", "fish"), help="the shell to print it for")
 
     text = "print the versions of raftkv, the etcd API and Python"
-    subcommand(subparsers, "version", text, Later("version.run"), JSON)
+    subcommand(subparsers, "version", text, LazyHandler("version.run"), JSON)
     text = "print raftkv's dependencies with their versions and licences, as a CycloneDX SBOM"
-    subcommand(subparsers, "sbom", text, Later("sbom.run"))
+    subcommand(subparsers, "sbom", text, LazyHandler("sbom.run"))
 
 
 def print_help(arguments: argparse.Namespace) -> int:

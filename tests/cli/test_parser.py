@@ -5,7 +5,7 @@ import shlex
 
 import pytest
 
-from raftkv.cli.args import Later
+from raftkv.cli.args import LazyHandler
 from raftkv.cli.exits import Exit
 from raftkv.cli.main import main
 from raftkv.cli.parser import GROUPS, build_parser, walk
@@ -50,7 +50,7 @@ def test_overview_lists_every_subcommand_once(cli):
 def test_each_group_has_a_valid_example_of_its_own(cli, group):
     words = shlex.split(group.example)
     assert words[0] in group.names
-    assert isinstance(build_parser().parse_args(words).run, Later)
+    assert isinstance(build_parser().parse_args(words).run, LazyHandler)
     assert f"  $ raftkv {group.example}\n" in cli("--help")[1]
 
 

@@ -5,7 +5,7 @@ import re
 from functools import partial
 from typing import Any
 
-from raftkv.cli.args import DATA, JSON, MEMBER_NAME, PASSWORD, USER, Later, nested, parent, subcommand
+from raftkv.cli.args import DATA, JSON, MEMBER_NAME, PASSWORD, USER, LazyHandler, nested, parent, subcommand
 
 _CLUSTER = (DATA, JSON)
 _CLUSTER_WITH_LOGIN = (USER, PASSWORD, DATA, JSON)
@@ -16,9 +16,9 @@ _PORTS_HELP = (
 )
 _NEGATIVE_OFFSET = re.compile(r"-\.?\d")
 
-_lifecycle = partial(Later, "cluster.lifecycle.run")
-_members = partial(Later, "cluster.members.run")
-_faults = partial(Later, "cluster.faults.run")
+_lifecycle = partial(LazyHandler, "cluster.lifecycle.run")
+_members = partial(LazyHandler, "cluster.members.run")
+_faults = partial(LazyHandler, "cluster.faults.run")
 
 
 def add_subcommands(subparsers: Any) -> None:
@@ -28,9 +28,9 @@ def add_subcommands(subparsers: Any) -> None:
     _add_views(subparsers)
     _add_membership(subparsers)
     text = "diagnose problems with the local cluster and suggest fixes"
-    subcommand(subparsers, "doctor", text, Later("cluster.doctor.run"), *_CLUSTER_WITH_LOGIN)
+    subcommand(subparsers, "doctor", text, LazyHandler("cluster.doctor.run"), *_CLUSTER_WITH_LOGIN)
     text = "show Raft handling a crash and a partition on a temporary cluster, within a minute"
-    demo = subcommand(subparsers, "demo", text, Later("cluster.demo.run"), JSON)
+    demo = subcommand(subparsers, "demo", text, LazyHandler("cluster.demo.run"), JSON)
     demo.add_argument("--wait", action="store_true", help="wait for Enter before each step")
     text = "delete the data of the stopped local cluster"
     clean = subcommand(subparsers, "clean", text, _lifecycle("clean"), *_CLUSTER)
@@ -60,7 +60,7 @@ def _add_kube(subparsers: Any) -> None:
     details = "It needs the program kube-apiserver, in $KUBEBUILDER_ASSETS or on PATH."
     kube = nested(subparsers, "kube", "run a real Kubernetes API server on the local cluster", details)
     text = "start the local cluster with --chaos and a kube-apiserver on it, and print the kubeconfig's path"
-    add = subcommand(kube, "up", text, Later("cluster.kube.up"), *_CLUSTER).add_argument
+    add = subcommand(kube, "up", text, LazyHandler("cluster.kube.up"), *_CLUSTER).add_argument
     add("--ports", metavar="C1,P1,...", help=_PORTS_HELP)
     text = "the API server's port on 127.0.0.1 (default: the one it last had, else 6443)"
     add("--secure-port", type=int, metavar="PORT", help=text)
@@ -75,9 +75,9 @@ def _add_views(subparsers: Any) -> None:
     status.add_argument("--watch", action="store_true", help="refresh every second until Ctrl-C")
     subcommand(subparsers, "ps", "list the members' processes", _lifecycle("ps"), *_CLUSTER)
     text = "show a full-screen view of the local cluster, refreshed every second"
-    subcommand(subparsers, "top", text, Later("cluster.top.run"), USER, PASSWORD, DATA)
+    subcommand(subparsers, "top", text, LazyHandler("cluster.top.run"), USER, PASSWORD, DATA)
     text = "print the members' log messages"
-    add = subcommand(subparsers, "logs", text, Later("cluster.logs.run"), DATA).add_argument
+    add = subcommand(subparsers, "logs", text, LazyHandler("cluster.logs.run"), DATA).add_argument
     add("name", nargs="?", metavar="NAME", help="one member (default: all, merged by time)")
     add("-n", dest="lines", type=int, default=50, metavar="N", help="print the last N lines (default: 50)")
     add("-f", dest="follow", action="store_true", help="keep printing new lines until Ctrl-C")

@@ -3,12 +3,12 @@
 from functools import partial
 from typing import Any
 
-from raftkv.cli.args import JSON, Later, parent, positive, subcommand
+from raftkv.cli.args import JSON, LazyHandler, parent, positive, subcommand
 
 _NUMBER = parent("number", type=int, metavar="N", help="exercise number")
 _TWIST = parent("--twist", metavar="NAME", help="use this variant of the exercise from now on ('' for none)")
 
-_learn = partial(Later, "course.learn.run")
+_learn = partial(LazyHandler, "course.learn.run")
 
 
 def add_subcommands(subparsers: Any) -> None:
@@ -74,7 +74,7 @@ def _add_learn(subparsers: Any) -> None:
 
 def _add_site(learn: Any) -> None:
     text = "write the course as a static web site, with exercises that are checked in the browser"
-    add = subcommand(learn, "site", text, Later("course.site.run")).add_argument
+    add = subcommand(learn, "site", text, LazyHandler("course.site.run")).add_argument
     add("directory", metavar="DIR", help="where to write it; the first build needs npm and a network")
     text = "offer this exercise; may be repeated (default: all)"
     add("--exercise", type=int, action="append", default=[], metavar="N", help=text)
@@ -85,7 +85,7 @@ def _add_site(learn: Any) -> None:
 
 def _add_project(learn: Any) -> None:
     text = "build a whole Raft key-value store in any language; without options, print the task"
-    add = subcommand(learn, "project", text, Later("course.project.run"), JSON).add_argument
+    add = subcommand(learn, "project", text, LazyHandler("course.project.run"), JSON).add_argument
     add("--starter", choices=("python", "go"), help="write node.py or node.go, a node without Raft")
     add("--node", metavar="COMMAND", help="grade the node that this command starts")
     text = (
@@ -102,7 +102,7 @@ def _add_project(learn: Any) -> None:
 
 
 def _add_grade(subparsers: Any) -> None:
-    parser = subcommand(subparsers, "grade", "grade a class's submissions", Later("course.grade.run"))
+    parser = subcommand(subparsers, "grade", "grade a class's submissions", LazyHandler("course.grade.run"))
     add = parser.add_argument
     add(
         "directory",

@@ -3,7 +3,7 @@
 from argparse import ArgumentParser
 from typing import Any
 
-from raftkv.cli.args import Later, client_subcommand, nested, parent, positive, whole_seconds
+from raftkv.cli.args import LazyHandler, client_subcommand, nested, parent, positive, whole_seconds
 
 SORT_ORDERS = ("ASCEND", "DESCEND")
 SORT_TARGETS = ("CREATE", "KEY", "MODIFY", "VALUE", "VERSION")
@@ -85,12 +85,12 @@ def add_watch_arguments(parser: ArgumentParser) -> None:
 
 
 def _add_put(subparsers: Any) -> None:
-    add_put_arguments(client_subcommand(subparsers, "put", "write a key", Later("kv.keys.put")))
+    add_put_arguments(client_subcommand(subparsers, "put", "write a key", LazyHandler("kv.keys.put")))
 
 
 def _add_get(subparsers: Any) -> None:
     text = "read a key or a range of keys"
-    parser = client_subcommand(subparsers, "get", text, Later("kv.keys.get"))
+    parser = client_subcommand(subparsers, "get", text, LazyHandler("kv.keys.get"))
     add_get_arguments(parser)
     text = "fetch a large range in several requests, all at one revision"
     parser.add_argument("--stream", action="store_true", help=text)
@@ -98,19 +98,19 @@ def _add_get(subparsers: Any) -> None:
 
 def _add_del(subparsers: Any) -> None:
     text = "delete a key or a range of keys"
-    add_delete_arguments(client_subcommand(subparsers, "del", text, Later("kv.keys.delete")))
+    add_delete_arguments(client_subcommand(subparsers, "del", text, LazyHandler("kv.keys.delete")))
 
 
 def _add_txn(subparsers: Any) -> None:
     text = "run a txn from stdin: compares, then success and failure requests, split by empty lines"
-    parser = client_subcommand(subparsers, "txn", text, Later("kv.txn.run"))
+    parser = client_subcommand(subparsers, "txn", text, LazyHandler("kv.txn.run"))
     parser.add_argument("-i", "--interactive", action="store_true", help="prompt for each of the three parts")
 
 
 def _add_watch(subparsers: Any) -> None:
     text = "print changes to keys as they happen; a command after -- is run for each event"
     add_watch_arguments(
-        client_subcommand(subparsers, "watch", text, Later("kv.watch.run"), takes_program=True)
+        client_subcommand(subparsers, "watch", text, LazyHandler("kv.watch.run"), takes_program=True)
     )
 
 
@@ -118,7 +118,7 @@ def _add_history(subparsers: Any) -> None:
     from raftkv.cli.lab.parser import history_check_parser
 
     text = "print every value that a key has had; `history check` checks recorded histories instead"
-    parser = client_subcommand(subparsers, "history", text, Later("kv.history.history"))
+    parser = client_subcommand(subparsers, "history", text, LazyHandler("kv.history.history"))
     parser.add_argument("key", metavar="KEY", help="the key; for a key named check, write `history -- check`")
     parser.add_argument("--limit", type=positive, metavar="N", help="print only the last N changes")
     parser.overrides["check"] = history_check_parser(parser)
@@ -126,7 +126,7 @@ def _add_history(subparsers: Any) -> None:
 
 def _add_diff(subparsers: Any) -> None:
     text = "print the keys that differ between two revisions"
-    parser = client_subcommand(subparsers, "diff", text, Later("kv.history.diff"))
+    parser = client_subcommand(subparsers, "diff", text, LazyHandler("kv.history.diff"))
     parser.add_argument("since", metavar="REV1", type=positive, help="the revision to compare from")
     text = "the revision to compare to (default: the current one)"
     parser.add_argument("until", metavar="REV2", type=positive, nargs="?", help=text)
@@ -135,7 +135,7 @@ def _add_diff(subparsers: Any) -> None:
 
 def _add_export(subparsers: Any) -> None:
     text = "print keys and values as JSON lines"
-    parser = client_subcommand(subparsers, "export", text, Later("kv.export.export_keys"))
+    parser = client_subcommand(subparsers, "export", text, LazyHandler("kv.export.export_keys"))
     _add_prefix(parser)
     text = "read at revision N (default: the current one)"
     parser.add_argument("--rev", type=int, default=0, metavar="N", help=text)
@@ -143,7 +143,7 @@ def _add_export(subparsers: Any) -> None:
 
 def _add_import(subparsers: Any) -> None:
     text = "write the keys of an export that do not exist yet"
-    parser = client_subcommand(subparsers, "import", text, Later("kv.export.import_keys"))
+    parser = client_subcommand(subparsers, "import", text, LazyHandler("kv.export.import_keys"))
     add = parser.add_argument
     add("file", metavar="FILE", nargs="?", default="-", help="output of `export` (default: stdin)")
     _add_prefix(parser)
@@ -154,7 +154,7 @@ def _add_import(subparsers: Any) -> None:
 
 def _add_mirror(subparsers: Any) -> None:
     text = "copy keys to another cluster, then keep replicating changes"
-    parser = client_subcommand(subparsers, "make-mirror", text, Later("kv.mirror.run"))
+    parser = client_subcommand(subparsers, "make-mirror", text, LazyHandler("kv.mirror.run"))
     add = parser.add_argument
     add("destination", metavar="URL,...", help="client URLs of the destination cluster")
     _add_prefix(parser)
@@ -188,24 +188,24 @@ def _add_max_txn_ops(parser: ArgumentParser) -> None:
 def _add_lease(subparsers: Any) -> None:
     lease = nested(subparsers, "lease", "grant, renew and revoke leases")
     lease_id = parent("lease", metavar="ID", help="hexadecimal lease ID, as printed by `lease grant`")
-    parser = client_subcommand(lease, "grant", "create a lease", Later("kv.leases.grant"))
+    parser = client_subcommand(lease, "grant", "create a lease", LazyHandler("kv.leases.grant"))
     text = "time to live unless renewed, such as 60 or 2min"
     parser.add_argument("ttl", metavar="TTL", type=whole_seconds, help=text)
     client_subcommand(
-        lease, "revoke", "revoke a lease and delete its keys", Later("kv.leases.revoke"), lease_id
+        lease, "revoke", "revoke a lease and delete its keys", LazyHandler("kv.leases.revoke"), lease_id
     )
     text = "print a lease's remaining time to live"
-    parser = client_subcommand(lease, "timetolive", text, Later("kv.leases.time_to_live"), lease_id)
+    parser = client_subcommand(lease, "timetolive", text, LazyHandler("kv.leases.time_to_live"), lease_id)
     parser.add_argument("--keys", action="store_true", help="also print the attached keys")
     text = "keep renewing a lease until Ctrl-C"
-    parser = client_subcommand(lease, "keep-alive", text, Later("kv.leases.keep_alive"), lease_id)
+    parser = client_subcommand(lease, "keep-alive", text, LazyHandler("kv.leases.keep_alive"), lease_id)
     parser.add_argument("--once", action="store_true", help="renew it once and exit")
-    client_subcommand(lease, "list", "list all leases", Later("kv.leases.list_leases"))
+    client_subcommand(lease, "list", "list all leases", LazyHandler("kv.leases.list_leases"))
 
 
 def _add_lock(subparsers: Any) -> None:
     text = "hold a lock while a command runs, or until Ctrl-C"
-    add = client_subcommand(subparsers, "lock", text, Later("kv.lock.lock")).add_argument
+    add = client_subcommand(subparsers, "lock", text, LazyHandler("kv.lock.lock")).add_argument
     add("name", metavar="NAME", help="name of the lock")
     add("program", metavar="COMMAND", nargs="*", help="command to run; put it after -- if it has options")
     text = "time after which a dead holder's lock is released, such as 10 or 2min (default: 10 seconds)"
@@ -214,7 +214,7 @@ def _add_lock(subparsers: Any) -> None:
 
 def _add_elect(subparsers: Any) -> None:
     text = "campaign in an election and stay leader until Ctrl-C, or observe the election"
-    add = client_subcommand(subparsers, "elect", text, Later("kv.lock.elect")).add_argument
+    add = client_subcommand(subparsers, "elect", text, LazyHandler("kv.lock.elect")).add_argument
     add("name", metavar="NAME", help="name of the election")
     add("proposal", metavar="PROPOSAL", nargs="?", help="value to publish as the leader")
     add("-l", "--listen", action="store_true", help="print each successive leader instead of campaigning")

@@ -5,7 +5,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from raftkv.cli.args import JSON, Later, Parser, nested, parent, positive, subcommand
+from raftkv.cli.args import JSON, LazyHandler, Parser, nested, parent, positive, subcommand
 from raftkv.platform import usable_cores
 
 
@@ -79,7 +79,7 @@ def add_subcommands(subparsers: Any) -> None:
 
 def _add_sim_run(sim: Any) -> None:
     text = "run a campaign of many seeds"
-    add = subcommand(sim, "run", text, Later("lab.sim.run", "run"), *_SCENARIO, _JOBS).add_argument
+    add = subcommand(sim, "run", text, LazyHandler("lab.sim.run", "run"), *_SCENARIO, _JOBS).add_argument
     text = "seeds from A up to but not including B (default: about 60 CPU seconds, or as --time allows)"
     add("--seeds", metavar="A..B", help=text)
     add("--time", metavar="DURATION", help="start no new seed after this long, such as 60s, 5m or 1h")
@@ -91,13 +91,17 @@ def _add_sim_run(sim: Any) -> None:
 def _add_sim_replay_and_shrink(sim: Any) -> None:
     mutant = parent("--mutant", metavar="ID", help="inject this known bug first; see `sim mutants`")
     text = "replay one seed or script"
-    add = subcommand(sim, "replay", text, Later("lab.sim.run", "replay"), *_SCENARIO, mutant).add_argument
+    add = subcommand(
+        sim, "replay", text, LazyHandler("lab.sim.run", "replay"), *_SCENARIO, mutant
+    ).add_argument
     add("target", nargs="?", metavar="SEED|SCRIPT", help="a seed, or a scenario file")
     add("--record", metavar="FILE", help="replay a real member's core calls, saved by `serve --record-core`")
     add("--html", metavar="FILE", help="write a timeline of the run as a self-contained HTML page")
 
     text = "reduce a failing run to a short script"
-    add = subcommand(sim, "shrink", text, Later("lab.sim.run", "shrink"), *_SCENARIO, mutant).add_argument
+    add = subcommand(
+        sim, "shrink", text, LazyHandler("lab.sim.run", "shrink"), *_SCENARIO, mutant
+    ).add_argument
     add("target", metavar="SEED|SCRIPT", help="a failing seed or scenario file")
     add("-o", dest="output", metavar="FILE", help="write the script to this file (default: stdout)")
     add("--runs", type=positive, default=600, metavar="N", help="maximum number of runs (default: 600)")
@@ -106,7 +110,7 @@ def _add_sim_replay_and_shrink(sim: Any) -> None:
 
 def _add_sim_mutants(sim: Any) -> None:
     text = "inject known bugs (mutants) one at a time, and check that the default campaign finds them"
-    add = subcommand(sim, "mutants", text, Later("lab.sim.run", "mutants"), JSON, _JOBS).add_argument
+    add = subcommand(sim, "mutants", text, LazyHandler("lab.sim.run", "mutants"), JSON, _JOBS).add_argument
     add("--only", metavar="ID,...", help="test only these mutants (default: the whole catalogue)")
     add(
         "--blind",
@@ -132,7 +136,7 @@ def _add_sim_mutants(sim: Any) -> None:
 
 def _add_chaos_run(chaos: Any) -> Any:
     text = "run one workload under faults"
-    parser = subcommand(chaos, "run", text, Later("lab.chaos.run", "run"), JSON, _CORE, _SEED)
+    parser = subcommand(chaos, "run", text, LazyHandler("lab.chaos.run", "run"), JSON, _CORE, _SEED)
     add = parser.add_argument
     text = "test your own program: the command that starts one node, which speaks Maelstrom's protocol"
     add("--node", metavar="COMMAND", help=text)
@@ -144,7 +148,7 @@ def _add_chaos_run(chaos: Any) -> Any:
 
 def _add_maelstrom_test(subparsers: Any, chaos_run: Any) -> None:
     text = "test a node with the options of `maelstrom test`; the same as `chaos run --bin`"
-    parser = subcommand(subparsers, "test", text, Later("lab.chaos.run", "run"), JSON, _SEED)
+    parser = subcommand(subparsers, "test", text, LazyHandler("lab.chaos.run", "run"), JSON, _SEED)
     _add_test_options(parser, needs_bin=True)
     own = {action.dest for action in parser.arguments()}
     parser.set_defaults(**{one.dest: one.default for one in chaos_run.arguments() if one.dest not in own})
@@ -221,7 +225,9 @@ def _fraction(text: str) -> float:
 
 def _add_chaos_matrix(chaos: Any) -> None:
     text = "run every workload under every fault group"
-    parser = subcommand(chaos, "matrix", text, Later("lab.chaos.run", "matrix"), JSON, _NODES, _CORE, _SEED)
+    parser = subcommand(
+        chaos, "matrix", text, LazyHandler("lab.chaos.run", "matrix"), JSON, _NODES, _CORE, _SEED
+    )
     add = parser.add_argument
     add("--workloads", default="all", metavar="LIST", help="run only these workloads (default: all)")
     text = "use only these fault groups (default: each group alone, then none and all)"
@@ -263,14 +269,16 @@ def _add_min_ops(parser: ArgumentParser, default: str) -> None:
 
 
 def _add_chaos_check(chaos: Any) -> None:
-    parser = subcommand(chaos, "check", "check recorded runs again", Later("lab.chaos.run", "check"), JSON)
+    parser = subcommand(
+        chaos, "check", "check recorded runs again", LazyHandler("lab.chaos.run", "check"), JSON
+    )
     parser.add_argument("directories", nargs="+", metavar="DIR", help="result directory of a run")
     _add_min_ops(parser, "the run's value")
 
 
 def _add_chaos_failover(chaos: Any) -> None:
     text = "measure how soon writes resume after the leader is killed"
-    add = subcommand(chaos, "failover", text, Later("lab.chaos.run", "failover"), JSON).add_argument
+    add = subcommand(chaos, "failover", text, LazyHandler("lab.chaos.run", "failover"), JSON).add_argument
     add("--runs", type=positive, default=20, metavar="N", help="measurements per system (default: 20)")
     add("--pause", action="store_true", help="pause the leader with SIGSTOP instead of killing it")
     text = "systems to measure, alternately (default: raftkv,etcd)"
@@ -284,7 +292,7 @@ def history_check_parser(history: Parser) -> Parser:
     """Return the parser of ``history check``, which reads files and needs no cluster."""
     description = "Check recorded histories against a consistency model."
     parser = type(history)(prog=f"{history.prog} check", description=description, parents=[JSON])
-    parser.set_defaults(run=Later("lab.history_check.run"))
+    parser.set_defaults(run=LazyHandler("lab.history_check.run"))
     add = parser.add_argument
     text = "the model to check against, or your own as FILE.py:CLASS (default: the one in the file's header)"
     add("--model", choices=_OrClass(_MODELS), help=text)
