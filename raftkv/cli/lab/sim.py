@@ -193,7 +193,7 @@ def _replay_schedule(arguments: argparse.Namespace, job: Job) -> int:
     result, commands = _run_schedule(arguments.target, job)
     logs: list[str] = []
     if arguments.html is not None or (result.check.startswith("rule ") and not arguments.json):
-        from raftkv.lab.sim.report.core_timeline import record_schedule
+        from raftkv.lab.sim.report.script_timeline import record_schedule
         from raftkv.viewer import render
         from raftkv.viewer.text import failure_logs
 

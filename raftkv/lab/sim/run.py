@@ -11,6 +11,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
+from math import inf
 from typing import Any, TypeVar
 
 from raftkv.errors import ConfigError, RaftKvError
@@ -241,17 +242,15 @@ class _Run:
             self.driver.get(Operator).check_log()
         if self.world.failures:
             raise self.world.failures[0]
-        for owner, context in self.loop.failures:
-            error = context.get("exception")
-            if not isinstance(error, RaftKvError):
-                name = owner.name if owner is not None else "the world"
-                cause = f": {describe_error(error)}" if error is not None else ""
-                raise CheckFailed("callback", f"{name}: {context['message']}{cause}")
-        for owner, context in self.loop.failures:
-            name = owner.name if owner is not None else "the world"
-            raise CheckFailed(
-                "loose end", f"{name}: {context.get('message')}: {plain(context.get('exception'))}"
+        for owner, context in sorted(
+            self.loop.failures, key=lambda one: isinstance(one[1].get("exception"), RaftKvError)
+        ):
+            error, text = (
+                context.get("exception"),
+                f"{owner.name if owner else 'the world'}: {context['message']}",
             )
+            cause = f": {describe_error(error)}" if error is not None else ""
+            raise CheckFailed("loose end" if isinstance(error, RaftKvError) else "callback", text + cause)
 
     # ---------------------------------------------------------------- healing
 
@@ -286,11 +285,8 @@ class _Run:
         """Check that the healed members elect a leader, serve all clients, converge and stay stable."""
         deadline = self.loop.now + LIVENESS_SECONDS
         self.clients.serving = lambda: self.healed_voters
-        while not self._agrees():
-            self._raise_if_failed()
-            if self.loop.now > deadline:
-                raise CheckFailed(f"liveness of {self._what_is_missing()}", self._describe_members())
-            await asyncio.sleep(POLL_SECONDS)
+        if not await self._comes_true(self._agrees, deadline):
+            raise CheckFailed(f"liveness of {self._what_is_missing()}", self._describe_members())
         await self._await_clients()
         await self._with_timeout("requests", self._probe())
         if self.clients.probes is not self.workload:
@@ -301,15 +297,20 @@ class _Run:
                 self.result.at_end = anomaly is not None
                 raise anomaly or never_ended from None
             deadline = max(deadline, self.loop.now)
-        while not self._agrees() or not self._idle():
-            self._raise_if_failed()
-            if self.loop.now > deadline + 2 * LIVENESS_SECONDS:
-                raise CheckFailed("liveness of replication", self._describe_members())
-            await asyncio.sleep(POLL_SECONDS)
+        if not await self._comes_true(
+            lambda: self._agrees() and self._idle(), deadline + 2 * LIVENESS_SECONDS
+        ):
+            raise CheckFailed("liveness of replication", self._describe_members())
         await self._check_stability()
-        while not self._idle():  # a lease may expire at any time
+        await self._comes_true(self._idle, inf)  # a lease may expire at any time
+
+    async def _comes_true(self, condition: Callable[[], bool], deadline: float) -> bool:
+        while not condition():
             self._raise_if_failed()
+            if self.loop.now > deadline:
+                return False
             await asyncio.sleep(POLL_SECONDS)
+        return True
 
     async def _await_clients(self) -> None:
         """Wait for the clients to finish.

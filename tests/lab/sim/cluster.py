@@ -1,11 +1,16 @@
 """A simulated cluster into which a test injects faults one at a time."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from typing import Any
+
+import pytest
 
 from raftkv.lab.sim.clients import Clients
 from raftkv.lab.sim.faults.driver import Driver
 from raftkv.lab.sim.scenario import Operation, Scenario, parse_scenario
+from raftkv.lab.sim.search.generate import generate_scenario, profile_named
+from raftkv.lab.sim.search.tiers import lightened
 from raftkv.lab.sim.world.events import on
 from raftkv.lab.sim.world.loop import SimLoop
 from raftkv.lab.sim.world.members import Member
@@ -68,3 +73,15 @@ class SimCluster:
 def diverging_at_healing(world: World) -> None:
     """Make the last healed member remember a request that is not in the log."""
     on(world.events, "healed", lambda members: members[-1].node.machine.sessions.admit(RequestId(9, 1, 1)))
+
+
+def light(seed: int, profile: str = "default") -> Scenario:
+    """Return a seed's scenario with a tenth of the load, which runs several times faster."""
+    return generate_scenario(seed, lightened(profile_named(profile)))
+
+
+def one_for_each_check(bugs: Iterable[Any], check_of: Callable[[Any], str]) -> list[Any]:
+    """Return test parameters in which all but the first bug of each check are marked ``long``."""
+    first: dict[str, Any] = {}
+    marked = [(bug, first.setdefault(check_of(bug), bug) is not bug) for bug in bugs]
+    return [pytest.param(bug, marks=[pytest.mark.long] * is_further) for bug, is_further in marked]

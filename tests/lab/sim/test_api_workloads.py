@@ -33,6 +33,7 @@ from raftkv.server.state.mvcc.txn import TxnPlan
 from raftkv.server.state.mvcc.version_table import Attachments, VersionTable
 from raftkv.server.state.watch.watchers import Watcher, Watches
 from tests.lab.mutation import mutate
+from tests.lab.sim.cluster import one_for_each_check
 
 # ---------------------------------------------------------------- generation
 
@@ -303,7 +304,7 @@ BUGS = {
 }
 
 
-@pytest.mark.parametrize("name", BUGS)
+@pytest.mark.parametrize("name", one_for_each_check(BUGS, lambda name: BUGS[name][2]))
 def test_script_passes_and_fails_with_its_bug(name, monkeypatch):
     bug, scenario, check = BUGS[name]
     result = run_scenario(scenario)

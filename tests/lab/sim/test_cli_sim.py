@@ -22,7 +22,6 @@ from raftkv.lab.replay.file import RecordFile
 from raftkv.lab.replay.recorder import RecordedCore
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.search.campaign import FAULTS, Job, Totals
-from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 from raftkv.raft import HardState, bootstrap_entry, make_core
 from raftkv.trace import discard
 
@@ -151,11 +150,11 @@ def test_interrupted_campaign_prints_its_summary(
 
 
 def test_a_seed_is_replayed_with_its_digest(capsys: pytest.CaptureFixture[str]) -> None:
-    digest = run_scenario(generate_scenario(4, profile_named("calm"))).digest
-    assert main(["sim", "replay", "4", "--profile", "calm", "--json"]) == 0
+    digest = run_scenario(Job("light", 1).scenario(4)).digest
+    assert main(["sim", "replay", "4", "--profile", "light", "--nodes", "1", "--json"]) == 0
     (verdict,) = lines_of(capsys.readouterr().out)
     assert (verdict["seed"], verdict["verdict"], verdict["digest"]) == (4, "pass", digest)
-    assert verdict["operations"] and verdict["messages"]
+    assert verdict["operations"] and verdict["marks"]
 
 
 def record(path: Path) -> None:

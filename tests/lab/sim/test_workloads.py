@@ -59,13 +59,16 @@ def test_kv_seeds_are_the_same_in_the_default_and_kv_profiles() -> None:
 
 
 @pytest.mark.parametrize("name", OTHER_WORKLOADS)
-def test_workload_passes_and_is_deterministic(name: str) -> None:
-    one, other = run(2, name), run(2, name)
+def test_workload_passes_and_is_deterministic(name: str, long: bool) -> None:
+    scenario = short(2, name)
+    scenario = scenario if long else replace(scenario, operations=scenario.operations[:80])
+    one, other = run_scenario(scenario), run_scenario(scenario)
     assert one.check == "", one.detail
     assert (one.digest, one.completed) == (other.digest, other.completed)
     assert one.completed > 20
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", NAMES)
 def test_workload_round_trips_through_the_scenario_text(name: str) -> None:
     scenario = short(3, name)
@@ -135,6 +138,7 @@ def test_lost_watch_event_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     assert is_caught("mixed")
 
 
+@pytest.mark.long
 def test_ignored_compares_are_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     txn = KvService.txn
 
@@ -155,12 +159,14 @@ def test_lock_granted_to_everyone_is_caught(monkeypatch: pytest.MonkeyPatch) -> 
     assert is_caught("election")
 
 
+@pytest.mark.long
 def test_leases_that_never_expire_are_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     start = Lessor._start
     monkeypatch.setattr(Lessor, "_start", lambda self, lease, seconds: start(self, lease, seconds + 100))
     assert is_caught("lease")
 
 
+@pytest.mark.long
 def test_leases_that_expire_early_are_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     start = Lessor._start
     monkeypatch.setattr(Lessor, "_start", lambda self, lease, seconds: start(self, lease, seconds * 0.3))

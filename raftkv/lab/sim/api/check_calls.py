@@ -16,9 +16,8 @@ from raftkv.lab.sim.api.model import READ, WRITE, History, State, Write, adds_da
 from raftkv.lab.sim.api.record import Mismatch
 from raftkv.lab.sim.api.sessions import CONTENDER
 from raftkv.lab.sim.difference import difference
-from raftkv.lab.sim.world.calls import Call
 from raftkv.lab.sim.world.members import CLUSTER_ID
-from raftkv.lab.sim.world.services import password_hash
+from raftkv.lab.sim.world.services import Call, password_hash
 from raftkv.schema import auth
 from raftkv.schema.kv import CompactionRequest, RangeRequest, ResponseHeader, TxnRequest
 from raftkv.schema.lease import (

@@ -10,7 +10,7 @@ import msgpack
 from raftkv import errors
 from raftkv.lab.sim.api.content import content_of, problem_in
 from raftkv.lab.sim.api.model import History, State
-from raftkv.lab.sim.world.calls import Call
+from raftkv.lab.sim.world.services import Call
 from raftkv.schema.kv import KeyValue
 from raftkv.schema.maintenance import (
     DefragmentRequest,

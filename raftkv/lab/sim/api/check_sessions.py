@@ -6,7 +6,7 @@ from raftkv.lab.sim.api.model import History
 from raftkv.lab.sim.api.record import Mismatch, Record, StreamRecord
 from raftkv.lab.sim.api.sessions import ELECTION
 from raftkv.lab.sim.api.store_model import State, select
-from raftkv.lab.sim.world.calls import Call
+from raftkv.lab.sim.world.services import Call
 from raftkv.schema.election import CampaignRequest
 from raftkv.schema.kv import KeyValue
 from raftkv.schema.lease import LeaseGrantRequest, LeaseKeepAliveRequest

@@ -10,7 +10,7 @@ from raftkv.lab.sim.api.model import READ, History, State
 from raftkv.lab.sim.api.record import Mismatch, Received, StreamRecord
 from raftkv.lab.sim.api.store_model import inside
 from raftkv.lab.sim.difference import difference
-from raftkv.lab.sim.world.calls import Call
+from raftkv.lab.sim.world.services import Call
 from raftkv.schema.kv import KeyValue
 from raftkv.schema.watch import Event, EventType, FilterType, WatchCreateRequest, WatchResponse
 from raftkv.text.values import plain

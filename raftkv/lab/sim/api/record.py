@@ -11,10 +11,10 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.sim.api.content import Content, content_of
 from raftkv.lab.sim.scenario import SAFETY_END
-from raftkv.lab.sim.world.calls import Call, Duplex
 from raftkv.lab.sim.world.events import on
 from raftkv.lab.sim.world.members import Member, Startup
 from raftkv.lab.sim.world.probe import Probe
+from raftkv.lab.sim.world.services import Call, Duplex
 from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads.port import is_definite
 from raftkv.raft import Role

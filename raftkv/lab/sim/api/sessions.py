@@ -8,9 +8,8 @@ from typing import Any
 
 from raftkv.errors import ElectionNotLeader, LeaseNotFound, RaftKvError, SessionExpired
 from raftkv.lab.sim.api.record import Received, Record, StreamRecord
-from raftkv.lab.sim.world.calls import Duplex
 from raftkv.lab.sim.world.members import Member
-from raftkv.lab.sim.world.services import Streamed
+from raftkv.lab.sim.world.services import Duplex, Streamed
 from raftkv.lab.sim.world.world import describe_error
 from raftkv.schema.election import CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest
 from raftkv.schema.kv import PutRequest

@@ -16,9 +16,9 @@ from typing import Any, NamedTuple
 from raftkv.errors import NodeStopped, NoLeader, NoSpace, NotLeader, TooManyRequests
 from raftkv.lab.sim.checks.health import Health
 from raftkv.lab.sim.scenario import Fault, member_name
-from raftkv.lab.sim.world.calls import Call
 from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.members import NOT_HEALED, Member
+from raftkv.lab.sim.world.services import Call
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import NO_NODE, Message, Part, Role, Status
 from raftkv.raft.messages import PreVoteReply, TimeoutNow

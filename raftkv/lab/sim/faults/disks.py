@@ -69,8 +69,8 @@ def _disk_error(driver: Driver, fault: Fault) -> Effect:
     return lambda: "sync" in disk.failed_calls
 
 
-@fault_kind("io-error", *_CALL, one_of(io_faults.ERRORS))
-@fault_kind("crash-at", *_CALL, one_of((*OUTCOMES, KILL)))
+@fault_kind("io-error", *_CALL, one_of(io_faults.ERRORS), waits=True)
+@fault_kind("crash-at", *_CALL, one_of((*OUTCOMES, KILL)), waits=True)
 def _strike_call(driver: Driver, fault: Fault) -> Effect:
     return driver.member_of(fault).io_faults.arm(fault.words[1:], fault.seconds)
 

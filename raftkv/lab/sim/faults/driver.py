@@ -71,6 +71,8 @@ class FaultKind(NamedTuple):
     """Its name in a campaign's summary, if its name in scenarios is not plain enough."""
     is_counted: bool = True
     """False if it only prepares or ends another fault."""
+    waits: bool = False
+    """Whether it waits for an event, and so may take effect long after its time."""
     disturbs_all: bool = False
     """Whether availability goes unchecked while it lasts, because ``Health`` cannot see whom it disturbs."""
     strangers_from: int | None = None

@@ -7,7 +7,7 @@ started before the majority is chosen.
 import asyncio
 from collections.abc import Sequence
 
-from raftkv.lab.sim.faults.leader_churn import links_between
+from raftkv.lab.sim.faults.network import links_between
 from raftkv.lab.sim.scenario import OFF, RELIABLE, Link, Scenario
 from raftkv.lab.sim.world.members import NOT_HEALED, Member
 from raftkv.lab.sim.world.world import CheckFailed, World

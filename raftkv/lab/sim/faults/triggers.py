@@ -61,6 +61,9 @@ class Trigger(NamedTuple):
     after: float = 0.0
 
 
+TRIGGER_OPTIONS = Trigger._fields[2:]
+
+
 def _count(least: int, word: str) -> int:
     if not (word.isascii() and word.isdigit() and len(word) < 10 and int(word) >= least):
         raise ConfigError(f"{word!r} is not a whole number of at least {least}")
@@ -81,9 +84,9 @@ def parse_trigger(fault: Fault) -> Trigger:
     if words.count(WHEN) >= MAX_DEPTH:
         raise ConfigError(f"more than {MAX_DEPTH} nested triggers")
     options: dict[str, str] = {}
-    while len(words) > 1 and words[0] in Trigger._fields[2:] and words[0] not in options:
+    while len(words) > 1 and words[0] in TRIGGER_OPTIONS and words[0] not in options:
         options[words[0]], words = words[1], words[2:]
-    if not words or words[0] in Trigger._fields[2:]:
+    if not words or words[0] in TRIGGER_OPTIONS:
         raise ConfigError(f"a trigger needs a fault, and each option at most once; use '{USAGE}'")
     if words[0] in CLOCK_FAULTS:
         raise ConfigError(f"{words[0]} cannot be triggered; give it a time of its own")
@@ -195,6 +198,8 @@ class Triggers:
                 self._driver.inject(with_members(trigger.fault, names)._replace(at=self._world.loop.now))
 
 
-@fault_kind(WHEN, title="trigger", check=lambda words: check_fault(effect_of(Fault(0.0, WHEN, words))))
+@fault_kind(
+    WHEN, title="trigger", waits=True, check=lambda words: check_fault(effect_of(Fault(0.0, WHEN, words)))
+)
 def _when(driver: Driver, fault: Fault) -> Effect:
     return driver.get(Triggers).arm(parse_trigger(fault))

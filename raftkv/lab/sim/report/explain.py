@@ -19,9 +19,16 @@ from raftkv.lab.invariants.ledger import Received, Started, Step
 from raftkv.lab.invariants.rules import RuleViolated
 from raftkv.lab.rafttest.playback import Playback
 from raftkv.lab.sim.checks.reference import Replay
-from raftkv.lab.sim.report.failure_trace import Call, ClientOperation, FailureTrace
+from raftkv.lab.sim.report.failure_trace import (
+    Call,
+    ClientOperation,
+    FailureTrace,
+    History,
+    Note,
+    TimedStep,
+    describe_role,
+)
 from raftkv.lab.sim.report.headline import is_exception, is_wrong_step, one_line
-from raftkv.lab.sim.report.history import History, Note, TimedStep, describe_role
 from raftkv.lab.sim.report.timeline import event_text
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Scenario, member_name

@@ -1,13 +1,17 @@
 """Timelines of ``rafttest`` scripts, for the core-only schedules of a campaign and for the course."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
+from raftkv.errors import ConfigError
 from raftkv.lab.invariants.ledger import Started, Step
-from raftkv.lab.rafttest.cluster import CoreCluster, Link
+from raftkv.lab.invariants.rules import RuleViolated
+from raftkv.lab.rafttest.cluster import CoreCluster, CoreMaker, Link
+from raftkv.lab.rafttest.playback import Playback
 from raftkv.lab.sim.report.timeline import Timeline
 from raftkv.lab.sim.scenario import member_name
+from raftkv.lab.sim.search.core_tier import run_schedule
 from raftkv.raft import Entry, EntryKind, Message
 from raftkv.server.node.display import entry_row
 from raftkv.viewer import Document
@@ -86,3 +90,31 @@ def _entry_row(entry: Entry) -> list[Any]:
     data = b"" if entry.data == b"%d.%d" % (entry.index, entry.term) else entry.data
     text = (data if len(data) <= MAX_LABEL_BYTES else data[:1]).decode(errors="replace")
     return [entry.index, entry.term, "command", text]
+
+
+def record_schedule(commands: Sequence[str], make: CoreMaker, target: str) -> Document:
+    """Run a schedule and return its ``raftkv.viewer`` document, with one chapter for each command.
+
+    ``target`` is the seed or file, for the title. Raises ConfigError if the cores cannot be created.
+    """
+    timelines: list[ScriptTimeline] = []
+
+    def play(playback: Playback) -> None:
+        timelines.append(timeline := ScriptTimeline(playback.group))
+        timeline.end_chapter(commands[0])
+        for command in commands[1:]:
+            try:
+                with timeline.command():
+                    playback.do(command)
+            except RuleViolated as error:
+                timeline.violations.append((0, error.violation))
+                raise
+            finally:
+                timeline.end_chapter(command)
+
+    result, _ = run_schedule(commands[0], play, make)
+    if not timelines:
+        raise ConfigError(f"there is no timeline, because the cluster did not start: {result.detail}")
+    timeline, title = timelines[0], f"raftkv core-only schedule, {'seed ' * target.isdecimal()}{target}"
+    failure = None if result.passed else timeline.failure(result, timeline.chapters[-1]["step"])
+    return timeline.document(title, [], failure) | {"checked": True}

@@ -88,11 +88,7 @@ def record_timeline(scenario: Scenario, make: CoreFactory = make_core) -> tuple[
     """Run a scenario and return its result and its ``raftkv.viewer`` document."""
     timeline = Timeline()
     result = run_scenario(scenario, make, timeline.follow)
-    failure = (
-        timeline.failure(result) | {"headline": headline(result.check, result.detail)}
-        if result.check
-        else None
-    )
+    failure = None if result.passed else timeline.failure(result)
     title = f"raftkv simulation, seed {scenario.seed}"
     return result, timeline.drawn(title, _facts(scenario, result), result.simulated, failure)
 
@@ -113,7 +109,7 @@ class Timeline(Listener):
         self._open_cuts: dict[Link, dict[str, Any]] = {}
         self._operations: list[dict[str, Any]] = []
         self._open_operations: dict[int, dict[str, Any]] = {}  # by the id of the operation
-        self._violations: list[tuple[int, Violation]] = []
+        self.violations: list[tuple[int, Violation]] = []
         self._stops: list[int] = []
         self._weights = MessageWeights()
 
@@ -139,7 +135,7 @@ class Timeline(Listener):
         broken = self._steps[-1]
         if "message" in last and (last["t"], last["lane"]) == (broken["t"], broken["lane"]):
             broken["message"] = last["message"]
-        self._violations.append((len(self._steps) - 1, violation))
+        self.violations.append((len(self._steps) - 1, violation))
 
     def happened(self, node: int, event: Event) -> None:
         text = describe(event, member_name)
@@ -262,18 +258,24 @@ class Timeline(Listener):
             "failure": failure,
         }
 
-    def failure(self, result: Result) -> dict[str, Any]:
-        """Describe the failure and locate it: at a violation, at a member's stop, or at the end."""
-        found = {"check": result.check, "rule": "", "source": "", "detail": result.detail}
-        for step, violation in self._violations:
-            if str(violation) in result.detail:
-                rule = {"rule": violation.rule.text, "source": violation.rule.citation}
-                where = self.locate(member_name(violation.node_id), violation.detail)
-                return {"step": step, **found, **rule, **where, "detail": violation.detail}
-        for step in self._stops:
-            if result.detail.startswith(f"{list(self._lanes)[self._steps[step]['lane']]}: "):
-                return {"step": step, **found}
-        return {"step": self._add("", f"{result.check}: {shortened(result.detail, 500)}"), **found}
+    def failure(self, result: Result, step: int | None = None) -> dict[str, Any]:
+        """Describe the failure and locate it: at ``step``, a violation, a member's stop, or the end."""
+        found: dict[str, Any] = {"check": result.check, "rule": "", "source": "", "detail": result.detail}
+        lanes = list(self._lanes)
+        steps = [
+            one for one in self._stops if result.detail.startswith(f"{lanes[self._steps[one]['lane']]}: ")
+        ]
+        for at, violation in [one for one in self.violations if str(one[1]) in result.detail][:1]:
+            found |= {
+                "rule": violation.rule.text,
+                "source": violation.rule.citation,
+                "detail": violation.detail,
+            }
+            found |= self.locate(member_name(violation.node_id), violation.detail)
+            steps = [at]
+        if step is None:
+            step = steps[0] if steps else self._add("", f"{result.check}: {shortened(result.detail, 500)}")
+        return {"step": step, **found, "headline": headline(result.check, result.detail)}
 
     def locate(self, member: str, detail: str) -> dict[str, int]:
         """Return a failure's ``lane`` and ``index``, given a violation's member and detail."""

@@ -18,7 +18,8 @@ from raftkv.errors import ConfigError
 from raftkv.lab.ddmin import ddmin
 from raftkv.lab.sim.api.generate import API_WORKLOADS
 from raftkv.lab.sim.api.text import simpler_requests
-from raftkv.lab.sim.faults.triggers import strangers_in
+from raftkv.lab.sim.faults.driver import KINDS
+from raftkv.lab.sim.faults.triggers import TRIGGER_OPTIONS, strangers_in
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import (
     DEFAULT_DISK_SPEED,
@@ -65,12 +66,6 @@ LAST_SECONDS = (1.0, 2.0, 4.0, 8.0, 12.0)
 
 BEGIN_SECONDS = 1.0
 """The time in seconds at which that period is made to start; a leader exists by then."""
-
-WAITING_FAULTS = ("when", "io-error", "crash-at")
-"""Faults that wait for an event, and so may take effect long after their time."""
-
-TRIGGER_OPTIONS = ("on", "within", "skip", "times", "after")
-"""The optional arguments of ``when``, each of which is followed by a value."""
 
 
 class Limits(NamedTuple):
@@ -333,8 +328,7 @@ class _Search:
         """Merge keys into one, and give values short names."""
         keys = sorted({word for one in self.best.operations for word in one.words[1:] if word[0] == "k"})
         for old in keys[1:]:
-            if self._try(with_names(self.best, {old: keys[0]})):
-                continue
+            self._try(with_names(self.best, {old: keys[0]}))
         values = [word for one in self.best.operations for word in one.words[1:] if word[0] == "c"]
         self._try(with_names(self.best, {old: f"v{i}" for i, old in enumerate(dict.fromkeys(values), 1)}))
 
@@ -365,7 +359,7 @@ class _Search:
             return
         for number in range(len(self.best.faults)):
             fault = self.best.faults[number]
-            self._first_of(with_fault(self.best, number, one) for one in rounder_faults(fault))
+            self._first_of(with_fault(self.best, number, _rounded_fault(fault, one)) for one in DIGITS)
         for number in range(len(self.best.operations)):
             one = self.best.operations[number]
             rounder = [one._replace(at=round(one.at, digits)) for digits in DIGITS]
@@ -388,7 +382,7 @@ def simpler_faults(fault: Fault) -> Iterator[Fault]:
         for position, word in enumerate(words):
             if word in TRIGGER_OPTIONS:
                 yield fault._replace(words=words[:position] + words[position + 2 :])
-    elif fault.kind in WAITING_FAULTS and words[3] != "0":
+    elif KINDS[fault.kind].waits and words[3] != "0":
         yield fault._replace(words=(*words[:3], "0", *words[4:]))
 
 
@@ -478,7 +472,7 @@ def last_seconds(scenario: Scenario, end: float, seconds: float, begin: float) -
     for fault in scenario.faults:
         if start <= fault.at < end:
             faults.append(fault._replace(at=moved(fault.at)))
-        elif fault.at < start and fault.kind in WAITING_FAULTS:
+        elif fault.at < start and KINDS[fault.kind].waits:
             faults.append(fault._replace(at=begin))
         elif fault.at < start < fault.at + fault.seconds:
             left = round(fault.at + fault.seconds - start, 3)
@@ -501,12 +495,6 @@ def rounded(scenario: Scenario, digits: int) -> Scenario:
             heal=heal._replace(at=rounded_up(heal.at)) if heal is not None else None,
         )
     )
-
-
-def rounder_faults(fault: Fault) -> Iterator[Fault]:
-    """Yield the fault with its times rounded to 0, 1 and 2 decimal places."""
-    for digits in (0, 1, 2):
-        yield _rounded_fault(fault, digits)
 
 
 def _rounded_fault(fault: Fault, digits: int) -> Fault:

@@ -5,10 +5,9 @@ from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AbstractContextManager, aclosing
 from copy import deepcopy
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
-from raftkv.lab.sim.world.calls import Call, Duplex
 from raftkv.lab.sim.world.loop import SimLoop
 from raftkv.schema import auth
 from raftkv.schema.election import CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest
@@ -32,6 +31,7 @@ from raftkv.schema.maintenance import (
 )
 from raftkv.schema.watch import WatchCreateRequest, WatchRequest, WatchResponse
 from raftkv.server.auth.principal import acting_as
+from raftkv.server.config import Config
 from raftkv.server.node.node import Node
 from raftkv.server.service import (
     AuthService,
@@ -47,6 +47,40 @@ from raftkv.server.service.checks import authorize
 from raftkv.server.service.watch_replies import FragmentSizes, WatchReply
 from raftkv.server.state.auth.store import ANONYMOUS, Principal
 from raftkv.server.state.mvcc.store import Store
+
+
+@dataclass(slots=True, eq=False)
+class Call:
+    """One request, its result, and the log indexes that bound the state which it may have seen.
+
+    ``floor`` is the highest index that any member had applied when the request was sent, and ``ceiling`` the
+    commit index when the result arrived. ``before`` and ``after`` are the serving member's applied index on
+    arrival and on completion. ``config`` is that member's, or None if the request never arrived. ``result``
+    is the response or the error, or None while the outcome is unknown.
+    """
+
+    request: Any
+    user: str
+    client: int
+    member: int
+    begun: float
+    floor: int
+    before: int = 0
+    after: int = 0
+    ceiling: int = 0
+    ended: float | None = None
+    config: Config | None = None
+    result: Any = None
+
+
+@dataclass(slots=True, eq=False)
+class Duplex:
+    """The client's half of a bidirectional stream. ``kind`` is WatchRequest or LeaseKeepAliveRequest."""
+
+    kind: type
+    user: str
+    calls: asyncio.Queue[Call] = field(default_factory=asyncio.Queue)
+
 
 Streamed = WatchCreateRequest | LeaderRequest | Duplex
 """The requests that open a response stream."""

@@ -61,13 +61,7 @@ from raftkv.trace import Event
 
 T = TypeVar("T")
 
-OUTCOMES = {
-    "nothing": Outcome.NOTHING,
-    "all": Outcome.ALL,
-    "prefix": Outcome.PREFIX,
-    "torn": Outcome.TORN,
-    "sectors": Outcome.SECTORS,
-}
+OUTCOMES = {name: Outcome[name.upper()] for name in ("nothing", "all", "prefix", "torn", "sectors")}
 
 CORRUPTION_ERRORS = (StorageCorrupt, SnapshotDamaged, FormatTooNew, PeerProtocolError)
 """Errors that indicate corrupt data. They fail the run unless the member's disk was corrupted."""
@@ -223,9 +217,7 @@ class World:
         self.note(f"start {member.name}")
         self.events.starting(member)
 
-        def emit(event: Event) -> None:
-            self._on_event(member, event)
-
+        emit = partial(self._on_event, member)
         run_member = self._factory.run_member(member, running, transport, seed, emit)
         task = running.task = self.loop.spawn(incarnation, run_member, "life")
         task.add_done_callback(lambda task: self._ended(member, running, task), context=self.loop.world)
@@ -433,10 +425,11 @@ class World:
         error.
         """
         answer: asyncio.Future[Any] = self.loop.create_future()
-        self.loop.call_world_at(
-            self.loop.now + CLIENT_LATENCY_SECONDS, self._deliver, member, message, answer
-        )
+        self._after_latency(self._deliver, member, message, answer)
         return await answer
+
+    def _after_latency(self, callback: Callable[..., object], *arguments: object) -> None:
+        self.loop.call_world_at(self.loop.now + CLIENT_LATENCY_SECONDS, callback, *arguments)
 
     def _deliver(self, member: Member, message: Any, answer: "asyncio.Future[Any]") -> None:
         """Deliver a request. This uses callbacks because a task per request would slow the run down."""
@@ -447,18 +440,13 @@ class World:
             answer.set_exception(NotSent(f"{member.name} is down"))
             return
 
-        def back(task: "asyncio.Task[Any]", error: BaseException | None) -> None:
-            self.loop.call_world_at(self.loop.now + CLIENT_LATENCY_SECONDS, _complete, task, error, answer)
-
+        back = partial(self._after_latency, _complete, answer)
         task = self._spawn(running, running.services.serve(message), answer, back)
         self.events.serving(member, message, task)
         if isinstance(message, BLOCKING_REQUESTS):
-
-            def gone(answer: "asyncio.Future[Any]") -> None:
-                if answer.cancelled():
-                    self.loop.call_world_at(self.loop.now + CLIENT_LATENCY_SECONDS, task.cancel)
-
-            answer.add_done_callback(gone)
+            answer.add_done_callback(
+                lambda _: self._after_latency(task.cancel) if answer.cancelled() else None
+            )
 
     @asynccontextmanager
     async def watch(self, member: Member, request: Streamed) -> AsyncIterator[AsyncIterator[Any]]:
@@ -468,9 +456,7 @@ class World:
         service's error.
         """
         stream = Stream(self.loop, CLIENT_LATENCY_SECONDS)
-        self.loop.call_world_at(
-            self.loop.now + CLIENT_LATENCY_SECONDS, self._open_watch, member, request, stream
-        )
+        self._after_latency(self._open_watch, member, request, stream)
         try:
             async with aclosing(stream.responses()) as responses:
                 yield responses
@@ -485,20 +471,14 @@ class World:
             stream.over.set_exception(NotSent(f"{member.name} is down"))
             return
 
-        def ended(task: "asyncio.Task[Any]", error: BaseException | None) -> None:
-            self.loop.call_world_at(
-                self.loop.now + CLIENT_LATENCY_SECONDS, _complete, task, error, stream.over
-            )
-
+        ended = partial(self._after_latency, _complete, stream.over)
         task = self._spawn(running, running.services.feed(request, stream.send), stream.over, ended)
-        stream.over.add_done_callback(
-            lambda over: self.loop.call_world_at(self.loop.now + CLIENT_LATENCY_SECONDS, task.cancel)
-        )
+        stream.over.add_done_callback(lambda over: self._after_latency(task.cancel))
 
     async def _call(self, running: Process, work: Coroutine[Any, Any, Any]) -> Any:
         """Run ``work`` in a member and return its result. Raises OutcomeUnknown if the member stops first."""
         answer: asyncio.Future[Any] = self.loop.create_future()
-        self._spawn(running, work, answer, lambda task, error: _complete(task, error, answer))
+        self._spawn(running, work, answer, partial(_complete, answer))
         try:
             return await answer
         finally:
@@ -618,7 +598,7 @@ async def _ignore_injected_errors(work: Callable[[], Coroutine[Any, Any, Any]]) 
         return
 
 
-def _complete(task: "asyncio.Task[Any]", error: BaseException | None, answer: "asyncio.Future[Any]") -> None:
+def _complete(answer: "asyncio.Future[Any]", task: "asyncio.Task[Any]", error: BaseException | None) -> None:
     if answer.done():
         return
     if task.cancelled():

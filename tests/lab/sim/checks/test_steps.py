@@ -21,6 +21,7 @@ from raftkv.server.state.watch.watchers import Watches
 from raftkv.server.storage.replay import Replay
 from raftkv.server.storage.wal import Wal
 from tests.lab.mutation import mutate
+from tests.lab.sim.cluster import one_for_each_check
 
 
 def script(*lines, end=3):
@@ -142,7 +143,9 @@ def test_correct_store_passes(text):
     assert result.passed, f"{result.check}: {result.detail}"
 
 
-@pytest.mark.parametrize("bug", BUGS, ids=lambda bug: f"{bug[0]}-{bug[3]}")
+@pytest.mark.parametrize(
+    "bug", one_for_each_check(BUGS, lambda bug: bug[0]), ids=lambda bug: f"{bug[0]}-{bug[3]}"
+)
 def test_bug_fails_at_its_first_step(monkeypatch, bug):
     check, text, *edit = bug
     mutate(monkeypatch, *edit)

@@ -26,6 +26,7 @@ from raftkv.server.storage.snapshots import SnapshotDirectory, SnapshotDraft
 from raftkv.server.storage.wal import Wal
 from tests.lab.mutation import mutate
 from tests.lab.sim.checks.test_steps import SEGMENTS, puts, script
+from tests.lab.sim.cluster import one_for_each_check
 
 STEADY = [f"at {1.5 + n / 7:.2f} c1 via n2 put k1 v{n}" for n in range(20)]
 
@@ -146,7 +147,9 @@ def test_correct_store_passes(text):
     assert result.passed, f"{result.check}: {result.detail}"
 
 
-@pytest.mark.parametrize("bug", BUGS, ids=lambda bug: f"{bug[0]}-{bug[3]}")
+@pytest.mark.parametrize(
+    "bug", one_for_each_check(BUGS, lambda bug: bug[0]), ids=lambda bug: f"{bug[0]}-{bug[3]}"
+)
 def test_bug_is_found(monkeypatch, bug):
     check, text, *edit = bug
     mutate(monkeypatch, *edit)

@@ -115,6 +115,7 @@ def test_state_of_a_remaining_minority_is_checked() -> None:
     assert result.check == "equal content" and result.detail.startswith("the state of n3 at ")
 
 
+@pytest.mark.long
 def test_shrinking_drops_beyond_repair_when_it_is_not_needed() -> None:
     """The bug needs one damaged disk, not several."""
     with installed(mutant_named("W2")):

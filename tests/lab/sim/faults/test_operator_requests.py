@@ -10,6 +10,7 @@ from raftkv.server.node.node import Node
 from raftkv.server.service import cluster
 from raftkv.server.state import membership
 from tests.lab.sim.checks.test_availability import ISOLATE_N3, run, setting, without_step_checks  # noqa: F401
+from tests.lab.sim.cluster import one_for_each_check
 
 UNSAFE, WRONG_REFUSAL = "unsafe request accepted", "wrong refusal"
 ADD_N4 = "at 6 member n2 add-learner n4"
@@ -96,7 +97,7 @@ CASES = {
 }
 
 
-@pytest.mark.parametrize("name", CASES)
+@pytest.mark.parametrize("name", one_for_each_check(CASES, lambda name: CASES[name][2]))
 def test_missing_guard_is_found(name):
     lines, apply, check = CASES[name]
     lines += "; heal at 9.5 with n1 n2 n3"

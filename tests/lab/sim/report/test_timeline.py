@@ -15,6 +15,7 @@ from raftkv.raft import Consensus, Entry, EntryKind, HardState, Message, bootstr
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import AppendEntries, Heartbeat, RequestVote
 from raftkv.viewer import render
+from tests.lab.sim.cluster import light
 from tests.viewer.replay import states_after
 
 SCRIPT = """# raftkv scenario 1
@@ -61,7 +62,7 @@ def failing_run() -> tuple[Scenario, Any, dict[str, Any]]:
 
 
 def test_recording_a_timeline_does_not_change_the_run() -> None:
-    scenario = generate_scenario(3, profile_named("default"))
+    scenario = light(3)
     assert record_timeline(scenario)[0].digest == run_scenario(scenario).digest
 
 
@@ -165,7 +166,7 @@ def test_steps_add_up_to_the_final_state_of_each_core() -> None:
         cores[node_id] = Raft(node_id, *arguments, **options)
         return cores[node_id]
 
-    _, document = record_timeline(generate_scenario(3, profile_named("default")), make)
+    _, document = record_timeline(light(3), make)
     states = states_after(document, len(document["steps"]))
     up = [place for place, state in enumerate(states) if state["state"] == "up"]
     assert len(up) >= 2
@@ -179,7 +180,7 @@ def test_steps_add_up_to_the_final_state_of_each_core() -> None:
 
 
 def test_every_message_is_listed_once_as_arrived_or_lost() -> None:
-    result, document = record_timeline(generate_scenario(3, profile_named("default")))
+    result, document = record_timeline(light(3))
     messages = document["messages"]
     assert sum("arrived" in one for one in messages) == result.messages["arrived"]
     lost = [one for one in messages if "lost" in one and one["why"] not in ("held", "handshake failed")]
@@ -189,7 +190,7 @@ def test_every_message_is_listed_once_as_arrived_or_lost() -> None:
 
 
 def test_steps_are_ordered_and_receive_only_delivered_messages() -> None:
-    document = record_timeline(generate_scenario(5, profile_named("default")))[1]
+    document = record_timeline(light(5))[1]
     times = [step["t"] for step in document["steps"]]
     assert times == sorted(times)
     taken = [step["message"] for step in document["steps"] if "message" in step]

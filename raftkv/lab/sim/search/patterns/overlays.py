@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from random import Random
 
-from raftkv.lab.sim.faults.leader_churn import links_between
+from raftkv.lab.sim.faults.network import links_between
 from raftkv.lab.sim.scenario import DEFAULT_WORKLOAD, SAFETY_END, Fault, Operation, Scenario
 
 NO_WRITES_SHARE = 0.35
