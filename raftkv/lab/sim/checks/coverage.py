@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from raftkv import trace
 from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.members import NOT_HEALED, Member, Startup
+from raftkv.lab.sim.world.probe import Probe
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import Message, messages
 from raftkv.server.node.transport import Introduction
@@ -23,8 +24,8 @@ MARKS: dict[str, str] = {
     "rivals in one term": "two members were candidates in the same term",
     "vote refused": "a member denied its vote to a candidate",
     "entries replaced": "a member's entries were overwritten by those of a later leader",
-    "restart after a long truncation": "a member restarted while its log was ten entries shorter than a tail "
-    "that it had truncated",
+    "restart after a long truncation": "a member recovered from a WAL segment that truncates entries of an "
+    "earlier, deleted segment",
     "configuration rolled back": "the overwritten entries included a membership change",
     "follower told to back up": "a follower rejected an AppendEntries and returned a hint for nextIndex",
     "leader transfer during partition": "a leader transferred leadership while links were cut",
@@ -84,7 +85,7 @@ class Coverage(Listener):
         self._offered: dict[int, int] = {}  # the sender of each member's pending snapshot
         self._installed: dict[int, int] = {}  # the index of each member's last installed snapshot
         self._log_ends: dict[int, tuple[int, int]] = {}  # last index and term at the latest offer
-        self._tail_ends: dict[int, int] = {}  # the last index before each member's latest truncation
+        self._long_tails: set[tuple[int, int]] = set()  # member and index of truncations across segments
         self._led_by: dict[int, int] = {}
         self._requests: set[int | bytes] = set()  # the read contexts and the commands that were forwarded
         world.subscribe(self)
@@ -97,7 +98,7 @@ class Coverage(Listener):
             self._hit("crash during an install")
 
     def recovered(self, member: Member, startup: Startup) -> None:
-        if startup.core.status().log.last_index + 10 <= self._tail_ends.get(member.number, 0):
+        if (member.number, startup.recovered.base_index + 1) in self._long_tails:
             self._hit("restart after a long truncation")
 
     def disk_called(self, member: Member, action: str, path: str) -> None:
@@ -150,7 +151,9 @@ class Coverage(Listener):
 
     def _truncated(self, node: int, index: int) -> None:
         self._hit("entries replaced")
-        self._tail_ends[node] = len(self._ledger.members[node].log)
+        member = self._world.members[node]
+        if member.node is not None and index <= Probe(self._world, member).wal_segments[-1].last_index:
+            self._long_tails.add((node, index))
         if node in self._has_led:
             self._has_led[node] = True
         if any(since >= index for since, _ in self._ledger.members[node].configurations):

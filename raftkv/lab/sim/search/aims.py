@@ -29,13 +29,15 @@ class Aim(NamedTuple):
     profile: str = "kv"
     pause_seconds: float = 0.15
     options: tuple[tuple[str, str], ...] = ()
+    clients: tuple[int, ...] = (4, 8, 16)
 
 
 _SNAPSHOTS = (("snapshot-count", "10"),)
+_SHORT_WAL = (("snapshot-count", "100000"), ("kept-snapshots", "1"), ("segment-bytes", "2048"))
 
 AIMS = (
     Aim("lease expiry refused", "refusing leaders", "lease"),
-    Aim("restart after a long truncation", "long tails", "register", 0.03, (("segment-bytes", "2048"),)),
+    Aim("restart after a long truncation", "long tails", "kv", 0.05, _SHORT_WAL, (32,)),
     Aim("wipe, wiped member refused", "wipe"),
     Aim("rollback, lost entries replicated again", "rollback", pause_seconds=0.05),
     Aim("former leader leads again, rivals in one term, vote refused", "divergent logs, repeated leaders"),

@@ -88,8 +88,10 @@ def plan_of(seed: int, campaign: str = DEFAULT, nodes: int = 0) -> Plan:
             raise ConfigError(f"unknown profile {campaign!r}; use one of {names}")
         return Plan(Tier.HEAVY, PROFILES[campaign], nodes or USUAL_SIZE)
     if campaign == DEFAULT and (aimed := aim_of(seed)) is not None:
-        (_, kinds, name, pause_seconds, options), turn = aimed
-        profile = replace(lightened(PROFILES[name]), pause_seconds=pause_seconds, options=options)
+        (_, kinds, name, pause_seconds, options, clients), turn = aimed
+        profile = replace(
+            lightened(PROFILES[name]), pause_seconds=pause_seconds, options=options, clients=clients
+        )
         profile = replace(profile, kinds=dict.fromkeys(filter(None, kinds.split(", ")), 1.0))
         return Plan(Tier.LIGHT, profile, nodes or SIZES[Tier.HEAVY][turn % len(SIZES[Tier.HEAVY])])
     tier, turn = _tier_and_turn(seed) if campaign == DEFAULT else (Tier(campaign), seed)

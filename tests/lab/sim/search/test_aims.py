@@ -5,6 +5,7 @@ from collections import Counter
 import pytest
 
 from raftkv.lab.sim.checks.coverage import MARKS
+from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.search.aims import (
     AIMED_PER_ROUND,
     AIMS,
@@ -17,6 +18,8 @@ from raftkv.lab.sim.search.aims import (
 from raftkv.lab.sim.search.campaign import FAULTS, Job, Totals, run_seed
 from raftkv.lab.sim.search.generate import DEFAULT_KINDS
 from raftkv.lab.sim.search.patterns.timed import PATTERNS
+from raftkv.server.storage.replay import Replay
+from tests.lab.mutation import mutate
 
 
 def test_aims_name_known_targets_and_patterns():
@@ -49,3 +52,9 @@ def test_aimed_seeds_pass_and_hit_their_targets(number):
         if all(map(totals.hits, targets)):
             break
     assert not totals.failed and all(map(totals.hits, targets))
+
+
+def test_aimed_seed_finds_a_bug_in_recovery_after_a_long_truncation(monkeypatch):
+    mutate(monkeypatch, Replay, "_truncate", "self.base_index = index - 1", "pass")
+    seeds = (FIRST_AIMED + MAX_AIMS * turn + 1 for turn in range(5))
+    assert any(not run_scenario(Job().scenario(seed), safety_only=True).passed for seed in seeds)

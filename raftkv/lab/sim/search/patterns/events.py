@@ -332,16 +332,16 @@ def _refusing_leaders(random: Random, _nodes: int) -> Iterator[Fault]:
 
 
 def _long_tails(random: Random, _nodes: int) -> Iterator[Fault]:
-    """Let a leader collect many entries that a successor replaces, and restart it after the truncation."""
-    for at in _episodes(random, 4.0, 6.0):
-        away = random.uniform(1.0, 2.5)
+    """Let a leader collect many entries that a successor replaces, and restart it after their truncation."""
+    for at in _episodes(random, 3.0, 4.0):
+        away = random.uniform(0.4, 1.2)
         yield _fault(at, "hold leader>* append", away + 0.1)
-        yield _fault(at + away, f"restart leader {random.choice(('all', 'kill'))}", 1.2)
-        yield _when(at + away, "campaigning", "hold *>it proposal", 1.5, within=1.0)
-        after, crash = random.choice((0.01, 0.05, 0.3)), f"restart it {random.choice(_CRASHES)}"
-        yield _when(at + away, "truncated", crash, 0.05, within=3.0, after=after)
-        if random.random() < 0.5:
-            yield _when(at + away, "truncated", "snapshot it", within=3.0, after=after / 2)
+        yield _fault(at + away, f"restart leader {random.choice(('all', 'kill'))}", 0.8)
+        yield _when(at + away, "campaigning", "hold *>it proposal", 0.3, within=1.0)
+        for after in (0.05, 0.35, 0.65, 0.95):  # a snapshot deletes the segment in which the tail began
+            crash = f"restart it {random.choice(_CRASHES)}"
+            yield _when(at + away, "truncated", "snapshot it", within=2.0, after=after)
+            yield _when(at + away, "truncated", crash, 0.02, within=2.0, after=after + 0.15)
 
 
 EVENT_PATTERNS: dict[str, tuple[float, Callable[[Random, int], Iterator[Fault]]]] = {
