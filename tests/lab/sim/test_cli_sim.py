@@ -150,11 +150,11 @@ def test_interrupted_campaign_prints_its_summary(
 
 
 def test_a_seed_is_replayed_with_its_digest(capsys: pytest.CaptureFixture[str]) -> None:
-    digest = run_scenario(Job("light", 1).scenario(4)).digest
-    assert main(["sim", "replay", "4", "--profile", "light", "--nodes", "1", "--json"]) == 0
+    digest = run_scenario(Job("light", 3).scenario(4)).digest
+    assert main(["sim", "replay", "4", "--profile", "light", "--nodes", "3", "--json"]) == 0
     (verdict,) = lines_of(capsys.readouterr().out)
     assert (verdict["seed"], verdict["verdict"], verdict["digest"]) == (4, "pass", digest)
-    assert verdict["operations"] and verdict["marks"]
+    assert verdict["operations"] and verdict["messages"]
 
 
 def record(path: Path) -> None:

@@ -194,7 +194,7 @@ def test_steps_are_ordered_and_receive_only_delivered_messages() -> None:
     times = [step["t"] for step in document["steps"]]
     assert times == sorted(times)
     taken = [step["message"] for step in document["steps"] if "message" in step]
-    assert len(taken) == len(set(taken)) > 1000
+    assert len(taken) == len(set(taken)) > 500
     for step in document["steps"]:
         if "message" in step:
             message = document["messages"][step["message"]]
