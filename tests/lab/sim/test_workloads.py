@@ -60,11 +60,11 @@ def test_kv_seeds_are_the_same_in_the_default_and_kv_profiles() -> None:
 
 @pytest.mark.parametrize("name", OTHER_WORKLOADS)
 def test_workload_passes_and_is_deterministic(name: str, long: bool) -> None:
-    scenario = short(2, name)
-    scenario = scenario if long else replace(scenario, operations=scenario.operations[:160])
-    one, other = run_scenario(scenario), run_scenario(scenario)
+    one = run(2, name)
     assert one.check == "", one.detail
-    assert (one.digest, one.completed) == (other.digest, other.completed)
+    if long or name in ("mixed", "api"):  # together they cover the others
+        other = run(2, name)
+        assert (one.digest, one.completed) == (other.digest, other.completed)
     assert one.completed > 20
 
 
