@@ -9,11 +9,12 @@ from random import SystemRandom
 from typing import Any, Final
 
 from raftkv.errors import ConfigError
-from raftkv.lab.core_loader import core_named, in_words
+from raftkv.lab.cores.loader import core_named
 from raftkv.lab.faults.control import FaultController
 from raftkv.lab.faults.endpoint import FaultEndpoint, read_token
 from raftkv.lab.replay.file import RecordFile
 from raftkv.lab.replay.recorder import RecordedCore
+from raftkv.lab.user_classes import in_words
 from raftkv.platform.files import open_file
 from raftkv.raft import Consensus, Entry, HardState
 from raftkv.server import main

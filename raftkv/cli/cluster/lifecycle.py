@@ -135,7 +135,7 @@ def _core(text: str) -> str:
 
     Raises ConfigError if the core cannot be loaded.
     """
-    from raftkv.lab.core_loader import core_named
+    from raftkv.lab.cores.loader import core_named
 
     place, colon, name = text.rpartition(":")
     core = f"{Path(place).absolute()}{colon}{name}" if place.endswith(".py") else text

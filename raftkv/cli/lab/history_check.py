@@ -53,7 +53,7 @@ def run(arguments: argparse.Namespace) -> int:
     """Check each file, continue after one that cannot be read, and return the worst exit code."""
     start, custom, model = time.process_time(), None, arguments.model
     if model is not None and model not in MODELS:
-        from raftkv.lab.model_loader import model_named  # slow to import
+        from raftkv.lab.user_classes import model_named  # slow to import
 
         custom, model = model_named(model), CUSTOM
     if model is not None:

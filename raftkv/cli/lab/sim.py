@@ -20,7 +20,7 @@ from raftkv.cli.output import print_stderr
 from raftkv.cli.progress import Progress
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import command_hint
-from raftkv.lab.core_loader import core_named
+from raftkv.lab.cores.loader import core_named
 from raftkv.lab.rafttest.schedule_file import format_schedule, is_schedule_file, read_schedule
 from raftkv.lab.sim.report.headline import headline, one_line
 from raftkv.lab.sim.run import Result, run_scenario

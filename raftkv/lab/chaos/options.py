@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from raftkv.lab.chaos.checks.coverage import MIN_OPS
-from raftkv.lab.core_loader import absolute
+from raftkv.lab.user_classes import absolute
 
 TIMEOUT_SECONDS = 30.0
 """The default of ``--timeout``: seconds that nodes get to start, and to acknowledge the next request."""

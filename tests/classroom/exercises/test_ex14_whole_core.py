@@ -8,7 +8,7 @@ import pytest
 
 from raftkv.classroom.card import text
 from raftkv.errors import ConfigError
-from raftkv.lab.core_loader import core_named
+from raftkv.lab.cores.loader import core_named
 from raftkv.lab.sim.scenario import OFF
 from raftkv.lab.sim.search.campaign import Job, run_seed
 from raftkv.raft import figure2

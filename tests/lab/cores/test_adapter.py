@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from raftkv.errors import ConfigError
-from raftkv.lab.core_adapter import AdaptedMaker
+from raftkv.lab.cores.adapter import AdaptedMaker
 from raftkv.lab.rafttest.schedules import Schedule, play, random_choices
 from raftkv.lab.rafttest.script import Interpreter
 from raftkv.raft import Configuration, HardState, Snapshot, make_core

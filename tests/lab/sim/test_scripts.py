@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import pytest
 
-from raftkv.lab.core_loader import core_named
+from raftkv.lab.cores.loader import core_named
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import Scenario, format_scenario, parse_scenario
 

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 from raftkv.classroom.core_stage import CoreStage
-from raftkv.lab.core_adapter import TracedCore
+from raftkv.lab.cores.adapter import TracedCore
 from raftkv.lab.invariants.rules import Observer
 from raftkv.lab.rafttest.cluster import Impossible, parts_of
 from raftkv.lab.rafttest.describe import name

@@ -13,7 +13,7 @@ from raftkv.classroom.core_stage import CoreStage
 from raftkv.classroom.exercises.ex14_cluster.engine import Server
 from raftkv.classroom.exercises.ex14_cluster.spec import METHODS, STAGES, is_unwritten, specs
 from raftkv.classroom.exercises.ex14_cluster.stage import WholeCoreStage
-from raftkv.lab.core_adapter import CONTRACT_PAGE, NEEDS_PARTS, accepted_options, missing_methods
+from raftkv.lab.cores.adapter import CONTRACT_PAGE, NEEDS_PARTS, accepted_options, missing_methods
 from raftkv.lab.rafttest import schedules
 from raftkv.lab.rafttest.shrink import Script
 from raftkv.raft import Part

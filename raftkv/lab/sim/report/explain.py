@@ -14,7 +14,6 @@ from typing import NamedTuple
 
 import raftkv
 from raftkv.errors import RaftKvError
-from raftkv.lab.core_loader import LIBRARIES
 from raftkv.lab.invariants.ledger import Received, Started, Step
 from raftkv.lab.invariants.rules import RuleViolated
 from raftkv.lab.rafttest.playback import Playback
@@ -36,6 +35,7 @@ from raftkv.lab.sim.search.core_tier import run_schedule
 from raftkv.lab.sim.world import limits
 from raftkv.lab.sim.world.members import CoreFactory
 from raftkv.lab.sim.world.world import check_of
+from raftkv.lab.user_classes import LIBRARIES
 from raftkv.lab.workloads.port import is_definite
 from raftkv.raft import Entry, EntryKind, make_core
 from raftkv.schema.kv import RangeRequest

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from raftkv.errors import ConfigError, RaftKvError
-from raftkv.lab.core_loader import core_named
+from raftkv.lab.cores.loader import core_named
 from raftkv.lab.sim.checks.coverage import MARKS
 from raftkv.lab.sim.faults.driver import KINDS
 from raftkv.lab.sim.faults.triggers import effect_of, strangers_in

@@ -27,7 +27,6 @@ from raftkv.errors import (
     StorageCorrupt,
     StorageError,
 )
-from raftkv.lab.core_loader import in_words
 from raftkv.lab.invariants.ledger import Step
 from raftkv.lab.invariants.rules import Observer, RuleViolated
 from raftkv.lab.sim.scenario import Scenario
@@ -52,6 +51,7 @@ from raftkv.lab.sim.world.members import (
 )
 from raftkv.lab.sim.world.network import SimNetwork, SimTransport
 from raftkv.lab.sim.world.services import BLOCKING_REQUESTS, Stream, Streamed
+from raftkv.lab.user_classes import in_words
 from raftkv.lab.workloads.port import NotSent
 from raftkv.raft import make_core
 from raftkv.server.config import Config

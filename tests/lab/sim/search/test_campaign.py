@@ -10,7 +10,7 @@ import pytest
 from distributed import LocalCluster
 
 from raftkv.errors import ConfigError
-from raftkv.lab.core_loader import core_named, in_words
+from raftkv.lab.cores.loader import core_named
 from raftkv.lab.sim.checks.coverage import MARKS
 from raftkv.lab.sim.run import Result
 from raftkv.lab.sim.search import campaign
@@ -24,6 +24,7 @@ from raftkv.lab.sim.search.campaign import (
     local_executor,
     run_seeds,
 )
+from raftkv.lab.user_classes import in_words
 
 BROKEN = "tests.raft.overrides:AnswersAtOnce"
 FAST = Job("calm", core=BROKEN)

@@ -15,7 +15,7 @@ from typing import Any
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos.custom import Node
 from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.core_loader import in_words, load_instance
+from raftkv.lab.user_classes import in_words, load_instance
 
 SETUP_SECONDS = 120.0
 """Timeout in seconds of a set-up method. After it the run is aborted."""

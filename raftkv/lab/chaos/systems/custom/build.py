@@ -11,7 +11,7 @@ from raftkv.lab.chaos.systems.custom.adapter import Adapter
 from raftkv.lab.chaos.systems.custom.clients import CustomClients, generator_for
 from raftkv.lab.chaos.systems.custom.cluster import CustomCluster
 from raftkv.lab.checkers.elle.levels import level_named
-from raftkv.lab.model_loader import model_named
+from raftkv.lab.user_classes import model_named
 
 MIX = Mix(repeated=(0, 0, 1, 2, -1, LARGE_VALUE), prefix="k")
 

@@ -13,7 +13,7 @@ from raftkv.lab.chaos.errors import ChaosError
 from raftkv.lab.chaos.systems.custom.cluster import CustomCluster
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.linearizability.custom import CUSTOM, CustomModel
-from raftkv.lab.core_loader import in_words
+from raftkv.lab.user_classes import in_words
 
 PERFORM_SECONDS = 5.0
 """Timeout in seconds of ``perform``. After it the operation is indeterminate."""

@@ -16,7 +16,7 @@ from raftkv.lab.chaos.systems.proxied import LocalNode, LocalSystem
 from raftkv.lab.cluster.launcher import environment
 from raftkv.lab.cluster.layout import HOST
 from raftkv.lab.cluster.ports import free_ports
-from raftkv.lab.core_loader import in_words
+from raftkv.lab.user_classes import in_words
 from raftkv.platform.processes import connected_ports
 
 ROLE_SECONDS = 2.0

@@ -15,7 +15,7 @@ from raftkv.lab.chaos.systems.etcd.credentials import INSECURE, Security
 from raftkv.lab.chaos.systems.etcd.ports import ClientPort, HttpPort, SeenRevision
 from raftkv.lab.chaos.systems.etcd.replicas import Replicas
 from raftkv.lab.cluster.launcher import etcd_program, raftkv_program
-from raftkv.lab.core_loader import core_named
+from raftkv.lab.cores.loader import core_named
 from raftkv.lab.workloads import make
 from raftkv.lab.workloads.append import AppendWorkload
 from raftkv.raft import Part

@@ -1,42 +1,23 @@
 """Loads the classes that ``--core``, ``--system`` and ``--model`` name. A name can go to a subprocess."""
 
-import functools
 import importlib
 import importlib.util
 import os
 import sys
 import traceback
-from collections.abc import Callable
 from pathlib import Path
 from types import ModuleType
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any
 
 import raftkv
 from raftkv.errors import ConfigError
-from raftkv.lab.core_adapter import CONTRACT_PAGE, NEEDS_PARTS, NODE_PARTS, AdaptedMaker, missing_methods
-from raftkv.raft import Consensus, make_core
 from raftkv.text import decode
+
+if TYPE_CHECKING:
+    from raftkv.lab.checkers.linearizability.custom import CustomModel
 
 LIBRARIES = tuple(f"{Path(module.__file__ or '').parent}{os.sep}" for module in (raftkv, traceback))
 """The directories of raftkv and of the standard library. Their frames are left out of error messages."""
-
-
-@functools.cache
-def core_named(name: str) -> Callable[..., Consensus]:
-    """Load the core ``FILE.py:CLASS`` or ``package.module:CLASS``. An empty name means raftkv's own.
-
-    A core that lacks a feature that a node needs is wrapped in an adapter, which supplies or refuses it.
-    Raises ConfigError, also for any exception that the file raises while it is loaded.
-    """
-    if not name:
-        return make_core
-    core, wanted = load_class("--core", name), name.rpartition(":")[2]
-    parts = getattr(core, "parts", NODE_PARTS)
-    if not isinstance(parts, frozenset | set | tuple | list):
-        raise ConfigError(f"--core {name}: `parts` must be a class attribute, a frozenset of Part")
-    if problem := _missing(core):
-        raise ConfigError(f"--core {name}: {wanted} {problem}; {CONTRACT_PAGE}")
-    return cast("Callable[..., Consensus]", core if NODE_PARTS.issubset(parts) else AdaptedMaker(core))
 
 
 def load_class(flag: str, name: str) -> Any:
@@ -70,19 +51,17 @@ def load_instance(flag: str, name: str) -> Any:
         raise ConfigError(f"{flag} {name}: {in_words(error)}") from error
 
 
+def model_named(name: str) -> "CustomModel":
+    """Load the checker model that ``--model`` names. Raises ConfigError."""
+    from raftkv.lab.checkers.linearizability.custom import CustomModel  # slow, and a member does not need it
+
+    return CustomModel(load_instance("--model", name), f"--model {name}", in_words)
+
+
 def absolute(name: str) -> str:
     """Return the name of a class in a form that is valid in any directory."""
     place, _, wanted = name.rpartition(":")
     return f"{Path(place).absolute()}:{wanted}" if place.endswith(".py") else name
-
-
-def _missing(core: object) -> str:
-    """Describe what a core's class lacks to implement ``Consensus``, or return ""."""
-    if not isinstance(core, type) or hasattr(core, "__getattr__"):
-        return ""  # the methods of a factory's cores, or of a class that delegates, are not known yet
-    if hasattr(core, "parts"):
-        return missing_methods(core, core.parts)
-    return NEEDS_PARTS if missing_methods(core, NODE_PARTS) else ""
 
 
 def _run_file(path: Path) -> ModuleType:

@@ -1,0 +1,37 @@
+"""Loads the core that ``--core`` names."""
+
+import functools
+from collections.abc import Callable
+from typing import cast
+
+from raftkv.errors import ConfigError
+from raftkv.lab.cores.adapter import CONTRACT_PAGE, NEEDS_PARTS, NODE_PARTS, AdaptedMaker, missing_methods
+from raftkv.lab.user_classes import load_class
+from raftkv.raft import Consensus, make_core
+
+
+@functools.cache
+def core_named(name: str) -> Callable[..., Consensus]:
+    """Load the core ``FILE.py:CLASS`` or ``package.module:CLASS``. An empty name means raftkv's own.
+
+    A core that lacks a feature that a node needs is wrapped in an adapter, which supplies or refuses it.
+    Raises ConfigError, also for any exception that the file raises while it is loaded.
+    """
+    if not name:
+        return make_core
+    core, wanted = load_class("--core", name), name.rpartition(":")[2]
+    parts = getattr(core, "parts", NODE_PARTS)
+    if not isinstance(parts, frozenset | set | tuple | list):
+        raise ConfigError(f"--core {name}: `parts` must be a class attribute, a frozenset of Part")
+    if problem := _missing(core):
+        raise ConfigError(f"--core {name}: {wanted} {problem}; {CONTRACT_PAGE}")
+    return cast("Callable[..., Consensus]", core if NODE_PARTS.issubset(parts) else AdaptedMaker(core))
+
+
+def _missing(core: object) -> str:
+    """Describe what a core's class lacks to implement ``Consensus``, or return ""."""
+    if not isinstance(core, type) or hasattr(core, "__getattr__"):
+        return ""  # the methods of a factory's cores, or of a class that delegates, are not known yet
+    if hasattr(core, "parts"):
+        return missing_methods(core, core.parts)
+    return NEEDS_PARTS if missing_methods(core, NODE_PARTS) else ""
