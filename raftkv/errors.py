@@ -43,6 +43,16 @@ A bug in raftkv is none of these: it is a failed ``assert``, which stops the mem
 class RaftKvError(Exception):
     """Base class of all exceptions that raftkv raises deliberately."""
 
+    def __reduce__(self) -> tuple[object, ...]:
+        """Pickle and copy without calling ``__init__``, whose parameters differ from ``args``."""
+        return _rebuild, (type(self), self.args), self.__dict__
+
+
+def _rebuild(kind: type[RaftKvError], args: tuple[object, ...]) -> RaftKvError:
+    error = kind.__new__(kind)
+    error.args = args
+    return error
+
 
 class ConfigError(RaftKvError):
     """The configuration is invalid. The message names the flag, its value and the remedy."""
