@@ -8,13 +8,17 @@ from typing import TYPE_CHECKING, Any
 from raftkv._moved import renamed
 
 if TYPE_CHECKING:
+    from raftkv.lab.member import build as build
+    from raftkv.lab.member import run as run
     from raftkv.server.embedded import EmbeddedMember as EmbeddedMember
+    from raftkv.server.logs.events import EventLog as EventLog
+    from raftkv.server.main import Server as Server
+else:  # hidden from type checkers, which would accept any misspelled name
 
+    def __getattr__(name: str) -> Any:
+        """Import on first use, so that importing a submodule does not load the whole server."""
+        if name != "EmbeddedMember":
+            return renamed(__name__)(name)
+        from raftkv.server.embedded import EmbeddedMember
 
-def __getattr__(name: str) -> Any:
-    """Import on first use, so that importing a submodule does not load the whole server."""
-    if name != "EmbeddedMember":
-        return renamed(__name__)(name)
-    from raftkv.server.embedded import EmbeddedMember
-
-    return EmbeddedMember
+        return EmbeddedMember
