@@ -57,7 +57,7 @@ def _client_listener(router: Router) -> ClientListener:
     heads = fast_path.HeaderCache(fast_path.PREFIXES, router.find_call)
     return ClientListener(
         router.handle,
-        heads,
+        heads if fast_path.is_supported() else None,
         limits=router.limits,
         calls=router.grpc.begin,
         budget_of=router.budget_of,

@@ -159,7 +159,7 @@ class HttpConnection(web.RequestHandler):
     def _end_pause(self, _: object) -> None:
         """Resume reading in a time slice, unless aiohttp has paused it too."""
         self._is_paced = False
-        if self.transport is not None and not self._reading_paused:
+        if self.transport is not None and not getattr(self, "_reading_paused", False):
             self.transport.resume_reading()
 
     def _pause(self) -> None:

@@ -17,10 +17,8 @@ from http import HTTPStatus
 from itertools import chain
 from typing import Any, Final, NamedTuple
 
-from aiohttp import web
-from aiohttp.base_protocol import BaseProtocol
-from aiohttp.helpers import rfc822_formatted_time
-from aiohttp.http import HttpProcessingError, HttpRequestParser, HttpVersion11, StreamWriter
+import aiohttp
+from aiohttp import base_protocol, helpers, http, web  # modules, since other versions may lack the names
 from multidict import CIMultiDict
 
 from raftkv.errors import InvalidRequest, RaftKvError
@@ -34,6 +32,9 @@ from raftkv.server.api.limits import ConnectionLimits
 from raftkv.server.api.routes import DuplexRoute, Route, StreamRoute
 from raftkv.server.api.status import UNKNOWN_CODE, Status
 from raftkv.server.auth.principal import acting_as
+
+TESTED_VERSIONS: Final = re.compile(r"3\.14\.([4-9]|\d\d+)")
+"""The versions of aiohttp whose undocumented parts this module was tested with: 3.14, from 3.14.4."""
 
 PATHS: Final = frozenset(
     {"/v3/kv/range", "/v3/kv/put", "/v3/kv/deleterange", "/v3/kv/txn", "/v3/lease/keepalive"}
@@ -56,6 +57,11 @@ ONE_REQUEST: Final = re.compile(rb"[ \t\r\n]*\{[^][{}]{0,200}\}[ \t\r\n]*")
 """Matches a stream's body that is certainly one short request: it has no other bracket, even in a string."""
 
 _LENGTH: Final = re.compile(rb"\r\n[Cc]ontent-[Ll]ength: ([0-9]{1,5})\r\n")
+
+
+def is_supported() -> bool:
+    """Return whether the installed aiohttp is a tested one. If not, every request takes the plain path."""
+    return TESTED_VERSIONS.fullmatch(aiohttp.__version__) is not None
 
 
 class ParsedHead(NamedTuple):
@@ -162,16 +168,16 @@ class HeaderCache:
     def _parse(self, head: bytes) -> tuple[PreparedCall, bool] | None:
         """Return a head's call and whether it closes the connection, or None for an unusual head."""
         loop = asyncio.get_running_loop()
-        parser = HttpRequestParser(BaseProtocol(loop), loop, MAX_BODY_BYTES)
+        parser = http.HttpRequestParser(base_protocol.BaseProtocol(loop), loop, MAX_BODY_BYTES)
         try:
             messages, upgraded, _ = parser.feed_data(head)
-        except HttpProcessingError:
+        except http.HttpProcessingError:
             return None
         if len(messages) != 1 or upgraded:
             return None
         message = messages[0][0]
         unusual = message.chunked or message.upgrade or "Expect" in message.headers
-        if message.method != "POST" or message.version != HttpVersion11 or unusual:
+        if message.method != "POST" or message.version != http.HttpVersion11 or unusual:
             return None
         call = self._find_call(ParsedHead(message.path, message.headers))
         return None if call is None else (call, message.should_close)
@@ -297,7 +303,7 @@ class FastPathConnection(HttpConnection):
             transport.write(serialize(head, answer.body))
             if not self.writing_paused:
                 return
-        writer = StreamWriter(self, self._loop)
+        writer = http.StreamWriter(self, self._loop)
         if answer.more is not None:
             transport.write(_raw_stream(head))
             writer.enable_chunking()
@@ -355,13 +361,16 @@ def _raw_head(status: int, origin: str | None, *, is_last: bool) -> bytes:
 
 def _raw_message(head: bytes, body: bytes) -> bytes:
     """Serialize a complete response from a ``_raw_head`` and a body."""
-    date = rfc822_formatted_time().encode()
+    date = helpers.rfc822_formatted_time().encode()
     return b"%sContent-Length: %d\r\nDate: %s\r\n\r\n%s" % (head, len(body), date, body)
 
 
 def _raw_stream(head: bytes) -> bytes:
     """Complete a ``_raw_head`` for a chunked response."""
-    return b"%sTransfer-Encoding: chunked\r\nDate: %s\r\n\r\n" % (head, rfc822_formatted_time().encode())
+    return b"%sTransfer-Encoding: chunked\r\nDate: %s\r\n\r\n" % (
+        head,
+        helpers.rfc822_formatted_time().encode(),
+    )
 
 
 def _raw_line(head: bytes, line: bytes) -> bytes:
