@@ -6,17 +6,20 @@ leases are renewed while the caller computes, and the caller may itself be insid
 
 import asyncio
 import atexit
+import inspect
+import os
 import threading
 import weakref
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
-from typing import Any, Generic, NoReturn, Self, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Generic, NoReturn, Self, TypeVar, Unpack
 
-from raftkv.client.arguments import LeaseRef, duration
+from raftkv.client.arguments import LeaseRef, duration, url_list
 from raftkv.client.client import Client
 from raftkv.client.cluster import Cluster
 from raftkv.client.election import Election, Leadership
+from raftkv.client.http import CLOSED
 from raftkv.client.keys import Text
 from raftkv.client.lease import Lease
 from raftkv.client.lock import IN_USE, NOT_A_BOOL, Acquisition, Held
@@ -37,6 +40,10 @@ from raftkv.tls.trust import Tls
 T = TypeVar("T")
 B = TypeVar("B", bound="BlockingHeld | None")
 
+NOT_OPEN = (
+    "the client is not open: write `with member.client() as client:`, and call that client in the block"
+)
+
 _threads: weakref.WeakSet[LoopThread] = weakref.WeakSet()
 
 
@@ -51,6 +58,7 @@ class _Session:
     """A client's loop thread, which stops once the client and all objects that it returned are garbage."""
 
     def __init__(self, client: Client) -> None:
+        self.client = client
         # Not epoll, which a forked child shares: when it exits, it would unregister the parent's sockets.
         self.thread = LoopThread("client", client.close, fork_safe_selector())
         _threads.add(self.thread)
@@ -66,32 +74,53 @@ class _Session:
         except RuntimeError:
             if self.thread.is_open:
                 raise
+        except BaseException:
+            self.thread.submit_if_open(call)  # an interrupt must not prevent it
+            raise
 
 
 class BlockingClient:
     """A thread-safe client with the methods, results and errors of ``Client``, without ``await``.
 
-    It is usable as soon as it is created. Use it in a ``with`` block or call ``close``. It does not survive a
-    fork: create one in each process.
+    It is usable as soon as it is created. Use it in a ``with`` block or call ``close``. A forked child can
+    use it too, with connections of its own, but not the leases, locks and watches that it returned before.
     """
 
     def __init__(
         self,
         endpoints: str | Sequence[str],
         *,
-        timeout: float = 10.0,
+        timeout: float | None = 10.0,
         login: tuple[str, str] | None = None,
         tls: Tls | None = None,
     ) -> None:
-        self._client = Client(endpoints, timeout=timeout, login=login, tls=tls)
-        self._session = _Session(self._client)
-        self.cluster = BlockingMembership(self._session, self._client.cluster)
-        """The membership API."""
+        urls = url_list("endpoints", endpoints)
+        self._create = partial(Client, urls, timeout=timeout, login=login, tls=tls)
+        self._sessions: dict[int, _Session] = {}  # by process
+        self._is_closed = False
+        self._sessions[os.getpid()] = _Session(self._create())
         try:
             self._session.run(self._client.__aenter__)
         except BaseException:
             self.close()
             raise
+
+    @property
+    def _session(self) -> _Session:
+        if (pid := os.getpid()) not in self._sessions:
+            if self._is_closed:
+                raise RuntimeError(CLOSED)
+            self._sessions.setdefault(pid, _Session(self._create()))
+        return self._sessions[pid]
+
+    @property
+    def _client(self) -> Client:
+        return self._session.client
+
+    @property
+    def cluster(self) -> "BlockingMembership":
+        """The membership API."""
+        return BlockingMembership(self._session, self._client.cluster)
 
     def __enter__(self) -> Self:
         return self
@@ -101,7 +130,9 @@ class BlockingClient:
 
     def close(self) -> None:
         """Close all connections and end the thread. Leases are no longer renewed, and expire."""
-        self._session.thread.close()
+        self._is_closed = True
+        if (session := self._sessions.get(os.getpid())) is not None:
+            session.thread.close()
 
     def get(self, key: Text, *, revision: int = 0, serializable: bool = False) -> KeyValue | None:
         """Read one key, or return None if it does not exist. See ``Client.get``."""
@@ -192,11 +223,27 @@ class DualClient(Client):
         self._create_blocking = partial(BlockingClient, endpoints, **options)
         self._blocking = ExitStack()
 
+    if not TYPE_CHECKING:
+
+        def __getattribute__(self, name: str) -> Any:
+            """Reject a call from blocking code, which would return a coroutine and do nothing."""
+            found = super().__getattribute__(name)
+            is_call = inspect.iscoroutinefunction(found) and not name.startswith("_") and name != "close"
+            if is_call and not self._http.is_open and not _is_in_a_loop():
+                raise RuntimeError(NOT_OPEN)
+            return found
+
     def __enter__(self) -> BlockingClient:
         return self._blocking.enter_context(self._create_blocking())
 
     def __exit__(self, *_: object) -> None:
         self._blocking.close()
+
+
+def _is_in_a_loop() -> bool:
+    with suppress(RuntimeError):
+        return asyncio.get_running_loop().is_running()
+    return False
 
 
 class BlockingTxn:
@@ -382,6 +429,38 @@ class BlockingLeadership(BlockingHeld):
         self.release()
 
 
+class _Block:
+    """One acquisition by blocking code. The loop keeps its result, where no interrupt can lose it."""
+
+    def __init__(self) -> None:
+        self.thread = threading.get_ident()
+        self.held: Held | None = None
+
+    async def acquire(self, acquisition: Acquisition[Held | None]) -> Held | None:
+        self.held = await acquisition.acquire()
+        return self.held
+
+    async def release(self) -> None:
+        if self.held is not None:
+            await self.held.release()
+
+
+class _Exit:
+    """The ``__exit__`` of an acquisition, which releases even if Ctrl-C prevents or interrupts its call.
+
+    A signal handler can raise before the first line of a method. But a ``with`` statement looks up
+    ``__exit__`` before it calls ``__enter__``, and drops it when the block is left, so a finalizer can tell.
+    """
+
+    def __get__(self, lock: "BlockingAcquisition[Any] | None", _: type) -> Callable[..., None]:
+        if lock is None:  # as ExitStack looks it up
+            return lambda lock, *_: lock._leave(None)  # noqa: SLF001
+        block = lock._announced[threading.get_ident()] = _Block()  # noqa: SLF001
+        bound = partial(lock._leave, block)  # noqa: SLF001
+        weakref.finalize(bound, lock._abandon, block).atexit = False  # noqa: SLF001
+        return bound
+
+
 class BlockingAcquisition(Generic[B]):
     """A context manager that acquires a lock or leadership, and releases it at the end of the block.
 
@@ -392,31 +471,52 @@ class BlockingAcquisition(Generic[B]):
         self._session = session
         self._acquisition = acquisition
         self._wrap = wrap
-        self._by_thread: dict[int, B] = {}
+        self._announced: dict[int, _Block] = {}  # by the thread that is about to enter it
+        self._blocks: set[_Block] = set()
 
     def acquire(self) -> B:
         """Acquire without a ``with`` block. The caller must call ``release`` on the result."""
+        return self._acquire(_Block())
 
-        async def release(held: Held | None) -> None:
-            if held is not None:
-                await held.release()
-
-        return self._wrap(self._session.run(self._acquisition.acquire, undo=release))
+    def _acquire(self, block: _Block) -> B:
+        try:
+            return self._wrap(self._session.run(partial(block.acquire, self._acquisition)))
+        except BaseException:
+            self._session.thread.submit_if_open(block.release)
+            self._blocks.discard(block)
+            raise
 
     def __enter__(self) -> B:
-        if threading.get_ident() in self._by_thread:
+        block = self._announced.pop(threading.get_ident(), None) or _Block()
+        if any(other.thread == block.thread for other in self._blocks.copy()):
             raise RuntimeError(IN_USE)
-        held = self._by_thread[threading.get_ident()] = self.acquire()
-        return held
+        self._blocks.add(block)
+        return self._acquire(block)
 
-    def __exit__(self, *_: object) -> None:
-        thread = threading.get_ident()
-        if thread not in self._by_thread:  # web frameworks resume a generator on any thread of their pool
-            # A block that did not get a try-lock must not release it for the block that did.
-            blocks = self._by_thread.copy()
-            thread = min(blocks, key=lambda one: blocks[one] is not None)
-        if (held := self._by_thread.pop(thread)) is not None:
-            held.release()
+    if TYPE_CHECKING:
+
+        def __exit__(self, *_: object) -> None: ...
+
+    else:
+        __exit__ = _Exit()
+
+    def _leave(self, block: _Block | None, *_: object) -> None:
+        if block not in self._blocks or block is None:  # not called by a with statement
+            # Web frameworks leave on any thread of their pool. Then a block that did not get a try-lock must
+            # not release it for the block that did.
+            me = threading.get_ident()
+            block = min(self._blocks.copy(), key=lambda one: (one.thread != me, one.held is not None))
+        try:
+            self._session.clean_up(block.release)
+        finally:
+            self._blocks.discard(block)
+
+    def _abandon(self, block: _Block) -> None:
+        if self._announced.get(block.thread) is block:
+            del self._announced[block.thread]
+        self._blocks.discard(block)
+        if block.held is not None and not block.held.lost.is_set():
+            self._session.thread.submit_if_open(block.release)
 
     def __bool__(self) -> NoReturn:
         raise TypeError(NOT_A_BOOL)

@@ -1,5 +1,6 @@
 """The asyncio client."""
 
+import math
 from collections.abc import Iterable, Sequence
 from functools import partial
 from types import TracebackType
@@ -22,13 +23,15 @@ from raftkv.client.election import Election
 from raftkv.client.endpoint import Endpoints
 from raftkv.client.errors import Refused
 from raftkv.client.http import Http
-from raftkv.client.keys import Text, as_bytes, prefix_of, range_of
+from raftkv.client.keys import Text, as_bytes, prefix_of, range_of, shown
 from raftkv.client.lease import Leases, PendingLease
 from raftkv.client.lock import Acquisition, Held, lock, take_if_free
 from raftkv.client.ops import PutOptions, RangeOptions
-from raftkv.client.results import Deleted, Found, Written, deleted, found, revision_of, written
+from raftkv.client.pages import Pages
+from raftkv.client.results import Deleted, Found, Written, deleted, revision_of, written
 from raftkv.client.txn import Txn
 from raftkv.client.watch import Watch
+from raftkv.errors import RaftKvError
 from raftkv.schema.kv import (
     CompactionRequest,
     CompactionResponse,
@@ -43,10 +46,11 @@ from raftkv.tls.trust import Tls
 
 
 class Client:
-    """An asyncio client for a raftkv or etcd cluster, over the JSON gateway. Use it in ``async with``.
+    """An asyncio client for a raftkv or etcd cluster, over the JSON gateway.
 
-    ``endpoints`` is one client URL or a list. A call goes to the member that responded last, and fails over
-    to the next. ``timeout`` is in seconds, for one call including its retries. ``login`` is a user name and
+    Use it in ``async with``, or call ``close`` at the end. ``endpoints`` is one client URL or a list. A call
+    goes to the member that responded last, and fails over to the next. ``timeout`` is in seconds, for one
+    call including its retries; with None, calls wait through any outage. ``login`` is a user name and
     password. ``tls`` holds the certificates for https. Keys and values are bytes, or str encoded as UTF-8;
     results are bytes.
 
@@ -58,14 +62,15 @@ class Client:
         self,
         endpoints: str | Sequence[str],
         *,
-        timeout: float = 10.0,
+        timeout: float | None = 10.0,
         login: tuple[str, str] | None = None,
         tls: Tls | None = None,
     ) -> None:
         if tls is not None:
             instance("tls", tls, Tls, "a raftkv.client.Tls")
         members = Endpoints(endpoints, "http" if tls is None else "https")
-        self._http = Http(members, duration("timeout", timeout), credentials(login), tls)
+        seconds = math.inf if timeout is None else duration("timeout", timeout)
+        self._http = Http(members, seconds, credentials(login), tls)
         self._leases = Leases(self._http)
         self.cluster = Cluster(self._http)
         """The membership API."""
@@ -81,7 +86,6 @@ class Client:
 
     async def close(self) -> None:
         """Close all connections. Leases are no longer renewed, and expire by themselves."""
-        await self._leases.close()
         await self._http.close()
 
     async def get(self, key: Text, *, revision: int = 0, serializable: bool = False) -> KeyValue | None:
@@ -199,16 +203,25 @@ class Client:
 
     def try_lock(self, name: Text, *, ttl: int = 10) -> Acquisition[Held | None]:
         """Return a lock that does not wait: ``async with`` gives None if another client holds it."""
-        attempt = partial(take_if_free, self._http, as_bytes("name", name), b"")
-        return Acquisition(self._leases, ttl, attempt, timeout=0)
+        key = as_bytes("name", name)
+        attempt = partial(take_if_free, self._http, key, b"")
+        return Acquisition(self._leases, f"the lock {shown(key)}", ttl, attempt, timeout=0)
 
     def election(self, name: Text) -> Election:
         """Return the election with this name."""
         return Election(self._http, self._leases, name)
 
     async def _range(self, op: RequestOp) -> Found:
-        request = op.request_range
-        return found(await self._http.call("/v3/kv/range", request, RangeResponse, repeatable=True))
+        assert op.request_range is not None
+        pages = Pages(op.request_range)
+        while True:
+            try:
+                page = await self._http.call("/v3/kv/range", pages.request(), RangeResponse, repeatable=True)
+            except RaftKvError as error:
+                pages.after(error)
+            else:
+                if (whole := pages.take(page)) is not None:
+                    return whole
 
     async def _delete(self, op: RequestOp) -> Deleted:
         request, path = op.request_delete_range, "/v3/kv/deleterange"

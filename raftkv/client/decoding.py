@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Iterator
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from raftkv.client.endpoint import Endpoint
 from raftkv.client.errors import WrongAnswer
@@ -30,14 +30,18 @@ def result_of(endpoint: Endpoint, line: bytes, cls: type[M]) -> M:
     answer = json_object(endpoint, OK, line, parse_float=str, parse_constant=str)
     if "error" in answer:
         raise refusal(OK, answer)
-    result = answer.get("result")
+    if not isinstance(result := answer.get("result"), dict):
+        raise WrongAnswer(f"{endpoint.url}: a stream line has no result", OK)
+    return decoded(endpoint, result, cls)
+
+
+def decoded(endpoint: Endpoint, answer: dict[str, Any], cls: type[M]) -> M:
+    """Decode a parsed JSON object. Raises WrongAnswer."""
     try:
-        if isinstance(result, dict):
-            read: M = decoder_of(cls)(result, 0)  # type: ignore[arg-type]  # mypy: a class is hashable
-            return read
+        read: M = decoder_of(cls)(answer, 0)  # type: ignore[arg-type]  # mypy: a class is hashable
     except InvalidRequest as error:
         raise WrongAnswer(f"{endpoint.url}: {error}", OK) from None
-    raise WrongAnswer(f"{endpoint.url}: a stream line has no result", OK)
+    return read
 
 
 def only_result(endpoint: Endpoint, status: int, raw: bytes, cls: type[M]) -> M:

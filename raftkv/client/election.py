@@ -2,10 +2,12 @@
 
 from raftkv.client.errors import Refused
 from raftkv.client.http import Http
-from raftkv.client.keys import Text, as_bytes
+from raftkv.client.keys import Text, as_bytes, shown
 from raftkv.client.lease import Lease, Leases
-from raftkv.client.lock import Acquisition, Held, take_now
+from raftkv.client.lock import Acquisition, Held, confirm, take_now
+from raftkv.client.position import LeaderPosition
 from raftkv.client.subscription import Subscription
+from raftkv.client.tenure import Claim
 from raftkv.schema.election import (
     CampaignRequest,
     CampaignResponse,
@@ -38,39 +40,11 @@ class Leadership(Held):
         await self.release()
 
 
-class LeaderSource:
-    """The ``Source`` of an observation. It drops repeats of the same leader and value."""
-
-    started = True
-
-    def __init__(self, name: bytes) -> None:
-        self._name = name
-        self._last = (b"", 0)
-
-    def request(self) -> LeaderRequest:
-        """Return the request that opens a stream, whose first response is the current leader."""
-        return LeaderRequest(name=self._name)
-
-    def take(self, reply: LeaderResponse) -> list[KeyValue]:
-        """Return the leader in a response, unless it repeats the previous one."""
-        leader = reply.kv or KeyValue()
-        seen, self._last = self._last, (leader.key, leader.mod_revision)
-        return [] if seen == self._last else [leader]
-
-
 class Observation(Subscription[LeaderResponse, KeyValue]):
     """An iterator over an election's leaders and the values they proclaim.
 
     A change that is superseded while the connection is down is not delivered.
     """
-
-    def __init__(self, http: Http, election: "Election") -> None:
-        super().__init__(http, "/v3/election/observe", LeaderResponse, LeaderSource(election.name))
-        self._election = election
-
-    async def _prepare(self) -> None:
-        await self._election.leader()  # check connectivity: without a leader the stream is silent
-        self._established = True
 
 
 class Election:
@@ -98,9 +72,12 @@ class Election:
                 return Leadership(self._http, lease, leader)
             request = CampaignRequest(name=self.name, lease=lease.id, value=proposal)
             reply = await self._http.wait("/v3/election/campaign", request, CampaignResponse, lease.lost)
-            return Leadership(self._http, lease, reply.leader or LeaderKey())
+            leader = reply.leader or LeaderKey()
+            # The server also answers a candidate whose key was deleted while it waited.
+            await confirm(self._http, Claim(leader.key, leader.rev))
+            return Leadership(self._http, lease, leader)
 
-        return Acquisition(self._leases, ttl, attempt, timeout)
+        return Acquisition(self._leases, f"the leadership of {shown(self.name)}", ttl, attempt, timeout)
 
     async def leader(self) -> KeyValue | None:
         """Return the leader's key and value, or None if there is no leader."""
@@ -115,4 +92,4 @@ class Election:
 
     def observe(self) -> Observation:
         """Return an iterator over the current leader and all later ones."""
-        return Observation(self._http, self)
+        return Observation(self._http, LeaderPosition(self.name))

@@ -25,6 +25,14 @@ class WrongAnswer(RaftKvError):
         self.status = status
 
 
+class ResponseTooLarge(WrongAnswer):
+    """The response exceeds the client's limit. A range read avoids this by itself, with smaller pages."""
+
+
+class StoreReplaced(WrongAnswer):
+    """A watch cannot resume, because the store was restored from a backup, wiped, or is another cluster."""
+
+
 class Refused(RaftKvError):
     """The server rejected the request, with an HTTP ``status``, a gRPC ``code`` and a message."""
 

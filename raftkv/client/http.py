@@ -3,9 +3,10 @@
 import asyncio
 import contextlib
 import json
+import math
 import socket
-from collections import deque
-from collections.abc import Callable, Iterator
+from collections import defaultdict, deque
+from collections.abc import Callable, Coroutine, Iterator
 from typing import Any, Generic, TypeVar
 from weakref import WeakSet
 
@@ -13,7 +14,7 @@ import aiohttp
 
 from raftkv.client.decoding import Lines, message, only_result, result_of
 from raftkv.client.endpoint import Endpoint, Endpoints
-from raftkv.client.errors import LeaseLost, NoAnswer, Unreachable, WrongAnswer
+from raftkv.client.errors import LeaseLost, NoAnswer, Unreachable
 from raftkv.client.responses import (
     AUTHENTICATE,
     MAX_REPLY_BYTES,
@@ -22,18 +23,21 @@ from raftkv.client.responses import (
     TOKEN_EXPIRED,
     json_object,
     refusal,
+    too_large,
 )
-from raftkv.client.retry import CONNECT_SECONDS, Call, is_transient
+from raftkv.client.retry import CHECK_SECONDS, CONNECT_SECONDS, Call, Monitor
 from raftkv.errors import RaftKvError
 from raftkv.schema import json_encode
 from raftkv.schema.kv import RangeRequest, RangeResponse
 from raftkv.tls.trust import Tls, handshake_failure
 
 M = TypeVar("M")
+T = TypeVar("T")
 Read = Callable[[Endpoint, int, bytes, type[M]], M]
 
-CHECK_SECONDS = 10.0
-"""Seconds between health checks of the member that a blocked call waits on, and the timeout of each."""
+CLOSED = "the client is closed"
+
+_PROBE = RangeRequest(key=b"\0", count_only=True)
 
 _KEEPALIVE = {"TCP_KEEPIDLE": 30, "TCP_KEEPALIVE": 30, "TCP_KEEPINTVL": 10, "TCP_KEEPCNT": 3}
 """TCP keepalive options, in seconds and probes. macOS calls the idle time TCP_KEEPALIVE."""
@@ -43,12 +47,8 @@ _REQUIRE_LEADER = {"Grpc-Metadata-hasleader": "true"}
 """Makes a member without a leader end its streams instead of staying silent."""
 
 
-class Silent(NoAnswer):
-    """A stream delivered nothing within the timeout, perhaps because nothing happened."""
-
-
 class Http:
-    """One client's connections to all members, between ``open`` and ``close``."""
+    """One client's connections to all members, from ``open`` or the first request until ``close``."""
 
     def __init__(
         self,
@@ -61,113 +61,186 @@ class Http:
         self._tls = tls or Tls()
         self._login = login
         self._token: str | None = None
-        self._logging_in = asyncio.Lock()
+        self._logging_in: defaultdict[Endpoint, asyncio.Lock] = defaultdict(asyncio.Lock)
         self.endpoints = endpoints
         self.timeout = timeout
         self._session: aiohttp.ClientSession | None = None
+        self._loop: asyncio.AbstractEventLoop | None = None
         self._streams: WeakSet[Stream[Any]] = WeakSet()
+        self._monitors: dict[Endpoint, Monitor] = {}
+        self._tasks: set[asyncio.Task[Any]] = set()
+        self._last_requests: set[asyncio.Task[Any]] = set()
+        self.closed = False
+        """Whether the client was closed, and has not been opened again."""
 
     async def open(self) -> None:
         """Create the connection pool without connecting. Raises ConfigError for unusable TLS files."""
-        uses_tls = any(endpoint.scheme == "https" for endpoint in self.endpoints.all)
-        context = self._tls.context() if uses_tls else True
-        # no limit: each stream and each waiting lock holds a connection
-        self._session = aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0, ssl=context))
+        self.closed = False
+        self._pool()
 
-    async def close(self) -> None:
-        """Close all connections."""
-        if self._session is not None:
-            await self._session.close()
-        for stream in tuple(self._streams):
-            stream.close()  # or its reader would wait forever
+    def _pool(self) -> aiohttp.ClientSession:
+        if self.closed:
+            raise RuntimeError(CLOSED)
+        if self._session is None:
+            uses_tls = any(endpoint.scheme == "https" for endpoint in self.endpoints.all)
+            context = self._tls.context() if uses_tls else True
+            # no limit: each stream and each waiting lock holds a connection
+            self._session = aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0, ssl=context))
+            self._loop = asyncio.get_running_loop()
+        if self._loop is not asyncio.get_running_loop():
+            raise RuntimeError("the client is open in another event loop: create one for each loop")
+        return self._session
 
     @property
-    def closed(self) -> bool:
-        """Whether ``close`` was called after ``open``."""
-        return self._session is not None and self._session.closed
+    def is_open(self) -> bool:
+        """Whether there is a connection pool."""
+        return self._session is not None
+
+    async def close(self) -> None:
+        """Close all connections. This goes on if the caller is cancelled."""
+        await asyncio.shield(self._close())
+
+    async def _close(self) -> None:
+        try:
+            if self._last_requests:
+                await asyncio.wait(self._last_requests)
+        finally:
+            session, self._session, self.closed = self._session, None, True
+            for task in self._tasks:
+                task.cancel()
+            if session is not None:
+                await session.close()
+            for stream in tuple(self._streams):
+                stream.close()  # or its reader would wait forever
+            await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def spawn(self, work: Coroutine[Any, Any, T], *, finish: bool = False) -> asyncio.Task[T]:
+        """Start a task that ``close`` cancels, or with ``finish`` waits for."""
+        task = asyncio.create_task(work)
+        tasks = self._last_requests if finish else self._tasks
+        tasks.add(task)
+        task.add_done_callback(tasks.discard)
+        # Mark an error as retrieved, since whoever waited for it may have been cancelled.
+        task.add_done_callback(lambda _: task.cancelled() or task.exception())
+        return task
+
+    def begin(self, what: str, *, repeatable: bool, seconds: float | None = None) -> Call:
+        """Return the retry state of a call that may take ``seconds``, by default the client's timeout."""
+        deadline = asyncio.get_running_loop().time() + (self.timeout if seconds is None else seconds)
+        return Call(self.endpoints, deadline, repeatable=repeatable, what=what)
 
     async def call(
-        self,
-        path: str,
-        request: Any,
-        reply: type[M],
-        *,
-        repeatable: bool,
-        timeout: float | None = None,  # noqa: ASYNC109  # of all attempts, which needs more than a scope
-        streamed: bool = False,
+        self, path: str, request: Any, reply: type[M], *, repeatable: bool, streamed: bool = False
     ) -> M:
         """Send a request, retrying where that is safe, and return the response.
 
         ``streamed`` means that the response is a stream of one message. Raises the errors of ``Call.after``.
         """
+        call = self.begin(path, repeatable=repeatable)
+        return await self.send(call, path, request, reply, streamed=streamed)
+
+    async def send(self, call: Call, path: str, request: Any, reply: type[M], *, streamed: bool = False) -> M:
+        """Like ``call``, with a given retry state."""
         clock = asyncio.get_running_loop().time
         body = json_encode.encode(request)
         read: Read[M] = only_result if streamed else message
-        seconds = self.timeout if timeout is None else timeout
-        call = Call(self.endpoints, clock() + seconds, repeatable=repeatable)
         while True:
             try:
                 status, raw = await self._post(call.endpoint, path, body, call.attempt_timeout(clock()))
-                return read(call.endpoint, status, raw, reply)
+                response = read(call.endpoint, status, raw, reply)
             except RaftKvError as error:
-                await asyncio.sleep(call.after(error, clock()))
+                pause = call.after(error, clock())
+                if self.closed:
+                    raise
+                await asyncio.sleep(pause)
+            else:
+                call.succeeded(clock())
+                return response
 
     async def ask(
-        self, endpoint: Endpoint, path: str, request: Any, reply: type[M], *, streamed: bool = False
+        self,
+        endpoint: Endpoint,
+        path: str,
+        request: Any,
+        reply: type[M],
+        *,
+        streamed: bool = False,
+        seconds: float | None = None,
     ) -> M:
         """Send a request to one member, without retries. ``streamed`` is as for ``call``."""
-        status, raw = await self._post(endpoint, path, json_encode.encode(request), self.timeout)
+        seconds = self.timeout if seconds is None else seconds
+        status, raw = await self._post(endpoint, path, json_encode.encode(request), seconds)
         read: Read[M] = only_result if streamed else message
         return read(endpoint, status, raw, reply)
 
     async def wait(self, path: str, request: Any, reply: type[M], lost: asyncio.Event) -> M:
-        """Send a request that may block indefinitely. It is not retried once it may have arrived.
+        """Send a request that may block indefinitely.
 
-        That includes errors which prove for other requests that nothing happened: this one may already have
-        queued a key that the member will still delete. Raises OutcomeUnknown if the member stops serving, and
-        LeaseLost if ``lost`` is set.
+        Raises OutcomeUnknown if the member stops serving, and LeaseLost if ``lost`` is set.
         """
         clock = asyncio.get_running_loop().time
         body = json_encode.encode(request)
-        call = Call(self.endpoints, clock() + self.timeout, repeatable=False)
+        call = self.begin(path, repeatable=False)
         while True:
             try:
                 status, raw = await self._post_and_wait(call.endpoint, path, body, lost)
                 return message(call.endpoint, status, raw, reply)
-            except LeaseLost:
-                raise
             except RaftKvError as error:
-                pause = call.after(error, clock())
-                if not isinstance(error, Unreachable):
-                    raise
-                await asyncio.sleep(pause)
+                await asyncio.sleep(call.after_wait(error, clock()))
 
     async def _post_and_wait(
         self, endpoint: Endpoint, path: str, body: bytes, lost: asyncio.Event
     ) -> tuple[int, bytes]:
-        answer = asyncio.ensure_future(self._post(endpoint, path, body, None))
-        loss = asyncio.ensure_future(lost.wait())
+        failure: asyncio.Future[RaftKvError] = asyncio.get_running_loop().create_future()
+        unmonitor = self.monitor(
+            endpoint, lambda error: None if failure.done() else failure.set_result(error)
+        )
+        answer, loss = self.spawn(self._post(endpoint, path, body, None)), self.spawn(lost.wait())
         try:
-            while not answer.done():
-                await asyncio.wait({answer, loss}, timeout=CHECK_SECONDS, return_when="FIRST_COMPLETED")
-                if loss.done():
-                    raise LeaseLost("the lease ended during the wait")
-                if not answer.done() and not await self.serves(endpoint):
-                    raise NoAnswer(f"{endpoint.url}: the member stopped serving during the wait")
+            outcomes: set[asyncio.Future[Any]] = {answer, loss, failure}
+            await asyncio.wait(outcomes, return_when="FIRST_COMPLETED")
+            if loss.done() or answer.cancelled():
+                raise LeaseLost("the lease ended during the wait")
+            if not answer.done():
+                raise failure.result()
             return answer.result()
         finally:
+            unmonitor()
             answer.cancel()
             loss.cancel()
-            await asyncio.gather(answer, loss, return_exceptions=True)
 
-    async def serves(self, endpoint: Endpoint) -> bool:
-        """Return whether a member serves linearizable reads, which requires a leader."""
-        body = json_encode.encode(RangeRequest(key=b"\0", count_only=True))
-        try:
-            message(endpoint, *await self._post(endpoint, "/v3/kv/range", body, CHECK_SECONDS), RangeResponse)
-        except RaftKvError as error:
-            return not is_transient(error)
-        return True
+    def monitor(self, endpoint: Endpoint, end: Callable[[RaftKvError], object]) -> Callable[[], None]:
+        """Call ``end`` if a member stops serving, until the returned function is called."""
+        self._pool()
+        if (monitor := self._monitors.get(endpoint)) is None:
+            suspected = asyncio.Event()
+            monitor = self._monitors[endpoint] = Monitor(
+                self.endpoints, endpoint, self.timeout, suspected.set
+            )
+            probing = self.spawn(self._probe(endpoint, monitor, suspected))
+            probing.add_done_callback(lambda _: self._forget(endpoint, monitor))
+        monitor.waits.add(end)
+        return lambda: monitor.waits.discard(end)
+
+    async def _probe(self, endpoint: Endpoint, monitor: Monitor, suspected: asyncio.Event) -> None:
+        clock = asyncio.get_running_loop().time
+        while True:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(CHECK_SECONDS):
+                    await suspected.wait()
+            if not monitor.waits:
+                self._forget(endpoint, monitor)
+                return
+            try:
+                await self.send(monitor.probe(clock()), "/v3/kv/range", _PROBE, RangeResponse)
+            except RaftKvError as error:
+                monitor.failed(error)
+            suspected.clear()
+
+    def _forget(self, endpoint: Endpoint, monitor: Monitor) -> None:
+        monitor.close()
+        if self._monitors.get(endpoint) is monitor:
+            del self._monitors[endpoint]
 
     async def _post(
         self, endpoint: Endpoint, path: str, body: bytes, seconds: float | None
@@ -195,7 +268,7 @@ class Http:
         """
         if self._login is None:
             return
-        async with self._logging_in:
+        async with self._logging_in[endpoint]:  # a frozen member must not hold up logins at the others
             if self._token != old:
                 return
             name, password = self._login
@@ -213,7 +286,7 @@ class Http:
         self, endpoint: Endpoint, path: str, body: bytes, seconds: float | None
     ) -> tuple[int, bytes]:
         with _as_outcome(endpoint):
-            async with asyncio.timeout(seconds):
+            async with asyncio.timeout(None if seconds == math.inf else seconds):
                 async with self._request(endpoint, path, body, seconds, _HEADERS) as response:
                     return response.status, await _content(endpoint, response)
 
@@ -243,14 +316,12 @@ class Http:
         seconds: float | None,
         headers: dict[str, str],
     ) -> Any:
-        if self._session is None or self._session.closed:
-            raise RuntimeError("the client is not open: use it inside `async with`")
         connect = CONNECT_SECONDS if seconds is None else min(CONNECT_SECONDS, seconds * 0.9)
         limits = aiohttp.ClientTimeout(total=None, connect=connect)
         url = endpoint.url + path
         if self._token and path != AUTHENTICATE:  # etcd would reject the login for an expired token
             headers = headers | {"Authorization": self._token}
-        return self._session.post(url, data=body, headers=headers, timeout=limits, allow_redirects=False)
+        return self._pool().post(url, data=body, headers=headers, timeout=limits, allow_redirects=False)
 
 
 class Stream(Generic[M]):
@@ -266,16 +337,12 @@ class Stream(Generic[M]):
     async def next(self, seconds: float) -> M:
         """Return the next response. Cancelling the call loses no data.
 
-        Raises Silent after ``seconds`` seconds without data, NoAnswer at the end of the stream, Refused and
-        WrongAnswer.
+        Raises NoAnswer after ``seconds`` without data and at the end of the stream, Refused and WrongAnswer.
         """
         while not self._ready:
             with _as_outcome(self._endpoint):
-                try:
-                    async with asyncio.timeout(seconds):
-                        data = await self._response.content.readany()
-                except TimeoutError:
-                    raise Silent(f"{self._endpoint.url}: no data for {seconds:g} s") from None
+                async with asyncio.timeout(seconds):
+                    data = await self._response.content.readany()
             self._ready.extend(self._lines.feed(data) if data else self._lines.end())
             if not data and not self._ready:
                 raise NoAnswer(f"{self._endpoint.url}: the stream ended")
@@ -304,9 +371,7 @@ async def _content(endpoint: Endpoint, response: aiohttp.ClientResponse) -> byte
         parts.append(part)
         size += len(part)
         if size > MAX_REPLY_BYTES:
-            raise WrongAnswer(
-                f"{endpoint.url}: the response exceeds {MAX_REPLY_BYTES} bytes", response.status
-            )
+            raise too_large(endpoint, response.status, MAX_REPLY_BYTES)
     return b"".join(parts)
 
 

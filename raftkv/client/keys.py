@@ -18,6 +18,11 @@ def as_bytes(name: str, text: Text) -> bytes:
     raise wrong_type(name, "bytes or str", text)
 
 
+def shown(key: bytes) -> str:
+    """Return a key in quotes, for a message."""
+    return repr(key.decode(errors="backslashreplace"))
+
+
 def range_of(start: Text, end: Text | None) -> tuple[bytes, bytes]:
     """Return the bounds of [start, end). An ``end`` of None means no upper bound."""
     return as_bytes("start", start) or b"\0", EVERYTHING if end is None else as_bytes("end", end)

@@ -2,13 +2,16 @@
 
 import asyncio
 import threading
-from collections.abc import Generator
+from collections.abc import Callable, Coroutine, Generator
+from contextlib import suppress
 from types import TracebackType
+from typing import Any
 
 from raftkv.client.arguments import LeaseRef, flag
-from raftkv.client.errors import LeaseNotFound
+from raftkv.client.errors import LeaseLost, LeaseNotFound
 from raftkv.client.http import Http
-from raftkv.client.retry import MIN_BACKOFF_SECONDS
+from raftkv.client.retry import warn
+from raftkv.client.tenure import Tenure
 from raftkv.errors import RaftKvError
 from raftkv.schema.lease import (
     LeaseGrantRequest,
@@ -21,16 +24,33 @@ from raftkv.schema.lease import (
     LeaseTimeToLiveResponse,
 )
 
-RENEWALS_PER_TTL = 3
-"""Renewals per TTL, as in etcd's client."""
+
+class _ThreadEvent(threading.Event):
+    def __init__(self, is_due: Callable[[], bool]) -> None:
+        super().__init__()
+        self._is_due = is_due
+
+    def is_set(self) -> bool:
+        return super().is_set() or self._is_due()
+
+    def wait(self, timeout: float | None = None) -> bool:
+        return self.is_set() or super().wait(timeout) or self.is_set()
 
 
 class LostEvent(asyncio.Event):
-    """An asyncio event that also sets ``for_threads``, on which the blocking client's users wait."""
+    """An asyncio event that also sets ``for_threads``, on which the blocking client's users wait.
 
-    def __init__(self) -> None:
+    ``is_set`` also asks ``is_due``, so it is right even if the event loop has been blocked or paused.
+    """
+
+    def __init__(self, is_due: Callable[[], bool]) -> None:
         super().__init__()
-        self.for_threads = threading.Event()
+        self._is_due = is_due
+        self.for_threads: threading.Event = _ThreadEvent(is_due)
+
+    def is_set(self) -> bool:
+        """Return whether the lease is or may be gone."""
+        return super().is_set() or self._is_due()
 
     def set(self) -> None:
         """Set both events."""
@@ -41,50 +61,68 @@ class LostEvent(asyncio.Event):
 class Lease(LeaseRef):
     """A lease that is renewed in the background, as returned by ``Client.lease``.
 
-    ``ttl`` is the granted TTL in seconds. ``lost`` is set when the lease is or may be gone: ``ttl`` seconds
-    have passed on this clock since the last successful renewal was sent. So it is set before the server
-    expires the lease, never after.
+    ``ttl`` is the granted TTL in seconds. ``lost`` is set when the lease is or may be gone. If renewals fail,
+    that happens before the server expires the lease.
     """
 
     def __init__(self, http: Http, granted: LeaseGrantResponse, asked_at: float, *, picked: bool) -> None:
         self.id = granted.ID
         self.ttl = granted.TTL
-        self.lost = LostEvent()
         self._http = http
         self._picked = picked  # by the server, so no other lease reuses the id
-        self._deadline = asked_at + granted.TTL
-        self._renewer: asyncio.Task[None] | None = None
+        self._name = f"lease {self.id:x}"
+        self._tenure = tenure = Tenure(granted.TTL, asked_at)
+        self._clock = clock = asyncio.get_running_loop().time
+        self._tasks: list[asyncio.Task[None]] = []
+        self.lost = LostEvent(lambda: tenure.is_over(clock()))
 
     def keep_alive(self) -> None:
         """Start renewing the lease in the background, unless that has been done."""
-        if self._renewer is not None:
-            return
-        self._renewer = asyncio.get_running_loop().create_task(
-            self._renew_forever(), name=f"lease {self.id:x}"
-        )
+        if not self._tasks and not self._tenure.loss:
+            self._start(self._renew_forever())
+
+    def _start(self, work: Coroutine[Any, Any, None]) -> None:
+        """Run a task as long as the lease is held. However the task ends, the lease is lost."""
+        self._tasks.append(task := self._http.spawn(work))
+        task.add_done_callback(self._on_task_end)
+
+    def _on_task_end(self, task: asyncio.Task[None]) -> None:
+        if task.cancelled():
+            self._end()
+        elif self._tasks:
+            error = task.exception()
+            self._tenure.end(str(error) if isinstance(error, LeaseLost) else repr(error))
+            warn(f"{self._name} is lost: {self._tenure.loss}")
+            self._end()
+
+    def _end(self) -> None:
+        self._tenure.end("it was given up")
+        self.lost.set()
+        while self._tasks:
+            self._tasks.pop().cancel()
 
     async def revoke(self) -> None:
         """Revoke the lease and delete its keys. A lease that is already gone is not an error.
 
         If the caller chose the id, this is not retried and may raise OutcomeUnknown.
         """
-        await self.stop()
+        self._end()
         await self._revoke(self._http.timeout)
 
     async def release(self) -> None:
-        """Revoke the lease if a member is reachable; otherwise let it expire."""
-        await self.stop()
-        try:
-            await self._revoke(min(self.ttl, self._http.timeout))
-        except RaftKvError:
-            return
+        """Revoke the lease if a member is reachable; otherwise let it expire.
+
+        This goes on if the caller is cancelled, and closing the client waits for it.
+        """
+        self._end()
+        if not self._http.closed:
+            with suppress(RaftKvError):
+                seconds = min(self.ttl, self._http.timeout)
+                await asyncio.shield(self._http.spawn(self._revoke(seconds), finish=True))
 
     async def stop(self) -> None:
         """Stop renewing and set ``lost``. The lease expires within ``ttl`` seconds."""
-        self.lost.set()
-        if self._renewer is not None:
-            self._renewer.cancel()
-            await asyncio.gather(self._renewer, return_exceptions=True)
+        self._end()
 
     async def time_to_live(self, *, keys: bool = False) -> LeaseTimeToLiveResponse:
         """Return the remaining seconds (-1 if the lease is gone), and with ``keys`` the attached keys."""
@@ -94,52 +132,43 @@ class Lease(LeaseRef):
         )
 
     async def _revoke(self, seconds: float) -> None:
-        request = LeaseRevokeRequest(ID=self.id)
-        try:
-            # idempotent, unless another client may have been granted the same id meanwhile
-            await self._http.call(
-                "/v3/lease/revoke", request, LeaseRevokeResponse, repeatable=self._picked, timeout=seconds
+        # idempotent, unless another client may have been granted the same id meanwhile
+        call = self._http.begin(f"revoking {self._name}", repeatable=self._picked, seconds=seconds)
+        with suppress(LeaseNotFound):
+            await self._http.send(
+                call, "/v3/lease/revoke", LeaseRevokeRequest(ID=self.id), LeaseRevokeResponse
             )
-        except LeaseNotFound:
-            return
 
     async def _renew_forever(self) -> None:
-        clock = asyncio.get_running_loop().time
-        now = self._deadline - self.ttl
-        try:
-            while not self.lost.is_set():
-                due = now + max((self._deadline - now) / RENEWALS_PER_TTL, MIN_BACKOFF_SECONDS)
-                await asyncio.sleep(max(min(due, self._deadline) - clock(), 0.0))
-                now = clock()
-                if now >= self._deadline or not await self._renew(now):
-                    self.lost.set()
-        finally:
-            self.lost.set()  # whatever the reason, renewals have stopped
+        tenure, clock = self._tenure, self._clock
+        while not tenure.is_over(clock()):
+            with suppress(TimeoutError):
+                async with asyncio.timeout_at(tenure.deadline):
+                    await asyncio.sleep(tenure.pause(clock()))
+                    await self._renew()
 
-    async def _renew(self, now: float) -> bool:
-        """Renew once, retrying until the deadline. Return False if the lease is gone."""
-        request = LeaseKeepAliveRequest(ID=self.id)
+    async def _renew(self) -> None:
+        call, request = self._tenure.renewal(self._http.endpoints), LeaseKeepAliveRequest(ID=self.id)
         try:
-            reply = await self._http.call(
-                "/v3/lease/keepalive",
-                request,
-                LeaseKeepAliveResponse,
-                repeatable=True,
-                timeout=self._deadline - now,
-                streamed=True,
-            )
-        except RaftKvError:
-            return True  # the caller retries until the deadline
-        self._deadline = now + reply.TTL
-        return reply.TTL > 0
+            path = "/v3/lease/keepalive"
+            reply = await self._http.send(call, path, request, LeaseKeepAliveResponse, streamed=True)
+        except RaftKvError as error:
+            self._tenure.failed(error, self._clock())
+        else:
+            self._tenure.renewed(reply.TTL, call.sent_at, self._clock())
+
+
+def guard(lease: Lease, name: str, work: Coroutine[Any, Any, None]) -> None:
+    """Run ``work`` while a lease is held. If it raises LeaseLost, ``name`` is lost, and with it the lease."""
+    lease._name = name  # noqa: SLF001
+    lease._start(work)  # noqa: SLF001
 
 
 class Leases:
-    """The leases that one client is renewing."""
+    """The source of one client's leases."""
 
     def __init__(self, http: Http) -> None:
-        self._http = http
-        self._active: list[Lease] = []
+        self.http = http
 
     async def grant(self, ttl: int, lease_id: int = 0, *, renew: bool = True) -> Lease:
         """Grant a lease and, with ``renew``, start renewing it.
@@ -147,23 +176,13 @@ class Leases:
         If the server chooses the id, an attempt with an unknown outcome is retried: an orphaned lease holds
         no keys and expires. With a chosen id, it is not.
         """
-        asked_at = asyncio.get_running_loop().time()
+        call = self.http.begin("granting a lease", repeatable=lease_id == 0)
         request = LeaseGrantRequest(TTL=ttl, ID=lease_id)
-        granted = await self._http.call(
-            "/v3/lease/grant", request, LeaseGrantResponse, repeatable=lease_id == 0
-        )
-        lease = Lease(self._http, granted, asked_at, picked=lease_id == 0)
+        granted = await self.http.send(call, "/v3/lease/grant", request, LeaseGrantResponse)
+        lease = Lease(self.http, granted, call.sent_at, picked=lease_id == 0)
         if renew:
-            self._active = [active for active in self._active if not active.lost.is_set()]
-            self._active.append(lease)
             lease.keep_alive()
         return lease
-
-    async def close(self) -> None:
-        """Stop renewing all leases. They are not revoked, and expire by themselves."""
-        for lease in self._active:
-            await lease.stop()
-        self._active = []
 
 
 class PendingLease:

@@ -1,37 +1,31 @@
 """Distributed locks, and the acquisition logic that elections share with them.
 
-Both are held for as long as a lease lives. An attempt with an unknown outcome (for example, the member that
-was waiting on the client's behalf crashed) is never retried with the same lease: when that member notices, it
-deletes the lease's key, on which the second attempt might by then rely. Instead the lease is revoked, which
-makes the first attempt harmless, and the next attempt gets a new lease.
+Both are held for as long as a lease and its key live. ``raftkv.client.tenure`` has the rules.
 """
 
 import asyncio
+import warnings
+import weakref
 from collections.abc import Awaitable, Callable
+from contextlib import closing, suppress
 from functools import partial
 from types import TracebackType
 from typing import Generic, TypeVar
 
 from raftkv.client import compare, ops
 from raftkv.client.arguments import duration, ttl_seconds
-from raftkv.client.errors import (
-    LeaseLost,
-    LeaseNotFound,
-    LockTimeout,
-    NoAnswer,
-    OutcomeUnknown,
-    Refused,
-    WrongAnswer,
-)
-from raftkv.client.http import Http
-from raftkv.client.keys import prefix_of
-from raftkv.client.lease import Lease, Leases
+from raftkv.client.errors import LeaseLost, LockTimeout
+from raftkv.client.http import CLOSED, Http
+from raftkv.client.keys import prefix_of, shown
+from raftkv.client.lease import Lease, Leases, LostEvent, guard
 from raftkv.client.results import revision_of
-from raftkv.client.retry import backoff, is_transient
+from raftkv.client.tenure import CLAIM_DELAY_SECONDS, Claim, Contender
 from raftkv.client.txn import Txn
+from raftkv.client.watch import Watch
 from raftkv.errors import RaftKvError
-from raftkv.schema.kv import Compare
+from raftkv.schema.kv import Compare, RangeResponse
 from raftkv.schema.lock import LockRequest, LockResponse
+from raftkv.schema.watch import WatchCreateRequest
 
 IN_USE = "already in use: each block needs an object of its own"
 NOT_A_BOOL = "this lock is not acquired yet: use it in a with block, or call acquire()"
@@ -50,7 +44,7 @@ class Held:
 
     @property
     def lost(self) -> asyncio.Event:
-        """Set as soon as the lease may have ended, so that another client may be the holder."""
+        """Set once the key is deleted or the lease may have ended. Another client may then be the holder."""
         return self.lease.lost
 
     def is_held(self) -> Compare:
@@ -68,14 +62,20 @@ H = TypeVar("H", bound=Held | None)
 class Acquisition(Generic[H]):
     """A context manager that acquires a lock or leadership, and releases it at the end of the block.
 
-    ``attempt`` makes one attempt with a lease, and may give up by returning None. An instance serves one
-    block at a time, so tasks that exclude each other need one each.
+    ``what`` names it in the log. ``attempt`` makes one attempt with a lease, and may give up by returning
+    None. An instance serves one block at a time, so tasks that exclude each other need one each.
     """
 
     def __init__(
-        self, leases: Leases, ttl: int, attempt: Callable[[Lease], Awaitable[H]], timeout: float | None = None
+        self,
+        leases: Leases,
+        what: str,
+        ttl: int,
+        attempt: Callable[[Lease], Awaitable[H]],
+        timeout: float | None = None,
     ) -> None:
         self._leases = leases
+        self._what = what
         self._ttl = ttl_seconds(ttl)
         self._attempt = attempt
         self._timeout = None if timeout is None else duration("timeout", timeout)
@@ -84,34 +84,47 @@ class Acquisition(Generic[H]):
 
     async def acquire(self) -> H:
         """Acquire without an ``async with`` block. The caller must call ``release`` on the result."""
+        contender = Contender(f"acquiring {self._what}")
         try:
             # With a timeout of 0, the attempt itself does not wait.
             async with asyncio.timeout(self._timeout or None) as scope:
-                return await self._retry()
+                return await self._retry(contender)
         except TimeoutError:
             if scope.expired():
-                raise LockTimeout(f"not acquired within {self._timeout:g} s") from None
+                failure = contender.outage.failure
+                reason = f"; the last attempt failed: {failure}" if failure else ""
+                raise LockTimeout(f"not acquired within {self._timeout:g} s{reason}") from failure
             raise
 
-    async def _retry(self) -> H:
-        failures = 0
+    async def _retry(self, contender: Contender) -> H:
+        clock = asyncio.get_running_loop().time
         while True:
-            lease = await self._leases.grant(self._ttl)
+            lease = None
             try:
-                held = await self._attempt(lease)
+                lease = await self._leases.grant(self._ttl)
+                contender.outage.end(clock())
+                return await self._attempt_with(lease)
             except RaftKvError as error:
-                await lease.release()
-                if not _should_retry(error):
+                if self._leases.http.closed:
+                    raise RuntimeError(CLOSED) from error
+                if lease is None and self._timeout == 0:
                     raise
-                await asyncio.sleep(backoff(failures))
-                failures += 1
-            except BaseException:
-                await lease.release()
-                raise
-            else:
-                if held is None:
-                    await lease.release()
-                return held
+                await asyncio.sleep(contender.after(error, clock()))
+
+    async def _attempt_with(self, lease: Lease) -> H:
+        try:
+            held = await self._attempt(lease)
+            if held is not None and lease.lost.is_set():
+                raise LeaseLost("the lease ended during the wait")
+        except BaseException:
+            await lease.release()
+            raise
+        if held is None:
+            await lease.release()
+        else:
+            guard(lease, self._what, _watch_key(self._leases.http, Claim(held.key, held.revision)))
+            weakref.finalize(held, _warn_if_held, self._what, lease.lost).atexit = False
+        return held
 
     async def __aenter__(self) -> H:
         if self._in_use:
@@ -144,11 +157,28 @@ class Acquisition(Generic[H]):
         return True
 
 
-def _should_retry(error: RaftKvError) -> bool:
-    reason = error.__cause__ if isinstance(error, OutcomeUnknown) else error
-    if isinstance(reason, Refused | NoAnswer | WrongAnswer) and is_transient(reason):
-        return True
-    return isinstance(reason, LeaseLost | LeaseNotFound)
+def _warn_if_held(what: str, lost: LostEvent) -> None:
+    """Warn about a holder that was dropped. It is not released, since its program may rely on holding it."""
+    if not lost.is_set():
+        advice = "keep the result of acquire() and call its release(), or use a with block"
+        text = f"nothing refers to {what}, so it stays held until its client closes: {advice}"
+        warnings.warn(text, RuntimeWarning, stacklevel=3)
+
+
+async def confirm(http: Http, claim: Claim) -> WatchCreateRequest:
+    """Read a holder's key, and return the watch for its deletion. Raises LeaseLost if it is gone."""
+    return claim.confirm(await http.call("/v3/kv/range", claim.read, RangeResponse, repeatable=True))
+
+
+async def _watch_key(http: Http, claim: Claim) -> None:
+    """Raise LeaseLost once a holder's key is gone."""
+    await asyncio.sleep(CLAIM_DELAY_SECONDS)
+    while True:
+        try:
+            with closing(Watch(http, await confirm(http, claim))) as deletions, suppress(StopAsyncIteration):
+                await anext(deletions)
+        except RaftKvError as error:
+            await asyncio.sleep(claim.after(error))
 
 
 async def take_if_free(http: Http, name: bytes, value: bytes, lease: Lease) -> Held | None:
@@ -179,4 +209,5 @@ def lock(http: Http, leases: Leases, name: bytes, ttl: int, timeout: float | Non
         reply = await http.wait("/v3/lock/lock", request, LockResponse, lease.lost)
         return Held(lease, reply.key, revision_of(reply.header))
 
-    return Acquisition(leases, ttl, partial(take_now, http, name, b"") if timeout == 0 else wait, timeout)
+    attempt = partial(take_now, http, name, b"") if timeout == 0 else wait
+    return Acquisition(leases, f"the lock {shown(name)}", ttl, attempt, timeout)

@@ -5,9 +5,12 @@ import os
 import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import CancelledError, Executor, Future
-from selectors import BaseSelector
+from contextlib import nullcontext
+from selectors import BaseSelector, DefaultSelector
 from typing import Any, TypeVar, TypeVarTuple
 
+from raftkv.client.green import taking_turns
+from raftkv.platform.forks import keep_from_children
 from raftkv.thread_pool import ThreadPool
 
 T = TypeVar("T")
@@ -20,7 +23,7 @@ DRAIN_SECONDS = 5.0
 class _Loop(asyncio.SelectorEventLoop):
     """An event loop that can still resolve names and hash passwords after the main thread has ended."""
 
-    def __init__(self, selector: BaseSelector | None) -> None:
+    def __init__(self, selector: BaseSelector) -> None:
         self._pool = ThreadPool(thread_name_prefix="raftkv-worker")
         super().__init__(selector)
 
@@ -34,11 +37,16 @@ class _Loop(asyncio.SelectorEventLoop):
         super().close()
 
 
+def _descriptors(selector: BaseSelector) -> list[int]:
+    return [key.fd for key in (selector.get_map() or {}).values()]
+
+
 class LoopThread:
     """Runs an event loop until ``stop``. All methods are thread-safe.
 
     ``name`` describes the owner in errors. ``cleanup`` runs on the loop before it closes, and ``finished``
     gets its outcome. The thread is a daemon, so that an owner that was never closed does not block exit.
+    A forked child does not keep the loop's sockets.
     """
 
     def __init__(
@@ -49,7 +57,10 @@ class LoopThread:
         self._name = name
         self._cleanup = cleanup
         self._pid = os.getpid()
-        self._loop = _Loop(selector)  # independent of the application's loop policy
+        self._creator = threading.get_native_id()
+        self._selector = selector or DefaultSelector()
+        self._loop = _Loop(self._selector)  # independent of the application's loop policy
+        keep_from_children(self._selector, _descriptors)
         self._stop_requested = asyncio.Event()
         self._calls: set[asyncio.Task[Any] | None] = set()
         self._lock = threading.RLock()  # reentrant, because a finalizer can run at any point
@@ -91,24 +102,25 @@ class LoopThread:
         that the caller will never see, for example to release a lock.
         """
         results: list[T] = []
+        tasks: list[asyncio.Task[Any] | None] = []
 
         async def recorded() -> T:
+            tasks.append(asyncio.current_task())
             results.append(await call())
             return results[0]
 
         async def abandon() -> None:
             if results and undo is not None:
                 await undo(results[0])
+            elif tasks and tasks[0] is not None:
+                tasks[0].cancel()
 
-        future = self.submit(recorded)
         try:
-            return future.result()
+            return self.submit(recorded).result()
         except CancelledError:
             raise self._closed() from None
         except BaseException:
-            future.cancel()
-            if undo is not None:
-                self.submit_if_open(abandon)
+            self.submit_if_open(abandon)  # runs after the first step of the call, if that was submitted
             raise
 
     def submit_if_open(self, call: Callable[[], Awaitable[object]]) -> None:
@@ -137,8 +149,10 @@ class LoopThread:
         return RuntimeError(f"the {self._name} is closed")
 
     def _main(self) -> None:
+        is_green = threading.get_native_id() == self._creator
+        turns = taking_turns(self._selector) if is_green else nullcontext()
         try:
-            with asyncio.Runner(loop_factory=lambda: self._loop) as runner:
+            with turns, asyncio.Runner(loop_factory=lambda: self._loop) as runner:
                 runner.run(self._serve())
         except BaseException as error:  # noqa: BLE001 - raised again by close
             self.finished.set_exception(error)

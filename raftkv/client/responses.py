@@ -4,7 +4,7 @@ import json
 from typing import Any
 
 from raftkv.client.endpoint import Endpoint
-from raftkv.client.errors import Refused, WrongAnswer, refused
+from raftkv.client.errors import Refused, ResponseTooLarge, WrongAnswer, refused
 
 OK = 200
 AUTHENTICATE = "/v3/auth/authenticate"
@@ -23,7 +23,13 @@ TOKEN_EXPIRED = frozenset(
 """Error texts that a new token fixes. The request had no effect."""
 
 MAX_REPLY_BYTES = 64 * 1024 * 1024
-"""Maximum bytes of a response or of one line of a stream; a larger one raises WrongAnswer."""
+"""Maximum bytes of a response or of one line of a stream; a larger one raises ResponseTooLarge."""
+
+
+def too_large(endpoint: Endpoint, status: int, limit: int) -> ResponseTooLarge:
+    """Return the error for a response of more than ``limit`` bytes."""
+    advice = "ask for fewer keys at a time, with a limit or a narrower range"
+    return ResponseTooLarge(f"{endpoint.url}: the response exceeds {limit} bytes; {advice}", status)
 
 
 def json_object(endpoint: Endpoint, status: int, raw: bytes, **options: Any) -> dict[str, Any]:

@@ -5,13 +5,17 @@ apply twice. Only the caller can find out what happened, for example by reading 
 wrote, so the caller gets OutcomeUnknown.
 
 This module does no I/O: a client passes each failure and the current time to ``Call``.
+``position`` has the rules for streams, and ``tenure`` those for leases and locks.
 """
 
+import math
 import re
+from collections import deque
+from collections.abc import Callable
 from enum import Enum
 
 from raftkv.client.endpoint import Endpoint, Endpoints
-from raftkv.client.errors import NoAnswer, OutcomeUnknown, Refused, Unreachable, WrongAnswer
+from raftkv.client.errors import LeaseLost, NoAnswer, OutcomeUnknown, Refused, Unreachable, WrongAnswer
 from raftkv.errors import RaftKvError
 
 MIN_BACKOFF_SECONDS = 0.05
@@ -20,6 +24,20 @@ MAX_BACKOFF_SECONDS = 1.0
 
 CONNECT_SECONDS = 2.0
 """Connection timeout in seconds. A host that is down does not even refuse the connection."""
+
+ATTEMPT_SECONDS = 10.0
+"""Timeout of an attempt of a call without a deadline. Each round of silent members adds this much."""
+
+CHECK_SECONDS = 5.0
+"""Seconds between the probes of a member on which something waits, and the longest timeout of each."""
+
+MIN_PROBE_SECONDS = 1.0
+
+LOG_SECONDS = 30.0
+"""Seconds between the log records of a call that waits through an outage."""
+
+RENEWALS_PER_TTL = 3
+"""Renewals of a lease per TTL, as in etcd's client."""
 
 _NO_EFFECT_CODES = frozenset({3, 5, 6, 7, 8, 9, 11, 12, 16})
 """gRPC codes that prove that the server rejected the request.
@@ -104,42 +122,95 @@ def backoff(failures: int) -> float:
     return min(MIN_BACKOFF_SECONDS * 2.0 ** min(failures, 10), MAX_BACKOFF_SECONDS)
 
 
+def warn(text: str) -> None:
+    """Log a warning to the logger ``raftkv.client``."""
+    import logging  # slow to import, and most commands never need it
+
+    logging.getLogger("raftkv.client").warning("%s", text)
+
+
+class Outage:
+    """The log of one call that waits for the cluster. ``what`` names the call."""
+
+    def __init__(self, what: str) -> None:
+        self.failure: RaftKvError | None = None
+        self._what = what
+        self._began_at = self._logged_at = 0.0
+
+    def note(self, failure: RaftKvError, now: float) -> None:
+        """Log the first failure, and then one every ``LOG_SECONDS``."""
+        if self.failure is None:
+            self._began_at = self._logged_at = now
+            warn(f"{self._what} failed, and keeps trying: {failure}")
+        elif now - self._logged_at >= LOG_SECONDS:
+            self._logged_at = now
+            warn(f"{self._what} is still trying after {now - self._began_at:.0f} s: {failure}")
+        self.failure = failure
+
+    def end(self, now: float) -> None:
+        """Log the recovery, if a failure was logged."""
+        if self.failure is not None:
+            warn(f"{self._what} reached the cluster after {now - self._began_at:.0f} s")
+        self.failure = None
+
+
 class Call:
     """The retry state of one request: the endpoint to try, its timeout, and the next step after a failure.
 
     ``repeatable`` means that the request is idempotent, as reads are. ``deadline`` is in seconds, on the same
-    clock as the methods' ``now``. ``rounds`` limits the attempts per endpoint.
+    clock as the methods' ``now``. If it is infinite, an attempt gets ``attempt_seconds``, and the call logs
+    under the name ``what`` that it waits. ``rounds`` limits the attempts per endpoint. ``sent_at`` is the
+    time at which the last attempt began.
     """
 
     def __init__(
-        self, endpoints: Endpoints, deadline: float, *, repeatable: bool, rounds: int | None = None
+        self,
+        endpoints: Endpoints,
+        deadline: float,
+        *,
+        repeatable: bool,
+        rounds: int | None = None,
+        what: str = "a call",
+        attempt_seconds: float = ATTEMPT_SECONDS,
     ) -> None:
+        self.sent_at = 0.0
         self._endpoints = endpoints
-        self._deadline = deadline
         self._repeatable = repeatable
-        self._rounds = rounds
+        self._attempt_seconds = attempt_seconds
         self._index = endpoints.first
-        self._failures: list[RaftKvError] = []
+        self._outage = Outage(what)
+        self._failures: deque[RaftKvError] = deque(maxlen=len(endpoints.all))
+        self.reset(deadline, rounds)
 
     @property
     def endpoint(self) -> Endpoint:
         """The endpoint for the next attempt."""
         return self._endpoints.all[self._index]
 
-    def reset(self, deadline: float) -> None:
-        """Forget past failures and set a new deadline, after the endpoint has responded."""
+    def reset(self, deadline: float, rounds: int | None = None) -> None:
+        """Forget past failures and set new limits, after the endpoint has responded."""
+        self._max_rounds = rounds
         self._failures.clear()
         self._deadline = deadline
+        self._tried: set[int] = set()  # in this round
+        self._rounds = self._silent_rounds = 0
 
     def attempt_timeout(self, now: float) -> float:
-        """Return the timeout of the next attempt, in seconds.
+        """Begin an attempt, and return its timeout in seconds.
 
         An idempotent request gets half of the remaining time, so that a silent member leaves time for the
         others. A write gets all of it, since it could not be retried anyway.
         """
+        self.sent_at = now
+        if self._deadline == math.inf:
+            return self._attempt_seconds * (1 + self._silent_rounds)
         left = max(self._deadline - now, 0.0)
         alone = len(self._endpoints.all) == 1
         return left / 2 if self._repeatable and not alone else left
+
+    def succeeded(self, now: float) -> None:
+        """Record that the endpoint has responded."""
+        self._outage.end(now)
 
     def after(self, failure: RaftKvError, now: float) -> float:
         """Record a failed attempt, and return the seconds to wait before the next one.
@@ -147,30 +218,87 @@ class Call:
         Raises OutcomeUnknown for a write that may have taken effect, and the failure itself if it is
         permanent or the deadline has passed.
         """
-        self._endpoints.skip(self._index)
+        endpoints, transient = self._endpoints, is_transient(failure)
+        endpoints.skip(self._index)
+        for suspect in tuple(endpoints.suspicions) if transient else ():
+            suspect(self.endpoint)
         if effect_of(failure) is Effect.IN_DOUBT and not self._repeatable:
             raise OutcomeUnknown(f"{failure}; the write may have happened") from failure
         self._failures.append(failure)
         wait = self._wait()
-        if not is_transient(failure) or self._is_last_round() or now + wait >= self._deadline:
+        if not transient or self._rounds == self._max_rounds or now + wait >= self._deadline:
             raise self._final_error()
-        self._index = (self._index + 1) % len(self._endpoints.all)
+        if wait and self._deadline == math.inf:
+            self._outage.note(self._final_error(), now)
+        count = len(endpoints.all)
+        order = ((endpoints.first + step) % count for step in range(count))  # as other calls have left it
+        self._index = next(index for index in order if index not in self._tried)
         return wait
+
+    def after_wait(self, failure: RaftKvError, now: float) -> float:
+        """Like ``after`` for a request that joins a queue, which is not retried once it may have arrived.
+
+        That includes errors which prove for other requests that nothing happened: this one may already have
+        queued a key that the member will still delete.
+        """
+        if isinstance(failure, LeaseLost):
+            raise failure
+        pause = self.after(failure, now)
+        if not isinstance(failure, Unreachable):
+            raise failure
+        return pause
 
     def _wait(self) -> float:
         """Return 0 until every endpoint has been tried in this round, then the backoff."""
-        rounds, rest = divmod(len(self._failures), len(self._endpoints.all))
-        return 0.0 if rest else backoff(rounds - 1)
-
-    def _is_last_round(self) -> bool:
-        return self._rounds is not None and len(self._failures) >= self._rounds * len(self._endpoints.all)
+        self._tried.add(self._index)
+        if len(self._tried) < len(self._endpoints.all):
+            return 0.0
+        self._tried.clear()
+        self._rounds += 1
+        self._silent_rounds += all(isinstance(failure, NoAnswer) for failure in self._failures)
+        return backoff(self._rounds - 1)
 
     def _final_error(self) -> RaftKvError:
         """Return the error to raise: the last one that is more informative than Unreachable."""
-        last = self._failures[-1]
-        if not isinstance(last, Unreachable):
-            return last
-        round_ = self._failures[-len(self._endpoints.all) :]
-        if any(not isinstance(failure, Unreachable) for failure in round_):
-            return next(failure for failure in reversed(round_) if not isinstance(failure, Unreachable))
-        return Unreachable("; ".join(str(failure) for failure in round_))
+        for failure in reversed(self._failures):
+            if not isinstance(failure, Unreachable):
+                return failure
+        return Unreachable("; ".join(str(failure) for failure in self._failures))
+
+
+class Monitor:
+    """The health of a member on which streams and blocked requests wait. A frozen member is silent too.
+
+    While ``waits`` is not empty, the client probes the member with a linearizable read: every
+    ``CHECK_SECONDS``, and when ``wake`` reports that another request has failed there. Each of ``waits`` is a
+    function that ends one wait with an error. ``timeout`` is the client's.
+    """
+
+    def __init__(
+        self, endpoints: Endpoints, endpoint: Endpoint, timeout: float, wake: Callable[[], object]
+    ) -> None:
+        self.waits: set[Callable[[RaftKvError], object]] = set()
+        self._endpoints = endpoints
+        self._endpoint = endpoint
+        self._seconds = min(max(timeout / 2, MIN_PROBE_SECONDS), CHECK_SECONDS)
+        self._wake = wake
+        self._probed = set(self.waits)
+        endpoints.suspicions.add(self._suspect)
+
+    def probe(self, now: float) -> Call:
+        """Return the retry state for a probe. It retries, so that an election ends no wait."""
+        self._probed = set(self.waits)
+        return Call(self._endpoints.only(self._endpoint), now + self._seconds, repeatable=True)
+
+    def failed(self, error: RaftKvError) -> None:
+        """End the waits that began before a failed probe. A permanent error shows that the member serves."""
+        for end in self._probed & self.waits if is_transient(error) else ():
+            end(NoAnswer(f"{self._endpoint.url}: the member stopped serving"))
+
+    def close(self) -> None:
+        """Stop listening for failures."""
+        self._endpoints.suspicions.discard(self._suspect)
+
+    def _suspect(self, endpoint: Endpoint) -> None:
+        if endpoint == self._endpoint:
+            self._wake()

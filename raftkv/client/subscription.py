@@ -1,47 +1,79 @@
 """Streams that survive a lost connection by resuming on another member."""
 
 import asyncio
-import math
 from collections import deque
-from contextlib import suppress
-from typing import Any, Generic, Protocol, Self, TypeVar
+from collections.abc import Callable
+from typing import Generic, Self, TypeVar
 
 from raftkv.client.arguments import duration
-from raftkv.client.errors import NoAnswer
-from raftkv.client.http import Http, Silent, Stream
-from raftkv.client.retry import MAX_BACKOFF_SECONDS, Call
+from raftkv.client.errors import NoAnswer, Refused
+from raftkv.client.http import Http, Stream
+from raftkv.client.position import Resumption, Source
 from raftkv.errors import RaftKvError
+from raftkv.schema.kv import RangeResponse
 
-M_contra = TypeVar("M_contra", contravariant=True)
 M = TypeVar("M")
 T = TypeVar("T")
 
-START_SECONDS = 10.0
-"""Seconds that a member has to confirm a new stream; then the next member is tried."""
 
-SILENCE_SECONDS = 60.0
-"""Seconds without a response after which the member is checked, since a dead member is silent too."""
+class _Connection(Generic[M, T]):
+    """One stream from one member, opened after ``pause`` seconds.
 
-MAX_SILENCES = 12
-"""Consecutive silent periods after which the stream is reopened even if the member is healthy.
+    It opens in the background, so that a reader that is often cancelled cannot prevent a reconnect.
+    """
 
-Members send progress notifications every 10 to 11 minutes by default. A stream that is reopened more often
-would never get one, and a watch of idle keys would fall behind compaction.
-"""
+    def __init__(self, http: Http, resumption: Resumption[M, T], pause: float) -> None:
+        self._http = http
+        self._resumption = resumption
+        self._clock = asyncio.get_running_loop().time
+        self._stream: Stream[M] | None = None
+        self._end: RaftKvError | None = None
+        self._unmonitor: Callable[[], None] = lambda: None
+        self.requested = asyncio.Event()
+        """Set once the request for the stream is about to be sent, or never will be."""
+        self._opening = http.spawn(self._open(pause))
+        self._opening.add_done_callback(lambda _: self.requested.set())
 
+    async def _open(self, pause: float) -> Stream[M]:
+        await asyncio.sleep(pause)
+        http, resumption, now = self._http, self._resumption, self._clock
+        endpoint, source = resumption.endpoint, resumption.source
+        self._unmonitor = http.monitor(endpoint, self.close)
+        while (read := source.check()) is not None:
+            outcome: RangeResponse | Refused
+            try:
+                seconds = resumption.timeout(now())
+                outcome = await http.ask(endpoint, "/v3/kv/range", read, RangeResponse, seconds=seconds)
+            except Refused as refused:
+                outcome = refused
+            source.verify(outcome)
+        request = resumption.request(now())
+        self.requested.set()
+        self._stream = await http.stream(
+            endpoint, source.path, request, source.reply, resumption.silence(now())
+        )
+        return self._stream
 
-class Source(Protocol[M_contra, T]):
-    """The request and position of a stream: the part of a subscription that does no I/O."""
+    async def next(self) -> list[T]:
+        """Return the items of the next response. Cancelling the call loses none."""
+        if not self._opening.done():
+            await asyncio.wait({self._opening})
+        if self._end is not None or self._opening.cancelled():
+            raise self._end or NoAnswer("the client was closed")
+        try:
+            reply = await self._opening.result().next(self._resumption.silence(self._clock()))
+        except NoAnswer as error:
+            raise self._end or error from None
+        return self._resumption.take(reply, self._clock())
 
-    @property
-    def started(self) -> bool:
-        """Whether the member has confirmed the current stream, so that silence means no events."""
-
-    def request(self) -> Any:
-        """Return the request that opens a stream where the last one ended."""
-
-    def take(self, reply: M_contra) -> list[T]:
-        """Return the items in a response. Raises a client error if the response ends the stream."""
+    def close(self, error: RaftKvError) -> None:
+        """Close the connection, and make its reader raise ``error``."""
+        self._end = error
+        self._unmonitor()
+        if not self._opening.get_loop().is_closed():
+            self._opening.cancel()
+        if self._stream is not None:
+            self._stream.close()
 
 
 class Subscription(Generic[M, T]):
@@ -54,24 +86,27 @@ class Subscription(Generic[M, T]):
     Only the first connection is subject to the client's timeout. Permanent errors are raised.
     """
 
-    def __init__(self, http: Http, path: str, reply: type[M], source: Source[M, T]) -> None:
+    def __init__(self, http: Http, source: Source[M, T]) -> None:
         self._http = http
-        self._path = path
-        self._reply = reply
         self._source = source
-        self._stream: Stream[M] | None = None
+        self._resumption: Resumption[M, T] | None = None
+        self._connection: _Connection[M, T] | None = None
         self._items: deque[T] = deque()
-        self._call: Call | None = None
-        self._established = False
-        self._opened_at = 0.0
         self._closed = False
         self._filling: asyncio.Task[None] | None = None
-        self._opening: asyncio.Timeout | None = None
 
     async def __aenter__(self) -> Self:
-        await self._first_call()
-        while not self._established and not self._closed:
-            await self._advance()
+        try:
+            while not self._closed:
+                resumption, connection = self._connect()
+                await connection.requested.wait()
+                if not resumption.established:
+                    await self._advance()
+                if resumption.established:
+                    break
+        except BaseException:
+            self._drop()
+            raise
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -117,88 +152,33 @@ class Subscription(Generic[M, T]):
         """End the stream. Items that were already received can still be read."""
         self._closed = True
         self._drop()
-        if self._opening is not None and not self._opening.expired():
-            self._opening.reschedule(0)
 
     async def _fill(self) -> None:
         """Read until there is an item or the stream has ended."""
         while not self._items and not self._closed and not self._http.closed:
             await self._advance()
 
-    async def _prepare(self) -> None:
-        """Do any work that must precede the first stream."""
-
-    async def _first_call(self) -> Call:
-        if self._call is None:
-            await self._prepare()
-            now = asyncio.get_running_loop().time()
-            deadline = math.inf if self._established else now + self._http.timeout
-            self._call = Call(self._http.endpoints, deadline, repeatable=True)
-        return self._call
+    def _connect(self, pause: float = 0.0) -> tuple[Resumption[M, T], _Connection[M, T]]:
+        if self._resumption is None:
+            deadline = asyncio.get_running_loop().time() + self._http.timeout
+            self._resumption = Resumption(self._source, self._http.endpoints, deadline)
+        if self._connection is None:
+            self._connection = _Connection(self._http, self._resumption, pause)
+        return self._resumption, self._connection
 
     async def _advance(self) -> None:
-        """Process one response, or make one attempt to reconnect. Raises permanent errors."""
-        call, clock = await self._first_call(), asyncio.get_running_loop().time
+        """Process one response, or begin to reconnect. Raises permanent errors."""
+        resumption, connection = self._connect()
         try:
-            self._items.extend(await self._receive(call))
+            self._items.extend(await connection.next())
         except RaftKvError as error:
             self._drop()
             if not self._closed and not self._http.closed:
-                await asyncio.sleep(self._wait(call, error))
-        else:
-            if self._source.started:
-                # a stream that ends right after it starts counts as a failure, so that backoff applies
-                if not self._established or clock() - self._opened_at >= MAX_BACKOFF_SECONDS:
-                    call.reset(math.inf)
-                self._established = True
-
-    async def _receive(self, call: Call) -> list[T]:
-        if self._stream is None:
-            request = self._source.request()
-            self._opened_at = asyncio.get_running_loop().time()
-            self._stream = await self._open(call, request)
-        return self._source.take(await self._next(self._stream, call))
-
-    async def _open(self, call: Call, request: Any) -> Stream[M]:
-        """Open a stream. ``close`` interrupts this: without a leader, an observation gets no response."""
-        with suppress(TimeoutError):
-            async with asyncio.timeout(None) as scope:
-                self._opening = scope
-                try:
-                    stream = await self._http.stream(
-                        call.endpoint, self._path, request, self._reply, self._timeout()
-                    )
-                finally:
-                    self._opening = None
-            if not self._closed:
-                return stream
-            stream.close()
-        raise NoAnswer("the stream was closed")
-
-    async def _next(self, stream: Stream[M], call: Call) -> M:
-        """Wait for the next response, through silent periods as long as the member serves reads."""
-        silences = 0
-        while True:
-            try:
-                return await stream.next(self._timeout())
-            except Silent:
-                silences += 1
-                if not self._source.started or silences == MAX_SILENCES:
-                    raise
-                if not await self._http.serves(call.endpoint):
-                    raise
-
-    def _timeout(self) -> float:
-        return SILENCE_SECONDS if self._source.started else START_SECONDS
-
-    def _wait(self, call: Call, error: RaftKvError) -> float:
-        try:
-            return call.after(error, asyncio.get_running_loop().time())
-        except RaftKvError:
-            self._closed = True
-            raise
+                self._closed = True  # if the error is final
+                self._connect(resumption.after(error, asyncio.get_running_loop().time()))
+                self._closed = False
 
     def _drop(self) -> None:
-        if self._stream is not None:
-            self._stream.close()
-        self._stream = None
+        if self._connection is not None:
+            self._connection.close(NoAnswer("the stream was closed"))
+        self._connection = None

@@ -9,21 +9,15 @@ import http.client
 import json
 import math
 import socket
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, contextmanager
+import threading
+import time
+from collections.abc import Callable, Generator, Iterator, Sequence
+from contextlib import closing, contextmanager, nullcontext, suppress
 from typing import Any, TypeVar
 
 from raftkv.client.arguments import wrong_type
 from raftkv.client.endpoint import Endpoint, Endpoints
-from raftkv.client.errors import (
-    COMPACTED,
-    Compacted,
-    NoAnswer,
-    Refused,
-    Unreachable,
-    WatchCanceled,
-    WrongAnswer,
-)
+from raftkv.client.errors import NoAnswer, Refused, Unreachable, WrongAnswer
 from raftkv.client.keys import Text
 from raftkv.client.responses import (
     AUTHENTICATE,
@@ -33,16 +27,19 @@ from raftkv.client.responses import (
     WITH_PASSWORD,
     json_object,
     refusal,
+    too_large,
 )
-from raftkv.client.retry import Call, backoff, is_transient
+from raftkv.client.retry import CHECK_SECONDS, MIN_BACKOFF_SECONDS, Call, Monitor
 from raftkv.errors import RaftKvError
 from raftkv.tls.trust import Tls, handshake_failure
 
 T = TypeVar("T")
-Message = dict[str, Any]
+_PROBE = {"key": "AA==", "count_only": True}
 _JSON = {"Content-Type": "application/json"}
 _REQUIRE_LEADER = {"Grpc-Metadata-hasleader": "true"}
 """Without this header, a member that has lost its leader would keep a silent stream open."""
+
+now = time.monotonic  # noqa: TID251 - this client has no event loop
 
 
 def _no_clock() -> float:
@@ -79,6 +76,46 @@ class SyncClient:
         self._watcher = watcher
         self._login = login
         self._token: str | None = None
+        self._waits: set[Callable[[RaftKvError], object]] = set()
+
+    @property
+    def endpoints(self) -> Endpoints:
+        """The members' addresses, and the order in which they are tried."""
+        return self._endpoints
+
+    @property
+    def patience(self) -> float:
+        """The seconds for which a call waits for its response."""
+        return self._response_timeout
+
+    def send(self, call: Call, path: str, body: dict[str, Any], *, streamed: bool = False) -> dict[str, Any]:
+        """Send a request with a given retry state, whose times are those of ``time.monotonic``.
+
+        ``streamed`` means that the response is a stream of one message.
+        """
+        while True:
+            try:
+                seconds = max(call.attempt_timeout(now()), MIN_BACKOFF_SECONDS)
+                answer = (self._only_message if streamed else self._post)(call.endpoint, path, body, seconds)
+            except RaftKvError as error:
+                time.sleep(call.after(error, now()))
+            else:
+                call.succeeded(now())
+                return answer
+
+    def _only_message(
+        self, endpoint: Endpoint, path: str, body: dict[str, Any], seconds: float | None
+    ) -> dict[str, Any]:
+        limit = seconds or self._response_timeout
+        with closing(self.stream_from(endpoint, path, body, limit, limit)) as stream:
+            for answer in stream:
+                return answer
+        raise NoAnswer(f"{endpoint.url}: the stream ended")
+
+    def end_waits(self, error: RaftKvError) -> None:
+        """Make the streams and blocked requests of other threads fail with ``error``."""
+        for end in self._waits.copy():
+            end(error)
 
     def read(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
         """Send a read-only request, failing over to the next member if there is no response."""
@@ -89,8 +126,13 @@ class SyncClient:
         return self._send(self._call(repeatable=False), path, body)
 
     def wait(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
-        """Send a blocking request, such as for a lock, without a timeout."""
-        return self._send(self._call(repeatable=False), path, body, forever=True)
+        """Send a blocking request, such as for a lock, and wait as long as its member serves."""
+        call = self._call(repeatable=False)
+        while True:
+            try:
+                return self._post(call.endpoint, path, body, math.inf)
+            except RaftKvError as error:
+                call.after_wait(error, self._clock())
 
     def stream(self, path: str, body: dict[str, Any], *, begins: bool = True) -> Iterator[dict[str, Any]]:
         """Yield the messages of a stream from the first member that starts one.
@@ -104,7 +146,7 @@ class SyncClient:
             begun = False
             try:
                 seconds = call.attempt_timeout(self._clock()) if begins else math.inf
-                for answer in self._messages(call.endpoint, path, json.dumps(body).encode(), seconds):
+                for answer in self.stream_from(call.endpoint, path, body, seconds):
                     begun = True
                     yield answer
                 self._endpoints.skip(self._endpoints.all.index(call.endpoint))  # it may be stopping
@@ -114,11 +156,16 @@ class SyncClient:
                 if begun:
                     raise
 
-    def _messages(
-        self, endpoint: Endpoint, path: str, body: bytes, seconds: float
-    ) -> Iterator[dict[str, Any]]:
+    def stream_from(
+        self, endpoint: Endpoint, path: str, body: dict[str, Any], seconds: float, silence: float = math.inf
+    ) -> Generator[dict[str, Any], None, None]:
+        """Yield the messages of a stream from one member, as long as that member serves.
+
+        The stream has ``seconds`` to start, and may then be silent for ``silence`` seconds at a time.
+        """
         self._log_in(endpoint)
-        with self._exchange(endpoint, "POST", path, body, seconds=seconds, stream=True) as reply:
+        raw = json.dumps(body).encode()
+        with self._exchange(endpoint, "POST", path, raw, seconds=seconds, silence=silence) as reply:
             while line := _read(endpoint, lambda: reply.readline(MAX_REPLY_BYTES)):
                 answer = json_object(endpoint, reply.status, line)
                 if reply.status != http.client.OK or "error" in answer:
@@ -224,9 +271,9 @@ class SyncClient:
         """Return a retry state that tries each endpoint once, without backoff."""
         return Call(self._endpoints, self._clock() + self._response_timeout, repeatable=repeatable, rounds=1)
 
-    def _send(self, call: Call, path: str, body: dict[str, Any], *, forever: bool = False) -> dict[str, Any]:
+    def _send(self, call: Call, path: str, body: dict[str, Any]) -> dict[str, Any]:
         while True:
-            seconds = math.inf if forever else call.attempt_timeout(self._clock())
+            seconds = call.attempt_timeout(self._clock())
             try:
                 return self._post(call.endpoint, path, body, seconds)
             except RaftKvError as error:
@@ -259,7 +306,6 @@ class SyncClient:
         if self._login is None:
             return
         name, password = self._login
-        self._token = None
         try:
             answer = self._post_once(endpoint, AUTHENTICATE, {"name": name, "password": password})
         except NoAnswer as error:  # the request that needs the token was not sent
@@ -276,7 +322,7 @@ class SyncClient:
         with self._exchange(endpoint, method, path, body, seconds=seconds) as reply:
             raw = _read(endpoint, lambda: reply.read(MAX_REPLY_BYTES + 1))
         if len(raw) > MAX_REPLY_BYTES:
-            raise WrongAnswer(f"{endpoint.url}: the response exceeds {MAX_REPLY_BYTES} bytes")
+            raise too_large(endpoint, 0, MAX_REPLY_BYTES)
         return reply.status, raw
 
     @contextmanager
@@ -288,17 +334,17 @@ class SyncClient:
         body: bytes | None,
         *,
         seconds: float | None = None,
-        stream: bool = False,
+        silence: float | None = None,
     ) -> Iterator[http.client.HTTPResponse]:
         """Send a request and yield its response; close the connection afterwards.
 
-        ``seconds`` is the timeout in seconds of each read, or for a stream of the first one only.
+        ``seconds`` is the timeout of each read. A stream has ``silence``, the timeout after its start.
         """
         if self._watcher is not None and path not in WITH_PASSWORD:
             self._watcher(f"{endpoint.url}{path}", body or b"")
         connection = self._connection(endpoint)
-        headers = {**_JSON, **(_REQUIRE_LEADER if stream else {})}
-        if self._token:
+        headers = {**_JSON, **({} if silence is None else _REQUIRE_LEADER)}
+        if self._token and path != AUTHENTICATE:  # etcd would reject the login for an expired token
             headers["Authorization"] = self._token
 
         def ask() -> http.client.HTTPResponse:
@@ -313,10 +359,48 @@ class SyncClient:
                 raise Unreachable(f"{endpoint.url}: {reason or error.strerror or error}") from error
             connected = connection.sock
             _set_timeout(connected, self._response_timeout if seconds is None else seconds)
-            with closing(_read(endpoint, ask)) as reply:
-                if stream:
-                    _set_timeout(connected, math.inf)
+            waits = silence is not None or seconds == math.inf
+            monitored = self._monitored(endpoint, connected) if waits else nullcontext()
+            with monitored, closing(_read(endpoint, ask)) as reply:
+                if silence is not None:
+                    _set_timeout(connected, silence)
                 yield reply
+
+    @contextmanager
+    def _monitored(self, endpoint: Endpoint, connected: socket.socket) -> Iterator[None]:
+        """Break a connection if its member stops serving, or at ``end_waits``, and raise the reason."""
+        reasons: list[RaftKvError] = []
+        suspected = threading.Event()
+        monitor = Monitor(self._endpoints, endpoint, self._response_timeout, suspected.set)
+
+        def end(error: RaftKvError) -> None:
+            reasons.append(error)
+            with suppress(OSError):
+                socket.socket.shutdown(connected, socket.SHUT_RDWR)  # below TLS, which the reader is using
+
+        def probe() -> None:
+            while not reasons:
+                suspected.wait(CHECK_SECONDS)
+                if not monitor.waits:
+                    return
+                try:
+                    self.send(monitor.probe(now()), "/v3/kv/range", _PROBE)
+                except RaftKvError as error:
+                    monitor.failed(error)
+                suspected.clear()
+
+        monitor.waits.add(end)
+        self._waits.add(end)
+        try:
+            threading.Thread(target=probe, name="raftkv monitor", daemon=True).start()
+            yield
+        except RaftKvError as error:
+            raise (reasons[0] if reasons else error) from error.__cause__
+        finally:
+            self._waits.discard(end)
+            monitor.waits.clear()
+            monitor.close()
+            suspected.set()
 
     def _connection(self, endpoint: Endpoint) -> http.client.HTTPConnection:
         """Return an unopened connection."""
@@ -328,9 +412,9 @@ class SyncClient:
 
 
 def _set_timeout(connected: socket.socket, seconds: float) -> None:
-    """Set a socket's timeout. Without one, enable TCP keepalive to detect a dead connection."""
+    """Set a socket's timeout. For a long one, enable TCP keepalive to detect a dead connection."""
     connected.settimeout(None if seconds == math.inf else seconds)
-    connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, seconds == math.inf)
+    connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, seconds > CHECK_SECONDS)
 
 
 def _read(endpoint: Endpoint, read: Callable[[], T]) -> T:
@@ -356,62 +440,3 @@ def _base64(name: str, data: Text) -> str:
         return base64.b64encode(data.encode() if isinstance(data, str) else data).decode("ascii")
     except TypeError:
         raise wrong_type(name, "bytes or str", data) from None
-
-
-def watch(client: SyncClient, request: Message, pause: Callable[[float], object]) -> Iterator[Message]:
-    """Yield the JSON responses of the watch that ``request``, a WatchCreateRequest, describes.
-
-    After a lost connection, it resumes after the last complete response. Raises Compacted, WatchCanceled, and
-    the errors of ``reconnecting``.
-    """
-    start = int(request.get("start_revision", 0))
-
-    def begin() -> Iterator[Message]:
-        nonlocal start
-        body = {"create_request": {**request, "start_revision": str(start)}}
-        for reply in client.stream("/v3/watch", body):
-            _raise_if_cancelled(reply)
-            start = _next_revision(reply, start)
-            yield reply
-
-    return reconnecting(begin, pause, begun=False)
-
-
-def reconnecting(
-    begin: Callable[[], Iterator[Message]], pause: Callable[[float], object], *, begun: bool
-) -> Iterator[Message]:
-    """Yield the messages of a stream, and reopen it with ``begin`` whenever it is lost.
-
-    ``pause`` sleeps between attempts. Permanent errors are raised, and so is any error before the stream has
-    ``begun``.
-    """
-    failures = 0
-    while True:
-        try:
-            for message in begin():
-                begun, failures = True, 0
-                yield message
-            raise NoAnswer("the member ended the stream")
-        except RaftKvError as error:
-            if not begun or not is_transient(error):
-                raise
-        pause(backoff(failures))
-        failures += 1
-
-
-def _raise_if_cancelled(reply: Message) -> None:
-    oldest = int(reply.get("compact_revision", 0))
-    if oldest or reply.get("cancel_reason") == COMPACTED:
-        raise Compacted(400, 11, COMPACTED, oldest)
-    if reply.get("canceled"):
-        raise WatchCanceled(str(reply.get("cancel_reason") or "the server ended the watch"))
-
-
-def _next_revision(reply: Message, start: int) -> int:
-    """Return the start revision with which a new watch neither misses nor repeats an event."""
-    if events := reply.get("events"):
-        # after a fragment, more events of the same revision may follow
-        return int(events[-1]["kv"]["mod_revision"]) + (not reply.get("fragment"))
-    if reply.get("created") and start:
-        return start  # the requested history has not arrived yet
-    return max(start, int(reply.get("header", {}).get("revision", 0)) + 1)

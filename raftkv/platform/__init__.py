@@ -2,6 +2,7 @@
 
 ``files``      opening, positioned I/O, fsync, renaming and locks
 ``processes``  starting, recognising, pausing and ending processes and process trees
+``forks``      descriptors that a forked child must not keep
 ``signals``    requests to stop
 ``timers``     periodic checks that can interrupt running code
 ``isolation``  running a function that may crash or hang the interpreter

@@ -99,7 +99,7 @@ class EmbeddedMember:
         return self._running is not None and self._running[0].is_running
 
     def client(
-        self, *, timeout: float = 10.0, login: tuple[str, str] | None = None, tls: Tls | None = None
+        self, *, timeout: float | None = 10.0, login: tuple[str, str] | None = None, tls: Tls | None = None
     ) -> DualClient:
         """Return a client of this member: ``async with`` gives a Client, and ``with`` a BlockingClient."""
         return DualClient(self.url, timeout=timeout, login=login, tls=tls)

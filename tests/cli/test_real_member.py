@@ -282,13 +282,16 @@ def test_lock_is_held_until_ctrl_c_and_then_passes_to_the_waiter(
     assert run_json(capsys, "get", f"{name}/", "--prefix")["count"] == 0
 
 
-def test_command_is_terminated_when_its_lock_is_lost(single: Command, name: str, capsys: Output) -> None:
-    with single.started("lock", name, "--ttl", "1", "sleep", "60") as holding:
-        assert wait_until(lambda: run_json(capsys, "get", f"{name}/", "--prefix")["count"] == 1, SECONDS)
-        lease = run_json(capsys, "get", f"{name}/", "--prefix")["kvs"][0]["lease"]
-        run("lease", "revoke", lease)
+@pytest.mark.parametrize("cause", ["lease", "key"])
+def test_command_is_terminated_when_its_lock_is_lost(
+    single: Command, name: str, capsys: Output, cause: str
+) -> None:
+    with single.started("lock", name, "--ttl", "600", "--", "sh", "-c", "echo began; sleep 600") as holding:
+        holding.wait_for("began")
+        pair = run_json(capsys, "get", f"{name}/", "--prefix")["kvs"][0]
+        run(*(("lease", "revoke", pair["lease"]) if cause == "lease" else ("del", pair["key"])))
         assert holding.process.wait(SECONDS) == Exit.FAILED
-    assert f"the lock {name} was lost, so sleep was terminated" in holding.text()
+    assert f"the lock {name} was lost, so sh was terminated: its key was deleted" in holding.text()
 
 
 def test_election_listener_sees_the_winner(single: Command, name: str, capsys: Output) -> None:

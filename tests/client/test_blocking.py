@@ -191,23 +191,24 @@ client = BlockingClient(sys.argv[1])
 watch, lease = client.watch("fork"), client.lease(60)
 if (child := os.fork()) == 0:
     try:
-        client.get("fork")
+        lease.time_to_live()
     except RuntimeError as error:
         print(error, flush=True)
+    client.put("child", "wrote")
     client.close()
     BlockingClient(sys.argv[1]).get("fork")
     sys.exit()
 os.waitpid(child, 0)
 client.put("fork", "after the child")
-print(watch.next(30).value)
+print(watch.next(30).value, client.get("child").value)
 """
 
 
-def test_forked_child_gets_a_clear_error_and_unclosed_clients_exit_silently(url):
+def test_forked_child_can_use_the_client_but_not_its_leases_and_unclosed_clients_exit_silently(url):
     command = [sys.executable, "-W", "ignore:This process", "-c", FORKS_AND_EXITS, url]
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
     assert (done.returncode, done.stderr) == (0, "")
     assert done.stdout.splitlines() == [
         "the client was created before a fork: create one in each process",
-        "b'after the child'",
+        "b'after the child' b'wrote'",
     ]

@@ -260,6 +260,8 @@ class Leases:
             case "/v3/lock/lock":
                 self.locks.append(int(received.body["lease"]))
                 await self.lock(received, reply)
+            case "/v3/kv/range":
+                await is_silent(received, reply)
             case path:
                 raise AssertionError(path)
 
@@ -270,7 +272,7 @@ async def renews(received: Request, reply: Reply) -> None:
     await reply.end_stream()
 
 
-async def test_lease_that_is_not_renewed_is_lost_after_its_ttl(connect, start: Start) -> None:
+async def test_lease_that_is_not_renewed_is_lost_near_the_end_of_its_ttl(connect, start: Start) -> None:
     member = await start(Leases())
     clock = asyncio.get_running_loop().time
     async with connect([member.url]) as client:
@@ -278,14 +280,14 @@ async def test_lease_that_is_not_renewed_is_lost_after_its_ttl(connect, start: S
         lease = await client.lease(1)
         async with asyncio.timeout(20):
             await lease.lost.wait()
-        assert clock() - before >= 0.99
+        assert clock() - before >= 0.89
     assert "/v3/lease/keepalive" in member.paths
 
 
 async def test_lease_is_lost_if_its_renewal_task_crashes(
     connect, start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def fails(lease: Lease, now: float) -> bool:
+    async def fails(lease: Lease) -> None:
         raise ZeroDivisionError
 
     monkeypatch.setattr(Lease, "_renew", fails)
@@ -359,7 +361,7 @@ async def test_lock_with_unknown_outcome_is_retried_with_a_new_lease(
 async def test_lock_wait_leaves_a_member_that_stops_serving(
     connect, start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(http, "CHECK_SECONDS", 0.4)  # also the check's timeout, so allow for a busy machine
+    monkeypatch.setattr(http, "CHECK_SECONDS", 0.01)
     checks: list[str] = []
     first, second = Leases(), Leases()
     first.lock, first.ttl, second.ttl = is_silent, 30, 30
@@ -374,7 +376,7 @@ async def test_lock_wait_leaves_a_member_that_stops_serving(
             await reply.refuse("etcdserver: request timed out")
 
     one, other = await start(loses_its_leader), await start(second)
-    async with connect([one.url, other.url]) as client, asyncio.timeout(20), client.lock("name"):
+    async with connect([one.url, other.url], timeout=2) as client, asyncio.timeout(20), client.lock("name"):
         assert (len(checks), len(second.locks)) == (2, 1)
 
 

@@ -1,5 +1,7 @@
 """Keys and transactions, against real systems."""
 
+import asyncio
+
 import pytest
 
 from raftkv.client import Client, Compacted, FutureRevision, KeyNotFound, LeaseNotFound, Refused, compare, ops
@@ -165,9 +167,14 @@ async def test_member_list_and_status(client: Client, urls: list[str]) -> None:
         await client.cluster.remove(12345)
 
 
-async def test_unopened_client_raises() -> None:
-    with pytest.raises(RuntimeError, match="async with"):
-        await Client(["http://127.0.0.1:1"]).get("k")
+async def test_client_opens_on_first_use_and_stays_closed(urls, name):
+    client = Client(urls)
+    assert await client.get(name) is None
+    with pytest.raises(RuntimeError, match="open in another event loop"):
+        await asyncio.to_thread(asyncio.run, client.get(name))
+    await client.close()
+    with pytest.raises(RuntimeError, match="the client is closed"):
+        await client.get(name)
 
 
 async def test_one_url_as_a_string(connect, urls, name):

@@ -2,9 +2,9 @@
 
 import pytest
 
-from raftkv.client import Compacted, WatchCanceled, WrongAnswer
-from raftkv.client.watch import Position
-from raftkv.schema.kv import KeyValue, ResponseHeader
+from raftkv.client import Compacted, FutureRevision, StoreReplaced, WatchCanceled, WrongAnswer
+from raftkv.client.position import Position
+from raftkv.schema.kv import KeyValue, RangeRequest, RangeResponse, ResponseHeader
 from raftkv.schema.watch import Event, WatchCreateRequest, WatchResponse
 
 
@@ -123,3 +123,37 @@ def test_cancelled_watch_reports_the_reason() -> None:
 def test_unknown_event_type_is_rejected() -> None:
     with pytest.raises(WrongAnswer, match="unknown type 7"):
         begun().take(WatchResponse(header=header(9), events=[Event(type=7)]))
+
+
+def stored(revision: int, *kvs: KeyValue, cluster: int = 7) -> RangeResponse:
+    return RangeResponse(header=header(revision, cluster), kvs=list(kvs))
+
+
+DELIVERED = KeyValue(key=b"k", mod_revision=6)
+
+
+@pytest.mark.parametrize(
+    ("outcome", "evidence"),
+    [
+        (stored(99, DELIVERED, cluster=8), "began in cluster 7"),
+        (stored(98, DELIVERED), "went back from revision 99 to 98"),
+        (FutureRevision(400, 11, "future"), "had reached revision 99"),
+        (stored(200), "revision 6 is no longer"),
+        (stored(200, KeyValue(key=b"k", mod_revision=6, value=b"other")), "revision 6 is no longer"),
+    ],
+)
+def test_watch_does_not_resume_in_another_history(outcome, evidence) -> None:
+    position = begun()
+    position.take(brings(6))
+    assert position.check() == RangeRequest(key=b"k", revision=6)
+    with pytest.raises(StoreReplaced, match=evidence):
+        position.verify(outcome)
+
+
+def test_watch_whose_last_event_was_compacted_checks_only_the_revision() -> None:
+    position = begun()
+    position.take(brings(6))
+    position.verify(Compacted(400, 11, "compacted"))
+    assert position.check() == RangeRequest(key=b"k", count_only=True)
+    position.verify(stored(99))
+    assert position.check() is None

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from raftkv.client import Client, NoAnswer, Refused, Unreachable, Watch, retry, subscription
+from raftkv.client import Client, NoAnswer, Refused, Unreachable, Watch, http, position, retry
 from raftkv.errors import RaftKvError
-from tests.client.fake import HEADER, Member, Reply, Request, disconnects, is_silent, succeeds
+from tests.client.fake import HEADER, Member, Reply, Request, disconnects, is_silent
 from tests.client.threaded import CLIENTS
 
 HISTORY = [(2, "a"), (3, "a"), (3, "b"), (3, "c"), (4, "b"), (6, "a"), (6, "c"), (7, "a")]
@@ -61,6 +61,13 @@ def stream(start: int) -> bytes:
     return HEAD + b"".join(chunk(line) for line in lines(start))
 
 
+async def reads(received: Request, reply: Reply) -> None:
+    """Answer the read that precedes a resumption, from a store that still has the history."""
+    revision = received.body.get("revision")
+    kvs = [{"key": received.body["key"], "mod_revision": revision}] if revision else []
+    await reply.json({"header": HEADER | {"revision": "90"}, "kvs": kvs})
+
+
 class Store:
     """Serves watches. ``ends`` scripts how each connection ends; later connections stay open."""
 
@@ -69,6 +76,9 @@ class Store:
         self.ends: list[bytes | int] = []
 
     async def __call__(self, received: Request, reply: Reply) -> None:
+        if received.path == "/v3/kv/range":
+            await reads(received, reply)
+            return
         create = received.body["create_request"]
         assert create["fragment"]
         start = int(create.get("start_revision", "0")) or NOW + 1
@@ -181,6 +191,9 @@ async def test_streams_that_end_immediately_are_reopened_with_backoff(
         return waits[-1]
 
     async def begins_and_ends(received: Request, reply: Reply) -> None:
+        if received.path == "/v3/kv/range":
+            await reads(received, reply)
+            return
         await reply.begin_stream()
         await reply.result({"header": HEADER, "created": True})
         await reply.end_stream()
@@ -202,7 +215,7 @@ async def test_silent_stream_is_reopened(
     client: Client, store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A host that is down sends nothing, not even a reset."""
-    monkeypatch.setattr(subscription, "SILENCE_SECONDS", 0.1)
+    monkeypatch.setattr(position, "SILENCE_SECONDS", 0.1)
     async with client.watch("a", "d", start_revision=7) as watch:
         assert await taken(watch) == (7, "a")
         waiting = asyncio.create_task(anext(watch))
@@ -218,14 +231,14 @@ async def test_silent_stream_of_a_healthy_member_is_kept(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If it were reopened, it would never get a progress notification and would fall behind compaction."""
-    monkeypatch.setattr(subscription, "SILENCE_SECONDS", 0.02)
+    monkeypatch.setattr(http, "CHECK_SECONDS", 0.02)
     checked = asyncio.Event()
 
     async def handler(received: Request, reply: Reply) -> None:
         if received.path == "/v3/kv/range":
             if sum(path == received.path for path in member.paths) == 3:
                 checked.set()
-            await succeeds(received, reply)
+            await reads(received, reply)
             return
         store.starts.append(int(received.body["create_request"].get("start_revision", "0")))
         if len(store.starts) == 2:
@@ -247,23 +260,6 @@ async def test_silent_stream_of_a_healthy_member_is_kept(
         watch.close()
 
 
-async def test_very_long_silence_reopens_the_stream_even_on_a_healthy_member(
-    store: Store, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(subscription, "SILENCE_SECONDS", 0.01)
-
-    async def handler(received: Request, reply: Reply) -> None:
-        await (succeeds(received, reply) if received.path == "/v3/kv/range" else store(received, reply))
-
-    async with Member(handler).serving() as member, Client([member.url]) as client:
-        taking = asyncio.create_task(anext(client.watch("a", start_revision=8)))
-        async with asyncio.timeout(10):
-            while len(store.starts) < 2:
-                await asyncio.sleep(0.001)
-        assert member.paths.index("/v3/watch", 1) == subscription.MAX_SILENCES
-        taking.cancel()
-
-
 async def test_watch_that_cannot_start_times_out() -> None:
     async with Client(["http://127.0.0.1:1"], timeout=0.3) as client:
         with pytest.raises(Unreachable):
@@ -275,15 +271,24 @@ async def test_watch_that_cannot_start_times_out() -> None:
 
 
 async def test_started_watch_retries_without_a_deadline(store: Store) -> None:
-    async with Member(store).serving() as member, Client([member.url], timeout=0.1) as client:
-        store.ends = [len(HEAD + chunk(lines(5)[0]))]
-        async with client.watch("a", "d") as watch:
-            member.handler = disconnects
-            waiting = asyncio.create_task(taken(watch))
-            while len(member.received) < 120:
-                await asyncio.sleep(0.001)
-            member.handler = store
-            assert await waiting == (6, "a")
+    established = asyncio.Event()
+
+    async def begins(received: Request, reply: Reply) -> None:
+        await reply.send(HEAD + chunk(lines(5)[0]))
+        await established.wait()
+        raise ConnectionAbortedError
+
+    async with (
+        Member(begins).serving() as member,
+        Client([member.url], timeout=1) as client,
+        client.watch("a", "d") as watch,
+    ):
+        member.handler = disconnects
+        established.set()
+        waiting = asyncio.create_task(taken(watch))
+        assert not (await asyncio.wait({waiting}, timeout=1.1))[0]
+        member.handler = store
+        assert await waiting == (6, "a")
 
 
 @pytest.mark.parametrize("kind", CLIENTS)

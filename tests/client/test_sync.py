@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from raftkv.client import Compacted, NoAnswer, Refused, SyncClient, Unreachable, WatchCanceled
-from raftkv.client.sync import watch
+from raftkv.client.sync_streams import watch
 from tests.cli.fake_member import closed_url
 
 Reply = dict[str, Any]
@@ -27,8 +27,13 @@ class Streamer:
 
         class Handler(BaseHTTPRequestHandler):
             def do_POST(self) -> None:
-                streamer.received.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
-                script = left.pop(0) if left else []
+                body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+                if "key" in body:  # the read that precedes a resumption
+                    kvs = [{"key": body["key"], "mod_revision": body.get("revision", "0")}]
+                    script = [{"header": {"revision": "90"}, "kvs": kvs}]
+                else:
+                    streamer.received.append(body)
+                    script = left.pop(0) if left else []
                 if script is None:
                     streamer.released.wait()
                     return
@@ -93,14 +98,14 @@ def revisions(replies: Iterator[Reply], count: int) -> list[int]:
 
 
 def starts(received: list[Any]) -> list[str]:
-    return [body["create_request"]["start_revision"] for body in received]
+    return [body["create_request"].get("start_revision", "0") for body in received]
 
 
 def test_watch_resumes_on_another_member(streamer: Any) -> None:
     first = streamer([created(5), events(7, 8), events(9, fragment=True)])
     second = streamer([], [created(9), events(9, 10)])
     client = SyncClient([first.url, second.url])
-    assert revisions(watch(client, {"key": "aw=="}, Pauses()), 5) == [7, 8, 9, 9, 10]
+    assert revisions(watch(client, {"key": "aw=="}, Pauses()), 4) == [7, 8, 9, 10]
     assert starts(first.received) == ["0", "9"]
     assert starts(second.received) == ["9", "9"]
 

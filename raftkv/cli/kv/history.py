@@ -14,7 +14,7 @@ from raftkv.cli.kv.watch import Event
 from raftkv.cli.output import Table, print_result, print_stderr
 from raftkv.client import Compacted, SyncClient
 from raftkv.client.keys import EVERYTHING, prefix_of
-from raftkv.client.sync import watch
+from raftkv.client.sync_streams import watch
 
 
 class HistoryPrinter:

@@ -1,6 +1,7 @@
 """``raftkv lease``: grant, revoke, inspect and renew leases. Lease IDs are hexadecimal."""
 
 import argparse
+import math
 import time
 from typing import Any
 
@@ -9,9 +10,7 @@ from raftkv.cli.encoding import bytes_to_json, format_lease_id, from_base64
 from raftkv.cli.exits import Exit
 from raftkv.cli.kv.keys import parse_lease_id
 from raftkv.cli.output import Summary, print_result, print_stderr, print_streamed
-
-RENEWALS_PER_TTL = 3
-"""Number of renewals per TTL, as in etcdctl."""
+from raftkv.client.retry import RENEWALS_PER_TTL, Call
 
 
 def grant(arguments: argparse.Namespace) -> int:
@@ -57,9 +56,9 @@ def keep_alive(arguments: argparse.Namespace) -> int:
     """Renew a lease periodically until it ends or the command is interrupted."""
     number = parse_lease_id(arguments.lease)
     text, client = format_lease_id(number), connect(arguments)
+    path, request = "/v3/lease/keepalive", {"ID": number}
+    response = next(client.stream(path, request), {})
     while True:
-        # Each renewal is a one-message stream. Renewing is idempotent, so a retry is safe.
-        response = next(client.stream("/v3/lease/keepalive", {"ID": number}), {})
         ttl = int(response.get("TTL", 0))
         if not ttl:
             print_stderr(f"raftkv: lease {text} expired or revoked")
@@ -69,7 +68,10 @@ def keep_alive(arguments: argparse.Namespace) -> int:
         )
         if arguments.once:
             return Exit.OK
-        time.sleep(ttl / RENEWALS_PER_TTL)  # the renewal interval
+        time.sleep(ttl / RENEWALS_PER_TTL)
+        what, seconds = f"renewing lease {text}", ttl / RENEWALS_PER_TTL / 2
+        call = Call(client.endpoints, math.inf, repeatable=True, what=what, attempt_seconds=seconds)
+        response = client.send(call, path, request, streamed=True)
 
 
 def list_leases(arguments: argparse.Namespace) -> int:

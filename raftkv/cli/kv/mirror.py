@@ -14,7 +14,7 @@ from raftkv.cli.kv.ranges import pages
 from raftkv.client import Refused, SyncClient, Unreachable
 from raftkv.client.keys import prefix_of
 from raftkv.client.retry import backoff, is_transient
-from raftkv.client.sync import watch
+from raftkv.client.sync_streams import watch
 from raftkv.errors import ConfigError
 
 REPORT_SECONDS = 30.0

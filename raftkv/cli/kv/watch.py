@@ -26,7 +26,7 @@ from raftkv.cli.exits import Exit
 from raftkv.cli.kv.parser import add_watch_arguments
 from raftkv.cli.output import Table, print_stderr, print_streamed
 from raftkv.client.keys import prefix_of
-from raftkv.client.sync import watch
+from raftkv.client.sync_streams import watch
 from raftkv.errors import ConfigError, RaftKvError
 from raftkv.platform import signals
 

@@ -26,7 +26,7 @@ from time import perf_counter
 from typing import Protocol, TypeVar
 
 from raftkv.errors import DataDirInUse, NoSpace, StorageError
-from raftkv.platform import files, processes
+from raftkv.platform import files, forks, processes
 from raftkv.thread_pool import ThreadPool
 
 T = TypeVar("T")
@@ -307,6 +307,10 @@ class _FileLock:
         self._disk = disk
         self._path = path
         self._descriptor = descriptor
+        forks.keep_from_children(self, _FileLock._held)
+
+    def _held(self) -> list[int]:
+        return [self._descriptor] if self._descriptor >= 0 else []
 
     async def release(self) -> None:
         descriptor, self._descriptor = self._descriptor, -1

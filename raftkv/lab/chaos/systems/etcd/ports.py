@@ -5,6 +5,7 @@ tests that client's retries and failover.
 """
 
 import asyncio
+import logging
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Sequence
 from contextlib import asynccontextmanager
 from functools import singledispatchmethod
@@ -261,6 +262,7 @@ class ClientPort:
         self._seen = seen
         self.failure = ""
         self.requests = 0
+        logging.getLogger("raftkv.client").setLevel(logging.ERROR)  # outages are expected here
         self._client = client(urls, seconds)
         self._http = connections(urls, seconds)
         self._clock = clock

@@ -234,6 +234,9 @@ async def test_cancelled_watch_ends_with_the_cancel_response(member: Member) -> 
 
 async def test_compacted_watch_ends_with_a_cancel_response_through_the_client(member: Member) -> None:
     async def act(request: Request, reply: Reply) -> None:
+        if request.path == "/v3/kv/range":
+            await reply.json({"header": HEADER})
+            return
         await reply.begin_stream()
         await reply.result({"header": HEADER, "created": True})
         if len(member.received) > 1:

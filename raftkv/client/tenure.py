@@ -1,0 +1,117 @@
+"""The rules for holding a lease or a lock: when to renew, when it is lost, and when to queue again.
+
+This module does no I/O. The asyncio client and the command line pass it responses and the current time.
+
+An attempt to acquire whose outcome is unknown (for example, the member that was waiting on the client's
+behalf crashed) is never retried with the same lease: when that member notices, it deletes the lease's key, on
+which the second attempt might by then rely. Instead the lease is revoked, which makes the first attempt
+harmless, and the next attempt gets a new lease.
+"""
+
+from raftkv.client.endpoint import Endpoints
+from raftkv.client.errors import LeaseLost, LeaseNotFound, OutcomeUnknown, StoreReplaced
+from raftkv.client.retry import MIN_BACKOFF_SECONDS, RENEWALS_PER_TTL, Call, Outage, backoff, is_transient
+from raftkv.errors import RaftKvError
+from raftkv.schema.kv import RangeRequest, RangeResponse
+from raftkv.schema.watch import FilterType, WatchCreateRequest
+
+TRUSTED_SHARE = 0.9
+"""The share of a TTL for which a lease counts as held. The rest is for clock drift and for stopping work."""
+
+CLAIM_DELAY_SECONDS = 0.1
+"""A holder starts to watch its key after this long, so that a short block needs no stream."""
+
+_KEY_WAS_DELETED = "mutex: session is expired"
+
+
+class Tenure:
+    """The time for which a lease certainly lasts, counted from when its last renewal was sent.
+
+    The server counts from when it received that renewal, so ``deadline`` passes before the lease expires.
+    ``loss`` says why the lease is lost, and is empty until then.
+    """
+
+    def __init__(self, ttl: int, sent_at: float) -> None:
+        self.loss = ""
+        self._failure = ""
+        self._extend(ttl, sent_at)
+
+    def _extend(self, ttl: int, sent_at: float) -> None:
+        self.deadline = sent_at + ttl * TRUSTED_SHARE
+        self._due = sent_at + ttl / RENEWALS_PER_TTL
+
+    def is_over(self, now: float) -> bool:
+        """Return whether the lease is or may be gone. A late renewal does not change that."""
+        if now >= self.deadline:
+            self.end(f"the lease was not renewed in time{self._failure}")
+        return bool(self.loss)
+
+    def end(self, reason: str) -> None:
+        """Record a loss, unless one is known already."""
+        self.loss = self.loss or reason
+
+    def pause(self, now: float) -> float:
+        """Return the seconds until the next renewal."""
+        return max(min(self._due, self.deadline) - now, 0.0)
+
+    def renewal(self, endpoints: Endpoints) -> Call:
+        """Return the retry state for the next renewal."""
+        return Call(endpoints, self.deadline, repeatable=True)
+
+    def renewed(self, ttl: int, sent_at: float, now: float) -> None:
+        """Record the response to a renewal. A ``ttl`` of 0 means that the lease is gone."""
+        if ttl <= 0:
+            self.end("the lease expired or was revoked")
+        elif not self.is_over(now):
+            self._failure = ""
+            self._extend(ttl, sent_at)
+
+    def failed(self, error: RaftKvError, now: float) -> None:
+        """Record a failed renewal. Whatever the error, renewals go on until the deadline."""
+        self._failure = f" ({error})"
+        self._due = now + max((self.deadline - now) / RENEWALS_PER_TTL, MIN_BACKOFF_SECONDS)
+
+
+class Claim:
+    """A holder's key, which can be deleted while its lease lives.
+
+    The holder reads the key and watches it from there. It reads again after any event or error.
+    """
+
+    def __init__(self, key: bytes, revision: int) -> None:
+        self.read = RangeRequest(key=key)
+        self._revision = revision
+        self._failures = 0
+
+    def confirm(self, reply: RangeResponse) -> WatchCreateRequest:
+        """Return the watch that follows a response to ``read``. Raises LeaseLost if the key is gone."""
+        revision = reply.header.revision if reply.header is not None else 0
+        if not reply.kvs or not reply.kvs[0].create_revision <= self._revision <= revision:
+            raise LeaseLost("its key was deleted")
+        return WatchCreateRequest(self.read.key, start_revision=revision + 1, filters=[FilterType.NOPUT])
+
+    def after(self, error: RaftKvError) -> float:
+        """Return the seconds to wait before the next read. Raises LeaseLost if the error ends the claim."""
+        if isinstance(error, LeaseLost | StoreReplaced):  # in a restored store the key may still be waiting
+            raise LeaseLost(str(error)) from error
+        self._failures += 1
+        return backoff(self._failures)
+
+
+class Contender:
+    """The attempts to acquire one lock or leadership, each with a new lease. ``what`` names it in the log."""
+
+    def __init__(self, what: str) -> None:
+        self.outage = Outage(what)
+        self._failures = 0
+
+    def after(self, error: RaftKvError, now: float) -> float:
+        """Return the seconds to wait before the next attempt, or raise the error if it is permanent."""
+        cause = error.__cause__
+        reason = cause if isinstance(error, OutcomeUnknown) and isinstance(cause, RaftKvError) else error
+        left_the_queue = isinstance(reason, LeaseLost | LeaseNotFound) or str(reason) == _KEY_WAS_DELETED
+        if not left_the_queue and not is_transient(reason):
+            raise error
+        self.outage.note(reason, now)
+        self._failures += 1
+        return backoff(self._failures - 1)

@@ -1,0 +1,219 @@
+"""The recipes, as the docs print them, through generated sequences of faults on raftkv and on etcd.
+
+The store is one process. Each client reaches it through two relays, which stand for two members.
+"""
+
+import asyncio
+import re
+import shutil
+from contextlib import AsyncExitStack, suppress
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from raftkv.client import BlockingClient, Client, http
+from raftkv.lab.cluster.launcher import (
+    MemberChild,
+    MemberConfig,
+    bundled_etcd,
+    find_etcd,
+    is_healthy,
+    raftkv_program,
+)
+
+RECIPES = (Path(__file__).parents[2] / "docs" / "recipes.md").read_text(encoding="utf-8")
+TTL = 3
+TIMEOUT = 1
+SECONDS = 60
+FAULTS = ("outage", "freeze", "isolate", "delete", "restore")
+
+
+def recipe(title):
+    """Return the definitions of a recipe, without the demonstration at its end."""
+    code = re.search(rf"^## {title}\n.*?^```python\n(.*?)^(with |asyncio\.run)", RECIPES, re.M | re.S)[1]
+    names = {}
+    exec(code, names)
+    return names
+
+
+class Store:
+    def __init__(self, system, directory):
+        config = MemberConfig.on_free_ports("default", directory / "data")
+        program = [bundled_etcd() or find_etcd()] if system == "etcd" else raftkv_program().arguments
+        self.url, self.data, self.backup = config.client_url, config.data, directory / "backup"
+        self._launch = lambda: MemberChild(system, [*program, *config.flags([config])], directory / "log")
+
+    async def start(self):
+        self.process = self._launch()
+        await asyncio.to_thread(self.process.wait_ready, lambda: is_healthy(self.url), SECONDS)
+
+
+class Relay:
+    """Forwards connections to the store while ``running`` is set, and is otherwise silent."""
+
+    def __init__(self, url):
+        self.running = asyncio.Event()
+        self.running.set()
+        self._port = int(url.rpartition(":")[2])
+        self._tasks = set()
+
+    async def __aenter__(self):
+        self._server = await asyncio.start_server(self._accept, "127.0.0.1", 0)
+        self.url = f"http://127.0.0.1:{self._server.sockets[0].getsockname()[1]}"
+        return self
+
+    async def __aexit__(self, *_):
+        self._server.close()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def _accept(self, reader, writer):
+        self._tasks.add(task := asyncio.create_task(self._serve(reader, writer)))
+        task.add_done_callback(lambda _: writer.close())
+
+    async def _serve(self, reader, writer):
+        with suppress(OSError):
+            answers, requests = await asyncio.open_connection("127.0.0.1", self._port)
+            await asyncio.gather(self._copy(reader, requests), self._copy(answers, writer))
+
+    async def _copy(self, reader, writer):
+        try:
+            with suppress(OSError):
+                while (data := await reader.read(65536)) and await self.running.wait():
+                    writer.write(data)
+        finally:
+            writer.close()
+
+
+async def until(condition, what):
+    deadline = asyncio.get_running_loop().time() + SECONDS
+    while not condition():
+        assert asyncio.get_running_loop().time() < deadline, what
+        await asyncio.sleep(0.02)
+
+
+class Site:
+    """Two instances of the election recipe, and one of the configuration recipe."""
+
+    def __init__(self, store, operator):
+        self.store, self.operator = store, operator
+        self.relays, self.leading, self.config = {}, set(), None
+        self.overlaps = self.terms = self.writes = 0
+
+    async def start(self, stack):
+        for name in ("a", "b", "config"):
+            self.relays[name] = [await stack.enter_async_context(Relay(self.store.url)) for _ in range(2)]
+        urls = {name: [relay.url for relay in relays] for name, relays in self.relays.items()}
+        tasks = await stack.enter_async_context(asyncio.TaskGroup())
+        election = recipe("Leader election")
+        election["lead"] = self._lead
+        for name in "ab":
+            client = await stack.enter_async_context(Client(urls[name], timeout=TIMEOUT))
+            stack.push_async_callback(stop, tasks.create_task(election["instance"](client, name, TTL)))
+        follower = BlockingClient(urls["config"], timeout=None)
+        stack.push_async_callback(asyncio.to_thread, follower.close)
+        tasks.create_task(asyncio.to_thread(self._follow, follower))
+
+    async def _lead(self, name):
+        self.overlaps += len(self.leading)
+        self.terms += 1
+        self.leading.add(name)
+        try:
+            await asyncio.Event().wait()
+        finally:
+            self.leading.remove(name)
+
+    def _follow(self, client):
+        for config in recipe("Configuration with a watch")["configurations"](client, "app/"):
+            self.config = config
+
+    async def settle(self, after):
+        """Wait for the configuration to follow two changes, and for exactly the elected instance to lead."""
+        for _ in range(2):
+            self.writes += 1
+            await self.operator.put(f"app/{self.writes}", "v")
+            stored = {pair.key: pair.value for pair in (await self.operator.get_prefix("app/")).kvs}
+            await until(lambda stored=stored: self.config == stored, f"no configuration after {after}")
+        async with asyncio.timeout(SECONDS):
+            while True:
+                leader = await self.operator.election("scheduler").leader()
+                if leader is not None and self.leading == {leader.value.decode()}:
+                    self.leader = leader
+                    return
+                await asyncio.sleep(0.05)
+
+    async def outage(self):
+        self.store.process.crash()
+        if not self.store.backup.exists():
+            await asyncio.to_thread(shutil.copytree, self.store.data, self.store.backup)
+        await until(lambda: not self.leading, "an instance leads without a store")
+        await asyncio.sleep(2.5 * TIMEOUT)  # the fault outlasts a release and the next grant
+        await self.store.start()
+
+    async def freeze(self):
+        """Freeze each member in turn, so that every client meets a frozen one."""
+        for index in range(2):
+            for relays in self.relays.values():
+                relays[index].running.clear()
+            await self.settle("a member froze")
+            for relays in self.relays.values():
+                relays[index].running.set()
+
+    async def isolate(self):
+        old = self.leader.value.decode()
+        for relay in self.relays[old]:
+            relay.running.clear()
+        await until(lambda: self.leading - {old}, "nobody takes over")
+        for relay in self.relays[old]:
+            relay.running.set()
+
+    async def delete(self):
+        terms = self.terms
+        await self.operator.delete(self.leader.key)
+        await until(lambda: self.terms > terms, "nobody takes over")
+
+    async def restore(self):
+        """Go back to the data of the first outage, or before one to an empty store."""
+        terms = self.terms
+        self.store.process.crash()
+        shutil.rmtree(self.store.data)
+        if self.store.backup.exists():
+            shutil.copytree(self.store.backup, self.store.data)
+        await self.store.start()
+        await until(lambda: self.terms > terms, "the old leader goes on")
+
+
+async def stop(task):
+    task.cancel()
+    await asyncio.wait({task})
+
+
+@pytest.mark.e2e
+@pytest.mark.parametrize("system", ["raftkv", "etcd"])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 6))])
+async def test_recipes_recover_from_every_fault(system, seed, tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr(http, "CHECK_SECONDS", 0.5)
+    monkeypatch.setattr("raftkv.client.retry.CHECK_SECONDS", 1)
+    caplog.set_level("WARNING", "raftkv.client")
+    faults = Random(seed).sample(FAULTS * 2, 2 * len(FAULTS)) if seed else FAULTS
+    store = Store(system, tmp_path)
+    async with AsyncExitStack() as stack:
+        stack.callback(lambda: store.process.crash())
+        await store.start()
+        site = Site(store, await stack.enter_async_context(Client(store.url, timeout=SECONDS)))
+        await site.start(stack)
+        await site.settle("the start")
+        for fault in faults:
+            overlaps = site.overlaps
+            await getattr(site, fault)()
+            await site.settle(fault)
+            assert site.overlaps == overlaps or fault in ("delete", "restore"), f"two leaders after {fault}"
+    for text in (
+        "acquiring the leadership of 'scheduler' failed, and keeps trying",
+        "acquiring the leadership of 'scheduler' reached the cluster after",
+        "the leadership of 'scheduler' is lost: the lease was not renewed in time",
+        "the watch of 'app/' failed, and keeps trying",
+    ):
+        assert text in caplog.text
