@@ -25,6 +25,7 @@ NOT_IMPORTED = {
     "raftkv.testing.plugin": "pytest imports it",
     "raftkv.classroom.rehearse": "started, not imported",
     "raftkv.classroom.grading.worker": "started, not imported",
+    "raftkv.classroom.site.calls": "the Web Worker of the site imports it",
 }
 """Modules that no other one imports, and why."""
 

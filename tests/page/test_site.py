@@ -209,7 +209,7 @@ def test_right_answer_is_downloaded_graded_uploaded_and_survives_a_reload(page, 
     download.value.save_as(tmp_path / "answers.zip")
     grade = [sys.executable, "-m", "raftkv", "grade", "--single", "--exercise", "6", "--out", "gradescope"]
     graded = json.loads(subprocess.check_output([*grade, "answers.zip"], cwd=tmp_path))["tests"]
-    assert [one["status"] for one in graded if "commitIndex" in one["name"]] == ["passed"]
+    assert graded[0]["score"] == graded[0]["max_score"] > 0
     click(page, "Reset")
     expect(page.locator(".cm-content")).to_contain_text("NotImplementedError")
     page.locator("#files").set_input_files(tmp_path / "answers.zip")
