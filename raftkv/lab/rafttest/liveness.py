@@ -89,7 +89,7 @@ def _withhold_entries_after(cluster: CoreCluster, last_index: int) -> None:
 def settle(cluster: CoreCluster, *, hints: bool = True) -> None:
     """End all faults. The members must agree on a leader and its log, commit proposals and serve reads.
 
-    With ``hints``, leaders are told which of their snapshots were lost.
+    With ``hints``, leaders receive a hint for each snapshot that was lost.
     """
     _end_faults(cluster)
     wait = partial(_wait, cluster, hints=hints)
