@@ -49,11 +49,9 @@ class Entry(NamedTuple):
 
 def _requests(value: Any) -> Iterator[str]:
     if isinstance(value, dict) and value.get("type") in ("read", "write", "cas") and "key" in value:
-        yield f"{value['type']} key {value['key']}" + (
-            ""
-            if value["type"] == "read"
-            else f" = {value.get('value' if value['type'] == 'write' else 'to')}"
-        )
+        key = value["key"]
+        forms = {"write": f"{key}={value.get('value')}", "cas": f"cas {key}={value.get('to')}"}
+        yield forms.get(value["type"], f"read {key}")
     elif isinstance(value, dict | list):
         for part in value.values() if isinstance(value, dict) else value:
             yield from _requests(part)
@@ -67,6 +65,10 @@ class Place(NamedTuple):
 
     term: int
     index: int  # type: ignore[assignment]
+
+
+EMPTY = Place(0, 0)
+"""The last place of an empty log."""
 
 
 def end_of(log: Sequence[Entry]) -> Place:
@@ -93,6 +95,11 @@ class Append(NamedTuple):
     def end(self) -> int:
         """The index of the last new entry."""
         return self.previous.index + len(self.entries)
+
+    @property
+    def last(self) -> Place:
+        """The place of the last new entry."""
+        return Place(self.entries[-1].term, self.end) if self.entries else self.previous
 
     def matches(self, log: Log) -> bool:
         """Return whether a log passes the consistency check."""
@@ -192,8 +199,8 @@ class Dialect:
     ``index_fields`` are the fields in which an entry repeats its index.
     """
 
-    empty_vote: Place = Place(0, 0)  # noqa: RUF009 (immutable)
-    empty_log: Place = Place(0, 0)  # noqa: RUF009
+    empty_vote: Place = EMPTY
+    empty_log: Place = EMPTY
     writes: dict[int, Entry] = field(default_factory=dict)
     index_fields: Sequence[str] = ()
     _extras: dict[str, Extras] = field(default_factory=lambda: defaultdict(Extras))
@@ -208,7 +215,7 @@ class Dialect:
     def _read(self, body: Body) -> Rpc | None:
         def place(name: str, empty: Place) -> Place:
             index = _number(body, f"{name}_index") - empty.index
-            return Place(_number(body, f"{name}_term"), index) if index else Place(0, 0)
+            return Place(_number(body, f"{name}_term"), index) if index else EMPTY
 
         kind = body.get("type")
         if kind == REQUEST_VOTE:
@@ -236,12 +243,12 @@ class Dialect:
         extras = self._extras[kind].imitate(_facts(Sent(src, dest, body, rpc)))
         return Sent(src, dest, body | extras, rpc)
 
-    def reply(self, request: Sent, rpc: Reply, length: int = 0) -> Sent:
-        """Write the reply of a node whose log now has ``length`` entries."""
+    def reply(self, request: Sent, rpc: Reply, last: Place = EMPTY) -> Sent:
+        """Write the reply of a node whose log now ends at ``last``."""
         kind = f"{request.body['type']}_res"
         body = {"type": kind, "in_reply_to": request.body.get("msg_id", 0)}
         body |= dict(zip(FIELDS[kind], rpc, strict=True))
-        extras = self._extras[_reply_kind(kind, rpc)].imitate(_facts(request) | {"length": length})
+        extras = self._extras[_reply_kind(kind, rpc)].imitate(_facts(request) | _log_facts(last))
         is_success = isinstance(request.rpc, Append) and rpc.ok
         note = f"up to index {self.number(request.rpc.end)}" if is_success else ""  # type: ignore[union-attr]
         return Sent(request.dest, request.src, body | extras, rpc, note)
@@ -256,10 +263,10 @@ class Dialect:
         plain = request._replace(body={name: request.body.get(name, 0) for name in documented})
         self._extras[kind].learn(_facts(plain), request.body, documented)
 
-    def learn_reply(self, request: Sent, reply: Sent, length: int) -> None:
-        """Learn from the reply of a node whose log then had ``length`` entries."""
+    def learn_reply(self, request: Sent, reply: Sent, last: Place) -> None:
+        """Learn from the reply of a node whose log then ended at ``last``."""
         assert isinstance(reply.rpc, Reply)
-        kind, facts = reply.body["type"], _facts(request) | {"length": length}
+        kind, facts = reply.body["type"], _facts(request) | _log_facts(last)
         self._extras[_reply_kind(kind, reply.rpc)].learn(facts, reply.body, ENVELOPE + FIELDS[kind])
 
     def number(self, index: int) -> int:
@@ -284,6 +291,10 @@ def _written(place: Place, empty: Place) -> tuple[int, int]:
 
 def _reply_kind(kind: str, reply: Reply) -> str:
     return f"{kind} {reply.ok}" if kind == APPENDED else kind
+
+
+def _log_facts(last: Place) -> dict[str, int]:
+    return {"length of log": last.index, "last term of log": last.term}
 
 
 def _facts(request: Sent) -> dict[str, Any]:

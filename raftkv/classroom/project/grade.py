@@ -151,7 +151,7 @@ class Grader:
             return result._replace(status="failed", check="protocol", observed=observed)
         clock = asyncio.get_running_loop().time
         begun, outcomes = clock(), await play_all(stage.situations, program, out)
-        passed = [one.situation for one in outcomes if not one.error]
+        passed = [one.situation for one in outcomes if one.was_tested and not one.error]
         self.grading.passed_situations += passed
         remarks = tuple(dict.fromkeys(remark for one in outcomes for remark in one.remarks))
         result = result._replace(seconds=round(clock() - begun, 3), report=str(out / REPORT))

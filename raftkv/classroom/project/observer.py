@@ -52,6 +52,14 @@ class Observer:
             self.wire.observe(sent)
         except Broken as error:
             self.broken = error
+            place = {"index": self.wire.dialect.number(error.index)} if error.index else {}
+            lane, rule = self._network.nodes.index(sender), error.rule
+            self._network.failure = {
+                "lane": lane,
+                "rule": rule.text,
+                "source": f"paper {rule.section}",
+                **place,
+            }
             self.on_broken()
         self._follow(sent)
 

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
-from itertools import count
+from itertools import count, takewhile
 from math import inf
 from pathlib import Path
 from random import Random
@@ -18,6 +18,7 @@ from tempfile import mkdtemp
 from typing import NamedTuple
 
 from raftkv.classroom.project.dialect import (
+    EMPTY,
     Append,
     Dialect,
     Entry,
@@ -101,7 +102,7 @@ class Peers:
         self.nodes = [f"n{number}" for number in range(1, size + 1)]
         self.transcript: list[Sent | str] = []
         self.remarks: list[str] = []
-        self.is_last_attempt = False
+        self.is_last_attempt, self.was_tested = False, True
         self.clock = asyncio.get_running_loop().time
         self._stderr = stderr
         self._numbers, self._values = count(1), count(FIRST_VALUE)
@@ -220,7 +221,7 @@ class Peers:
 
     def _ping(self) -> Sent:
         """Send a request that changes nothing. The transcript leaves out it and its reply."""
-        rpc = RequestVote(max(0, self.term - 1), Place(0, 0))
+        rpc = RequestVote(max(0, self.term - 1), EMPTY)
         request = self.dialect.request(self.others[-1], self.name, rpc, number := next(self._numbers))
         self._pings.append(number)
         self.send(request)
@@ -535,9 +536,13 @@ class Peers:
         """Answer an AppendEntries as a correct follower does."""
         rpc, peer = request.rpc, request.dest
         assert isinstance(rpc, Append)
-        if ok := rpc.matches(self.logs[peer]):
-            self.logs[peer] = rpc.applied_to(self.logs[peer])
-        self.send(self.dialect.reply(request, Reply(rpc.term, ok), len(self.logs[peer])))
+        log = self.logs[peer]
+        if ok := rpc.matches(log):
+            log = self.logs[peer] = rpc.applied_to(log)
+        else:  # its hints are those of a follower that has dropped its conflicting entries
+            pairs = zip(log[: rpc.previous.index - 1], self.log, strict=False)
+            log = tuple(own for own, _ in takewhile(lambda pair: pair[0].term == pair[1].term, pairs))
+        self.send(self.dialect.reply(request, Reply(rpc.term, ok), end_of(log)))
 
     async def held_for(self, peer: str, index: int = 0) -> Sent:
         """Wait for an unanswered AppendEntries to a peer that reaches ``index``, and return it."""

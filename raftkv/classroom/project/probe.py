@@ -6,11 +6,13 @@ that a bug cannot pass for a dialect.
 
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from raftkv.classroom.project.dialect import (
     APPEND,
     APPENDED,
+    EMPTY,
     ENVELOPE,
     FIELDS,
     REQUEST_VOTE,
@@ -26,7 +28,7 @@ from raftkv.classroom.project.dialect import (
 from raftkv.classroom.project.peers import Peers, Program
 from raftkv.classroom.project.rule_stage import play
 from raftkv.classroom.project.rules import Broken, Rule
-from raftkv.classroom.project.situations import Situation
+from raftkv.classroom.project.situations import Script, Situation
 from raftkv.classroom.project.trial import FIRST_WORKER, Trial
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.errors import Violation
@@ -54,13 +56,14 @@ async def learn_dialect(program: Program, out: Path) -> bool:
     seen, works = await _watch(program, out)
     _check_form(seen, works=works)
     _learn(program.dialect, seen, works=works)
-    scripts = (
-        [_sample_refusals, _sample_successes] if any(one.body.get("type") == APPENDED for one in seen) else []
-    )
-    for script in [*scripts, _lead] if works else scripts:
+    if not any(one.body.get("type") == APPENDED for one in seen):
+        return works
+    # A hint that follows no pattern is copied from the last sample. That of an empty log is never too high.
+    refusals: list[Script] = [partial(_sample_refusals, lengths=lengths) for lengths in ((1, 4), (0, 0))]
+    for script in [*refusals, _sample_successes, *[_lead] * works]:
         outcome = await play(Situation(Rule.COMMIT, "", script, 3), program, out / "logs" / "alone.log")
         error = outcome.error
-        is_bug = script is _sample_refusals or (isinstance(error, Broken) and error.check == "safety")
+        is_bug = script in refusals or (isinstance(error, Broken) and error.check == "safety")
         if error and works and not is_bug:
             raise Undocumented(
                 f"it works with its own kind, but not when the grader plays its peers: {error}"
@@ -160,7 +163,7 @@ def _learn(dialect: Dialect, seen: Sequence[Sent], *, works: bool) -> None:
             entries |= dict(enumerate(request.rpc.entries, request.rpc.previous.index + 1))
     for sent, reply in pairs:
         request = dialect.read(*sent[:3])
-        dialect.learn_reply(request, reply, request.rpc.end if isinstance(request.rpc, Append) else 0)
+        dialect.learn_reply(request, reply, request.rpc.last if isinstance(request.rpc, Append) else EMPTY)
     _learn_entries(dialect, entries, works=works)
 
 
@@ -191,7 +194,7 @@ def _start(first: Sent, name: str) -> Place:
     return Place(first.body.get(f"{name}_term") or 0, first.body.get(f"{name}_index") or 0)
 
 
-async def _sample(peers: Peers, rpc: Append, length: int) -> bool:
+async def _sample(peers: Peers, rpc: Append, last: Place) -> bool:
     """Return whether the node accepts a request, and if so learn from its reply."""
     request = peers.post("n2", rpc)
     await peers.expect(lambda: peers.reply_to(request), Rule.PREVIOUS_ENTRY, "answer append_entries")
@@ -199,28 +202,30 @@ async def _sample(peers: Peers, rpc: Append, length: int) -> bool:
     assert reply is not None
     assert isinstance(reply.rpc, Reply)
     if reply.rpc.ok:
-        peers.dialect.learn_reply(request, reply, length)
+        peers.dialect.learn_reply(request, reply, last)
     return reply.rpc.ok
 
 
-async def _sample_refusals(peers: Peers) -> None:
-    """Played followers refuse as a node with an empty log does. Such a hint is never too optimistic."""
-    log = peers.make_log(1, 1, 2, 3, 3, 3, 3)
-    for previous, end in ((2, 2), (4, 7)):
+async def _sample_refusals(peers: Peers, lengths: Sequence[int]) -> None:
+    """Learn how a node with logs of these lengths refuses entries that begin beyond its log."""
+    log = peers.make_log(2, 2, 3, 7, 7, 7, 8, 8, 8, 9, 9, 9)
+    for length, (previous, end) in zip(lengths, ((5, 5), (9, 12)), strict=True):
+        if length:
+            await peers.load(log[:length])
         rpc = Append(peers.new_term(), end_of(log[:previous]), log[previous:end])
         request = peers.post("n2", rpc)
-        await peers.wait(lambda: peers.reply_to(request) or len(peers.campaigns) > 1, peers.program.timeout)  # noqa: B023
+        await peers.wait(partial(peers.reply_to, request), peers.program.timeout / 3)
         if (reply := peers.reply_to(request)) and reply.rpc == Reply(rpc.term, ok=False):
-            peers.dialect.learn_reply(request, reply, 0)
+            peers.dialect.learn_reply(request, reply, end_of(log[:length]))
 
 
 async def _sample_successes(peers: Peers) -> None:
     log = peers.make_log(1, 1, 1, 1, 1)
-    first = Append(peers.new_term(), Place(0, 0), log)
-    if not (await _sample(peers, first, len(log)) or await _sample(peers, first, len(log))):
+    first = Append(peers.new_term(), EMPTY, log)
+    if not (await _sample(peers, first, first.last) or await _sample(peers, first, first.last)):
         raise Violation("progress", f"{peers.name} refused the first entries")
     with suppress(Broken):  # the reply to this shows whether a field is the last new entry or the last entry
-        await _sample(peers, Append(peers.new_term(), end_of(log[:2])), len(log))
+        await _sample(peers, Append(peers.new_term(), end_of(log[:2])), first.last)
     request = peers.campaigns[await peers.campaign()]["n2"]
     if missing := [name for name in FIELDS[REQUEST_VOTE] if name not in request.body]:
         raise Violation("protocol", f'its request_vote has no "{missing[0]}"')

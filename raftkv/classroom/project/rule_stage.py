@@ -34,6 +34,7 @@ class Outcome(NamedTuple):
     transcript: Sequence[Sent | str]
     remarks: Sequence[str]
     stderr: Path
+    was_tested: bool
 
 
 async def play(situation: Situation, program: Program, path: Path) -> Outcome:
@@ -55,7 +56,7 @@ async def play(situation: Situation, program: Program, path: Path) -> Outcome:
             break
     else:
         error = Interrupted(f"the node's timer spoiled {MAX_ATTEMPTS} attempts; is the machine overloaded?")
-    return Outcome(situation, error, peers.transcript, peers.remarks, path)
+    return Outcome(situation, error, peers.transcript, peers.remarks, path, peers.was_tested)
 
 
 async def play_all(situations: Sequence[Situation], program: Program, out: Path) -> list[Outcome]:

@@ -103,9 +103,11 @@ class Rule(Enum):
 class Broken(RaftKvError):
     """A node broke ``rule``. ``evidence`` has the messages that show it, if they are not simply the last.
 
-    ``check`` is safety, or progress if something failed to happen.
+    ``check`` is safety, or progress if something failed to happen. ``index`` is the entry concerned, if any.
     """
 
-    def __init__(self, rule: Rule, text: str, evidence: Sequence[Any] = (), check: str = "safety") -> None:
+    def __init__(
+        self, rule: Rule, text: str, evidence: Sequence[Any] = (), check: str = "safety", *, index: int = 0
+    ) -> None:
         super().__init__(text)
-        self.rule, self.evidence, self.check = rule, evidence, check
+        self.rule, self.evidence, self.check, self.index = rule, evidence, check, index

@@ -15,7 +15,17 @@ from itertools import pairwise, product, takewhile
 from math import ceil, inf, isnan, nan
 from typing import Any, NamedTuple
 
-from raftkv.classroom.project.dialect import Append, Log, Place, Reply, RequestVote, Sent, end_of, terms
+from raftkv.classroom.project.dialect import (
+    EMPTY,
+    Append,
+    Log,
+    Place,
+    Reply,
+    RequestVote,
+    Sent,
+    end_of,
+    terms,
+)
 from raftkv.classroom.project.peers import PATIENCE_SECONDS, SILENT, Interrupted, Peers, Suspected
 from raftkv.classroom.project.rules import Broken, Rule
 from raftkv.classroom.spec.replication import append_requests
@@ -118,7 +128,7 @@ async def _every_last_entry(peers: Peers, variant: Sequence[int]) -> None:
     last = end_of(peers.log)
     for term, index in product(range(last.term - 1, last.term + 2), range(1, last.index + 3)):
         await peers.vote(peers.random.choice(peers.others), Place(term, index))
-    await peers.vote("n3", Place(0, 0))
+    await peers.vote("n3", EMPTY)
 
 
 @situation(VOTES, Rule.GRANT_VOTE)
@@ -128,7 +138,7 @@ async def _refusal_is_no_vote(peers: Peers) -> None:
     await peers.vote("n4")
     await peers.campaign()
     await peers.vote("n4")
-    await peers.vote("n3", term=await peers.vote("n2", Place(0, 0)))
+    await peers.vote("n3", term=await peers.vote("n2", EMPTY))
 
 
 # -------------------------------------------------------------------- AppendEntries
@@ -410,7 +420,9 @@ async def _measure_timeout(peers: Peers) -> float:
     return min(seconds)
 
 
-async def _repeat(peers: Peers, send: Callable[[], Sent], interval: float, seconds: float) -> float | None:
+async def _repeat(
+    peers: Peers, send: Callable[[], Sent], interval: float, seconds: float, *, must_grant: bool = False
+) -> float | None:
     """Repeat a request for some time, and return None unless the node starts an election.
 
     Otherwise return the time since the last request that it answered before that. This is never too short.
@@ -425,6 +437,8 @@ async def _repeat(peers: Peers, send: Callable[[], Sent], interval: float, secon
         await peers.wait(has_reacted, interval)
         await peers.wait(partial(has_reacted, request), PATIENCE_SECONDS)
         reply = peers.reply_to(request)
+        if must_grant and not (reply and isinstance(reply.rpc, Reply) and reply.rpc.ok):
+            reply = None
         if len(peers.campaigns) > elections:
             is_earlier = reply and reply.rpc and reply.rpc.term < max(peers.campaigns)
             return peers.clock() - (begun if is_earlier else answered)
@@ -445,14 +459,16 @@ async def _timer_is_reset(peers: Peers, variant: str) -> None:
     """n1 keeps hearing from its leader, or keeps granting votes."""
     timeout = await _measure_timeout(peers)
     term = await peers.vote("n2")
-    previous = Place(0, 0) if variant == "heartbeats" else Place(term, 3)
+    previous = EMPTY if variant == "heartbeats" else Place(term, 3)
 
     def send() -> Sent:
         rpc = RequestVote(peers.new_term(), previous) if variant == "votes" else Append(term, previous)
         return peers.post("n2", rpc)
 
     interval = min(timeout / 5, 0.04)
-    if (seconds := await _repeat(peers, send, interval, 2.5 * timeout)) is None:
+    if (
+        seconds := await _repeat(peers, send, interval, 2.5 * timeout, must_grant=variant == "votes")
+    ) is None:
         return
     if seconds < 2 * interval:
         text = f"{peers.name} answered {variant}, but started an election {seconds:.2f} s after the last"
@@ -466,8 +482,8 @@ async def _timer_is_not_reset(peers: Peers, variant: str) -> None:
     """n1 has no leader, but keeps getting requests that it must refuse."""
     await peers.load(peers.make_log(1))
     timeout = await _measure_timeout(peers)
-    term = await peers.vote("n3", Place(0, 0))
-    rpc = Append(term - 1, Place(0, 0)) if variant == "a deposed leader" else RequestVote(term, Place(0, 0))
+    term = await peers.vote("n3", EMPTY)
+    rpc = Append(term - 1, EMPTY) if variant == "a deposed leader" else RequestVote(term, EMPTY)
     seconds = await _repeat(peers, partial(peers.post, "n3", rpc), timeout / 5, 8 * timeout)
     if seconds is None:
         text = f"{peers.name} starts no election while it hears from {variant}"
@@ -514,6 +530,8 @@ async def _random_timeouts(peers: Peers) -> None:
                 f"{len(usual)} of {len(gaps)} election timeouts took {min(usual):.3f} to {max(usual):.3f} s"
             )
             raise Broken(Rule.RANDOM_TIMEOUT, text, ["only the times of the messages matter"], "progress")
+    peers.was_tested = False
+    peers.remarks.append("The machine was too busy to measure whether the election timeouts are random.")
 
 
 # -------------------------------------------------------------------- leaders
@@ -523,6 +541,10 @@ async def _lead(peers: Peers) -> int:
     """Elect the node and commit a write. After that, the peers acknowledge no new entry. Return the term."""
     term = await peers.elect()
     await peers.serve(peers.new_write())
+    known = None
+    while known != peers.log:  # the write may have been sent more than once
+        known = peers.log
+        await peers.settle()
     await _replicated(peers, Rule.REPLICATE)
     peers.let(len(peers.log), *peers.others)
     return term
@@ -759,7 +781,9 @@ async def _earlier_leadership(peers: Peers, variant: str) -> None:
     peers.call(peers.new_write())
     await peers.catch_up()
     if variant == "late" and request.rpc:
-        peers.send(peers.dialect.reply(request, Reply(request.rpc.term, ok=True), last + 1))
+        peers.send(
+            peers.dialect.reply(request, Reply(request.rpc.term, ok=True), Place(request.rpc.term, last + 1))
+        )
     await peers.settle()
 
 
@@ -793,7 +817,7 @@ async def _saved_term(peers: Peers) -> None:
             await peers.append("n2", peers.new_term(), sent, len(sent), kill=True)
         else:
             await peers.campaign()
-            await peers.vote("n3", Place(0, 0), kill=True)
+            await peers.vote("n3", EMPTY, kill=True)
         await peers.restart()
         await peers.campaign()
         if min(peers.campaigns) <= peers.wire.promised(peers.name):
@@ -843,7 +867,7 @@ async def _saved_vote(peers: Peers, variant: str) -> None:
     for kill in map(bool, _rounds(peers) if variant == "in a new term" else range(3)):
         term = await peers.campaign() if variant != "in a new term" or is_sticky else 0
         if variant != "for itself":
-            term = await peers.vote("n4", Place(0, 0)) if variant == "in a known term" else peers.new_term()
+            term = await peers.vote("n4", EMPTY) if variant == "in a known term" else peers.new_term()
         await peers.vote("n2", term=term, kill=kill)
         if not kill:
             await peers.vote("n3", term=term)

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from raftkv.classroom.project.dialect import (
+    EMPTY,
     VOTE,
     Append,
     Dialect,
@@ -58,7 +59,7 @@ class Wire:
         self.dialect = dialect
         self.leaders: dict[int, Leader] = {}
         self.links: dict[Place, Link] = {}
-        self.safe = Place(0, 0)
+        self.safe = EMPTY
         self.committed: dict[int, Shown] = {}
         self._size, self._majority, self._played = size, size // 2 + 1, played
         self._votes: dict[int, dict[str, tuple[str, Sent]]] = {}
@@ -174,7 +175,12 @@ class Wire:
         if term != place.term:
             rule = Rule.LAST_ENTRY if isinstance(earlier.rpc, RequestVote) else Rule.LEADER_APPEND_ONLY
             old, new = self.dialect.name(Place(term, place.index)), self.dialect.name(place)
-            raise Broken(rule, f"{sent.src} had {old}, but as leader it now has {new}", [earlier, sent])
+            raise Broken(
+                rule,
+                f"{sent.src} had {old}, but as leader it now has {new}",
+                [earlier, sent],
+                index=place.index,
+            )
 
     def _check_complete(self, leader: Leader, place: Place, sent: Sent) -> None:
         """Compare a leader's entry, or with term 0 the lack of one, with what earlier terms committed."""
@@ -184,17 +190,26 @@ class Wire:
             if known.sent.rpc.term < (term := leader.first.rpc.term):
                 entry = self.dialect.name(Place(known.term, place.index))
                 text = f"{sent.src} leads term {term} without {entry}, which {known.sent.src} had committed"
-                raise Broken(Rule.LEADER_COMPLETENESS, text, [known.sent, sent, leader.first])
+                raise Broken(
+                    Rule.LEADER_COMPLETENESS, text, [known.sent, sent, leader.first], index=place.index
+                )
 
     def _link(self, place: Place, link: Link) -> None:
         first = self.links.setdefault(place, link)
         if first.previous_term != link.previous_term:
             text = f"follows an entry of term {first.previous_term}, and one of term {link.previous_term}"
         elif first.entry != link.entry and first.entry.requests != link.entry.requests:
-            text = " and also ".join(f"is {one.entry.requests or 'no request'}" for one in (first, link))
+            text = " and also ".join(
+                f"is {', '.join(one.entry.requests) or 'no request'}" for one in (first, link)
+            )
         else:
             return
-        raise Broken(Rule.LOG_MATCHING, f"{self.dialect.name(place)} {text}", [first.sent, link.sent])
+        raise Broken(
+            Rule.LOG_MATCHING,
+            f"{self.dialect.name(place)} {text}",
+            [first.sent, link.sent],
+            index=place.index,
+        )
 
     def _acknowledge(self, sent: Sent, rpc: Reply) -> None:
         if (request := self.request_of(sent)) is None:
@@ -228,8 +243,9 @@ class Wire:
         evidence = [*(one for _, *pair in leader.matches.values() for one in pair), sent]
         if rpc.commit <= self._stored_by(leader, self._majority):
             text += f", which is of an earlier term, before a majority has any entry of term {rpc.term}"
-            return Broken(Rule.COMMIT_OWN_TERM, text, evidence)
-        return Broken(Rule.COMMIT_MAJORITY, f"{text}, but {self.support(rpc.term, rpc.commit)}", evidence)
+            return Broken(Rule.COMMIT_OWN_TERM, text, evidence, index=rpc.commit)
+        text += f", but {self.support(rpc.term, rpc.commit)}"
+        return Broken(Rule.COMMIT_MAJORITY, text, evidence, index=rpc.commit)
 
     def support(self, term: int, index: int) -> str:
         """Say which followers have acknowledged an index to the leader of a term."""

@@ -173,7 +173,7 @@ async def test_a_cluster_stage_names_a_broken_invariant_and_draws_the_logs(tmp_p
     (result,) = await run(tmp_path, (figure2_node, "early-commit"), [2])
     assert (result.status, result.rule) == ("failed", "commit majority"), str(result)
     assert re.search(r"n\d, term \d+: \[\d", result.observed)
-    assert "write key 1000 = " in Path(result.report).with_name("messages.html").read_text()
+    assert '"1000=' in Path(result.report).with_name("messages.html").read_text()
 
 
 # ---------------------------------------------------------------- the command

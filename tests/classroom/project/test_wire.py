@@ -109,8 +109,10 @@ def test_replies_imitate_a_match_index_an_echo_a_name_and_a_constant():
     for dest, previous, entries, round_ in (("n2", 1, 1, 7), ("n3", 2, 3, 9), ("n2", 5, 0, 4)):
         extras = {"next": previous + entries + 1, "ack": round_, "from": dest, "version": 2}
         body = {"type": "append_entries_res", "term": 1, "success": True, **extras}
-        dialect.learn_reply(request(dest, previous, entries, round_), dialect.read(dest, "n1", body), 9)
-    body = dialect.reply(request("n5", 10, 5, 30), Reply(1, ok=True), 20).body
+        dialect.learn_reply(
+            request(dest, previous, entries, round_), dialect.read(dest, "n1", body), Place(1, 9)
+        )
+    body = dialect.reply(request("n5", 10, 5, 30), Reply(1, ok=True), Place(1, 20)).body
     assert body.items() >= {"next": 16, "ack": 30, "from": "n5", "version": 2}.items()
 
 

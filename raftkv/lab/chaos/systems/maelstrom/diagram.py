@@ -77,7 +77,8 @@ def diagram(record: Record, network: Network, calls: Sequence[Call], stopped: fl
         ],
         "operations": [_operation(call, lanes) for call in calls],
         "failure": {"step": steps.index(failure), "check": check_title(finding.model), "source": ""}
-        | {"rule": check_sentence(finding.model, record), "detail": detail},
+        | {"rule": check_sentence(finding.model, record), "detail": detail}
+        | ({} if wrong else network.failure),
     }
 
 

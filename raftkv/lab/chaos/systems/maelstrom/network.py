@@ -83,8 +83,8 @@ class Network(System):
     ``nodes`` is their names, or their number for n1, n2, ... Faults set ``cut`` and ``conditions``.
     ``counts`` has the number of messages by what happened to them. ``timeout`` is the number of seconds that
     a node gets to answer ``init``. ``tap`` sees each message between nodes with its real sender, and drops it
-    by returning False. ``annotations`` are extra steps for the diagram. Without a ``watchdog``, the network
-    starts its own.
+    by returning False. ``annotations`` are extra steps for the diagram, and ``failure`` extra fields for its
+    failure. Without a ``watchdog``, the network starts its own.
     """
 
     capabilities = frozenset({Capability.PROCESSES, Capability.LINKS, Capability.MESSAGES})
@@ -114,6 +114,7 @@ class Network(System):
         self.tracing = True
         self.tap: Callable[[str, Message], bool] | None = None
         self.annotations: list[dict[str, Any]] = []
+        self.failure: dict[str, Any] = {}
         self.states: list[tuple[float, str, str]] = []
         self.cuts: list[tuple[float, frozenset[Way]]] = []
         self.running: dict[str, Node] = {}
