@@ -400,7 +400,8 @@ def _report(result: Result, failed: Scenario | Sequence[str] | None, job: Job) -
 
     when = f"step {result.step} of a core-only schedule" if result.step else f"{result.failed_at:.3f} s"
     lines = [headline(result.check, result.detail), f"check: {result.check}, at {when}"]
-    lines.append(one_line(result.detail)[:MAX_DETAIL_CHARS])
+    if not (detail := one_line(result.detail)).startswith(lines[0].removeprefix("Member ")[:-1] + " (term "):
+        lines.append(detail[:MAX_DETAIL_CHARS])  # unless the first line has said it all
     if isinstance(failed, Scenario):
         lines += explain(failed, result, core_named(job.core))
     elif failed is not None:

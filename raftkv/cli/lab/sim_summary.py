@@ -1,4 +1,4 @@
-"""What ``raftkv sim run`` prints before and after a campaign."""
+"""The plan and the summary that ``raftkv sim run`` prints before and after a campaign."""
 
 import textwrap
 from collections.abc import Iterable

@@ -10,6 +10,7 @@ import msgpack
 from raftkv import errors
 from raftkv.lab.sim.api.content import content_of, problem_in
 from raftkv.lab.sim.api.model import History, State
+from raftkv.lab.sim.difference import difference
 from raftkv.lab.sim.world.services import Call
 from raftkv.schema.kv import KeyValue
 from raftkv.schema.maintenance import (
@@ -39,7 +40,7 @@ def problem_with(call: Call, observed: Any, history: History) -> str | None:
         found = observed
         if not isinstance(observed, type):
             found = observed.header.revision, observed.compact_revision, observed.hash
-        return None if found == expected else f"the model has {plain(expected)}"
+        return difference(found, expected, "[revision, compact revision, hash]") or None
     if isinstance(observed, type):
         return "the model allows it"
     if isinstance(call.request, SnapshotRequest):

@@ -70,7 +70,7 @@ EXCEPTION = "where it stopped"
 
 
 class Cause(NamedTuple):
-    """What a failure points to: a heading, its time, its description, and the members and index involved."""
+    """The evidence for a failure: a heading, its time, its lines, and the members and index involved."""
 
     heading: str
     at: float
@@ -372,7 +372,7 @@ def _wrong_answer(trace: FailureTrace, result: Result) -> Cause:
         with limits.applied(trace.world.scenario.options):
             made = list(_effective_entries(trace))[max(int(revision[1]) - 2, 0) : int(revision[1]) - 1]
         lines += [f"revision {revision[1]} was made by {_describe_entry(entry)}" for entry in made]
-    lines.append("until then, no state that was compared with a replay of the committed log differed from it")
+    lines.append("no sampled state of a member differed from raftkv's own replay of the committed log")
     return Cause("where the check noticed it (the cause may be earlier)", result.failed_at, lines, members)
 
 

@@ -27,6 +27,11 @@ SENTENCES = {
     "durability": "An acknowledged write is not in the committed log at the revision that was reported.",
     "exactly once": "The store has a change that was applied twice, or that no successful request made.",
     "equal content": "A member's state differs from what its committed log produces.",
+    "model response": "A response differs from that of the reference model of etcd.",
+    "model content": "A member's state differs from that of the reference model of etcd.",
+    "model watch": "A watch stream differs from that of the reference model of etcd.",
+    "model lease": "A lease ended earlier or later than its TTL allows.",
+    "model lock": "A lock or an election had the wrong holder, or left a contender waiting.",
     "bounds": "A member's log or its pending requests grew without bound.",
     "loose end": "A background task ended with an error that nothing handled.",
     "callback": "A callback raised an exception that nothing handled.",
@@ -79,5 +84,5 @@ def headline(check: str, detail: str) -> str:
     if step := _WRONG_STEP.fullmatch(detail):
         return f"Member {one_line(step[1]):.{MAX_CHARS}}."
     if member:
-        return f"{who} took a step that the check '{check}' forbids."
+        return f"{who} failed the check '{check}'."
     return f"What the clients observed violates the guarantee '{check}'."

@@ -53,7 +53,7 @@ class Probe(StepObserver):
 
     @property
     def wal_state(self) -> LogState:
-        """What the WAL has made durable."""
+        """The state that the WAL has made durable."""
         return self.node.wal._state
 
     @property

@@ -16,6 +16,7 @@ from raftkv.server.node.peers import Peers
 from raftkv.server.node.proposals import Proposals
 from raftkv.server.node.read_index import ReadBarrier
 from raftkv.server.node.snapshots.snapshotter import Snapshotter
+from raftkv.server.node.snapshots.store import SnapshotStore
 from raftkv.server.node.tasks import corruption
 from raftkv.server.node.tasks.cluster_version import ClusterVersionMonitor
 from raftkv.server.node.tasks.compactor import PhysicalCompactor
@@ -155,6 +156,34 @@ def test_bug_is_found(monkeypatch, bug):
     mutate(monkeypatch, *edit)
     result = play(text)
     assert result.check == check, result.detail
+
+
+@pytest.mark.parametrize(
+    ("fault", "bug", "check"),
+    [
+        (
+            "at 1 io-error n1 write snapshot-draft 0 enospc",
+            (Snapshotter, "_clean_up", "await self._store.prune(self._offered())", "pass"),
+            "housekeeping",
+        ),
+        (
+            "at 1 snapshot n1\nat 1.2 damage n1 snapshot flip",
+            (SnapshotStore, "prune", "*self.kept)}", "*self.kept[-1:])}"),
+            "needed file",
+        ),
+    ],
+)
+def test_fault_excuses_only_the_files_that_it_touched(monkeypatch, fault, bug, check):
+    settings = "beyond repair", "option snapshot-retry-seconds 1"
+    snapshots = [f"at {at} snapshot n1" for at in (1.3, 2.5, 3, 3.5, 4, 4.3)]
+    text = (
+        script(*settings, fault, *STEADY, *snapshots, end=6).replace("n2", "n1").replace("nodes 3", "nodes 1")
+    )
+    text = text.replace("n1 n1 n3", "n1")
+    correct = play(text)
+    assert correct.passed and (correct.marks.get("fault io-error") or correct.marks.get("fault damage"))
+    mutate(monkeypatch, *bug)
+    assert play(text).check == check
 
 
 def test_message_storm_is_ended(monkeypatch):
