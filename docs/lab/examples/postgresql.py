@@ -9,6 +9,7 @@ import os
 import shutil
 import subprocess
 import time
+from contextlib import closing
 from pathlib import Path
 
 import psycopg
@@ -78,9 +79,11 @@ class PostgreSQL:
     def perform(self, node, f, key, value):
         """Run one transaction. If the connection breaks after it was opened, the outcome is unknown."""
         try:
-            with connect(node.cluster[0]) as db:
+            with closing(connect(node.cluster[0])) as db:
                 db.execute(f"begin isolation level {ISOLATION}")
-                return [run_step(db, *step) for step in value]  # the end of the block commits
+                steps = [run_step(db, *step) for step in value]
+                db.execute("commit")
+                return steps
         except (psycopg.errors.SerializationFailure, psycopg.errors.DeadlockDetected) as error:
             raise Failed(error) from error
 
