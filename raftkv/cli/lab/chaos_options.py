@@ -2,10 +2,13 @@
 
 import argparse
 import re
+import shutil
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 
 from raftkv.cli.args import parse_seconds
+from raftkv.cli.lab.parser import Default
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos.checks.coverage import MIN_OPS
 from raftkv.lab.chaos.execute import MAX_NODES
@@ -46,8 +49,8 @@ def shared_options(
 def run_options(arguments: argparse.Namespace, out: Path) -> RunOptions:
     """Return the options of ``chaos run``. Raises ``ConfigError``."""
     as_maelstrom, node = arguments.bin is not None, _command(arguments)
-    count, names = _nodes(arguments, MAELSTROM_NODES if as_maelstrom else 3)
-    faults = arguments.faults or ("none" if as_maelstrom else "all")
+    count, names = _nodes(arguments, MAELSTROM_NODES if as_maelstrom else arguments.nodes)
+    faults = "none" if as_maelstrom and isinstance(arguments.faults, Default) else str(arguments.faults)
     options = shared_options(
         arguments, _workload(arguments, node), faults, parse_seconds(arguments.time), out
     )
@@ -83,12 +86,14 @@ def _command(arguments: argparse.Namespace) -> str | None:
         raise ConfigError("give either --bin or --node")
     if not Path(arguments.bin).is_file():
         raise ConfigError(f"--bin {arguments.bin}: there is no such file; for a command line, use --node")
-    return console.join([str(Path(arguments.bin).absolute()), *arguments.words])
+    path = str(Path(arguments.bin).absolute())
+    needs_python = path.endswith(".py") and not shutil.which(path)  # as always on Windows
+    return console.join([*[sys.executable] * needs_python, path, *arguments.words])
 
 
 def _nodes(arguments: argparse.Namespace, usual: int) -> tuple[int, Sequence[str]]:
     """Return the number of nodes, and their names unless they are n1, n2, ..."""
-    text = arguments.nodes or str(usual)
+    text = arguments.nodes if isinstance(arguments.nodes, str) else str(usual)
     if arguments.node_count:
         return arguments.node_count, [f"n{number}" for number in range(min(arguments.node_count, MAX_NODES))]
     if re.fullmatch(r"[1-9][0-9]{0,8}", text):

@@ -9,6 +9,12 @@ from raftkv.cli.args import JSON, LazyHandler, Parser, nested, parent, positive,
 from raftkv.platform import usable_cores
 
 
+class Default(str):
+    """A flag's default that can be told from the same text on the command line."""
+
+    __slots__ = ()
+
+
 class _OrClass(tuple[str, ...]):
     """Choices that also accept ``FILE.py:CLASS``."""
 
@@ -165,7 +171,7 @@ def _add_test_options(parser: ArgumentParser, *, needs_bin: bool = False) -> Non
     text = "the clients' workload (default: mixed, which means lin-kv with --node or --bin)"
     add("--workload", "-w", default="mixed", metavar="NAME", help=text)
     text = "3 or 5 nodes, or 1 to 25 of your own; with --node or --bin, also a list of names (default: 3)"
-    add("--nodes", metavar="N", help=text)
+    add("--nodes", default=3, metavar="N", help=text)
     add("--node-count", type=positive, metavar="N", help="the number of nodes, named from n0 and not from n1")
     text = (
         "number of clients, or per node as in 2n (default: 16n; 2n for locks, elections and your own system)"
@@ -180,7 +186,7 @@ def _add_test_options(parser: ArgumentParser, *, needs_bin: bool = False) -> Non
     text = "how long the workload runs (default: 60s)"
     add("--time", "--time-limit", default="60s", metavar="DURATION", help=text)
     text = "all, none, or fault groups such as kill,pause (default: all)"
-    add("--faults", "--nemesis", metavar="LIST", help=text)
+    add("--faults", "--nemesis", default=Default("all"), metavar="LIST", help=text)
     text = "inject one fault at a time; each, and each pause, lasts about this long (default: faults overlap)"
     add("--nemesis-interval", metavar="DURATION", help=text)
     text = (

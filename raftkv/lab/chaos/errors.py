@@ -1,4 +1,4 @@
-"""The exceptions of a run. Only ``Violation`` is held against the system under test."""
+"""The exceptions of a run. Only ``Violation`` is a finding about the system under test."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -10,6 +10,7 @@ from raftkv.lab.chaos.execute import execute
 from raftkv.lab.chaos.nemesis.catalogue import kinds_for
 from raftkv.lab.chaos.options import RunOptions
 from raftkv.lab.chaos.record import Record, RunVerdict
+from raftkv.lab.chaos.report.wording import check_title
 from raftkv.lab.chaos.run import Progress
 from raftkv.lab.chaos.systems.etcd.build import make_system
 from raftkv.lab.workloads import NAMES
@@ -80,7 +81,7 @@ def rows(results: Sequence[Result]) -> list[tuple[str, ...]]:
 
 def _row(result: Result) -> tuple[str, ...]:
     record, figures = result.record, result.record.figures
-    found = [one.model for one in record.findings if one.verdict.reason]
+    found = [check_title(one.model) for one in record.findings if one.verdict.reason]
     why = ", ".join(found) or record.error or "; ".join(record.reasons)
     return (
         result.options.workload,

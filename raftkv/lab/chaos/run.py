@@ -76,7 +76,7 @@ class Nemesis(Protocol):
 
 
 class Components(NamedTuple):
-    """What a kind of system supplies. ``files`` returns more files for the run directory, by name."""
+    """The parts of a run that depend on the system. ``files`` returns extra files for the run directory."""
 
     system: System
     clients: Clients

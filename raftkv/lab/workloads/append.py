@@ -29,7 +29,7 @@ from raftkv.lab.workloads.messages import (
     unchanged,
 )
 from raftkv.lab.workloads.port import Finding, Port, Truth, Words
-from raftkv.lab.workloads.record import MAX_CLIENTS, BaseWorkload, Recorder, read_first, unknown_operation
+from raftkv.lab.workloads.record import BaseWorkload, Recorder, read_first, unknown_operation
 
 PREFIX = "a"
 
@@ -177,8 +177,9 @@ class AppendWorkload(BaseWorkload[AppendClient]):
         return [Finding(self._model, check(history, self.consistency), len(history))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        header = {"consistency": self.consistency, "process_stride": MAX_CLIENTS}
-        return {self._model: list(write_records(self.operations(), self._model, **header))}
+        return {
+            self._model: list(write_records(self.operations(), self._model, consistency=self.consistency))
+        }
 
 
 class RwRegisterWorkload(AppendWorkload):

@@ -97,10 +97,7 @@ class FaultCoverage(NamedTuple):
 
 
 class Statistics(NamedTuple):
-    """Statistics of a run. Times are in seconds, and shares are fractions between 0 and 1.
-
-    The operations are all that the clients ran. Only ``per_second`` leaves out those after ``seconds``.
-    """
+    """Statistics of the workload phase. Times are in seconds, and shares are fractions between 0 and 1."""
 
     seconds: float
     operations: int
@@ -129,19 +126,19 @@ def measure(
     thresholds: Thresholds,
     logs: Iterable[Path] = (),
 ) -> Statistics:
-    """Compute the statistics. The workload starts at time 0."""
+    """Compute the statistics for the workload phase, which starts at time 0."""
     seconds = thresholds.seconds
     within = [one for one in operations if one.call < seconds]
-    outcomes = Counter(one.outcome for one in operations)
+    outcomes = Counter(one.outcome for one in within)
     possible = outcomes["ok"] + outcomes["unknown"]
     effective = [one for one in faults if one.effects and not one.error]
     return Statistics(
         seconds,
-        len(operations),
+        len(within),
         outcomes["ok"],
         outcomes["fail"],
         outcomes["unknown"],
-        sum(one.outcome == "ok" for one in within) / seconds,
+        outcomes["ok"] / seconds,
         outcomes["unknown"] / possible if possible else 1.0,
         covered([(one.begun, one.ended) for one in faults], seconds) / seconds,
         dict(Counter(one.kind for one in effective)),
@@ -216,9 +213,9 @@ def unavailable(operations: Sequence[ClientOperation], seconds: float) -> list[t
 def shortcomings(statistics: Statistics, thresholds: Thresholds) -> list[str]:
     """Return the reasons why a run with these statistics is inconclusive, or [] if it is not."""
     reasons = []
-    if (in_time := round(statistics.per_second * statistics.seconds)) < thresholds.min_ops:
+    if statistics.acknowledged < thresholds.min_ops:
         reasons.append(
-            f"{in_time} acknowledged operations in {statistics.seconds:g} s; "
+            f"{statistics.acknowledged} acknowledged operations in {statistics.seconds:g} s; "
             f"at least {thresholds.min_ops} needed (--min-ops); raise --time"
         )
     if statistics.unknown_share >= MAX_UNKNOWN_SHARE:

@@ -5,6 +5,7 @@ import json
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Callable, Sequence
+from itertools import cycle, islice
 from random import Random
 from typing import Generic, NamedTuple, TypeVar
 
@@ -50,7 +51,7 @@ C = TypeVar("C", bound=Call)
 
 
 class Plan(NamedTuple):
-    """What the clients do. ``consistency`` is the claim for transactions, and ``model`` a user's model."""
+    """The settings of the clients. ``consistency`` is the claim for transactions, and ``model`` a user's."""
 
     workload: str
     generator: Generator
@@ -113,21 +114,21 @@ class KeyedClients(ABC, Generic[C]):
         """Read every key that was written, so that a lost write shows."""
         if (read := self.plan.generator.read) is None:
             return
-        keys = list(
-            dict.fromkeys(key for call in self.calls if _succeeded(call) for key in call.keys_written)
+        changes = (call for call in self.calls if _succeeded(call) and call.output is not False)
+        keys, nodes = (
+            list(dict.fromkeys(key for call in changes for key in call.keys_written)),
+            self.system.nodes,
         )
-        nodes = self.system.nodes
 
         async def read_all(worker: int) -> None:
-            turn = worker
+            turns = islice(cycle(nodes), worker, None)
+            node = next(turns)
             for key in keys[worker :: self.count]:
                 deadline = self.system.clock() + FINAL_SECONDS
-                while not _succeeded(
-                    call := await self.call(worker + 1, nodes[turn % len(nodes)], read(key))
-                ):
+                while not _succeeded(call := await self.call(worker + 1, node, read(key))):
                     if self.system.clock() > deadline:
                         raise Violation(FINAL_OPERATIONS, f"a read failed for {FINAL_SECONDS:g} s: {call}")
-                    turn += 1
+                    node = next(turns)
                     await asyncio.sleep(BACKOFF_SECONDS)
 
         await together(map(read_all, range(self.count)))
@@ -158,11 +159,11 @@ class KeyedClients(ABC, Generic[C]):
         record.findings[:0] = [self.check(), *(self._check_outcomes() if self.count else ())]
         record.report = self._report
         if record.findings[0].model == CasRegister.name and (wrong := record.findings[0].verdict.anomalies):
-            calls = [call for call in self.calls if call.key == wrong[0].operations[0].input[1]]
-            text = "\n".join(
-                history_lines(calls, {"model": CasRegister.name})
-            )  # draw the key that the text names
-            record.report = report_text(text, "history", CheckOptions(), CasRegister.name)
+            key = wrong[0].operations[0].input[1]  # the picture should show the key that the text names
+            lines = history_lines(
+                [call for call in self.calls if call.key == key], {"model": CasRegister.name}
+            )
+            record.report = report_text("\n".join(lines), "history", CheckOptions(), CasRegister.name)
         if self._report is not None and "satisfies" in self._report.examined.facts:
             record.facts["consistency"] = self.plan.consistency or STRICT
             record.facts["anomaly_types"] = self._report.examined.facts["anomaly_types"]
@@ -182,7 +183,7 @@ class KeyedClients(ABC, Generic[C]):
             node, failures = nodes[worker % len(nodes)], 0
             is_reader = readers and worker // len(nodes) % 2 == 1 and self.plan.generator.read is not None
             while keep_going():
-                await self.traffic.turn(self._random)
+                await self.traffic.turn(self._random, keep_going)
                 only_reads = read_only or is_reader or not self.traffic.may_write(node)
                 if (request := self.generate(worker + 1, read_only=only_reads)) is None:
                     await asyncio.sleep(WAIT_SECONDS)

@@ -1,4 +1,4 @@
-"""What the clients of a run may send at each moment, and how much the system has acknowledged."""
+"""The pace of a run's clients: their rate, their quiet periods, and the count of their successes."""
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Sequence
@@ -65,11 +65,12 @@ class Traffic:
         self._seconds = seconds
         self._last_turn = 0.0
 
-    async def turn(self, random: Random) -> None:
-        """Wait until a client may send its next request."""
+    async def turn(self, random: Random, keep_going: Callable[[], bool]) -> None:
+        """Wait until a client may send its next request, or its last."""
         if self.rate:
-            self._last_turn = max(self._clock(), self._last_turn + random.uniform(0, 2 / self.rate))
-            await asyncio.sleep(self._last_turn - self._clock())
+            self._last_turn = due = max(self._clock(), self._last_turn + random.uniform(0, 2 / self.rate))
+            while (left := due - self._clock()) > 0.001 and keep_going():  # noqa: ASYNC110
+                await asyncio.sleep(min(left, 0.5))
         while self.is_silent or SILENT_FROM <= self._phase() < READS_FROM:  # noqa: ASYNC110
             await asyncio.sleep(WAIT_SECONDS)
 

@@ -1,6 +1,7 @@
 """The clients of a system with etcd's API. Each sends one operation at a time to its node."""
 
 import asyncio
+import json
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from random import Random
@@ -117,7 +118,10 @@ class Workers:
     def conclude(self, record: Record) -> None:
         truth, count = self.change_log(record), len(self.operations)
         record.operations = sorted(self.operations, key=lambda done: done.call)
-        record.histories = self.workload.histories(truth)
+        record.histories = {  # with the stride, the checkers' pictures name the clients as the report does
+            model: [json.dumps(json.loads(header) | {"process_stride": MAX_CLIENTS}), *events]
+            for model, (header, *events) in self.workload.histories(truth).items()
+        }
         record.findings[:0] = [
             *self.workload.check(truth),
             _finding(MODEL, "wrong answer", self.anomalies, count),
@@ -157,7 +161,7 @@ class _Worker:
         failures = 0
         async with _Connection(workers, self._timeout) as connection:
             while keep_going():
-                await workers.traffic.turn(random)
+                await workers.traffic.turn(random, keep_going)
                 node = workers.node_of(self._slot)
                 if (words := self._draw(random, node)) is None:
                     await asyncio.sleep(WAIT_SECONDS)

@@ -50,10 +50,10 @@ OVERTIME_FAULT_SECONDS = 1.5
 RETRY_SECONDS = 0.2
 
 RECOVERY_REPLIES = 20
-"""Acknowledged operations after which a system that ``recovers_unseen`` counts as recovered."""
+"""Acknowledged operations after which the next node may be disabled, where such faults take turns."""
 
 FAILOVER_WRITES = 10
-"""Writes that such a system has to acknowledge without its leader to count as having replaced it."""
+"""Writes that a system which ``recovers_unseen`` has to acknowledge to count as having a new leader."""
 
 
 class Schedule:
@@ -66,7 +66,9 @@ class Schedule:
     def __init__(
         self, system: System, kinds: Sequence[Kind], traffic: Traffic, seed: int, interval: float = 0.0
     ) -> None:
-        if system.recovers_unseen:  # so faults that disable nodes take turns
+        # With fewer than three nodes, every fault that disables one is an outage.
+        self._takes_turns = system.recovers_unseen or len(system.nodes) < 3
+        if self._takes_turns:
             kinds = [
                 one._replace(lane=Lane.LIFECYCLE, impairs=False) if one.impairs else one for one in kinds
             ]
@@ -193,14 +195,14 @@ class Schedule:
 
     async def _run_fault(self, kind: Kind, random: Random, seconds: float, end: float) -> bool:
         """Run one fault and the pause after it. Return False if it cannot be injected now."""
-        traffic, unseen = self._traffic, self._system.recovers_unseen and kind.lane is Lane.LIFECYCLE
-        if unseen:  # otherwise slow nodes would never have a leader to lose
+        traffic, waits = self._traffic, self._takes_turns and kind.lane is Lane.LIFECYCLE
+        if waits:  # otherwise the nodes would hardly serve, and never have a leader to lose
             needed = len(traffic.acknowledged) + RECOVERY_REPLIES
             await self._wait(lambda: len(traffic.acknowledged) >= needed, end)
             if self._clock() >= end:
                 return False
         longest = min(seconds, MAX_OUTAGE_SECONDS) if kind.outage else seconds
-        preferred = kind.preferred_seconds if self._has_time.get(kind.lane) and not unseen else 0.0
+        preferred = kind.preferred_seconds if self._has_time.get(kind.lane) and not waits else 0.0
         lasting = max(MIN_FAULT_SECONDS, kind.min_seconds, preferred, random.uniform(0.7, 1.0) * longest)
         try:
             if kind.idle:

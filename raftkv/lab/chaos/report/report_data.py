@@ -1,6 +1,7 @@
 """Builds the JSON document that the report page draws. ``page`` describes its format."""
 
 import math
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -125,11 +126,12 @@ def _facts(record: Record) -> list[list[str]]:
         ["time", f"{facts['time']:g} s"],
     ]
     if figures:
-        outcomes = ", ".join(f"{figures[name]} {name}" for name in ("acknowledged", "failed", "unknown"))
+        counts = Counter(one.outcome for one in record.operations)  # all, as in the table of checks
+        outcomes = f"{counts['ok']} acknowledged, {counts['fail']} failed, {counts['unknown']} unknown"
         fired = sum(figures["fired"].values())
         covered = sum(one["covered"] for one in figures.get("coverage", ()))
         found += [
-            ["operations", f"{figures['operations']}: {outcomes}"],
+            ["operations", f"{counts.total()}: {outcomes}"],
             ["acknowledged per second", f"{figures['per_second']:.0f} in the first {figures['seconds']:g} s"],
             [
                 "faults injected",

@@ -29,6 +29,15 @@ _CHECKS = {
 }
 """The checks that are not models of ``history check``: their names in files, their titles and properties."""
 
+_ADVICE = {
+    "the change log is incomplete": "leave compact out of --faults, or run on a less busy machine",
+    "nothing to check": "raise --time",
+    "no client history": "raise --time",
+    "operations: the check was inconclusive": "fix that error, or choose another --workload",
+    "steps": "use fewer --clients, or give the history to history check with more --max-steps",
+}
+"""Advice for the reasons that have none of their own, by a part of their text."""
+
 FAILED_OPERATIONS = (
     "A failed or unknown operation is no violation: a system may refuse or miss requests, above all during "
     "faults. The checks require that a failed one had no effect, and allow that an unknown one had."
@@ -107,8 +116,14 @@ def notes(record: Record) -> Iterator[str]:
     )
     if futile := sorted({one.kind for one in record.faults} - {*fired} - others):
         yield f"these faults had no effect, and do not count: {', '.join(futile)}"
+    kinds = {kind for kind, _ in record.facts.get("kinds", ())}
+    if record.verdict is RunVerdict.PASSED and (untried := kinds - {one.kind for one in record.faults}):
+        yield f"{len(untried)} of {len(kinds)} kinds of fault were not tried; raise --time to include them"
 
 
 def reasons(record: Record) -> list[str]:
     """Return why a run is inconclusive. After a violation or an error, coverage does not matter."""
-    return record.reasons if record.verdict is RunVerdict.INCONCLUSIVE else []
+    shown = record.reasons if record.verdict is RunVerdict.INCONCLUSIVE else []
+    return [
+        one + next((f"; {advice}" for part, advice in _ADVICE.items() if part in one), "") for one in shown
+    ]

@@ -174,9 +174,9 @@ def test_short_run_needs_fewer_kinds_but_at_least_one() -> None:
     assert "at least 1" in only(reasons(OPERATIONS[: 250 * 5], SAMPLES, none, short))
 
 
-def test_events_after_the_workload_phase_count_in_totals_but_not_in_rates() -> None:
+def test_events_after_the_workload_phase_are_not_counted() -> None:
     found = measure([*OPERATIONS, done(61.0)], SAMPLES, [fault("split", "partition", 50.0, 90.0)], THRESHOLDS)
-    assert (found.operations, found.per_second) == (len(OPERATIONS) + 1, len(OPERATIONS) / 60)
+    assert found.operations == len(OPERATIONS)
     assert found.fault_share == pytest.approx(10 / 60)
 
 

@@ -310,3 +310,10 @@ def test_the_idle_leader_is_isolated_in_silence_and_then_gets_only_reads(loop):
     seen, made = [], schedule(loop, 1, [kind for kind in KINDS if kind.idle], Watching)
     run(loop, made, 1)
     assert (seen, made._traffic.may_write("n2")) == ([(True, True), (False, False)], True)
+
+
+def test_a_single_node_gets_time_to_serve_between_two_outages(loop, monkeypatch):
+    monkeypatch.setattr(NoNodes, "nodes", ("n1",))
+    records = run(loop, schedule(loop, 1, kinds_for("kill,pause", NoNodes())), 60)
+    assert {one.group for one in records} == {"kill", "pause"}
+    assert min(two.begun - one.ended for one, two in pairwise(records)) >= 10  # no client was served

@@ -10,7 +10,8 @@ from xml.etree import ElementTree
 import pytest
 
 from raftkv.lab.chaos.interface import NodeState
-from raftkv.lab.chaos.record import Record, RunVerdict
+from raftkv.lab.chaos.record import Record, RunVerdict, Sample
+from raftkv.lab.chaos.report import wording
 from raftkv.lab.chaos.report.page import render
 from raftkv.lab.chaos.report.report import junit, write_reports
 from raftkv.lab.chaos.report.report_data import document, lanes, latency_points, quantile, series
@@ -201,3 +202,30 @@ def test_overlapping_holds_come_from_the_record_or_from_its_directory(tmp_path: 
     record.histories = {}
     assert document(record, tmp_path)["holds"] == holds
     assert document(a_record(), tmp_path)["holds"] is None
+
+
+def test_the_page_explains_its_checks_and_tells_paused_from_down(tmp_path):
+    record = a_record()
+    record.findings += [
+        one._replace(model=name) for one in record.findings for name in ("witnesses", "last words")
+    ]
+    record.samples = [Sample(1.0, (NodeState("n1", up=False, paused=True), NodeState("n2", up=False)))]
+    page = document(record, tmp_path)
+    assert [one["model"] for one in page["findings"]] == ["cas-register", "replica agreement", "final reads"]
+    assert all("should" in one["property"] for one in page["findings"])
+    assert [lane["stretches"][0][2] for lane in page["lanes"]] == ["paused", "down"]
+
+
+@pytest.mark.parametrize(
+    ("call", "expected"),
+    [
+        (1.2, "kill-one (fine); kill-all (fine)"),
+        (2.9, "none; kill-one (fine) had ended 1.0 s before"),
+        (0.1, "none"),
+    ],
+)
+def test_the_faults_at_a_violation_are_named(call, expected):
+    record, wrong = a_record(), Operation(1003, call, call + 0.1, ("read", "k"), 7)
+    record.findings = [Finding("cas-register", Verdict(Validity.INVALID, 1, "stale", refused=(wrong,)), 1)]
+    assert next(wording.notes(record)) == f"faults active at the violation ({call + 0.1:.1f} s): {expected}"
+    assert wording.operation_text(wrong).startswith("c3: read")

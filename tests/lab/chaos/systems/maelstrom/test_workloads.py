@@ -1,4 +1,4 @@
-"""What the clients of ``--node`` can see, and Maelstrom's command line."""
+"""The bugs that the workloads of ``--node`` find, and Maelstrom's command line."""
 
 import json
 import shlex
@@ -65,28 +65,46 @@ def test_a_wrong_node_fails(quirk, options, expected, tmp_path, capsys):
     assert (tmp_path / "messages.html").exists()
 
 
-def idle_leader_node(tmp_path):
-    """Return a Raft whose leader reads locally if it has applied its whole log, as a public one does."""
-    source, condition = Path(raft_node.__file__).read_text(), 'self.log[self.applied]["term"] == self.term'
-    assert source.count(condition) == 1
-    (tmp_path / "node.py").write_text(
-        source.replace(condition, f"{condition} and not self.log[self.applied + 1 :]")
-    )
-    return python(tmp_path / "node.py", "local-reads")
+IDLE_LEADER = f"""
+import sys
+sys.path.append({str(Path(raft_node.__file__).parent)!r})
+import raft_node
+
+class Node(raft_node.Node):
+    def on_request(self, client, request):
+        if request["type"] == "read" and self.role == "leader" and not self.log[self.applied + 1 :]:
+            self.send(client, in_reply_to=request["msg_id"], **self.execute(request))
+        else:
+            super().on_request(client, request)
+
+raft_node.Node = Node
+raft_node.main()
+"""
+"""A Raft whose leader reads locally if it has applied its whole log, as a public one does."""
 
 
 @pytest.mark.parametrize(
     "options",
-    ["--faults partition --nemesis-interval 1 --time 8s", pytest.param("", marks=pytest.mark.long)],
+    ["--faults partition --nemesis-interval 1 --time 3s", pytest.param("", marks=pytest.mark.long)],
 )
 def test_an_idle_leader_that_reads_locally_fails(options, tmp_path, capsys):
-    words = ["--node", idle_leader_node(tmp_path), *options.split(), "--out", str(tmp_path / "run")]
+    """The search stops at the first violation. A run misses it only if the leader changes just then."""
+    (tmp_path / "node.py").write_text(IDLE_LEADER)
+    words = [
+        "--node",
+        python(tmp_path / "node.py"),
+        *options.split(),
+        "--test-count",
+        "3",
+        "--out",
+        str(tmp_path),
+    ]
     assert main(["chaos", "run", *words]) == 1
     output = capsys.readouterr().out
     assert "first wrong answer" in output
     assert "faults active at the violation" in output
     roles = {
-        one[2] for lane in page_data(tmp_path / "run" / "report.html")["lanes"] for one in lane["stretches"]
+        one[2] for lane in page_data(tmp_path / "run-1" / "report.html")["lanes"] for one in lane["stretches"]
     }
     assert roles <= {"running", "paused"}
 
