@@ -58,7 +58,6 @@ class WatchPrinter:
         self._hex = arguments.hex
 
     def simple(self) -> Iterable[bytes]:
-        """See ``Answer``."""
         for change in self.changes:
             yield change.type.encode()
             if change.previous is not None:
@@ -66,7 +65,6 @@ class WatchPrinter:
             yield from change.pair.simple(hexadecimal=self._hex)
 
     def fields(self) -> Iterable[Field]:
-        """See ``Answer``."""
         yield from header_fields(self._reply)
         for change in self.changes:
             yield "Type", change.type
@@ -74,11 +72,9 @@ class WatchPrinter:
             yield from change.pair.fields()
 
     def as_json(self) -> dict[str, object]:
-        """See ``Answer``."""
         return {"header": header_json(self._reply), "events": [one.as_json() for one in self.changes]}
 
     def table(self) -> Table:
-        """See ``Answer``."""
         return Table(("CHANGE", *KEY_VALUE_COLUMNS), [(one.type, *one.pair.row()) for one in self.changes])
 
 
