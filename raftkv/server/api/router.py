@@ -167,7 +167,8 @@ class Router:
         if (endpoint := self._more.get(target.path)) is not None:
             return await endpoint(request, _query_of(target))  # these endpoints check their own token, if any
         if target.path.startswith(PREFIX):
-            rejection = self._origins.host_rejection(request) or await self._reject_unless_root(request)
+            if (rejection := self._origins.host_rejection(request)) is None:
+                rejection = await self._reject_unless_root(request)
             if rejection is not None:
                 return rejection
             still_authorized.set(lambda: self._is_root(request))

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator
 
+import aiohttp
 import pytest
 
 from raftkv.server import api
@@ -64,6 +65,24 @@ def heads(found: list[str]) -> HeaderCache:
         return head.raw_path if head.raw_path == "/v3/kv/put" else None
 
     return HeaderCache(b"POST /v3/kv/", find_call)
+
+
+@pytest.mark.parametrize(
+    ("version", "is_fast"), [(aiohttp.__version__, True), ("3.14.3", False), ("3.15.0", False)]
+)
+async def test_only_a_tested_aiohttp_gets_the_fast_path(node, monkeypatch, version, is_fast) -> None:
+    monkeypatch.setattr(aiohttp, "__version__", version)
+    listener = api.build(node, lambda: 1e9)
+    await listener.start(["http://127.0.0.1:0"])
+    reader, writer = await asyncio.open_connection(*listener.addresses[0])
+    try:
+        writer.write(PUT)
+        assert await reader.readline() == b"HTTP/1.1 200 OK\r\n"
+        (connection,) = listener._http.connections
+        assert isinstance(connection, FastPathConnection) == is_fast
+    finally:
+        writer.close()
+        await listener.stop()
 
 
 async def test_head_is_parsed_once_for_all_body_lengths() -> None:
