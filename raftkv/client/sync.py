@@ -84,7 +84,7 @@ class SyncClient:
         return self._endpoints
 
     @property
-    def patience(self) -> float:
+    def response_timeout(self) -> float:
         """The seconds for which a call waits for its response."""
         return self._response_timeout
 

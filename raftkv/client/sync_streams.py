@@ -55,7 +55,7 @@ def follow(
     ``pause`` sleeps between attempts. Permanent errors are raised. Until the stream is established, each
     member is tried once, as for any call of this client.
     """
-    resumption = Resumption(source, client.endpoints, now() + client.patience, rounds=1)
+    resumption = Resumption(source, client.endpoints, now() + client.response_timeout, rounds=1)
     while True:
         endpoint = resumption.endpoint
         try:
@@ -86,7 +86,7 @@ def _check(client: SyncClient, resumption: Resumption[Any, Any]) -> None:
 
 
 def _once_each(client: SyncClient) -> Call:
-    return Call(client.endpoints, now() + client.patience, repeatable=True, rounds=1)
+    return Call(client.endpoints, now() + client.response_timeout, repeatable=True, rounds=1)
 
 
 class Session:

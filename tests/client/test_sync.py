@@ -11,7 +11,8 @@ from typing import Any
 import pytest
 
 from raftkv.client import Compacted, NoAnswer, Refused, SyncClient, Unreachable, WatchCanceled
-from raftkv.client.sync_streams import watch
+from raftkv.client.sync_streams import Session, watch
+from raftkv.server import EmbeddedMember
 from tests.cli.fake_member import closed_url
 
 Reply = dict[str, Any]
@@ -23,6 +24,7 @@ class Streamer:
     def __init__(self, *scripts: list[Reply] | None) -> None:
         self.received: list[Any] = []
         self.released = Event()
+        self.freezes = False
         streamer, left = self, list(scripts)
 
         class Handler(BaseHTTPRequestHandler):
@@ -30,7 +32,7 @@ class Streamer:
                 body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
                 if "key" in body:  # the read that precedes a resumption
                     kvs = [{"key": body["key"], "mod_revision": body.get("revision", "0")}]
-                    script = [{"header": {"revision": "90"}, "kvs": kvs}]
+                    script = None if streamer.freezes else [{"header": {"revision": "90"}, "kvs": kvs}]
                 else:
                     streamer.received.append(body)
                     script = left.pop(0) if left else []
@@ -41,6 +43,8 @@ class Streamer:
                 self.end_headers()
                 for reply in script:
                     self.wfile.write(json.dumps(reply).encode() + b"\n")
+                if streamer.freezes:
+                    streamer.released.wait()
 
             def log_message(self, format: str, *args: object) -> None:
                 pass
@@ -154,3 +158,19 @@ def test_idle_stream_has_no_timeout_and_reports_a_lost_connection(streamer: Any)
     with pytest.raises(NoAnswer):
         next(client.stream("/v3/election/observe", {}, begins=False))
     assert math.inf > len(member.received) == 1
+
+
+def test_watch_leaves_a_frozen_member(streamer: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("raftkv.client.sync.CHECK_SECONDS", 0.01)
+    monkeypatch.setattr("raftkv.client.retry.CHECK_SECONDS", 0.5)
+    frozen, healthy = streamer([created(5)]), streamer([created(9), events(6)])
+    frozen.freezes = True
+    assert revisions(watch(SyncClient([frozen.url, healthy.url]), {"key": "aw=="}, Pauses()), 1) == [6]
+    assert starts(healthy.received) == ["6"]
+
+
+def test_session_is_lost_in_an_outage() -> None:
+    with EmbeddedMember() as member, Session(SyncClient(member.url), 2) as session:
+        member.close()
+        assert session.ended.wait(30)
+        assert session.loss.startswith("the lease was not renewed in time")
