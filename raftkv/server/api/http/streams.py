@@ -159,6 +159,7 @@ async def answer_stream(
         if error is not None:
             drop_later(request, request.transport)
             await write_chunk(request, reply.write, error_body(call.interrupt(error)))
+            await write_chunk(request, reply.write_eof, b"")  # before 3.14, aiohttp would wait for ever
     except (ClientGone, ConnectionError):
         call.fail(CANCELED)
         drop(request)
