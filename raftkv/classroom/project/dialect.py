@@ -153,7 +153,7 @@ def terms(log: Sequence[Entry]) -> str:
 
 
 Facts = Mapping[str, Any]
-"""What a sender knew when it wrote a message: names, the request's fields, and indexes."""
+"""The inputs from which a sender wrote a message: names, the request's fields, and indexes."""
 
 
 @dataclass

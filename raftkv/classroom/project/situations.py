@@ -276,7 +276,7 @@ async def _learn_commit(peers: Peers) -> None:
         if any(one.commit >= 2 for one in peers.own_appends()):
             return
     index = peers.dialect.number(2)
-    text = f"{peers.name} was told that entry {index} is committed, but now sends a lower leader_commit"
+    text = f"{peers.name} received a leader_commit of {index}, but now sends a lower one"
     raise Suspected(Rule.FOLLOWER_COMMIT, text)
 
 
@@ -384,13 +384,11 @@ async def _stale_leader_and_candidate(peers: Peers) -> None:
 
 
 async def _check_term(peers: Peers, term: int) -> None:
-    """Check that the node has moved to a term that it was told of, and that its election timer runs."""
+    """Check that the node has moved to a term that it has received, and that its election timer runs."""
     await peers.settle()
     await peers.catch_up()
     if peers.term < term:
-        raise Suspected(
-            Rule.HIGHER_TERM, f"{peers.name} was told of term {term}, but is in term {peers.term}"
-        )
+        raise Suspected(Rule.HIGHER_TERM, f"{peers.name} received term {term}, but is in term {peers.term}")
     await peers.campaign()
 
 
