@@ -279,6 +279,7 @@ def describe(event: Event, name: Callable[[int], str]) -> str:
             return (
                 f"started as {event.name} ({event.member_id:x}) of cluster {event.cluster_id:x}, "
                 f"term {event.term}, log to {event.log_index}, clients at {event.client_urls}"
+                f"; ready to serve client requests"  # launchers wait for these words of etcd
             )
         case Stopped():
             return f"stopped: {event.reason}"

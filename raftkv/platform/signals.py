@@ -91,6 +91,22 @@ def _connections_to_interrupt() -> weakref.WeakSet[socket.socket]:
     return connections
 
 
+@contextmanager
+def exit_on_terminate() -> Iterator[None]:
+    """Exit at once, with code 0, on a SIGTERM that comes before ``on_stop``.
+
+    Without a handler, the first process of a container and one whose parent ignores the signal would lose it.
+    """
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    before = signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGTERM, before)
+
+
 def ignore_stop() -> None:
     """Ignore Ctrl-C, SIGTERM and the closing of the terminal from now on."""
     for number in (signal.SIGINT, signal.SIGTERM, *_FROM_TERMINAL):

@@ -70,7 +70,7 @@ def decode(cls: type[M], body: bytes, max_parts: int = MAX_PARTS) -> M:
     and elements: only a txn can have that many, and decoding them would block the event loop too long.
     """
     if len(body) > max_parts and _has_more_parts(body, max_parts):
-        raise TooManyOps
+        raise TooManyOps(f"{max_parts} fields in one request")
     value = _parse(body)
     if value is None:
         return cls()

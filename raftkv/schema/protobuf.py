@@ -21,6 +21,8 @@ MAX_NESTING = 100
 MAX_PARTS = 20_000
 """Fields and list elements per message. More would block the event loop, and raise TooManyOps."""
 
+_TOO_MANY_FIELDS = f"{MAX_PARTS} fields in one request, or more with a higher --max-txn-ops"
+
 STEP_ITEMS = 2000
 """List elements measured before yielding to the event loop: about 1 ms."""
 
@@ -218,7 +220,7 @@ def _decode_into(message: Any, data: bytes, position: int, end: int, bounds: _Bo
     while position < end:
         bounds.parts -= 1  # ``_count_part``, inlined
         if bounds.parts < 0:
-            raise TooManyOps
+            raise TooManyOps(_TOO_MANY_FIELDS)
         tag = data[position]
         position += 1
         if tag > 127:
@@ -358,7 +360,7 @@ def _message_reader(spec: FieldSpec, others: list[tuple[str, Any]]) -> Read:
 def _count_part(bounds: _Bounds) -> None:
     bounds.parts -= 1
     if bounds.parts < 0:
-        raise TooManyOps
+        raise TooManyOps(_TOO_MANY_FIELDS)
 
 
 def _signed(number: int, bits: int) -> int:

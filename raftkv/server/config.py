@@ -150,6 +150,7 @@ class Config:
 
     name: str = "default"
     data_dir: str = ""
+    wal_dir: str = ""
     listen_client_urls: tuple[str, ...] = ("http://localhost:2379",)
     listen_client_http_urls: tuple[str, ...] = ()
     advertise_client_urls: tuple[str, ...] = ("http://localhost:2379",)

@@ -30,7 +30,7 @@ from raftkv.server.config import Config, is_local_url
 from raftkv.server.datadir.bootstrap import bootstrap_members
 from raftkv.server.datadir.identity import check_identity, update_peer_urls
 from raftkv.server.datadir.layout import DataDir
-from raftkv.server.datadir.opening import check_flags, open_log
+from raftkv.server.datadir.opening import check_flags, open_log, prepare_directory
 from raftkv.server.hooks import LOG, SNAPSHOTS, Hooks
 from raftkv.server.logs.events import EventLog
 from raftkv.server.logs.sink import log_streams
@@ -211,7 +211,7 @@ async def build(config: Config, log: EventLog, make_hooks: type[Hooks] = Hooks) 
     """
     assert make_hooks is not Hooks or not config.needs_lab, "use raftkv.lab.member for these options"
     check_flags(config)
-    DataDir(config.data_folder).check_startable()  # before --auto-tls writes certificates into it
+    await prepare_directory(config, log.emit)  # before --auto-tls writes certificates into it
     hooks = make_hooks(config)
     log.now = hooks.now
     events = EventBus(log.emit, hooks.now)

@@ -123,7 +123,7 @@ def test_help_starts_lines_only_with_flags_that_work(capsys, word):
     assert usage.startswith("Usage:\n\n  etcd [flags]\n")
     offered = set(re.findall(r"^\s*--([\w-]+)", output, re.MULTILINE))  # as envtest searches
     assert {"unsafe-no-fsync", "data-dir", "feature-gates", "watch-progress-notify-interval"} <= offered
-    assert not {"wal-dir", "discovery", "enable-pprof"} & offered
+    assert not {"discovery", "enable-pprof"} & offered
     assert "  --data-dir '${name}.etcd'\n" in output
 
 
@@ -136,7 +136,7 @@ def test_help_starts_lines_only_with_flags_that_work(capsys, word):
         ("--client-cert-auth false", 2, "'false' is not a valid flag; write --client-cert-auth=false"),
         ("-- --name", 2, "'--name' is not a valid flag"),
         ("grpc-proxy start", 2, "raftkv has no grpc-proxy"),
-        ("--wal-dir w", 1, "--wal-dir is not supported"),
+        ("--discovery-srv w", 1, "--discovery-srv is not supported"),
         ("--election-timeout 1", 1, "at least 5 times"),
         ("--log-outputs absent/log", 1, "--log-outputs absent/log: No such file"),
     ],
@@ -191,12 +191,12 @@ def test_serve_warns_about_etcds_variables_and_does_not_read_them(tmp_path):
 
 
 def test_serve_reads_a_configuration_file_too(tmp_path):
-    (tmp_path / "etcd.yml").write_text("wal-dir: w\n")
+    (tmp_path / "etcd.yml").write_text("discovery-srv: w\n")
     for done in (
         Here(tmp_path)("serve", "--config-file", "etcd.yml"),
         Here(tmp_path)("serve", RAFTKV_CONFIG_FILE="etcd.yml"),
     ):
-        assert done.stderr.startswith("raftkv: etcd.yml, line 1: --wal-dir is not supported")
+        assert done.stderr.startswith("raftkv: etcd.yml, line 1: --discovery-srv is not supported")
 
 
 @pytest.mark.e2e

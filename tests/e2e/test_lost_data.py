@@ -47,7 +47,6 @@ def has(place, key):
 def assert_refused(cluster, name, reason):
     assert cluster.processes[name].wait(SECONDS) == 1
     last_line = cluster.log(name).splitlines()[-1]
-    assert "2 of the 3 voters refuse this member" in last_line
     assert reason in last_line
     assert "raftkv member remove" in last_line
     assert "Traceback" not in cluster.log(name)
@@ -62,9 +61,8 @@ def test_a_wiped_member_is_refused_and_can_be_replaced(cluster):
     cluster.start("b")
     assert wait_until(lambda: cluster.log("b").count("started as") == 2, SECONDS)
     cluster.start("c")
-    assert wait_until(lambda: "another data directory" in cluster.log("b"), SECONDS)
+    assert_refused(cluster, "b", "another data directory")  # the word of one member is enough
     cluster.start("a")
-    assert_refused(cluster, "b", "another data directory")
     wait_healthy(a, c)
     assert has(c, b"acknowledged")
     cluster.remove("b")
@@ -137,5 +135,6 @@ def test_a_member_restored_into_its_running_cluster_is_refused(cluster, tmp_path
         subprocess.run([sys.executable, "-m", "raftkv", "snapshot", *words], env=environment(), check=True)
     cluster.start("b")
     assert_refused(cluster, "b", "different origins")
+    assert "2 of the 3 voters refuse this member" in cluster.log("b").splitlines()[-1]
     wait_healthy(a, c)
     assert "different origins" in cluster.log("a")

@@ -353,6 +353,11 @@ def describe_commands():
     return entries
 
 
+def _same_defaults(default):
+    """A flag that ``serve`` only collects has the empty collection as its default, which means not given."""
+    return (default, None) if default == {} else (default,)
+
+
 def argument_breaks(old, new):
     wider = {None: ("?", "+", "*"), "?": ("*",), "+": ("*",)}.get(old.get("nargs"), ())
     if new.get("nargs") not in (old.get("nargs"), *wider):
@@ -361,7 +366,7 @@ def argument_breaks(old, new):
         yield "is now required"
     if "choices" in new and not ("choices" in old and set(old["choices"]) <= set(new["choices"])):
         yield f"accepts only {new['choices']}"
-    if not old.get("required") and old.get("default") != new.get("default"):
+    if not old.get("required") and new.get("default") not in _same_defaults(old.get("default")):
         yield f"default was {old.get('default')!r} and is {new.get('default')!r}"
 
 

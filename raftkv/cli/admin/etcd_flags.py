@@ -1,17 +1,21 @@
 """Every flag of etcd 3.5 and 3.6, and what raftkv does with it.
 
-A flag is honoured, accepted with a notice, or refused with advice. A flag that asks for more security or
-durability than raftkv would otherwise give is never merely accepted.
+If etcd starts, raftkv starts: a flag or a value that it cannot honour gets a notice. It is refused, with
+advice, only if going on would endanger data or security.
 """
 
 import argparse
+import re
 from collections.abc import Callable, Iterator, Mapping
 from enum import StrEnum
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from raftkv.cli.admin.flags import FLAGS
 from raftkv.errors import ConfigError
 from raftkv.text.switches import parse_switch
+
+if TYPE_CHECKING:
+    from raftkv.server.config import Config
 
 Warn = Callable[[str], None]
 """Receives one line for the operator."""
@@ -42,7 +46,7 @@ class Row(NamedTuple):
 HONOURED, NOTICE, REFUSED = Treatment
 
 TABLE = (
-    Row(HONOURED, "name data-dir config-file version? feature-gates"),
+    Row(HONOURED, "name data-dir wal-dir config-file version? feature-gates"),
     Row(
         HONOURED,
         "listen-client-urls listen-client-http-urls advertise-client-urls listen-peer-urls "
@@ -140,7 +144,9 @@ TABLE = (
     Row(
         NOTICE,
         "discovery-fallback discovery-dial-timeout discovery-request-timeout discovery-keepalive-time "
-        "discovery-keepalive-timeout discovery-insecure-transport? discovery-insecure-skip-tls-verify?",
+        "discovery-keepalive-timeout discovery-insecure-transport? discovery-insecure-skip-tls-verify? "
+        "discovery-proxy discovery-srv-name discovery-token discovery-cert discovery-key discovery-cacert "
+        "discovery-user discovery-password",
         "raftkv has no discovery",
     ),
     Row(
@@ -150,30 +156,41 @@ TABLE = (
         "snapshot? v? vv?",
         "it is obsolete, and etcd ignores it too",
     ),
-    Row(REFUSED, "wal-dir", "raftkv keeps its WAL in the data directory; put --data-dir on that disk"),
+    Row(
+        NOTICE,
+        "pre-vote? initial-election-tick-advance?",
+        "raftkv always uses pre-vote, which keeps a restarted member from disrupting the leader",
+    ),
+    Row(
+        NOTICE,
+        "enable-grpc-gateway?",
+        "raftkv always serves JSON, with the same authentication as gRPC; to keep it from other machines, "
+        "give --listen-client-http-urls a loopback URL",
+    ),
     Row(
         REFUSED,
-        "discovery discovery-proxy discovery-srv discovery-srv-name discovery-endpoints discovery-token "
-        "discovery-cert discovery-key discovery-cacert discovery-user discovery-password",
-        "raftkv has no discovery; list the members in --initial-cluster",
+        "discovery discovery-srv discovery-endpoints",
+        "raftkv has no discovery, so each member would found a cluster of its own; "
+        "list the members in --initial-cluster",
     ),
     Row(REFUSED, "proxy", "raftkv has no v2 proxy; give clients the members' URLs", "off"),
-    Row(REFUSED, "pre-vote?", "raftkv always uses pre-vote; remove the flag", "true"),
-    Row(
-        REFUSED,
-        "initial-election-tick-advance?",
-        "the first election timeout is not configurable, and pre-vote keeps a restarted member from "
-        "disrupting the leader; remove the flag",
-        "true",
-    ),
-    Row(
-        REFUSED,
-        "enable-grpc-gateway?",
-        "raftkv always serves JSON; to keep it from other machines, give --listen-client-http-urls a "
-        "loopback URL instead",
-        "true",
-    ),
 )
+
+_NUMBER, _DURATION = r"[+-]?\d+", r"[+-]?(0|([\d.]+(ns|us|µs|ms|s|m|h))+)"
+TUNING = {
+    **dict.fromkeys(("max-request-bytes", "max-txn-ops", "bcrypt-cost", "self-signed-cert-validity"), r"\d+"),
+    **dict.fromkeys(
+        ("experimental-watch-progress-notify-interval", "experimental-corrupt-check-time"), _DURATION
+    ),
+    **dict.fromkeys(
+        ("grpc-keepalive-min-time", "grpc-keepalive-interval", "grpc-keepalive-timeout"), _DURATION
+    ),
+    "auto-compaction-retention": f"{_NUMBER}|{_DURATION}",
+    "auto-compaction-mode": ".*",
+    "metrics": ".*",
+    "cors": ".*",
+}
+"""Flags whose default endangers nothing, with the values that etcd takes; see ``usable_config``."""
 
 FEATURE_GATES = {
     "InitialCorruptCheck": "experimental-initial-corrupt-check",
@@ -277,13 +294,33 @@ def config_fields(given: Mapping[str, str], warn: Warn) -> dict[str, str]:
         shown = ALL_FLAGS[name].names[-1]
         if row.treatment is NOTICE:
             warn(f"--{shown} has no effect: {row.note}")
-        elif value == row.harmless or (row.harmless == "true" and parse_switch(value)) or not value:
+        elif value in (row.harmless, ""):
             if value:
                 warn(f"--{shown}={value} has no effect: it is the only value that raftkv supports")
         else:
-            # Other values are not shown, since one of them is a password.
+            # A discovery URL is not shown, since it is a secret.
             raise ConfigError(f"--{shown}{f'={value}' if row.harmless else ''} is not supported: {row.note}")
     return fields
+
+
+def usable_config(fields: Mapping[str, str], warn: Warn) -> "Config":
+    """Return the configuration, without the values of ``TUNING`` that only etcd takes. Raises ConfigError."""
+    from raftkv.server.config import MAX_REQUEST_BYTES, Config
+
+    fields = dict(fields)
+    while True:
+        try:
+            return Config.from_flags(fields)
+        except ConfigError as error:
+            name = str(error).removeprefix("--").partition(" ")[0]
+            value = fields.pop(name.replace("-", "_"), None)
+            if name not in TUNING or value is None or not re.fullmatch(TUNING[name], value):
+                raise
+            if name == "max-request-bytes" and int(value) > MAX_REQUEST_BYTES:
+                fields["max_request_bytes"] = str(MAX_REQUEST_BYTES)
+                warn(f"{error}; using that")
+            else:
+                warn(f"{error}; using the default")
 
 
 def _apply_feature_gates(text: str, given: dict[str, str], warn: Warn) -> None:

@@ -58,6 +58,7 @@ class Flag(NamedTuple):
 FLAGS = (
     Flag("name", "default", "this member's name"),
     Flag("data-dir", "NAME.raftkv", "data directory for the WAL and snapshots; one per member"),
+    Flag("wal-dir", "(in the data directory)", "directory for the WAL, such as one on a disk of its own"),
     Flag(
         "listen-client-urls",
         "http://localhost:2379",

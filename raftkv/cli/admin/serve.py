@@ -8,12 +8,13 @@ import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
-from raftkv.cli.admin.etcd_flags import ALL_FLAGS, config_fields
+from raftkv.cli.admin.etcd_flags import ALL_FLAGS, config_fields, usable_config
 from raftkv.cli.admin.flags import CHAOS_TOKEN, ETCD_FLAG_VARIABLES, given_twice, settings, unknown_variables
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_stderr
 from raftkv.cli.version import etcd_version_text
 from raftkv.errors import ConfigError
+from raftkv.platform import signals
 from raftkv.server.logs.sink import nonblocking_stderr
 from raftkv.server.runtime.gc import gc_suspended
 from raftkv.text.switches import parse_switch
@@ -56,7 +57,7 @@ def serving() -> Iterator[None]:
     """Prepare the process to be a member. Raises ConfigError."""
     if not __debug__:
         raise ConfigError("python -O disables the assertions that protect the data; run without -O")
-    with nonblocking_stderr():
+    with nonblocking_stderr(), signals.exit_on_terminate():
         # Python sets sys.stdout to None if it was closed at startup, and the caller flushes it.
         sys.stdout = sys.stdout or io.StringIO()
         yield
@@ -104,9 +105,7 @@ def _run(fields: Mapping[str, str]) -> int:
         del os.environ["SSL_CERT_FILE"]
     else:
         os.environ["SSL_CERT_FILE"] = found
-    from raftkv.server.config import Config
-
-    config = Config.from_flags(fields)
+    config = usable_config(fields, warn)
     if config.needs_lab:
         from raftkv.lab import member
 

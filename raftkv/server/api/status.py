@@ -131,6 +131,8 @@ def unavailable(text: str) -> Status:
 def status_of(error: errors.RaftKvError) -> Status:
     """Return the status that a client receives for ``error``."""
     fixed = _FIXED.get(type(error))
+    if fixed is not None and isinstance(error, errors.TooManyOps) and error.args:  # a limit that etcd lacks
+        return fixed._replace(text=f"{fixed.text}: raftkv allows {error}")
     if fixed is not None:
         return fixed
     if isinstance(error, CallFailed):

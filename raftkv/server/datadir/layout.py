@@ -28,6 +28,9 @@ DRAFT = "member.draft"
 OLD_MEMBER_PREFIX = "member.before-"
 CERTIFICATES = "fixtures"
 
+IMPORTED = f"{MEMBER}/raftkv"
+"""The data directory inside one that etcdutl restored; see ``importing.py``."""
+
 FORCE_GUARD = "ignore-force-new-cluster"
 """Empty file in ``member``. It disables the flag, until a member starts successfully without the flag."""
 
@@ -48,6 +51,8 @@ class DataDir:
     """The paths in one data directory, which need not exist."""
 
     def __init__(self, path: str) -> None:
+        if any(_names(f"{path}/{IMPORTED}")):
+            path = f"{path}/{IMPORTED}"
         self.path = path
         self.member = f"{path}/{MEMBER}"
         self.wal = f"{self.member}/wal"
@@ -57,6 +62,10 @@ class DataDir:
     def has_member(self) -> bool:
         """Return whether the directory holds a member, possibly as a complete draft."""
         return _has_wal(self.member) or _has_wal(self.draft)
+
+    def is_begun(self) -> bool:
+        """Return whether a member was ever put into the directory, even if its WAL is elsewhere or lost."""
+        return self.has_member() or MEMBER in _names(self.path)
 
     def check_startable(self) -> None:
         """Raise DataDirMismatch unless the directory holds a member or is fit for a new one. Only reads."""
@@ -79,9 +88,15 @@ class DataDir:
                 f"untouched. Give --data-dir a member's data directory, or a new or empty one"
             )
 
-    def check_not_etcd(self) -> None:
-        """Raise DataDirMismatch if etcd wrote the directory."""
-        if "db" in _names(self.snap) or any(map(_ETCD_SEGMENT.fullmatch, _names(self.wal))):
+    @staticmethod
+    def holds_etcd(path: str, wal: str = "") -> bool:
+        """Return whether etcd wrote the data directory ``path``, or the WAL's directory ``wal``."""
+        segments = _names(wal or f"{path}/{MEMBER}/wal")
+        return "db" in _names(f"{path}/{MEMBER}/snap") or any(map(_ETCD_SEGMENT.fullmatch, segments))
+
+    def check_not_etcd(self, wal: str = "") -> None:
+        """Raise DataDirMismatch if etcd wrote the directory, or the WAL's directory ``wal``."""
+        if self.holds_etcd(self.path, wal):
             raise DataDirMismatch(
                 f"{self.path} holds etcd's data, which raftkv cannot open; it was left untouched. Back it up "
                 f"with etcdctl snapshot save FILE, and run raftkv snapshot restore FILE with a new "
@@ -189,8 +204,13 @@ async def create_force_guard(disk: Disk, member: str) -> None:
     await disk.sync_directory(member)
 
 
+def has_segments(wal: str | Path) -> bool:
+    """Return whether a directory holds a WAL."""
+    return any(parse_segment_name(name) is not None for name in _names(str(wal)))
+
+
 def _has_wal(member: str) -> bool:
-    return any(parse_segment_name(name) is not None for name in _names(f"{member}/wal"))
+    return has_segments(f"{member}/wal")
 
 
 def _names(directory: str) -> list[str]:

@@ -1,7 +1,7 @@
 """Opening a member's WAL at startup, or creating it on the first start."""
 
-from collections.abc import Sequence
-from contextlib import AsyncExitStack
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 
 from raftkv.errors import ConfigError, DataDirMismatch
 from raftkv.raft import Entry, HardState, bootstrap_entry
@@ -12,7 +12,7 @@ from raftkv.server.datadir.layout import FORCE_GUARD, DataDir, create_force_guar
 from raftkv.server.node.transport import REJOIN
 from raftkv.server.peer.bootstrap import Tls, discover_ids, started_before
 from raftkv.server.state.membership import encode_bootstrap
-from raftkv.server.storage.disk import Disk
+from raftkv.server.storage.disk import Disk, FileDisk
 from raftkv.server.storage.records import Metadata
 from raftkv.server.storage.wal import Recovered, Wal
 from raftkv.trace import Emit, FlagMismatch
@@ -22,7 +22,7 @@ def check_flags(config: Config) -> None:
     """Raise ConfigError for flags that a member cannot start with, given its data directory. Only reads."""
     for url in config.initial_advertise_peer_urls:
         config.peer_side.check_scheme("initial-advertise-peer-urls", url)
-    if DataDir(config.data_folder).has_member():
+    if DataDir(config.data_folder).has_member() or DataDir.holds_etcd(config.data_folder):
         return
     if config.force_new_cluster and config.initial_cluster_state == "new":
         raise ConfigError(
@@ -32,12 +32,38 @@ def check_flags(config: Config) -> None:
     config.check_initial_cluster()
 
 
+async def prepare_directory(config: Config, emit: Emit) -> None:
+    """Import what etcdutl restored, and honour ``--wal-dir``. Raises unless a member can start there then."""
+    path = config.data_folder
+    if DataDir.holds_etcd(path):
+        from raftkv.server.datadir.importing import import_restored
+
+        async with _file_disk() as disk:
+            if await import_restored(path, disk):
+                emit(FlagMismatch(f"imported what etcdutl restored into {DataDir(path).path}"))
+    if config.wal_dir:
+        from raftkv.server.datadir.wal_dir import place_wal
+
+        async with _file_disk() as disk:
+            await place_wal(DataDir(path), config.wal_dir, disk)
+    DataDir(path).check_startable()
+
+
+@asynccontextmanager
+async def _file_disk() -> AsyncIterator[Disk]:
+    disk = FileDisk()
+    try:
+        yield disk
+    finally:
+        await disk.close()
+
+
 async def open_log(
     config: Config, disk: Disk, resources: AsyncExitStack, tls: Tls, emit: Emit, **size: int
 ) -> tuple[Wal, Recovered]:
     """Open the WAL in the data directory, or create it; ``resources`` closes it. ``size`` goes to ``Wal``.
 
-    The flags and the directory must have passed ``check_flags`` and ``DataDir.check_startable``.
+    The flags and the directory must have passed ``check_flags`` and ``prepare_directory``.
     """
     directory = DataDir(config.data_folder)
     with directory.locked():

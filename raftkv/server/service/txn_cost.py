@@ -32,14 +32,17 @@ def estimate_cost(request: TxnRequest, table: VersionTable, max_txn_ops: int) ->
     """Estimate the cost of a txn. Raises TooManyOps first, since counting keys is itself expensive."""
     operations = count_operations(request)
     if operations > NESTED_OPS_FACTOR * max_txn_ops:
-        raise TooManyOps
+        raise TooManyOps(
+            f"{NESTED_OPS_FACTOR * max_txn_ops} operations and compares with the nested ones, which is "
+            f"{NESTED_OPS_FACTOR} times --max-txn-ops"
+        )
     return Cost(operations, count_keys(request, table))
 
 
 def check_keys(cost: Cost, table: VersionTable) -> None:
     """Raise TooManyOps if a txn's ranges cover more keys than two scans of the whole store."""
     if cost.keys > MIN_KEY_LIMIT and cost.keys > 2 * len(table.entries):
-        raise TooManyOps
+        raise TooManyOps(f"ranges over {max(MIN_KEY_LIMIT, 2 * len(table.entries))} keys in one txn")
 
 
 def count_operations(request: TxnRequest) -> int:

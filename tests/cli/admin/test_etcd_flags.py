@@ -14,13 +14,13 @@ from raftkv.cli.admin.etcd_flags import (
     TABLE,
     config_fields,
     flags_in,
+    usable_config,
 )
 from raftkv.cli.admin.flags import FLAGS, settings
 from raftkv.cli.etcd import parse_flags
 from raftkv.cli.parser import build_parser
 from raftkv.errors import ConfigError
 from raftkv.server.api.limits import limits_of
-from raftkv.server.config import Config
 from raftkv.server.runtime.metrics import Metrics
 from tests.cli.command import ROOT
 
@@ -35,7 +35,7 @@ TLS = "--cert-file c --key-file k"
 def configured(line):
     """Return the configuration and the notices for a command line."""
     notices = []
-    return Config.from_flags(config_fields(parse_flags(line.split()), notices.append)), notices
+    return usable_config(config_fields(parse_flags(line.split()), notices.append), notices.append), notices
 
 
 def test_the_table_has_every_flag_of_etcd_once_and_invents_none():
@@ -64,6 +64,12 @@ def test_no_flag_that_asks_for_security_or_durability_gets_only_a_notice():
         *("client-cert-file", "client-key-file"),  # for a connection that raftkv does not make
         *("peer-skip-client-san-verification", "experimental-peer-skip-client-san-verification"),  # less
         *("discovery-insecure-skip-tls-verify", "cluster-sync-interval"),
+        *(
+            "discovery-cert",
+            "discovery-key",
+            "discovery-cacert",
+            "discovery-password",
+        ),  # discovery is refused
     }
 
 
@@ -132,6 +138,20 @@ def test_a_keepalive_time_of_zero_turns_pings_off(flag):
     assert limits_of(config, Metrics(lambda: 0.0), None).keepalive.interval == float("inf")
 
 
+@pytest.mark.parametrize(
+    ("line", "field", "value"),
+    [
+        ("--max-request-bytes 52428800", "max_request_bytes", 32 << 20),
+        ("--auto-compaction-mode revision --auto-compaction-retention 5m", "auto_compaction_retention", "0"),
+        ("--bcrypt-cost 99", "bcrypt_cost", 10),
+        ("--metrics all", "metrics", "basic"),
+    ],
+)
+def test_a_value_that_only_etcd_takes_is_replaced_with_one_notice(line, field, value):
+    config, notices = configured(line)
+    assert (getattr(config, field), len(notices)) == (value, 1)
+
+
 def test_feature_gates_without_effect_get_a_notice():
     notices = configured("--feature-gates CompactHashCheck=true,SetMemberLocalAddr=false")[1]
     assert [line.split()[1] for line in notices] == ["CompactHashCheck", "SetMemberLocalAddr"]
@@ -140,12 +160,10 @@ def test_feature_gates_without_effect_get_a_notice():
 @pytest.mark.parametrize(
     ("line", "text"),
     [
-        ("--wal-dir /wal", "put --data-dir on that disk"),
         ("--discovery-srv example.com", "list the members in --initial-cluster"),
-        ("--discovery-password secret", "^--discovery-password is not supported"),
+        ("--discovery https://h/secret", "^--discovery is not supported"),
         ("--proxy on", "--proxy=on is not supported"),
-        ("--pre-vote=false", "always uses pre-vote"),
-        ("--enable-grpc-gateway=false", "--listen-client-http-urls"),
+        ("--max-txn-ops many", "it must be a whole number"),
         ("--feature-gates Nope=true", "'Nope' is unknown; choose from InitialCorruptCheck"),
         ("--feature-gates LeaseCheckpoint", "write LeaseCheckpoint=true or"),
         ("--feature-gates InitialCorruptCheck=false --experimental-initial-corrupt-check", "contradicts"),

@@ -98,8 +98,10 @@ def check_txn(request: TxnRequest, max_txn_ops: int = MAX_TXN_OPS) -> None:
 
 def _check_operations(request: TxnRequest, max_txn_ops: int, levels: int) -> None:
     longest = max(len(request.compare), len(request.success), len(request.failure))
-    if longest > max_txn_ops or levels == 0:
+    if longest > max_txn_ops:
         raise errors.TooManyOps
+    if levels == 0:
+        raise errors.TooManyOps(f"{MAX_TXN_DEPTH} levels of nested txns")
     for compare in request.compare:
         _check_compare(compare)
     for branch in (request.success, request.failure):

@@ -1,0 +1,77 @@
+"""``--wal-dir``: keeping the WAL on another disk.
+
+``member/wal`` becomes a link to that directory, so every command that reads a data directory finds the WAL,
+with or without the flag. An existing WAL is moved there. It is called ``member/wal.moving`` until the link
+exists: a start with the flag then finishes the move, and one without it is refused.
+"""
+
+import shutil
+from pathlib import Path
+
+from raftkv.errors import ConfigError, DataDirMismatch
+from raftkv.platform import files
+from raftkv.server.datadir.layout import DataDir, has_segments
+from raftkv.server.storage.disk import Disk
+from raftkv.server.storage.segments import parse_segment_name
+from raftkv.server.storage.wal import LOCK_NAME
+
+
+async def place_wal(directory: DataDir, wal_dir: str, disk: Disk) -> None:
+    """Make ``wal_dir`` the WAL's directory. Raises ConfigError, StorageError and its subclasses."""
+    link, moving, target = Path(directory.wal), Path(f"{directory.wal}.moving"), _resolved(wal_dir)
+    if not _is_placed(link, moving, target):
+        _check(directory, link, target, is_resumed=bool(await disk.list(str(moving))))
+        await disk.make_directories(directory.member)
+        await disk.make_directories(str(target))
+        with directory.locked():
+            if has_segments(link):
+                lock = await disk.lock(f"{link}/{LOCK_NAME}")  # fails while a member runs
+                await lock.release()
+            _move(link, moving, target)
+
+
+def _resolved(path: str) -> Path:
+    return Path(path).resolve()
+
+
+def _is_placed(link: Path, moving: Path, target: Path) -> bool:
+    return link.resolve() == target and not moving.exists()
+
+
+def _check(directory: DataDir, link: Path, target: Path, *, is_resumed: bool) -> None:
+    directory.check_not_etcd(str(target))
+    if Path(directory.path).resolve().is_relative_to(target) or target.is_relative_to(link.absolute()):
+        raise ConfigError(f"--wal-dir {target}: give a directory of its own, which holds nothing but the WAL")
+    if has_segments(link) and link.resolve() != target and (has_segments(target) and not is_resumed):
+        raise DataDirMismatch(
+            f"both {link} and --wal-dir {target} hold a WAL. After a restore the one in --wal-dir is out of "
+            f"date: move it away"
+        )
+    if link.is_symlink() and link.resolve() != target and not has_segments(target):
+        raise DataDirMismatch(
+            f"the WAL is kept in {link.resolve()}, and --wal-dir {target} holds none: move its files there, "
+            f"or give the earlier --wal-dir"
+        )
+
+
+def _move(link: Path, moving: Path, target: Path) -> None:
+    """Every step is durable before the next, and can be repeated after a crash."""
+    if link.is_dir() and not link.is_symlink():
+        files.replace(link, moving)
+        files.sync_directory(link.parent)
+    if link.resolve() != target:
+        for source in sorted(moving.glob("*")):
+            if parse_segment_name(source.name) is not None:
+                with source.open("rb") as old, (target / source.name).open("wb") as new:
+                    shutil.copyfileobj(old, new)
+                    new.flush()
+                    shutil.copymode(source, new.name)
+                    files.sync_all(new.fileno())
+        files.sync_directory(target)
+        link.unlink(missing_ok=True)
+        try:
+            link.symlink_to(target, target_is_directory=True)
+        except OSError as error:
+            raise ConfigError(f"--wal-dir needs a link at {link}: {error.strerror or error}") from error
+        files.sync_directory(link.parent)
+    shutil.rmtree(moving, ignore_errors=True)

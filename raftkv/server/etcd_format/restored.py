@@ -1,0 +1,80 @@
+"""Reading the WAL that ``etcdutl snapshot restore`` writes beside the database.
+
+It has the member's id, and one entry of term 1 for each member. Once etcd has run, the WAL has later terms,
+and may hold writes that the database lacks.
+"""
+
+import json
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from raftkv.errors import RequestError
+from raftkv.schema import protobuf
+from raftkv.schema.base import bytes_, uint64
+from raftkv.server.state.membership import MemberInfo
+
+FIRST_SEGMENT: Final = "0000000000000000-0000000000000000.wal"
+
+_HEAD_BYTES: Final = 1 << 20
+_METADATA, _ENTRY, _STATE = 1, 2, 3
+
+
+@dataclass(slots=True)
+class _Record:
+    type: int = uint64(1)
+    data: bytes = bytes_(3)
+
+
+@dataclass(slots=True)
+class _Numbered:
+    """The start of a metadata record (the member's id) and of a hard state (its term)."""
+
+    number: int = uint64(1)
+
+
+@dataclass(slots=True)
+class _Wrapped:
+    """An entry, whose field 4 is a configuration change, whose field 4 is a member in JSON."""
+
+    data: bytes = bytes_(4)
+
+
+class RestoredCluster(NamedTuple):
+    """The id of the member in a restored directory, and all members of its cluster."""
+
+    member_id: int
+    members: list[MemberInfo]
+
+
+def read_restored(wal: Path) -> RestoredCluster | None:
+    """Describe etcd's WAL in the directory ``wal``; None unless it was restored and etcd never ran on it."""
+    if [path.name for path in wal.glob("*.wal")] != [FIRST_SEGMENT]:
+        return None
+    with (wal / FIRST_SEGMENT).open("rb") as file:
+        head = file.read(_HEAD_BYTES)
+    own, terms, members = 0, [], []
+    try:
+        for record in _records(head):
+            if record.type == _METADATA:
+                own = protobuf.decode(_Numbered, record.data).number
+            elif record.type == _STATE:
+                terms.append(protobuf.decode(_Numbered, record.data).number)
+            elif record.type == _ENTRY:
+                change = protobuf.decode(_Wrapped, record.data).data
+                member = json.loads(protobuf.decode(_Wrapped, change).data)
+                urls = tuple(sorted(map(str, member["peerURLs"])))
+                members.append(MemberInfo(int(member["id"]), str(member["name"]), urls, (), is_learner=False))
+    except (RequestError, ValueError, LookupError, TypeError):
+        return None
+    return RestoredCluster(own, members) if terms == [1] and own in [one.id for one in members] else None
+
+
+def _records(data: bytes) -> Iterator[_Record]:
+    """Each record follows a word with its length, whose top byte gives the padding after it."""
+    offset = 0
+    while word := int.from_bytes(data[offset : offset + 8], "little"):
+        size, padding = word & (2**56 - 1), word >> 56 & 7
+        yield protobuf.decode(_Record, data[offset + 8 : offset + 8 + size])
+        offset += 8 + size + padding

@@ -1,0 +1,175 @@
+"""What launchers and recovery scripts for etcd do before the first request."""
+
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from raftkv.errors import DataDirMismatch
+from raftkv.lab.cluster import free_ports
+from raftkv.platform import files
+from raftkv.server.datadir.layout import DataDir
+from raftkv.server.datadir.wal_dir import place_wal
+from raftkv.server.storage.disk import FileDisk
+from raftkv.server.storage.segments import segment_name
+from tests.cli.command import SECONDS, environment
+from tests.e2e.members import ETCD, RAFTKV, Place, flags_of, post, put, running, text, wait_healthy
+
+pytestmark = pytest.mark.e2e
+
+SEGMENT = segment_name(1)
+TOOLS, SCRIPTS = Path(ETCD[0]).parent, Path(sys.executable).parent
+
+
+def value_at(place, key):
+    return [pair["value"] for pair in post(place, "/v3/kv/range", {"key": text(key)}).body.get("kvs", ())]
+
+
+def refusal(place, **more):
+    with running(RAFTKV, place, [place], **more) as process:
+        assert process.wait(SECONDS) != 0
+    return place.folder.with_suffix(".log").read_text(encoding="utf-8").splitlines()[-1]
+
+
+def test_pifpaf_runs_it_as_etcd(tmp_path):
+    (tmp_path / "etcd").symlink_to(SCRIPTS / "raftkv-etcd")
+    (tmp_path / "etcdctl").symlink_to(TOOLS / "etcdctl")
+    port, peer_port = map(str, free_ports(2))
+    command = [SCRIPTS / "pifpaf", "run", "etcd", "--port", port, "--peer-port", peer_port, "--"]
+    done = subprocess.run(
+        [*command, "etcdctl", "put", "a", "b"],
+        env=environment(PATH=f"{tmp_path}{os.pathsep}{os.environ['PATH']}"),
+        capture_output=True,
+        text=True,
+        timeout=SECONDS,
+        check=False,
+    )
+    assert (done.returncode, done.stdout.strip()) == (0, "OK"), done.stderr
+
+
+def test_sigterm_during_start_up_is_not_lost_even_if_the_parent_ignores_it(tmp_path):
+    """The first process of a container is in the same position."""
+    place = Place.free(tmp_path)
+    command = [SCRIPTS / "raftkv-etcd", *flags_of(place, [place]), "--logger=zap"]
+    with subprocess.Popen(
+        ["sh", "-c", 'trap "" TERM; exec "$@"', "-", *command], env=environment(), stderr=subprocess.PIPE
+    ) as process:
+        try:
+            assert b"has no effect" in process.stderr.readline()  # printed before the server is imported
+            process.send_signal(signal.SIGTERM)
+            assert process.wait(SECONDS) == 0
+        finally:
+            process.kill()
+
+
+# ---------------------------------------------------------------- etcdutl snapshot restore
+
+
+@pytest.fixture(scope="module")
+def backup(tmp_path_factory):
+    place = Place.free(tmp_path_factory.mktemp("source"))
+    with running(ETCD, place, [place]):
+        wait_healthy(place)
+        assert put(place, b"key", b"saved").status == 200
+        command = [TOOLS / "etcdctl", "--endpoints", place.client_url, "snapshot", "save", "backup"]
+        subprocess.run(command, cwd=place.folder, check=True, capture_output=True, timeout=SECONDS)
+    return place.folder / "backup"
+
+
+def restore(backup, folder, *flags):
+    command = [TOOLS / "etcdutl", "snapshot", "restore", backup, "--data-dir", folder, *flags]
+    subprocess.run(command, check=True, capture_output=True, timeout=SECONDS)
+
+
+def etcds_files(folder):
+    paths = [*folder.glob("member/wal/*"), *folder.glob("member/snap/*")]
+    return {path: (path.stat().st_size, path.stat().st_mtime_ns) for path in paths}
+
+
+def test_a_member_restored_as_kubernetes_documents_it(backup, tmp_path):
+    """Without a name or URLs. A crash has also left half an import."""
+    place = Place.free(tmp_path)
+    restore(backup, place.folder)
+    (place.folder / "member/raftkv/member.draft/snap").mkdir(parents=True)
+    (place.folder / "member/raftkv/member.draft/snap/half.tmp").write_bytes(b"half")
+    before = etcds_files(place.folder)
+    for expected in (b"saved", b"later"):
+        with running(RAFTKV, place, [place]):
+            wait_healthy(place)
+            assert value_at(place, b"key") == [text(expected)]
+            assert put(place, b"key", b"later").status == 200
+    assert etcds_files(place.folder) == before
+    with running(ETCD, place, [place]):
+        wait_healthy(place)
+    assert "etcd has run in" in refusal(place)
+    shutil.rmtree(place.folder / "member/raftkv")
+    assert "holds etcd's data" in refusal(place), "its WAL may have writes that its database lacks"
+
+
+def test_restored_members_form_one_cluster(backup, tmp_path):
+    one, two = places = [Place.free(tmp_path, name) for name in ("n1", "n2")]
+    members = ",".join(f"{place.name}={place.peer_url}" for place in places)
+    for place in places:
+        identity = ("--name", place.name, "--initial-advertise-peer-urls", place.peer_url)
+        restore(backup, place.folder, *identity, "--initial-cluster", members)
+    with running(RAFTKV, one, places), running(RAFTKV, two, places):
+        wait_healthy(one, two)
+        assert put(one, b"other", b"new").status == 200
+        assert value_at(two, b"key") + value_at(two, b"other") == [text(b"saved"), text(b"new")]
+
+
+# ---------------------------------------------------------------- --wal-dir
+
+
+def test_the_wal_moves_to_its_directory_and_is_found_without_the_flag(tmp_path):
+    place, wal = Place.free(tmp_path), tmp_path / "other disk" / "wal"
+    for number, flags in enumerate(({}, {"wal_dir": str(wal)}, {})):
+        with running(RAFTKV, place, [place], **flags):
+            wait_healthy(place)
+            assert value_at(place, b"key") == [text(b"%d" % (number - 1))][:number]
+            assert put(place, b"key", b"%d" % number).status == 200
+    assert (place.folder / "member/wal").resolve() == wal
+    assert "holds none" in refusal(place, wal_dir=str(tmp_path / "empty"))
+
+
+class Crash(Exception):
+    pass
+
+
+async def place(directory, target):
+    disk = FileDisk()
+    try:
+        await place_wal(directory, str(target), disk)
+    finally:
+        await disk.close()
+
+
+@pytest.mark.parametrize("crash_at", range(3))
+async def test_an_interrupted_move_of_the_wal_is_finished(tmp_path, monkeypatch, crash_at):
+    directory, target, syncs = DataDir(str(tmp_path / "data")), tmp_path / "wal", []
+    Path(directory.wal).mkdir(parents=True)
+    target.mkdir()
+    Path(directory.wal, SEGMENT).write_bytes(b"entries")
+
+    def sync_directory(path):
+        syncs.append(path)
+        if len(syncs) > crash_at:
+            raise Crash
+
+    with monkeypatch.context() as patch, pytest.raises(Crash):
+        patch.setattr(files, "sync_directory", sync_directory)
+        await place(directory, target)
+    if not directory.has_member():
+        with pytest.raises(DataDirMismatch):
+            directory.check_startable()
+    await place(directory, target)
+    assert (target / SEGMENT).read_bytes() == Path(directory.wal, SEGMENT).read_bytes() == b"entries"
+    assert os.listdir(directory.member) == ["wal"]  # noqa: PTH208
+    Path(directory.wal).unlink()
+    shutil.copytree(target, directory.wal)  # as after a restore
+    with pytest.raises(DataDirMismatch, match="both"):
+        await place(directory, target)
