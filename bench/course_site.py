@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 import psutil
-from playwright.sync_api import sync_playwright
+from playwright.sync_api import Response, sync_playwright
 
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.site.builder import site_server, write_site
@@ -29,10 +29,8 @@ def browser_seconds() -> float:
 def measure(url: str) -> None:
     with sync_playwright() as playwright:
         page = playwright.chromium.launch(executable_path=shutil.which("chromium")).new_page()
-        sizes: list[int] = []
-        page.context.on(
-            "response", lambda response: sizes.append(int(response.headers.get("content-length", 0)))
-        )
+        responses: list[Response] = []
+        page.context.on("response", lambda response: responses.append(response))  # noqa: PLW0108
         page.set_default_timeout(600_000)
         begun, used = time.perf_counter(), browser_seconds()
 
@@ -48,6 +46,7 @@ def measure(url: str) -> None:
             page.click("#check")
             page.wait_for_selector("#result.right")
             report(moment)
+        sizes = (int(one.headers["content-length"]) for one in responses if one.url.startswith(url))
         print(f"downloaded {sum(sizes) / 1e6:.1f} MB; load average {os.getloadavg()[0]:.1f}")
 
 

@@ -217,7 +217,7 @@ _STALE_READ = (
         "partition n1 | n2 n3; tick n3 12; timeout n2; stabilize",
         "n1 is cut off, and does not know that n2 has won term 3.",
     ),
-    ("propose n2 x=2; stabilize", "n2 commits x=2, and its client is told that the write succeeded."),
+    ("propose n2 x=2; stabilize", "n2 commits x=2, and acknowledges the write to its client."),
     (
         "read n1",
         "A client reads x at n1. If n1 answered from its own state, it would return x=1: a stale read.",

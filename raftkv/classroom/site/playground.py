@@ -64,7 +64,7 @@ ACTIONS = {
     "snapshot": "{0} takes a snapshot",
     "change": "{0} is asked for a membership change: {1} {2}",
 }
-"""What the page says of the commands that have no output of their own."""
+"""Captions for the commands that have no output of their own."""
 
 DELIVERIES_PER_TICK = 6
 """Rounds of messages after which a tick follows, even if more are in flight."""

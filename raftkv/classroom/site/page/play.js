@@ -124,7 +124,7 @@ export function playView({ exercises, scenarios }) {
     return found;
   }
 
-  // Time stands still while the menu is open.
+  // The run is paused while the menu is open.
   function showMenu(title, text, moves, anchor) {
     const { right, top } = anchor.getBoundingClientRect(), menu = at("menu");
     at("menu-title").textContent = title;

@@ -47,11 +47,11 @@ export function writeView({ exercises }) {
   }
 
   function showWrong(verdict, values) {
-    const { rule, property, section, report, line, progress } = verdict, reason = exercise.reasons[property];
-    const counts = progress.map((one) => `${one.name}: ${one.passed} of ${one.total}`).join(" \u00b7 ");
+    const { rule, property, report, line, progress } = verdict, reason = exercise.reasons[property];
+    const counts = progress.map((one) => `${one.passed} of ${one.total} (${one.name})`).join(", ");
     showResult("wrong", make("h2", "", `\u2717 Wrong: ${rule}`), make("p", "actions",
       button("Show the diagram", () => showDiagram(values)), ...(line ? [button(`Go to line ${line}`, () => editor.mark(line))] : []),
-      make("span", "small", [`${property} (${section})`, counts].filter(Boolean).join(" \u00b7 "))),
+      make("span", "small", counts && `Passed ${counts}`)),
     make("pre", "", report), ...(reason ? [folded("Why this must hold", article(reason))] : []));
   }
 
