@@ -14,11 +14,15 @@ PACKAGES = {
     "npm": ("npm",),
     "postgresql": ("pg_ctlcluster", "initdb"),
     "redis-server": ("redis-server", "valkey-server"),
+    "wine": ("wine",),
 }
 """Debian package -> the programs of which any one will do. ``.ci/run`` installs the same packages."""
 
 CONDA_PACKAGES = {"kubernetes-client": "kubectl", "kubernetes-server": "kube-apiserver"}
 """conda-forge package -> its program, which may also be in ``KUBEBUILDER_ASSETS``."""
+
+WINDOWS_PYTHON = "windows-python"
+"""What ``tests.platform.wine`` installs."""
 
 SKIP_PREFIX = "needs the package "
 
@@ -46,4 +50,6 @@ def how_to_install(packages):
     if CONDA_PACKAGES.keys() & packages:
         create = f"micromamba create -p DIR -c conda-forge {' '.join(CONDA_PACKAGES)}"
         advice.append(f"for Kubernetes: {create}, then set KUBEBUILDER_ASSETS=DIR/bin")
+    if {"wine", WINDOWS_PYTHON} & set(packages):
+        advice.append("for a Windows Python: python -m tests.platform.wine")
     return "; ".join(advice)

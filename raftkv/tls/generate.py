@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 from raftkv.errors import ConfigError
 from raftkv.platform import files
+from raftkv.platform.console import join
 from raftkv.tls.contexts import utc_now
 
 try:
@@ -23,7 +24,8 @@ try:
     from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 except ImportError as error:
     raise ConfigError(
-        f"generating certificates needs an extra package: {sys.executable} -m pip install 'raftkv[certs]'"
+        "generating certificates needs an extra package: "
+        + join([sys.executable, "-m", "pip", "install", "raftkv[certs]"])
     ) from error
 
 AUTHORITY_DAYS: Final = 3650
