@@ -7,6 +7,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import BinaryIO
 
 if sys.platform == "win32":
     from raftkv.platform import _windows
@@ -35,6 +36,21 @@ def open_file(path: str | Path, flags: int, mode: int = 0o600) -> int:
     if sys.platform == "win32":
         return _windows.open_file(str(path), flags)
     return os.open(path, flags, mode)
+
+
+@contextmanager
+def temporary_file(directory: Path, prefix: str = "", suffix: str = "") -> Iterator[tuple[Path, BinaryIO]]:
+    """Yield the path of a new private file, and the open file. Delete it afterwards, if it still exists.
+
+    Unlike a ``NamedTemporaryFile``, it can be opened by its name on Windows too.
+    """
+    path = directory / f"{prefix}{os.urandom(8).hex()}{suffix}"  # noqa: TID251
+    descriptor = open_file(path, os.O_RDWR | os.O_CREAT | os.O_EXCL)
+    try:
+        with os.fdopen(descriptor, "r+b") as file:
+            yield path, file
+    finally:
+        path.unlink(missing_ok=True)
 
 
 def read_at(descriptor: int, size: int, offset: int) -> bytes:

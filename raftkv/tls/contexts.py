@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from raftkv.errors import ConfigError
+from raftkv.platform.files import temporary_file
 from raftkv.tls.x509 import Certificate, common_name, crl_to_pem, matches_host, not_after
 
 PROTOCOLS: Final = ("h2", "http/1.1")
@@ -202,16 +203,16 @@ def _read(context: Context, flag: str, path: str) -> None:
 
 def _read_revoked(context: Context, flag: str, path: str) -> None:
     """Load a revocation list in PEM or DER. The ``ssl`` module takes one only from a PEM file."""
-    from tempfile import NamedTemporaryFile
+    from tempfile import gettempdir
 
     try:
         if (pem := crl_to_pem(Path(path).read_bytes())) is None:
             context.load_verify_locations(path)
             return
-        with NamedTemporaryFile("w", encoding="ascii") as converted:
-            converted.write(pem)
-            converted.flush()
-            context.load_verify_locations(converted.name)
+        with temporary_file(Path(gettempdir())) as (converted, file):
+            file.write(pem.encode("ascii"))
+            file.flush()
+            context.load_verify_locations(converted)
     except (OSError, ValueError) as error:
         raise ConfigError(f"{flag} {path}: {error}") from error
 

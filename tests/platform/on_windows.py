@@ -18,9 +18,8 @@ def test_the_fixture_serves_a_client(raftkv_url):
         assert next(iter(watch)).kv.value == b"\r\n\x1a"
 
 
-def test_ctrl_c_interrupts_a_command_that_waits_for_the_network(raftkv_url, monkeypatch):
+def test_ctrl_c_interrupts_a_command_that_waits_for_the_network(raftkv_url):
     """The signal is raised in another thread, as Windows does it, while the second lock is waited for."""
-    monkeypatch.setattr(signal, "signal", lambda *_: None)
     with BlockingClient(raftkv_url) as client, client.lock("lock"):
         waiters = client.watch("lock/", prefix=True)
 
@@ -30,6 +29,17 @@ def test_ctrl_c_interrupts_a_command_that_waits_for_the_network(raftkv_url, monk
 
         threading.Thread(target=interrupt).start()
         assert main(["lock", "lock", "--endpoints", raftkv_url]) in (0, 130)
+
+
+def test_a_backup_is_saved_and_restored(raftkv_url, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with BlockingClient(raftkv_url) as client:
+        client.put("key", "value")
+    assert main(["snapshot", "save", "back up.db", "--endpoints", raftkv_url]) == 0
+    assert [path.name for path in tmp_path.iterdir()] == ["back up.db"]
+    assert main(["snapshot", "restore", "back up.db", "--data-dir", r"my\data"]) == 0
+    with EmbeddedMember(tmp_path / "my/data") as member, member.client() as client:
+        assert client.get("key").value == b"value"
 
 
 def test_a_data_directory_is_locked_and_can_be_forced_into_a_new_cluster(tmp_path):

@@ -12,7 +12,7 @@ from tests.test_tidy import PACKAGE, SOURCES, nodes
 MODULES = "fcntl|resource|termios|tty|pwd|grp|pty|posix|msvcrt|winreg|_winapi|ctypes|psutil|uvloop|shlex"
 NOT_PORTABLE = re.compile(
     rf"import ({MODULES})(\..*)?"
-    r"|sys\.platform|os\.name"
+    r"|sys\.platform|os\.name|tempfile\.NamedTemporaryFile"
     r"|signal\.(SIG(?!INT$|TERM$|_)\w+|ITIMER_\w+|[sg]etitimer|alarm|pause|pthread_\w+|pidfd_\w+)"
     r"|os\.(fork|kill|killpg|[sg]et(sid|pgid|e?[ug]id|groups)|p(read|write)|posix_\w+|pidfd_open|wait(pid|id)"
     r"|fdatasync|fch(mod|own)|sched_\w+|sysconf|nice|statvfs|uname|getloadavg|open"

@@ -4,7 +4,6 @@ import argparse
 import asyncio
 import gc
 import os
-import tempfile
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -44,15 +43,15 @@ def save(arguments: argparse.Namespace) -> int:
         raise ConfigError(f"{target} already exists; choose another name")
     write_backup = _backup_source(arguments)
     directory = target.absolute().parent
-    with tempfile.NamedTemporaryFile(dir=directory, prefix=f"{target.name}.", suffix=".part") as draft:
+    with files.temporary_file(directory, f"{target.name}.", ".part") as (path, draft):
         write_backup(draft.write)
         draft.flush()
-        if arguments.format not in (None, format_of(Path(draft.name))):
-            _convert(Path(draft.name), arguments.format)
+        if arguments.format not in (None, format_of(path)):
+            _convert(path, arguments.format)
         os.fsync(draft.fileno())
-        backup = verify_backup(Path(draft.name))
+        backup = verify_backup(path)
         try:
-            _publish(Path(draft.name), target)
+            _publish(path, target)
         except FileExistsError:
             raise ConfigError(f"{target} already exists; choose another name") from None
     files.sync_directory(directory)
@@ -154,4 +153,3 @@ def _publish(draft: Path, target: Path) -> None:
     except OSError:  # FAT and some network file systems have no hard links
         target.touch(exist_ok=False)
         files.replace(draft, target)
-        draft.touch()  # the caller deletes it
