@@ -23,7 +23,7 @@ __all__ = ["ClientListener", "LiveFrames", "Router", "build", "build_listeners"]
 __getattr__ = renamed(__name__)
 
 MAX_METRICS_CONNECTIONS = 64
-"""Connections to ``--listen-metrics-urls``; more are dropped. Part of ``listener.RESERVED_FILES``."""
+"""Connections to ``--listen-metrics-urls``; more are dropped. Part of ``sockets.reserved_files``."""
 
 
 def build(node: Node, clock: Callable[[], float], events: EventBus | None = None) -> ClientListener:

@@ -31,7 +31,7 @@ from raftkv.server.api.http.connection import HttpConnection
 from raftkv.server.api.http.fast_path import FastPathConnection, HeaderCache
 from raftkv.server.api.limits import DEFAULT, ConnectionLimits
 from raftkv.server.api.status import status_of
-from raftkv.server.runtime.sockets import bind_unix, listen_on_other_family, remove_unix
+from raftkv.server.runtime.sockets import bind_unix, listen_on_other_family, remove_unix, reserved_files
 from raftkv.text.urls import unix_path, uses_tls
 from raftkv.tls.acceptor import HANDSHAKE_SECONDS, TlsAcceptor, stop_accepting
 from raftkv.tls.x509 import common_name
@@ -58,13 +58,6 @@ HTTP_PORT = 80
 
 Accept = Callable[[], asyncio.Protocol]
 
-RESERVED_FILES = 512
-"""File descriptors that clients can never take, because a member exits if it cannot open its WAL.
-
-They cover the WAL, the metrics listener, the peer listener (where unknown peers may hold 256) and all other
-files. Under a low limit, such as macOS's default of 256, five eighths of the limit are reserved instead.
-"""
-
 
 _USE_HTTP_URL = "this URL serves only gRPC; use one of the member's --listen-client-http-urls"
 GRPC_ONLY = json.dumps({"error": _USE_HTTP_URL, "code": 12, "message": _USE_HTTP_URL}).encode()
@@ -85,8 +78,7 @@ async def _reject_http(request: web.BaseRequest) -> web.StreamResponse:
 
 def connection_limit() -> int:
     """Return the number of client connections that the file descriptor limit allows."""
-    files = min(open_file_limit(), MAX_OPEN_FILES)
-    return files - min(RESERVED_FILES, files * 5 // 8)
+    return min(open_file_limit(), MAX_OPEN_FILES) - reserved_files()
 
 
 class ProtocolDetector(asyncio.Protocol):

@@ -7,13 +7,17 @@ from typing import Final
 
 from aiohttp import web
 
-from raftkv.platform.limits import open_file_limit
+from raftkv.server.runtime.sockets import reserved_files
 
-MAX_CONNECTIONS: Final = 256
 KEEP_ALIVE_SECONDS: Final = 10.0
 LINGERING_SECONDS: Final = 1.0
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
+
+
+def connection_limit() -> int:
+    """Return the number of connections beyond which further ones are aborted: at most 256."""
+    return reserved_files() // 2
 
 
 class Listener(web.Server):
@@ -30,7 +34,7 @@ class Listener(web.Server):
             logger=_quiet_logger(),
         )
         self._first_request_seconds = first_request_seconds
-        self._max_connections = min(MAX_CONNECTIONS, open_file_limit() // 4)
+        self._max_connections = connection_limit()
         self._timeouts: dict[web.RequestHandler, asyncio.TimerHandle] = {}
         self._in_tls_handshake: dict[web.RequestHandler, None] = {}
 

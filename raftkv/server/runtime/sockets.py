@@ -8,9 +8,19 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from raftkv.platform.limits import open_file_limit
 from raftkv.platform.network import unix_socket
 
 _OTHER_WILDCARD = {"0.0.0.0": "::", "::": "0.0.0.0"}  # noqa: S104 - only for a URL that names a wildcard
+
+
+def reserved_files() -> int:
+    """Return the file descriptors that clients can never take: a member exits if it cannot open its WAL.
+
+    The peer listener may take half of them. The rest cover the WAL, the metrics listener and all other files.
+    """
+    files = open_file_limit()
+    return min(512, 144 + files // 16, files * 5 // 8)
 
 
 async def listen_on_other_family(

@@ -302,3 +302,10 @@ def test_many_connections_are_accepted_per_loop_iteration() -> None:
 
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         assert runner.run(taken_in_three_turns()) == 30
+
+
+@pytest.mark.parametrize(("files", "connections"), [(64, 24), (256, 96), (1024, 816), (10_000, 9488)])
+def test_the_reserve_is_proportionate_to_the_open_file_limit(monkeypatch, files, connections):
+    for module in ("api.listener", "runtime.sockets"):
+        monkeypatch.setattr(f"raftkv.server.{module}.open_file_limit", lambda: files)
+    assert listener.connection_limit() == connections

@@ -15,7 +15,7 @@ from raftkv.server.peer.codec import encode_message
 from raftkv.server.peer.context import MAX_CAUSES
 from raftkv.server.peer.frames import MAX_FRAME_BYTES, frame_header
 from raftkv.server.peer.handshake import OTHER_ORIGIN, STREAM_PATH, UPGRADE, Hello
-from raftkv.server.peer.listener import MAX_CONNECTIONS
+from raftkv.server.peer.listener import connection_limit
 from raftkv.server.peer.receiver import MAX_STREAMS
 from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
 from raftkv.trace import PeerRefused
@@ -377,7 +377,7 @@ async def test_a_connection_that_makes_no_request_in_time_is_dropped() -> None:
 
 async def test_more_connections_than_the_limit_are_dropped() -> None:
     async with attacked() as (one, _), AsyncExitStack() as connections:
-        for _ in range(MAX_CONNECTIONS - 1):  # the well-behaved peer has one too
+        for _ in range(connection_limit() - 1):  # the well-behaved peer has one too
             await connections.enter_async_context(raw_client(one))
         async with raw_client(one) as late:
             late.writer.write(b"GET /version HTTP/1.0\r\n\r\n")

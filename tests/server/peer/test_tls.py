@@ -11,7 +11,7 @@ import pytest
 
 from raftkv.errors import ConfigError, PeerUnavailable
 from raftkv.server.peer.bootstrap import started_before
-from raftkv.server.peer.listener import MAX_CONNECTIONS
+from raftkv.server.peer.listener import connection_limit
 from raftkv.tls.config import TlsConfig, TlsContexts
 from raftkv.tls.contexts import Allowed, Files
 from raftkv.trace import PeerDown, PeerRefused
@@ -209,7 +209,7 @@ async def test_unfinished_tls_handshakes_are_limited_and_time_out(authority: Aut
     await member.start(HTTPS)
     address = urlsplit(member.urls[0])
     opened = [
-        await asyncio.open_connection(address.hostname, address.port) for _ in range(MAX_CONNECTIONS + 1)
+        await asyncio.open_connection(address.hostname, address.port) for _ in range(connection_limit() + 1)
     ]
     async with asyncio.timeout(TIMEOUT_SECONDS):
         with suppress(ConnectionResetError):
@@ -230,7 +230,9 @@ async def test_unfinished_tls_handshakes_do_not_lock_out_a_member(authority: Aut
     )
     await one.start(HTTPS)
     address = urlsplit(one.urls[0])
-    opened = [await asyncio.open_connection(address.hostname, address.port) for _ in range(MAX_CONNECTIONS)]
+    opened = [
+        await asyncio.open_connection(address.hostname, address.port) for _ in range(connection_limit())
+    ]
     await two.start(HTTPS)
     two.transport.set_peers({1: one.urls})
     await two.connected(1)
