@@ -49,7 +49,7 @@ class Generated(RuleBasedStateMachine):
         self.script, self.has_failed = [], False
 
     @initialize(
-        founders=st.sampled_from(["abc", "a", "ab"]), old=st.sampled_from([False, False, False, True])
+        founders=st.sampled_from(["abc", "a", "ab", "abc"]), old=st.sampled_from([False, False, False, True])
     )
     def found(self, founders, old):
         self.operator = Operator(self.released if old else self.newest, self.newest, founders)
@@ -80,18 +80,23 @@ class Generated(RuleBasedStateMachine):
             for name in self.operator.seen:
                 event(name)
 
-    def run_all_but(self, *indexes):
+    def run_all_but(self, *indexes, then_lose=None):
+        """With ``then_lose``, one disk is lost next, and the others that ran stop as the rest return."""
         configured = [name for name, host in self.operator.hosts.items() if host.flags]
         down = {configured[index % len(configured)] for index in indexes}
-        self.do("run_only", "".join(name for name in configured if name not in down))
+        running = [name for name in configured if name not in down]
+        self.do("run_only", "".join(running))
+        if then_lose is not None and running:
+            self.do("wipe", wiped := self.pick(then_lose, running), check=False)
+            self.do("run_only", "".join(sorted(down)) + wiped)
 
     @rule(index=INDEX, action=st.sampled_from(["start", "stop", "kill", "upgrade", "remove", "promote"]))
     def one_member(self, index, action):
         self.do(action, self.pick(index))
 
-    @rule(down=st.lists(INDEX, max_size=2))
-    def outage(self, down):
-        self.run_all_but(*down)
+    @rule(down=st.lists(INDEX, max_size=2), then_lose=st.none() | INDEX)
+    def outage(self, down, then_lose):
+        self.run_all_but(*down, then_lose=then_lose)
 
     @rule(index=INDEX, down=st.none() | INDEX)
     def lose_a_disk(self, index, down):
@@ -99,8 +104,10 @@ class Generated(RuleBasedStateMachine):
         self.run_all_but(*[down] * (down is not None))
 
     @rule(
-        how=st.sampled_from(["voter", "replace", "learner"]),
-        first_start=st.sampled_from(["works", "beside an outage", "dies", "dies and is wiped", "later"]),
+        how=st.sampled_from(["voter", "replace", "replace", "learner"]),
+        first_start=st.sampled_from(
+            ["works", "in an outage", "in two outages", "dies", "dies and is wiped", "later"]
+        ),
         index=INDEX,
         number=INDEX,
     )
@@ -112,8 +119,8 @@ class Generated(RuleBasedStateMachine):
             self.do("add", name := free[index % len(free)], learner=how == "learner")
         if first_start == "works":
             self.do("start", name)
-        elif first_start == "beside an outage":
-            self.run_all_but(number)
+        elif "outage" in first_start:
+            self.run_all_but(number, then_lose=index if "two" in first_start else None)
         elif first_start != "later" and name in self.operator.newcomers():
             self.do("die_in_first_start", name, number**2 // 4, check=first_start == "dies")
             if first_start != "dies":
