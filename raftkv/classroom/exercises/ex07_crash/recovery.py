@@ -28,7 +28,8 @@ PAYLOADS = "a", "bcd", "00", "0e0"
 
 
 def _record(payload: str) -> bytes:
-    return record(payload.replace("0", "\0").encode())
+    text, _, count = payload.partition("*")
+    return record(text.replace("0", "\0").encode() * int(count or 1))
 
 
 class LogStage:
@@ -136,8 +137,8 @@ class Recovery(ScriptCheck):
                 for number, payload in enumerate(payloads[:-1], 1):
                     positions = range(len(_record(payload)))
                     yield from ((*start, f"damage {number} at {at}", "restart") for at in positions)
-        long = "x" * 300  # its length has two bytes
-        yield BEGIN, f"write {long}", "write a", "restart", f"crash writing {long} after 200"
+        for long in ("x*300", "x*70000"):  # their lengths have two bytes and three
+            yield BEGIN, f"write {long}", "write a", "restart", f"crash writing {long} after 200"
 
     def begin(self, seed: int) -> str:
         return BEGIN
