@@ -192,7 +192,7 @@ class WatchCheck(ScriptCheck):
                     yield *start, f"w1 watches a from {revision}", *sequel, *ending
                     if count < 2:
                         yield "hub 3", *start[1:], f"w1 watches all from {revision}", *sequel, *ending
-        moves = "put a1", "put b1", "w1 reads", "w2 reads", "compact 2"
+        moves = "put a1", "put b1", "w1 reads", "w2 reads", "compact 3"
         for (one, other), sequel in product((("a", "all"), ("all", "b")), product(moves, repeat=4)):
             yield "hub 1", f"w1 watches {one} from 1", f"w2 watches {other} from 1", *sequel, *ending
 
