@@ -454,7 +454,7 @@ class _Exit:
 
     def __get__(self, lock: "BlockingAcquisition[Any] | None", _: type) -> Callable[..., None]:
         if lock is None:  # as ExitStack looks it up
-            return lambda lock, *_: lock._leave(None)  # noqa: SLF001
+            return lambda self, *_: self._leave(None)
         block = lock._announced[threading.get_ident()] = _Block()  # noqa: SLF001
         bound = partial(lock._leave, block)  # noqa: SLF001
         weakref.finalize(bound, lock._abandon, block).atexit = False  # noqa: SLF001
