@@ -69,7 +69,7 @@ class Card(NamedTuple):
     logs: tuple[str, ...] = ()
     """Lines that draw the members' logs at the end of the steps, if they are about a cluster."""
     expected: str = ""
-    """What should have happened, if that is more specific than the property."""
+    """The expected result, if that is more specific than the property."""
     state: tuple[str, ...] = ()
     """Lines that describe the smallest state in which the answer is wrong."""
     harm: "Card | None" = None

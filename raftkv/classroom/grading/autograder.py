@@ -25,7 +25,7 @@ MAX_OUTPUT_CHARACTERS = 4000
 
 
 class Settings(NamedTuple):
-    """What a kit grades: ``exercises``, or else the ``stages`` of the project that ``node`` starts."""
+    """The subject of a kit: ``exercises``, or else the ``stages`` of the project that ``node`` starts."""
 
     service: str
     exercises: tuple[int, ...] = ()

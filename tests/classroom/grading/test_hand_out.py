@@ -39,7 +39,11 @@ def test_a_class_is_graded_by_the_twists_in_its_roster(
     grades = grade(students, [14], "salt")
     assert [(one.points, one.rule) for one in grades] == [(48, ""), (0, "terms_in_turn"), (48, "")]
     assert grades[1:2] == grade(students[1:2], [14], "salt")
-    output = {name: form(grades, single=False) for name, form in FORMATS.items() if name != "review"}
+    output = {
+        name: form(grades, single=False)
+        for name, form in FORMATS.items()
+        if name not in ("review", "projector")
+    }
     assert all("witness" in one and "terms_in_turn" in one for one in output.values())
     assert len(grades[0].questions) == 3
     assert "raftkv learn check 14 --twist terms_in_turn" in output["gradescope"]

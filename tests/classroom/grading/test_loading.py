@@ -74,7 +74,7 @@ def test_exercises_that_read_the_text_of_an_answer_decode_it_too(number, tmp_pat
 
 def test_logging_and_non_ascii_names_do_not_change_the_verdict(tmp_path):
     checked, graded = verdicts(tmp_path, 2, SAVED["utf16"](ORDINARY + WRONG))
-    assert checked == graded == "one_vote_a_term"
+    assert checked == graded == "vote_for_up_to_date_log"
 
 
 def test_a_binary_file_is_refused_by_both_with_the_cause(tmp_path):
@@ -95,4 +95,4 @@ Span = collections.namedtuple("Span", "first last", defaults=[0])
 
 
 def test_dataclasses_and_named_tuples_do_not_change_the_verdict(tmp_path):
-    assert verdicts(tmp_path, 2, (ORDINARY + RECORDS + WRONG).encode()) == ("one_vote_a_term",) * 2
+    assert verdicts(tmp_path, 2, (ORDINARY + RECORDS + WRONG).encode()) == ("vote_for_up_to_date_log",) * 2
