@@ -4,6 +4,7 @@ import json
 import shutil
 import subprocess
 import sys
+import urllib.request
 import zipfile
 from pathlib import Path
 
@@ -11,6 +12,8 @@ import pytest
 
 from raftkv.classroom.exercise import lessons
 from raftkv.cli.main import main
+from raftkv.lab.cluster import free_ports
+from raftkv.server import EmbeddedMember
 from tests.platform import wine
 from tests.programs import SKIP_PREFIX, WINDOWS_PYTHON, require
 
@@ -36,7 +39,11 @@ def site(tmp_path_factory):
     with zipfile.ZipFile(next(directory.glob("*.whl"))) as wheel:
         wheel.extractall(installed)
     wine.start_server()
-    return wine.windows_path(installed)
+    site = wine.windows_path(installed)
+    # pip would have compiled the bytecode; without it, a member needs twice as long to start
+    code, output = wine.python("-c", "import raftkv.server.main", cwd=directory, PYTHONPATH=site)
+    assert code == 0, output
+    return site
 
 
 @pytest.fixture
@@ -84,6 +91,27 @@ def test_a_history_outside_the_code_page_gets_its_verdict(raftkv, home):
     (home / "h.jsonl").write_text("".join(json.dumps(one) + "\r\n" for one in events), encoding="utf-8")
     arguments = ["history", "check", wine.windows_path(home / "h.jsonl"), "--model", "cas-register"]
     assert "ж" in raftkv(*arguments, code=1)
+
+
+def test_a_killed_cluster_keeps_what_it_acknowledged_and_its_data_moves_between_systems(raftkv, home):
+    ports = free_ports(2)
+    data, urls = home / ".raftkv/n1/data", [f"http://127.0.0.1:{port}" for port in ports]
+    try:
+        raftkv("up", "-n", "1", "--ports", ",".join(map(str, ports)))
+        raftkv("put", "windows", "one\r\ntwo\x1a")
+        with urllib.request.urlopen(urls[0]) as page:
+            assert b"<html" in page.read()
+        assert "paused n1" in raftkv("pause", "n1")
+        assert "killed n1" in raftkv("kill", "n1")
+        with EmbeddedMember(data, name="n1", peers={"n1": urls[1]}) as member, member.client() as client:
+            assert client.get("windows").value == b"one\r\ntwo\x1a"
+            client.put("linux", "three")
+        raftkv("restart", "n1")
+        assert raftkv("get", "linux").split() == ["linux", "three"]
+    finally:
+        stopped = raftkv("down")
+    assert "stopped n1" in stopped
+    assert "stopped: shutdown requested" in (data.parent / "log").read_text(encoding="utf-8")
 
 
 def test_grade_names_wsl(raftkv):
