@@ -106,7 +106,7 @@ def _listed(faults: Iterable[FaultRecord]) -> str:
 
 def notes(record: Record) -> Iterator[str]:
     """Yield notes on the faults at a violation, the isolation levels, and what was left out."""
-    yield from faults_at_violation(record)
+    yield from faults_at_violation(record) if record.faults else ()
     if (anomalies := record.facts.get("anomaly_types")) is not None:
         yield from (f"the history {text}" for text in describe_levels(anomalies))
     yield from record.facts.get("notes", ())
