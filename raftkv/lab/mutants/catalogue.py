@@ -10,9 +10,16 @@ SUBJECTS = "ELWSAKRMTZNBV"
 Elections, log, WAL, snapshots, apply, keys, reads, membership, watches, leases, network; blind, review.
 """
 
+
+def report_order(name: str) -> tuple[int, int, str]:
+    """Return the sort key of an id: its subject, then its number. Ids of other subjects come last."""
+    subject = SUBJECTS.index(name[0]) if name[0] in SUBJECTS else len(SUBJECTS)
+    return subject, int("".join(filter(str.isdecimal, name)) or 0), name
+
+
 _ALL = sorted(
     (mutant for table in (core, storage, node, state_machine, watches) for mutant in table.MUTANTS),
-    key=lambda mutant: (SUBJECTS.index(mutant.id[0]), int(mutant.id[1:].rstrip("b")), mutant.id),
+    key=lambda mutant: report_order(mutant.id),
 )
 
 BY_ID: dict[str, Mutant] = {mutant.id: mutant for mutant in _ALL}

@@ -13,7 +13,7 @@ import raftkv
 from raftkv.cli.main import main
 from raftkv.errors import ConfigError
 from raftkv.lab.mutants import report
-from raftkv.lab.mutants.catalogue import BY_ID, mutant_named
+from raftkv.lab.mutants.catalogue import BY_ID, mutant_named, report_order
 from raftkv.lab.mutants.mutant import Mutant, Patch, bug, edit, insert, installed
 from raftkv.lab.mutants.search import Search, SearchResult, search
 from raftkv.lab.sim.run import Result
@@ -98,6 +98,11 @@ def test_patching_a_missing_attribute_fails() -> None:
 def test_unknown_mutant_is_rejected() -> None:
     with pytest.raises(ConfigError, match="unknown mutant 'E99'"):
         mutant_named("E99")
+
+
+def test_any_id_has_a_place_in_reports() -> None:
+    ids = ["E2", "E10", "Stale", "S6", "S6b", "V1", "mine", "X1"]
+    assert sorted(reversed(ids), key=report_order) == ids
 
 
 def _found(seeds: int, check: str, seconds: float = 1.0, mutant: str = "E1") -> SearchResult:
