@@ -6,6 +6,7 @@ import pytest
 
 from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.sim import run
+from raftkv.lab.sim.checks import steps
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import parse_scenario
 from raftkv.server.node.loop import ReadyLoop
@@ -163,6 +164,12 @@ def test_only_the_probe_may_touch_private_names_of_the_store():
     ]
     with pytest.raises(AssertionError, match="_apply is private"):
         intercept(ReadyLoop, "_apply", print)
+
+
+def test_every_module_of_checks_is_loaded():
+    """The checks of a module that the package does not import would never run."""
+    modules = {one.stem for one in Path(steps.__file__).parent.glob("*.py")}
+    assert modules - {"__init__", "base"} == set(steps.__all__)
 
 
 def test_checks_do_not_change_a_run(monkeypatch):
