@@ -12,6 +12,7 @@ import math
 import re
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
 from enum import Enum
 
 from raftkv.client.endpoint import Endpoint, Endpoints
@@ -266,6 +267,28 @@ class Call:
         return Unreachable("; ".join(str(failure) for failure in self._failures))
 
 
+def _shows_an_outage(failure: BaseException | None) -> bool:
+    """Return whether a failed probe means that the member's open connections are useless too.
+
+    A member that resets or rejects a request may only be full. If it is dead, those connections break too.
+    """
+    if isinstance(failure, Unreachable | NoAnswer):
+        return _shows_an_outage(failure.__cause__)
+    if isinstance(failure, RaftKvError):
+        return is_transient(failure) and str(failure) != "etcdserver: too many requests"
+    return isinstance(failure, TimeoutError)
+
+
+class _Probe(Call):
+    """A call to one member that retries only failures which would show an outage."""
+
+    def after(self, failure: RaftKvError, now: float) -> float:
+        with suppress(RaftKvError):
+            if _shows_an_outage(failure):
+                return super().after(failure, now)
+        raise failure
+
+
 class Monitor:
     """The health of a member on which streams and blocked requests wait. A frozen member is silent too.
 
@@ -288,11 +311,11 @@ class Monitor:
     def probe(self, now: float) -> Call:
         """Return the retry state for a probe. It retries, so that an election ends no wait."""
         self._probed = set(self.waits)
-        return Call(self._endpoints.only(self._endpoint), now + self._seconds, repeatable=True)
+        return _Probe(self._endpoints.only(self._endpoint), now + self._seconds, repeatable=True)
 
     def failed(self, error: RaftKvError) -> None:
-        """End the waits that began before a failed probe. A permanent error shows that the member serves."""
-        for end in self._probed & self.waits if is_transient(error) else ():
+        """End the waits that began before a failed probe, if it shows an outage."""
+        for end in self._probed & self.waits if _shows_an_outage(error) else ():
             end(NoAnswer(f"{self._endpoint.url}: the member stopped serving"))
 
     def close(self) -> None:

@@ -12,6 +12,7 @@ from raftkv.client.retry import (
     MIN_BACKOFF_SECONDS,
     Call,
     Effect,
+    Monitor,
     effect_of,
     is_transient,
 )
@@ -188,3 +189,29 @@ def test_common_errors_have_their_own_classes(text: str, cls: type[Refused]) -> 
     error = refused(400, 3, text)
     assert type(error) is cls
     assert (error.status, error.code, str(error)) == (400, 3, text)
+
+
+def caused(error: RaftKvError, cause: Exception) -> RaftKvError:
+    error.__cause__ = cause
+    return error
+
+
+@pytest.mark.parametrize(
+    ("failure", "ends_waits"),
+    [
+        (caused(NoAnswer("frozen"), TimeoutError()), True),
+        (caused(Unreachable("login"), caused(NoAnswer("frozen"), TimeoutError())), True),
+        (Refused(503, 14, "etcdserver: no leader"), True),
+        (caused(NoAnswer("at its connection limit"), ConnectionResetError()), False),
+        (Refused(500, 2, "etcdserver: too many requests"), False),
+        (Refused(403, 7, "etcdserver: permission denied"), False),
+    ],
+)
+def test_probe_ends_waits_on_a_member_that_is_out_but_not_on_a_full_one(failure, ends_waits) -> None:
+    endpoints, ended = Endpoints(URLS), []
+    monitor = Monitor(endpoints, endpoints.all[0], 10, lambda: None)
+    monitor.waits.add(ended.append)
+    with pytest.raises(RaftKvError) as raised:
+        monitor.probe(0).after(failure, 5 if ends_waits else 0)
+    monitor.failed(raised.value)
+    assert bool(ended) == ends_waits
