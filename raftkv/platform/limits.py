@@ -60,7 +60,7 @@ def release_memory() -> None:
 
 
 class Usage(NamedTuple):
-    """What a process uses. ``started`` is Unix time. None stands for what the system does not report."""
+    """Resource use of a process. ``started`` is Unix time. A value that the system hides is None."""
 
     cpu_seconds: float
     virtual_bytes: int
@@ -96,7 +96,7 @@ def give_up_root() -> None:
 
 
 def confine(cpu_seconds: int, memory_bytes: int) -> None:
-    """Limit CPU time and memory for good, and forbid new files, sockets, processes and threads. Unix only."""
+    """Limit CPU time and memory permanently, and forbid new files, sockets and processes. Unix only."""
     _limit_memory(memory_bytes)
     _set_limit(resource.RLIMIT_CPU, cpu_seconds)
     for limit in (resource.RLIMIT_FSIZE, resource.RLIMIT_CORE, resource.RLIMIT_NPROC, resource.RLIMIT_NOFILE):

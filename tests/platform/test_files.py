@@ -7,7 +7,7 @@ import pytest
 from raftkv.platform import console, files
 
 DATA = b"\r\n\x1a\n\0end"
-"""What text mode on Windows would change or cut short."""
+"""Bytes that text mode on Windows would change or cut short."""
 
 
 @pytest.fixture
