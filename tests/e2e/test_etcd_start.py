@@ -134,6 +134,15 @@ def test_the_wal_moves_to_its_directory_and_is_found_without_the_flag(tmp_path):
             assert put(place, b"key", b"%d" % number).status == 200
     assert (place.folder / "member/wal").resolve() == wal
     assert "holds none" in refusal(place, wal_dir=str(tmp_path / "empty"))
+    assert "a directory of its own" in refusal(place, wal_dir=str(place.folder / "member/wal.moving"))
+    copy = place._replace(folder=shutil.copytree(place.folder, tmp_path / "copy", symlinks=True))
+    assert "was copied or moved" in refusal(copy)
+    wal.rename(tmp_path / "unmounted")
+    wal.mkdir()
+    assert "mount that disk" in refusal(place, wal_dir=str(wal))
+    shutil.rmtree(place.folder / "member")
+    (place.folder / "member.draft").mkdir()
+    assert "interrupted restore" in refusal(place, wal_dir=str(tmp_path / "unmounted"))
 
 
 class Crash(Exception):

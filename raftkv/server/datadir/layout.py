@@ -31,6 +31,9 @@ CERTIFICATES = "fixtures"
 IMPORTED = f"{MEMBER}/raftkv"
 """The data directory inside one that etcdutl restored; see ``importing.py``."""
 
+MOVING_WAL = "wal.moving"
+"""The WAL in ``member`` while it is moved to ``--wal-dir``; see ``wal_dir.py``."""
+
 FORCE_GUARD = "ignore-force-new-cluster"
 """Empty file in ``member``. It disables the flag, until a member starts successfully without the flag."""
 
@@ -56,6 +59,7 @@ class DataDir:
         self.path = path
         self.member = f"{path}/{MEMBER}"
         self.wal = f"{self.member}/wal"
+        self.wal_owner = f"{self.wal}.owner"
         self.snap = f"{self.member}/snap"
         self.draft = f"{path}/{DRAFT}"
 
@@ -72,9 +76,16 @@ class DataDir:
         if self.has_member():
             return
         self.check_not_etcd()
-        if DRAFT in _names(self.path):
+        self.check_no_draft()
+        if MOVING_WAL in _names(self.member):
             raise DataDirMismatch(
-                f"{self.path} holds an interrupted restore: run raftkv snapshot restore again"
+                f"{self.path}: the move of the WAL to --wal-dir was interrupted. Start with that flag "
+                f"again; or rename {self.member}/{MOVING_WAL} to wal"
+            )
+        if Path(self.wal_owner).exists():
+            raise DataDirMismatch(
+                f"{self.path} keeps its WAL in {Path(self.wal).resolve()}, which holds none: mount that "
+                f"disk. If the WAL is lost, move the data directory away and replace the member"
             )
         if any(SUFFIX in name for name in _names(self.snap)):
             raise DataDirMismatch(
@@ -86,6 +97,30 @@ class DataDir:
             raise DataDirMismatch(
                 f"{self.path} holds no raftkv member, but data that is not raftkv's ({foreign}); it was left "
                 f"untouched. Give --data-dir a member's data directory, or a new or empty one"
+            )
+
+    def check_no_draft(self) -> None:
+        """Raise DataDirMismatch if the directory holds a draft."""
+        if DRAFT in _names(self.path):
+            raise DataDirMismatch(
+                f"{self.path} holds an interrupted restore: run raftkv snapshot restore again"
+            )
+
+    def has_linked_wal(self) -> bool:
+        """Return whether ``member/wal`` is a link."""
+        return Path(self.wal).is_symlink()
+
+    def check_owns_wal(self) -> None:
+        """Raise DataDirMismatch if the directory was copied or moved without its WAL in ``--wal-dir``."""
+        owner = Path(self.wal_owner)
+        if (
+            self.has_linked_wal()
+            and owner.exists()
+            and owner.read_bytes() != bytes(Path(self.path).resolve())
+        ):
+            raise DataDirMismatch(
+                f"{self.path} was copied or moved, but its WAL in {Path(self.wal).resolve()} was not. Give "
+                f"--wal-dir that directory after a move, or a copy of it"
             )
 
     @staticmethod

@@ -9,6 +9,7 @@ from raftkv.server.config import Config, cluster_id
 from raftkv.server.datadir.bootstrap import bootstrap_members
 from raftkv.server.datadir.force import force_new_cluster
 from raftkv.server.datadir.layout import FORCE_GUARD, DataDir, create_force_guard
+from raftkv.server.datadir.wal_dir import place_wal, record_owner
 from raftkv.server.node.transport import REJOIN
 from raftkv.server.peer.bootstrap import Tls, discover_ids, started_before
 from raftkv.server.state.membership import encode_bootstrap
@@ -42,10 +43,10 @@ async def prepare_directory(config: Config, emit: Emit) -> None:
             if await import_restored(path, disk):
                 emit(FlagMismatch(f"imported what etcdutl restored into {DataDir(path).path}"))
     if config.wal_dir:
-        from raftkv.server.datadir.wal_dir import place_wal
-
         async with _file_disk() as disk:
             await place_wal(DataDir(path), config.wal_dir, disk)
+    else:
+        DataDir(path).check_owns_wal()
     DataDir(path).check_startable()
 
 
@@ -80,6 +81,8 @@ async def open_log(
                 disk, directory.wal, metadata, hard_state, entries, snapshot=None, **size
             )
         resources.push_async_callback(wal.close)
+        if config.wal_dir:
+            await record_owner(directory, disk)
     return wal, recovered
 
 

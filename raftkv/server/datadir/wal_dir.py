@@ -2,7 +2,8 @@
 
 ``member/wal`` becomes a link to that directory, so every command that reads a data directory finds the WAL,
 with or without the flag. An existing WAL is moved there. It is called ``member/wal.moving`` until the link
-exists: a start with the flag then finishes the move, and one without it is refused.
+exists: a start with the flag then finishes the move, and one without it is refused. Once the WAL exists,
+``member/wal.owner`` says so, and has the data directory's path: a copy of the directory has the same link.
 """
 
 import shutil
@@ -10,7 +11,7 @@ from pathlib import Path
 
 from raftkv.errors import ConfigError, DataDirMismatch
 from raftkv.platform import files
-from raftkv.server.datadir.layout import DataDir, has_segments
+from raftkv.server.datadir.layout import MOVING_WAL, DataDir, has_segments
 from raftkv.server.storage.disk import Disk
 from raftkv.server.storage.segments import parse_segment_name
 from raftkv.server.storage.wal import LOCK_NAME
@@ -18,8 +19,11 @@ from raftkv.server.storage.wal import LOCK_NAME
 
 async def place_wal(directory: DataDir, wal_dir: str, disk: Disk) -> None:
     """Make ``wal_dir`` the WAL's directory. Raises ConfigError, StorageError and its subclasses."""
-    link, moving, target = Path(directory.wal), Path(f"{directory.wal}.moving"), _resolved(wal_dir)
+    link, moving, target = Path(directory.wal), Path(directory.member, MOVING_WAL), _resolved(wal_dir)
     if not _is_placed(link, moving, target):
+        with directory.locked():
+            await directory.settle_draft(disk)
+        directory.check_no_draft()
         _check(directory, link, target, is_resumed=bool(await disk.list(str(moving))))
         await disk.make_directories(directory.member)
         await disk.make_directories(str(target))
@@ -28,6 +32,18 @@ async def place_wal(directory: DataDir, wal_dir: str, disk: Disk) -> None:
                 lock = await disk.lock(f"{link}/{LOCK_NAME}")  # fails while a member runs
                 await lock.release()
             _move(link, moving, target)
+
+
+async def record_owner(directory: DataDir, disk: Disk) -> None:
+    """Record, durably, that the linked directory holds this data directory's WAL."""
+    if not directory.has_linked_wal():
+        return
+    file = await disk.create(directory.wal_owner)
+    try:
+        await file.write(0, bytes(_resolved(directory.path)), sync=True)
+    finally:
+        await file.close()
+    await disk.sync_directory(directory.member)
 
 
 def _resolved(path: str) -> Path:
@@ -40,9 +56,9 @@ def _is_placed(link: Path, moving: Path, target: Path) -> bool:
 
 def _check(directory: DataDir, link: Path, target: Path, *, is_resumed: bool) -> None:
     directory.check_not_etcd(str(target))
-    if Path(directory.path).resolve().is_relative_to(target) or target.is_relative_to(link.absolute()):
-        raise ConfigError(f"--wal-dir {target}: give a directory of its own, which holds nothing but the WAL")
-    if has_segments(link) and link.resolve() != target and (has_segments(target) and not is_resumed):
+    if Path(directory.path).resolve().is_relative_to(target) or target.is_relative_to(link.parent.resolve()):
+        raise ConfigError(f"--wal-dir {target}: give a directory of its own, outside {directory.member}")
+    if has_segments(link) and not link.is_symlink() and has_segments(target) and not is_resumed:
         raise DataDirMismatch(
             f"both {link} and --wal-dir {target} hold a WAL. After a restore the one in --wal-dir is out of "
             f"date: move it away"
