@@ -61,8 +61,9 @@ def test_a_wiped_member_is_refused_and_can_be_replaced(cluster):
     cluster.start("b")
     assert wait_until(lambda: cluster.log("b").count("started as") == 2, SECONDS)
     cluster.start("c")
-    assert_refused(cluster, "b", "another data directory")  # the word of one member is enough
+    assert wait_until(lambda: "another data directory" in cluster.log("b"), SECONDS)
     cluster.start("a")
+    assert_refused(cluster, "b", "another data directory")
     wait_healthy(a, c)
     assert has(c, b"acknowledged")
     cluster.remove("b")

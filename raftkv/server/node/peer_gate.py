@@ -18,6 +18,11 @@ from raftkv.trace import Emit, PeerLostEntries
 MAX_INTRODUCTIONS = 256
 """Introductions kept; beyond this, those of peers that are not members are dropped."""
 
+_LEFT_OVER = (
+    "But if this directory is the right one, a member of an earlier cluster at these addresses is still "
+    "running: stop that one, and start this member again"
+)
+
 _NOBODY = Introduction()
 
 
@@ -48,8 +53,8 @@ class PeerGate:
         return "" if self._rule.named(peer) in (0, storage_id) else _wrong_storage(peer)
 
     def recorded_storage(self, member: int) -> int:
-        """Return the storage id that the log names for ``member``; 0 if it names none."""
-        return self._rule.named(member)
+        """Return the storage id with which to confront ``member``; 0 if the log names none for good."""
+        return self._rule.named_for_good(member)
 
     def expected_storage(self, storage_id: int, other_cluster: int = 0) -> None:
         """Stop this member if a peer expects another directory at its address.
@@ -61,12 +66,12 @@ class PeerGate:
         if storage_id in (0, self.introduction.storage_id):
             return
         if not other_cluster:
-            self._reason_to_stop = _wrong_storage(self._member_id)
+            self._reason_to_stop = f"{_wrong_storage(self._member_id)}. {_LEFT_OVER}"
         elif self._began_alone and self._core.status().configuration.members == (self._member_id,):
             self._reason_to_stop = (
                 f"this member began as a new, empty cluster, but its peer URL belongs to a member of "
-                f"cluster {other_cluster:x}, whose data it lacks. If that cluster is no longer wanted, stop "
-                f"its members. Otherwise put this member's own directory back. {REJOIN}"
+                f"cluster {other_cluster:x}, whose data it lacks. Put its own directory back. {REJOIN}. "
+                f"{_LEFT_OVER}"
             )
 
     def refused_by(self, peer: int, reason: str) -> None:
@@ -101,6 +106,10 @@ class PeerGate:
         """Return whether a peer connected before this member learned that its directory is the wrong one."""
         introduction = self._peers.get(peer)
         return introduction is not None and self._rule.contradicts(peer, introduction.storage_id)
+
+    def is_named(self, member: int) -> bool:
+        """Return whether the log names a directory for ``member``."""
+        return bool(self._rule.named(member))
 
     def storage_to_name(self, member: int) -> int:
         """Return the storage id that this leader should now name for a member; 0 if there is none.

@@ -47,10 +47,15 @@ class VotingRule:
         applied = self._machine.storage_ids.of(member)
         if applied is not None:
             return applied
-        if member not in self._core.status().configuration.members:
+        if member != self._member_id and member not in self._core.status().configuration.members:
             return 0
         records = (one for one in self._not_applied() if isinstance(one, RecordStorage))
         return next((record.storage_id for record in records if record.member == member), 0)
+
+    def named_for_good(self, member: int) -> int:
+        """Like ``named``, without a name that another leader could still replace."""
+        is_final = len(self._core.status().configuration.voters) <= 2  # every leader needs this log's vote
+        return self.named(member) if is_final else self._machine.storage_ids.of(member) or 0
 
     def contradicts(self, member: int, storage_id: int) -> bool:
         """Return whether a committed entry names another directory for ``member``."""
@@ -94,7 +99,7 @@ class VotingRule:
         if named := self.named(member):
             return named == storage_id
         # Every quorum of two voters has both, so the named one remembers whatever the other forgets.
-        return self.may_name() or len(self._core.status().configuration.voters) == 2
+        return self.may_name() or len(self._core.status().configuration.voters) <= 2
 
     def _is_in_force(self) -> bool:
         """Return whether the log has reached the level before which every founder is named."""

@@ -80,6 +80,18 @@ def test_an_open_seat_counts_before_the_rule_is_in_force_and_among_two_voters():
     assert counts(member_one(voters=(1, 2), named=(2,))[0], 2)
 
 
+def test_a_member_whose_removal_is_not_committed_can_campaign():
+    """Its log may be the longest (thesis §4.2.2), and the active configuration no longer has it."""
+    assert counts(member_one(voters=(2,), named=(2,))[0], 2)
+    assert counts(member_one(voters=(2, 3, 4), named=(1, 2), applied=False)[0], 2)
+
+
+def test_a_name_that_may_be_replaced_stops_nobody():
+    assert member_one(applied=False)[0].named_for_good(2) == 0
+    assert member_one()[0].named_for_good(2) == storage_of(2)
+    assert member_one(voters=(1, 2), applied=False)[0].named_for_good(2) == storage_of(2)
+
+
 def test_a_leader_is_the_sponsor_from_its_first_commit_until_it_hears_another():
     rule, core = member_one()
     rule.applied(TERM)

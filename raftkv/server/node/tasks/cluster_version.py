@@ -63,7 +63,7 @@ class ClusterVersionMonitor:
             for member in members:
                 if storage_id := self._gate.storage_to_name(member):
                     self._propose(RecordStorage(status.term, member, storage_id))
-            if all(map(self._gate.recorded_storage, members)):
+            if all(map(self._gate.is_named, members)):
                 self._raise_level(status, SUPPORTED_LEVEL)
 
     def _raise_level(self, status: Status, highest: int) -> int:
