@@ -87,7 +87,7 @@ def _command(arguments: argparse.Namespace) -> str | None:
     if not Path(arguments.bin).is_file():
         raise ConfigError(f"--bin {arguments.bin}: there is no such file; for a command line, use --node")
     path = str(Path(arguments.bin).absolute())
-    needs_python = path.endswith(".py") and not shutil.which(path)  # as always on Windows
+    needs_python = path.endswith(".py") and not shutil.which(path)
     return console.join([*[sys.executable] * needs_python, path, *arguments.words])
 
 

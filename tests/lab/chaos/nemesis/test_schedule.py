@@ -11,7 +11,7 @@ import pytest
 
 from raftkv.errors import ConfigError, RequestTimedOut
 from raftkv.lab.chaos.clients.traffic import Traffic
-from raftkv.lab.chaos.errors import NotApplicable
+from raftkv.lab.chaos.errors import FaultFailed, NotApplicable
 from raftkv.lab.chaos.interface import Capability, Effect, FaultRecord, System
 from raftkv.lab.chaos.nemesis.catalogue import (
     ELECTION_SECONDS,
@@ -317,3 +317,12 @@ def test_a_single_node_gets_time_to_serve_between_two_outages(loop, monkeypatch)
     records = run(loop, schedule(loop, 1, kinds_for("kill,pause", NoNodes())), 60)
     assert {one.group for one in records} == {"kill", "pause"}
     assert min(two.begun - one.ended for one, two in pairwise(records)) >= 10  # no client was served
+
+
+def test_a_fault_that_leaks_is_recorded_as_failed(loop):
+    class Leaking(Stub):
+        async def end(self):
+            raise FaultFailed("n1 answered while paused")
+
+    records = run(loop, schedule(loop, 1, KINDS[:1], Leaking), 5)
+    assert {(one.leak, one.effects) for one in records} == {("n1 answered while paused", ())}

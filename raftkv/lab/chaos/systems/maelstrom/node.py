@@ -3,10 +3,11 @@
 import asyncio
 import os
 import shutil
+import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import cast
+from typing import Any, cast
 
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos.errors import ChaosError, as_chaos_error
@@ -53,14 +54,11 @@ def parse_command(text: str) -> list[str]:
 
 
 def _interpreter(program: str) -> list[str]:
-    """Return the shell for an executable text file without a ``#!`` line, which ``exec`` refuses."""
-    with suppress(OSError), Path(program).open("rb") as file:
-        if (
-            not (start := file.read(256)).startswith(b"#!")
-            and b"\0" not in start
-            and Path(program).suffix.lower() not in (".bat", ".cmd")
-        ):
-            return ["sh"]
+    """Return the interpreter for a script without a ``#!`` line, which ``exec`` refuses."""
+    path = Path(program)
+    with suppress(OSError), path.open("rb") as file:
+        if not (start := file.read(256)).startswith(b"#!") and b"\0" not in start:
+            return {".py": [sys.executable], ".bat": [], ".cmd": []}.get(path.suffix.lower(), ["sh"])
     return []
 
 
@@ -122,13 +120,15 @@ class Node(asyncio.SubprocessProtocol):
         await self._register(watchdog, running=True)  # first, so that it never runs unwatched
         environment = {**os.environ, DATA_DIR: str(directory), self._tree.mark: "1"}
         program = shutil.which(command[0]) or command[0]
+        options: dict[str, Any] = {"env": environment, **DETACHED}
         words = [*_interpreter(program), program, *command[1:]]
         try:
-            self._transport, _ = await self._loop.subprocess_exec(
-                lambda: self, *words, env=environment, **DETACHED
-            )
+            self._transport, _ = await self._loop.subprocess_exec(lambda: self, *words, **options)
         except OSError as error:
-            raise ChaosError(f"cannot start {command[0]}: {error.strerror}") from error
+            if not program.endswith(".py"):
+                raise ChaosError(f"cannot start {command[0]}: {error.strerror}") from error
+            words.insert(0, sys.executable)  # Windows does not read a #! line
+            self._transport, _ = await self._loop.subprocess_exec(lambda: self, *words, **options)
         self._tree = ProcessTree.of(self._transport.get_pid(), self._tree.mark)
         await self._register(watchdog, running=True)
 

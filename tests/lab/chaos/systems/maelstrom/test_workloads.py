@@ -160,3 +160,11 @@ async def test_the_leader_is_recognised_although_its_followers_send_more(tmp_pat
     for sender, dest in [("n2", "n1"), ("n2", "n3"), *[("n1", "n2"), ("n3", "n2")] * 5]:
         network._route(sender, encode(sender, dest, {}))
     assert network.likely_leader() == "n2"
+
+
+@pytest.mark.parametrize(("first_line", "mode"), [("", 0o644), ("", 0o755), ("#!/no/such/python", 0o755)])
+def test_a_python_file_that_cannot_be_executed_gets_this_python(first_line, mode, tmp_path, capsys):
+    (node := tmp_path / "node.py").write_text(f"{first_line}\n{Path(store_node.__file__).read_text()}")
+    node.chmod(mode)
+    words = ["--node-count", "1", "--time-limit", "0.1", "--out", str(tmp_path / "run")]
+    assert main(["test", "--bin", str(node), *words]) == 7, capsys.readouterr().out  # too short to pass
