@@ -93,7 +93,8 @@ async def discover_ids(config: Config, tls: Tls = None) -> JoinIds:
         where = ", ".join(urls) or "none, --initial-cluster names no other member"
         raise ConfigError(
             f"--initial-cluster-state existing: no member of a running cluster answered (tried: {where}). "
-            f"Start this member while the cluster runs, or use --initial-cluster-state new for a new cluster"
+            f"Start this member while the cluster runs, and give --initial-cluster the peer URLs that raftkv "
+            f"member list shows. Only the founders of a new cluster use --initial-cluster-state new"
         )
     level = max(response.level for response in responses)
     if level > SUPPORTED_LEVEL:
