@@ -153,7 +153,10 @@ class HttpPort:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await asyncio.gather(self._http.close(), self._blocking.close())
+        try:  # not with gather: a task that is cancelled before it starts would leave its pool open
+            await self._http.close()
+        finally:
+            await self._blocking.close()
 
     def now(self) -> float:
         """Return the run's time in seconds."""
