@@ -73,6 +73,8 @@ def _check(directory: DataDir, link: Path, target: Path, *, is_resumed: bool) ->
 def _move(link: Path, moving: Path, target: Path) -> None:
     """Every step is durable before the next, and can be repeated after a crash."""
     if link.is_dir() and not link.is_symlink():
+        _link(link / "probe", target)  # where links cannot be made, fail while the WAL is still in place
+        (link / "probe").unlink()
         files.replace(link, moving)
         files.sync_directory(link.parent)
     if link.resolve() != target:
@@ -84,10 +86,18 @@ def _move(link: Path, moving: Path, target: Path) -> None:
                     shutil.copymode(source, new.name)
                     files.sync_all(new.fileno())
         files.sync_directory(target)
-        link.unlink(missing_ok=True)
-        try:
-            link.symlink_to(target, target_is_directory=True)
-        except OSError as error:
-            raise ConfigError(f"--wal-dir needs a link at {link}: {error.strerror or error}") from error
+        _link(link, target)
         files.sync_directory(link.parent)
     shutil.rmtree(moving, ignore_errors=True)
+
+
+def _link(link: Path, target: Path) -> None:
+    link.unlink(missing_ok=True)
+    try:
+        link.symlink_to(target, target_is_directory=True)
+        link.readlink()  # Wine reports success without making a link
+    except OSError as error:
+        raise ConfigError(
+            f"--wal-dir needs a symbolic link in {link.parent}: {error.strerror or error}. Start without the "
+            f"flag, or allow links; on Windows, Developer Mode does"
+        ) from error
