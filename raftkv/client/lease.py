@@ -13,6 +13,7 @@ from raftkv.client.http import Http
 from raftkv.client.retry import warn
 from raftkv.client.tenure import Tenure
 from raftkv.errors import RaftKvError
+from raftkv.platform import signals
 from raftkv.schema.lease import (
     LeaseGrantRequest,
     LeaseGrantResponse,
@@ -34,7 +35,7 @@ class _ThreadEvent(threading.Event):
         return super().is_set() or self._is_due()
 
     def wait(self, timeout: float | None = None) -> bool:
-        return self.is_set() or super().wait(timeout) or self.is_set()
+        return self.is_set() or signals.wait(super().wait, timeout) or self.is_set()
 
 
 class LostEvent(asyncio.Event):

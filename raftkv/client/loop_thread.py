@@ -10,6 +10,7 @@ from selectors import BaseSelector, DefaultSelector
 from typing import Any, TypeVar, TypeVarTuple
 
 from raftkv.client.green import taking_turns
+from raftkv.platform import signals
 from raftkv.platform.forks import keep_from_children
 from raftkv.thread_pool import ThreadPool
 
@@ -116,7 +117,7 @@ class LoopThread:
                 tasks[0].cancel()
 
         try:
-            return self.submit(recorded).result()
+            return signals.result(self.submit(recorded))
         except CancelledError:
             raise self._closed() from None
         except BaseException:

@@ -1,26 +1,31 @@
 """Requests to stop: Ctrl-C, SIGTERM and SIGHUP.
 
 Windows cannot send SIGTERM. There ``Process.terminate`` sets a named event, which a process that uses
-``on_stop`` turns into that signal. Nor does Ctrl-C end a blocking call there; ``wait`` and ``interruptible``
-make up for that.
+``on_stop`` turns into that signal. Nor does Ctrl-C end a blocking call there; ``wait``, ``result`` and
+``interruptible`` make up for that.
 """
 
+import math
 import os
 import signal
 import socket
 import sys
 import threading
+import time
 import weakref
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cache
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 if TYPE_CHECKING:
     from asyncio import AbstractEventLoop
+    from concurrent.futures import Future
 
 if sys.platform == "win32":
     from raftkv.platform import _windows
+
+T = TypeVar("T")
 
 _WAKE_SECONDS = 0.1
 """Interval at which a waiting main thread on Windows runs its signal handlers."""
@@ -60,10 +65,24 @@ def _listen_for_terminate() -> None:
         threading.Thread(target=relay, name="raftkv-stop", daemon=True).start()
 
 
-def wait(until: Callable[[float | None], object]) -> None:
-    """Block until ``until(timeout)`` is true, as with ``Event.wait``, in a way that Ctrl-C interrupts."""
-    while not until(_WAKE_SECONDS if sys.platform == "win32" else None):
-        pass
+def wait(until: Callable[[float | None], object], timeout: float | None = None) -> bool:
+    """Return whether ``until(timeout)`` is true, as with ``Event.wait``, in a way that Ctrl-C interrupts."""
+    if sys.platform != "win32" or threading.current_thread() is not threading.main_thread():
+        return bool(until(timeout))
+    deadline = math.inf if timeout is None else time.monotonic() + timeout  # noqa: TID251
+    while (seconds := deadline - time.monotonic()) > _WAKE_SECONDS:  # noqa: TID251
+        if until(_WAKE_SECONDS):
+            return True
+    return bool(until(max(seconds, 0.0)))
+
+
+def result(future: "Future[T]") -> T:
+    """Return ``future.result()``, in a way that Ctrl-C interrupts."""
+    if sys.platform == "win32":
+        done = threading.Event()
+        future.add_done_callback(lambda _: done.set())
+        wait(done.wait)
+    return future.result()
 
 
 def interruptible(connection: socket.socket) -> None:
