@@ -53,6 +53,11 @@ def program(name: str) -> str:
     return f"{quote(str(python))} -m {name}"
 
 
+def pip_install(requirement: str) -> str:
+    """Return the command that installs a package for this interpreter."""
+    return join([sys.executable, "-m", "pip", "install", requirement])
+
+
 def set_variable(name: str, value: str) -> str:
     """Return the command that sets an environment variable, in a POSIX shell or PowerShell."""
     if sys.platform == "win32":

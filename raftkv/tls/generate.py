@@ -5,7 +5,6 @@ comes with the ``certs`` extra.
 """
 
 import os
-import sys
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from ipaddress import ip_address
@@ -14,7 +13,7 @@ from typing import Final, NamedTuple
 
 from raftkv.errors import ConfigError
 from raftkv.platform import files
-from raftkv.platform.console import join
+from raftkv.platform.console import pip_install
 from raftkv.tls.contexts import utc_now
 
 try:
@@ -24,8 +23,7 @@ try:
     from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 except ImportError as error:
     raise ConfigError(
-        "generating certificates needs an extra package: "
-        + join([sys.executable, "-m", "pip", "install", "raftkv[certs]"])
+        f"generating certificates needs an extra package: {pip_install('raftkv[certs]')}"
     ) from error
 
 AUTHORITY_DAYS: Final = 3650

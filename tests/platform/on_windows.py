@@ -1,5 +1,7 @@
 """A user's test suite, which ``test_windows.py`` runs under Wine."""
 
+import asyncio
+import re
 import signal
 import threading
 
@@ -7,8 +9,12 @@ import pytest
 
 from raftkv.cli.main import main
 from raftkv.client import BlockingClient
-from raftkv.errors import DataDirInUse
+from raftkv.errors import ConfigError, DataDirInUse
 from raftkv.server import EmbeddedMember
+from raftkv.server.auth.jwt import JwtTokens
+from raftkv.server.datadir.layout import DataDir
+from raftkv.server.datadir.wal_dir import place_wal
+from raftkv.server.storage.disk import FileDisk
 
 
 def test_the_fixture_serves_a_client(raftkv_url):
@@ -31,6 +37,32 @@ def test_ctrl_c_interrupts_a_command_that_waits_for_the_network(raftkv_url):
         assert main(["lock", "lock", "--endpoints", raftkv_url]) in (0, 130)
 
 
+@pytest.mark.parametrize("wait", ["lock", "watch", "lost"])
+def test_ctrl_c_interrupts_a_blocking_client(raftkv_url, wait):
+    """A wait that ignores the signal ends only when the timer closes the client."""
+    with BlockingClient(raftkv_url) as client, client.lock("lock") as held:
+        waits = {"lock": client.lock("lock").acquire, "watch": client.watch("key").__next__}
+        interrupt = threading.Timer(0.3, signal.raise_signal, [signal.SIGINT])
+        rescue = threading.Timer(20, client.close)
+        rescue.start()
+        try:
+            with pytest.raises(KeyboardInterrupt):
+                interrupt.start()
+                waits.get(wait, held.lost.wait)()
+        finally:
+            rescue.cancel()
+        assert client.get("key") is None
+        assert not held.lost.wait(0.15)
+
+
+def test_pip_hints_are_quoted_for_cmd(capsys):
+    hint = r'python.exe"? -m pip install "raftkv\[{}\]"'
+    with pytest.raises(ConfigError, match=hint.format("jwt")):
+        JwtTokens(None, None)
+    assert main(["sim", "run", "--seeds", "0..1", "--dask", "127.0.0.1:1"]) == 2
+    assert re.search(hint.format("dask"), capsys.readouterr().err)
+
+
 def test_a_backup_is_saved_and_restored(raftkv_url, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with BlockingClient(raftkv_url) as client:
@@ -39,6 +71,17 @@ def test_a_backup_is_saved_and_restored(raftkv_url, tmp_path, monkeypatch):
     assert [path.name for path in tmp_path.iterdir()] == ["back up.db"]
     assert main(["snapshot", "restore", "back up.db", "--data-dir", r"my\data"]) == 0
     with EmbeddedMember(tmp_path / "my/data") as member, member.client() as client:
+        assert client.get("key").value == b"value"
+
+
+def test_wal_dir_leaves_the_wal_in_place_if_links_cannot_be_made(tmp_path):
+    """Wine makes no links, and neither does Windows for an ordinary user."""
+    data = tmp_path / "data"
+    with EmbeddedMember(data) as member, member.client() as client:
+        client.put("key", "value")
+    with pytest.raises(ConfigError, match="--wal-dir needs a symbolic link"):
+        asyncio.run(place_wal(DataDir(str(data)), str(tmp_path / "my wal"), FileDisk()))
+    with EmbeddedMember(data) as member, member.client() as client:
         assert client.get("key").value == b"value"
 
 

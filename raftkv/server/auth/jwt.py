@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from raftkv.errors import ConfigError, InvalidAuthToken, TokensNotMadeHere
+from raftkv.platform.console import pip_install
 from raftkv.server.auth.tokens import Grant
 from raftkv.server.state.auth.store import Principal
 from raftkv.text.durations import parse_duration
@@ -79,7 +80,7 @@ class JwtTokens:
             import jwt  # imported late: it is slow to import and needs a C extension
         except ImportError:
             raise ConfigError(
-                "--auth-token jwt needs PyJWT; install it with: pip install 'raftkv[jwt]'"
+                f"--auth-token jwt needs PyJWT; install it with: {pip_install('raftkv[jwt]')}"
             ) from None
         self._jwt = jwt
         self._options = options
@@ -142,7 +143,7 @@ class JwtTokens:
             algorithm = self._jwt.get_algorithm_by_name(method)
         except NotImplementedError:
             raise ConfigError(
-                f"--auth-token: {method} needs an extra package: pip install 'raftkv[jwt]'"
+                f"--auth-token: {method} needs an extra package: {pip_install('raftkv[jwt]')}"
             ) from None
         keys = {name: self._read_key(algorithm, name, path) for name, path in _given(public, private)}
         private_key, public_key = keys.get("priv-key"), keys.get("pub-key")

@@ -27,6 +27,7 @@ from raftkv.lab.sim.search.patterns.timed import PARTITIONS
 from raftkv.lab.sim.search.state_tier import generate_state_scenario
 from raftkv.lab.sim.search.tiers import DEFAULT, Plan, Tier, plan_of
 from raftkv.lab.sim.world.world import describe_error
+from raftkv.platform.console import pip_install
 from raftkv.raft import Part
 
 FAULTS = (*PARTITIONS.values(), *(name for name, kind in KINDS.items() if kind.is_counted))
@@ -302,7 +303,7 @@ def cluster_executor(address: str) -> Iterator[tuple[Executor, int]]:
     try:
         from distributed import Client
     except ImportError as error:
-        raise ConfigError("--dask needs Dask: pip install 'raftkv[dask]'") from error
+        raise ConfigError(f"--dask needs Dask: {pip_install('raftkv[dask]')}") from error
     try:
         client = Client(address, timeout=DASK_CONNECT_SECONDS, set_as_default=False)  # type: ignore[no-untyped-call]
     except (OSError, ValueError) as error:
