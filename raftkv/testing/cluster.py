@@ -6,7 +6,7 @@ from contextlib import suppress
 from types import TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar
 
-from raftkv.client import LeaseNotFound, SyncClient
+from raftkv.client import LeaseNotFound, SyncClient, Unreachable
 from raftkv.lab import cluster as local
 from raftkv.lab.cluster import free_ports, launcher
 from raftkv.lab.cluster.errors import NotHealthy
@@ -202,7 +202,8 @@ class BlockingCluster:
         cluster = self._running()
         for name in self.names:
             cluster.resume(name)
-        self._faults().heal()
+        with suppress(Unreachable):  # all members are down, and will start without faults
+            self._faults().heal()
         cluster.up()
         cluster.wait_healthy()
 

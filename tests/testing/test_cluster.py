@@ -77,3 +77,12 @@ async def test_cancelled_open_stops_the_members() -> None:
     assert cluster.blocking._cluster is None
     assert cluster.blocking._watchdog is not None
     assert not cluster.blocking._watchdog.directory.exists()
+
+
+@pytest.mark.e2e
+async def test_reset_restarts_a_cluster_whose_members_are_all_down():
+    async with LocalCluster(1) as cluster, cluster.client() as client:
+        await client.put("k", "kept")
+        await cluster.kill("n1")
+        await cluster.reset()
+        assert (await client.get("k")).value == b"kept"
