@@ -197,7 +197,8 @@ class Client:
         """Return a distributed lock for ``async with``.
 
         If this client stops renewing the lock's lease, others can acquire it after ``ttl`` seconds. Entering
-        raises LockTimeout after ``timeout`` seconds; 0 succeeds only if the lock is free.
+        raises LockTimeout after ``timeout`` seconds, or the error of an outage that has outlasted the
+        client's timeout by then; 0 succeeds only if the lock is free.
         """
         return lock(self._http, self._leases, as_bytes("name", name), ttl, timeout)
 

@@ -18,14 +18,14 @@ from raftkv.client.errors import LeaseLost, LockTimeout
 from raftkv.client.http import CLOSED, Http
 from raftkv.client.keys import prefix_of, shown
 from raftkv.client.lease import Lease, Leases, LostEvent, guard
+from raftkv.client.position import Position
 from raftkv.client.results import revision_of
+from raftkv.client.subscription import Subscription
 from raftkv.client.tenure import CLAIM_DELAY_SECONDS, Claim, Contender
 from raftkv.client.txn import Txn
-from raftkv.client.watch import Watch
 from raftkv.errors import RaftKvError
 from raftkv.schema.kv import Compare, RangeResponse
 from raftkv.schema.lock import LockRequest, LockResponse
-from raftkv.schema.watch import WatchCreateRequest
 
 IN_USE = "already in use: each block needs an object of its own"
 NOT_A_BOOL = "this lock is not acquired yet: use it in a with block, or call acquire()"
@@ -92,6 +92,8 @@ class Acquisition(Generic[H]):
         except TimeoutError:
             if scope.expired():
                 failure = contender.outage.failure
+                if failure is not None and contender.is_cut_off:
+                    raise failure from None  # LockTimeout would suggest that another client holds it
                 reason = f"; the last attempt failed: {failure}" if failure else ""
                 raise LockTimeout(f"not acquired within {self._timeout:g} s{reason}") from failure
             raise
@@ -107,7 +109,8 @@ class Acquisition(Generic[H]):
             except RaftKvError as error:
                 if self._leases.http.closed:
                     raise RuntimeError(CLOSED) from error
-                if lease is None and self._timeout == 0:
+                contender.is_cut_off = lease is None
+                if contender.is_cut_off and self._timeout == 0:
                     raise
                 await asyncio.sleep(contender.after(error, clock()))
 
@@ -165,7 +168,7 @@ def _warn_if_held(what: str, lost: LostEvent) -> None:
         warnings.warn(text, RuntimeWarning, stacklevel=3)
 
 
-async def confirm(http: Http, claim: Claim) -> WatchCreateRequest:
+async def confirm(http: Http, claim: Claim) -> Position:
     """Read a holder's key, and return the watch for its deletion. Raises LeaseLost if it is gone."""
     return claim.confirm(await http.call("/v3/kv/range", claim.read, RangeResponse, repeatable=True))
 
@@ -175,7 +178,8 @@ async def _watch_key(http: Http, claim: Claim) -> None:
     await asyncio.sleep(CLAIM_DELAY_SECONDS)
     while True:
         try:
-            with closing(Watch(http, await confirm(http, claim))) as deletions, suppress(StopAsyncIteration):
+            deletions = Subscription(http, await confirm(http, claim))
+            with closing(deletions), suppress(StopAsyncIteration):
                 await anext(deletions)
         except RaftKvError as error:
             await asyncio.sleep(claim.after(error))

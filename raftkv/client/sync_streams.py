@@ -127,7 +127,7 @@ class Session:
             raise LeaseLost(self.loss)
         threading.Thread(target=self._watch_key, args=(claim,), daemon=True).start()
 
-    def _confirm(self, claim: Claim) -> WatchCreateRequest:
+    def _confirm(self, claim: Claim) -> Position:
         reply = self._client.read("/v3/kv/range", as_json(claim.read))
         return claim.confirm(decoded(self._client.endpoints.all[0], reply, RangeResponse))
 
@@ -135,7 +135,7 @@ class Session:
         try:
             while not self.ended.is_set():
                 try:
-                    changes = follow(self._client, Position(self._confirm(claim)), time.sleep)
+                    changes = follow(self._client, self._confirm(claim), time.sleep)
                     next(events for _, events in changes if events)
                 except RaftKvError as error:
                     self.ended.wait(claim.after(error))

@@ -9,10 +9,12 @@ harmless, and the next attempt gets a new lease.
 """
 
 from raftkv.client.endpoint import Endpoints
-from raftkv.client.errors import LeaseLost, LeaseNotFound, OutcomeUnknown, StoreReplaced
+from raftkv.client.errors import LeaseLost, LeaseNotFound, OutcomeUnknown, Refused, StoreReplaced
+from raftkv.client.keys import prefix_of
+from raftkv.client.position import Position
 from raftkv.client.retry import MIN_BACKOFF_SECONDS, RENEWALS_PER_TTL, Call, Outage, backoff, is_transient
 from raftkv.errors import RaftKvError
-from raftkv.schema.kv import RangeRequest, RangeResponse
+from raftkv.schema.kv import RangeRequest, RangeResponse, SortOrder, SortTarget
 from raftkv.schema.watch import FilterType, WatchCreateRequest
 
 TRUSTED_SHARE = 0.9
@@ -75,34 +77,62 @@ class Tenure:
 class Claim:
     """A holder's key, which can be deleted while its lease lives.
 
-    The holder reads the key and watches it from there. It reads again after any event or error.
+    The holder checks that its key is the oldest in the queue, and watches it from there. It checks again
+    after any event, error or reconnection: in a restored store the key may be missing, or still waiting.
     """
 
     def __init__(self, key: bytes, revision: int) -> None:
-        self.read = RangeRequest(key=key)
+        start, end = prefix_of(key.rpartition(b"/")[0] + b"/")
+        self.read = RangeRequest(
+            key=start, range_end=end, limit=1, sort_order=SortOrder.ASCEND, sort_target=SortTarget.CREATE
+        )
+        self._key = key
         self._revision = revision
         self._failures = 0
 
-    def confirm(self, reply: RangeResponse) -> WatchCreateRequest:
-        """Return the watch that follows a response to ``read``. Raises LeaseLost if the key is gone."""
+    def confirm(self, reply: RangeResponse, loss: str = "its key was deleted") -> Position:
+        """Return the watch that follows a response to ``read``. Raises LeaseLost unless the key is first."""
         revision = reply.header.revision if reply.header is not None else 0
-        if not reply.kvs or not reply.kvs[0].create_revision <= self._revision <= revision:
-            raise LeaseLost("its key was deleted")
-        return WatchCreateRequest(self.read.key, start_revision=revision + 1, filters=[FilterType.NOPUT])
+        own = [pair for pair in reply.kvs if pair.key == self._key]
+        if not own or not own[0].create_revision <= self._revision <= revision:
+            raise LeaseLost(loss)
+        deletions = WatchCreateRequest(self._key, start_revision=revision + 1, filters=[FilterType.NOPUT])
+        return _ClaimPosition(deletions, self)
 
     def after(self, error: RaftKvError) -> float:
         """Return the seconds to wait before the next read. Raises LeaseLost if the error ends the claim."""
-        if isinstance(error, LeaseLost | StoreReplaced):  # in a restored store the key may still be waiting
+        if isinstance(error, LeaseLost | StoreReplaced):
             raise LeaseLost(str(error)) from error
         self._failures += 1
         return backoff(self._failures)
 
 
+class _ClaimPosition(Position):
+    """The watch of a holder's key. The read before each resumption also confirms the claim."""
+
+    def __init__(self, request: WatchCreateRequest, claim: Claim) -> None:
+        super().__init__(request)
+        self._claim = claim
+        self._is_checked = True  # by the read that this watch follows
+
+    def check(self) -> RangeRequest | None:
+        return None if self._is_checked else self._claim.read
+
+    def verify(self, outcome: RangeResponse | Refused) -> None:
+        super().verify(outcome)
+        if isinstance(outcome, RangeResponse):
+            self._claim.confirm(outcome, "its key was deleted, or the store was restored")
+
+
 class Contender:
-    """The attempts to acquire one lock or leadership, each with a new lease. ``what`` names it in the log."""
+    """The attempts to acquire one lock or leadership, each with a new lease. ``what`` names it in the log.
+
+    ``is_cut_off`` means that the last attempt did not even get a lease.
+    """
 
     def __init__(self, what: str) -> None:
         self.outage = Outage(what)
+        self.is_cut_off = False
         self._failures = 0
 
     def after(self, error: RaftKvError, now: float) -> float:

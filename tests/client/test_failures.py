@@ -284,6 +284,17 @@ async def test_lease_that_is_not_renewed_is_lost_near_the_end_of_its_ttl(connect
     assert "/v3/lease/keepalive" in member.paths
 
 
+@pytest.mark.parametrize("is_late", [False, True])
+async def test_loss_is_logged_once_even_if_the_holder_notices_it_first(start, caplog, is_late):
+    leases = Leases()
+    leases.ttl = 60
+    async with Client((await start(leases)).url) as client, client.lease(60) as lease:
+        if is_late:
+            lease._tenure.deadline = 0  # as after a pause of the process
+        assert lease.lost.is_set() == is_late
+    assert caplog.messages == ["lease 1 is lost: the lease was not renewed in time"] * is_late
+
+
 async def test_lease_is_lost_if_its_renewal_task_crashes(
     connect, start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -419,6 +430,28 @@ async def test_lock_timeout_also_limits_the_wait_for_a_silent_member(connect, st
     async with connect((await start(is_silent)).url, timeout=600) as client:
         with pytest.raises(LockTimeout):
             await client.lock("name", timeout=0.05).acquire()
+
+
+async def test_lock_timeout_during_an_outage_raises_the_error_of_the_outage(connect):
+    """Programs take LockTimeout to mean that another instance is doing the job."""
+    async with connect(closed_url(), timeout=0.05) as client:
+        with pytest.raises((Unreachable, NoAnswer)):
+            await client.lock("name", timeout=1).acquire()
+
+
+async def test_lock_timeout_after_an_outage_raises_lock_timeout(start, monkeypatch):
+    leases = Leases()
+    leases.lock, leases.ttl = is_silent, 60
+    async with Client((await start(leases)).url) as client:
+        grant = client._leases.grant
+
+        async def fails_once(ttl):
+            monkeypatch.setattr(client._leases, "grant", grant)
+            raise Unreachable("down")
+
+        monkeypatch.setattr(client._leases, "grant", fails_once)
+        with pytest.raises(LockTimeout):
+            await client.lock("name", timeout=2).acquire()
 
 
 @pytest.mark.parametrize(

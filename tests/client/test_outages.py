@@ -13,6 +13,7 @@ from random import Random
 import pytest
 
 from raftkv.client import BlockingClient, Client, http
+from raftkv.client.tenure import CLAIM_DELAY_SECONDS
 from raftkv.lab.cluster.launcher import (
     MemberChild,
     MemberConfig,
@@ -21,6 +22,7 @@ from raftkv.lab.cluster.launcher import (
     is_healthy,
     raftkv_program,
 )
+from raftkv.server import EmbeddedMember
 
 RECIPES = (Path(__file__).parents[2] / "docs" / "recipes.md").read_text(encoding="utf-8")
 TTL = 3
@@ -217,3 +219,31 @@ async def test_recipes_recover_from_every_fault(system, seed, tmp_path, monkeypa
         "the watch of 'app/' failed, and keeps trying",
     ):
         assert text in caplog.text
+
+
+@pytest.mark.parametrize("kind", ["lock", "election"])
+async def test_holder_notices_a_restore_to_when_it_was_still_waiting(kind, tmp_path, caplog):
+    """Its key and its lease exist in the restored store, and the revision has passed the last one it saw."""
+
+    def acquire(client):
+        queued = client.lock("q", ttl=600) if kind == "lock" else client.election("q").campaign("v", ttl=600)
+        return queued.acquire()
+
+    async with AsyncExitStack() as stack:
+        async with EmbeddedMember(tmp_path / "data") as member:
+            url = member.url
+            client = await stack.enter_async_context(Client(url))
+            first = await acquire(client)
+            waiting = asyncio.create_task(acquire(client))
+            while (await client.get_prefix("q/")).count < 2:
+                await asyncio.sleep(0.01)
+            shutil.copytree(tmp_path / "data", tmp_path / "backup")
+            await first.release()
+            second = await waiting
+            await asyncio.sleep(5 * CLAIM_DELAY_SECONDS)  # it must notice whether or not it watches by now
+        async with EmbeddedMember(tmp_path / "backup") as member, member.client() as writer:
+            for _ in range(3):
+                await writer.put("other")
+        async with EmbeddedMember(tmp_path / "backup", client_url=url):
+            await until(second.lost.is_set, "two clients hold the lock")
+    assert "is lost: its key was deleted" in caplog.text

@@ -2,8 +2,9 @@
 
 import pytest
 
-from raftkv.client import Compacted, FutureRevision, StoreReplaced, WatchCanceled, WrongAnswer
+from raftkv.client import Compacted, FutureRevision, LeaseLost, StoreReplaced, WatchCanceled, WrongAnswer
 from raftkv.client.position import Position
+from raftkv.client.tenure import Claim
 from raftkv.schema.kv import KeyValue, RangeRequest, RangeResponse, ResponseHeader
 from raftkv.schema.watch import Event, WatchCreateRequest, WatchResponse
 
@@ -157,3 +158,16 @@ def test_watch_whose_last_event_was_compacted_checks_only_the_revision() -> None
     assert position.check() == RangeRequest(key=b"k", count_only=True)
     position.verify(stored(99))
     assert position.check() is None
+
+
+def test_claim_is_confirmed_again_even_if_its_first_stream_never_started():
+    def queue(first):
+        return RangeResponse(header=ResponseHeader(revision=9), kvs=[KeyValue(key=first, create_revision=3)])
+
+    claim = Claim(b"q/mine", 5)
+    position = claim.confirm(queue(b"q/mine"))
+    assert position.check() is None
+    position.request()
+    assert position.check() is claim.read
+    with pytest.raises(LeaseLost, match="restored"):
+        position.verify(queue(b"q/older"))
