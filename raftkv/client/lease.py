@@ -88,15 +88,14 @@ class Lease(LeaseRef):
         task.add_done_callback(self._on_task_end)
 
     def _on_task_end(self, task: asyncio.Task[None]) -> None:
-        if task.cancelled():
-            self._end()
-        elif self._tasks:
+        if not task.cancelled():
             error = task.exception()
             self._tenure.end(str(error) if isinstance(error, LeaseLost) else repr(error))
-            warn(f"{self._name} is lost: {self._tenure.loss}")
-            self._end()
+        self._end()
 
     def _end(self) -> None:
+        if self._tasks and self._tenure.is_over(self._clock()):  # the holder may have noticed it first
+            warn(f"{self._name} is lost: {self._tenure.loss}")
         self._tenure.end("it was given up")
         self.lost.set()
         while self._tasks:
