@@ -11,7 +11,6 @@ from raftkv.lab.rafttest.cluster import CoreCluster, CoreMaker, Link
 from raftkv.lab.rafttest.playback import Playback
 from raftkv.lab.sim.report.timeline import Timeline
 from raftkv.lab.sim.scenario import member_name
-from raftkv.lab.sim.search.core_tier import run_schedule
 from raftkv.raft import Entry, EntryKind, Message
 from raftkv.server.node.display import entry_row
 from raftkv.viewer import Document
@@ -97,6 +96,8 @@ def record_schedule(commands: Sequence[str], make: CoreMaker, target: str) -> Do
 
     ``target`` is the seed or file, for the title. Raises ConfigError if the cores cannot be created.
     """
+    from raftkv.lab.sim.search.core_tier import run_schedule  # slow to import; the course does not need it
+
     timelines: list[ScriptTimeline] = []
 
     def play(playback: Playback) -> None:

@@ -1,13 +1,18 @@
-"""Timeline of a run: records what happens as a ``raftkv.viewer`` document and writes it as a web page."""
+"""Timeline of a run: records what happens as a ``raftkv.viewer`` document and writes it as a web page.
+
+The course records bare cores with this module, also in a browser, where importing the simulated server takes
+seconds. The functions that need the simulator therefore import it themselves.
+"""
+
+from __future__ import annotations
 
 import re
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from raftkv.lab.checkers.linearizability.mvcc_kv import Kv
 from raftkv.lab.invariants.ledger import (
     ChangeProposed,
     Compacted,
@@ -23,11 +28,8 @@ from raftkv.lab.invariants.ledger import (
 )
 from raftkv.lab.invariants.rules import Violation
 from raftkv.lab.sim.report.headline import headline
-from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Fault, Link, Operation, Scenario, member_name
 from raftkv.lab.sim.world.events import Listener
-from raftkv.lab.sim.world.members import CoreFactory, Member
-from raftkv.lab.sim.world.world import World, describe_error
 from raftkv.raft import Entry, Message, Status, make_core
 from raftkv.server.node.display import (
     MessageWeights,
@@ -39,6 +41,11 @@ from raftkv.server.node.display import (
 )
 from raftkv.trace import Event, LeaderChanged, LogTruncated, RoleChanged, VoteCast, describe
 from raftkv.viewer import FORMAT, Document, render
+
+if TYPE_CHECKING:
+    from raftkv.lab.sim.run import Result
+    from raftkv.lab.sim.world.members import CoreFactory, Member
+    from raftkv.lab.sim.world.world import World
 
 CORE_EVENTS = RoleChanged | LeaderChanged | VoteCast | LogTruncated
 """Events that a core emits during a call. They are shown as part of that call's step."""
@@ -86,6 +93,8 @@ def write_page(scenario: Scenario, path: Path, make: CoreFactory = make_core) ->
 
 def record_timeline(scenario: Scenario, make: CoreFactory = make_core) -> tuple[Result, Document]:
     """Run a scenario and return its result and its ``raftkv.viewer`` document."""
+    from raftkv.lab.sim.run import run_scenario
+
     timeline = Timeline()
     result = run_scenario(scenario, make, timeline.follow)
     failure = None if result.passed else timeline.failure(result)
@@ -152,6 +161,8 @@ class Timeline(Listener):
         self._lane(member_name(node)).ended()
 
     def exited(self, member: Member, errors: list[BaseException]) -> None:
+        from raftkv.lab.sim.world.world import describe_error
+
         why = "; ".join(describe_error(one, located=False) for one in errors) or "no error"
         self._stops.append(self._add(member.name, f"stops: {shortened(why, 500)}", state="down"))
         self._lane(member.name).ended()
@@ -295,7 +306,7 @@ class Timeline(Listener):
     def _number(self, name: str) -> int | None:
         return self._lane(name).number if name else None
 
-    def _lane(self, name: str) -> "Swimlane":
+    def _lane(self, name: str) -> Swimlane:
         if name not in self._lanes:
             self._lanes[name] = Swimlane(len(self._lanes))
         return self._lanes[name]
@@ -457,6 +468,8 @@ def answer_text(answer: object) -> str:
 
 
 def _result(result: object) -> str:
+    from raftkv.lab.checkers.linearizability.mvcc_kv import Kv
+
     match result:
         case Kv():
             return f"{result.value} (modified at {result.mod_revision})"

@@ -1,16 +1,21 @@
 """The events of a run. Checks, triggers, coverage marks and reports all listen to this one stream."""
 
-import asyncio
+from __future__ import annotations
+
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from raftkv.lab.invariants.ledger import Step
 from raftkv.lab.invariants.rules import Violation
 from raftkv.lab.rafttest.cluster import Tracer
 from raftkv.lab.sim.scenario import Fault, Link, Operation
-from raftkv.lab.sim.world.members import Member, Startup
 from raftkv.raft import Message
-from raftkv.server.node.transport import Introduction
+
+if TYPE_CHECKING:  # the course uses a listener without the simulated server
+    import asyncio
+
+    from raftkv.lab.sim.world.members import Member, Startup
+    from raftkv.server.node.transport import Introduction
 
 
 class Listener(Tracer):
@@ -89,7 +94,7 @@ class Listener(Tracer):
     def responded(self, operation: Operation, outcome: str, answer: object) -> None:
         """Observe an operation's outcome, and the ``answer`` in the client's history."""
 
-    def serving(self, member: Member, request: Any, task: "asyncio.Task[Any]") -> None:
+    def serving(self, member: Member, request: Any, task: asyncio.Task[Any]) -> None:
         """Observe that a client's request has reached a member, where ``task`` handles it."""
 
 
