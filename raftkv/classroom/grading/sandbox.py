@@ -12,6 +12,7 @@ import _thread
 import linecache
 import os
 import random
+import re
 import sys
 import time
 from collections.abc import Callable, Iterable
@@ -51,6 +52,10 @@ HARMLESS = frozenset(("fspath",))
 
 MODULE_FACTORIES = ("create_builtin", "create_dynamic")
 """Functions that would recreate a module with its original functions, and that raise no audit event."""
+
+SOURCE_NAME = re.compile(r"<\w+>|ex\d\d_\w+\.py")
+"""Names under which code is compiled. Python tries to open such a file to quote a syntax error, so that
+attempt fails without terminating the process."""
 
 Stop = Callable[[str], NoReturn]
 
@@ -92,8 +97,11 @@ def _forbidden(what: str, stop: Stop) -> Callable[..., NoReturn]:
 
 def _hook(stop: Stop) -> Callable[[str, tuple[Any, ...]], None]:
     allowed, settable = ALLOWED, SETTABLE  # a submission can rebind globals, but not these locals
+    is_source_name = SOURCE_NAME.fullmatch
 
     def on_event(event: str, arguments: tuple[Any, ...]) -> None:
+        if event == "open" and isinstance(arguments[0], str) and is_source_name(arguments[0]):
+            raise PermissionError("a submission cannot open files")
         if event not in allowed and not (event == "object.__setattr__" and arguments[1] in settable):
             stop(f"import {arguments[0]}" if event == "import" else event)
 

@@ -196,7 +196,10 @@ def _loaded(source: str, path: Path) -> Answer:
     """Run a submission as a module. Raises Broken for invalid Python, or the submission's own error."""
     try:
         return run_source(source, path)
-    except (SyntaxError, ValueError) as error:
+    except SyntaxError as error:
+        detail = f"{error.msg}: {(error.text or '').strip()}".removesuffix(": ")
+        raise Broken(LOADS, detail, f"{path.name}:{error.lineno or 1}") from None
+    except ValueError as error:
         raise Broken(LOADS, described(error), place_of(error, path)) from None
 
 

@@ -83,6 +83,13 @@ def test_a_binary_file_is_refused_by_both_with_the_cause(tmp_path):
     assert "is not text" in load(tmp_path / "ex02_vote.py").detail
 
 
+@pytest.mark.parametrize(("number", "line"), [(2, "x = ("), (6, "  größe = 2"), (13, "return 1")])
+def test_a_syntax_error_is_reported_with_its_line(number, line, tmp_path):
+    (tmp_path / f"{lessons()[number].name}.py").write_text(f"x = 1\n{line}\n", encoding="utf-8")
+    (graded,) = grade(find_students(tmp_path, None), [number], "salt", 1)
+    assert (graded.rule, graded.place) == ("file_loads", f"{lessons()[number].name}.py:2")
+
+
 RECORDS = """\
 import collections, dataclasses, typing
 @dataclasses.dataclass(frozen=True, slots=True)
