@@ -19,13 +19,18 @@ from raftkv.viewer import Document
 from raftkv.viewer.text import failure_logs, states_after
 
 
+def is_about_a_cluster(card: Card) -> bool:
+    """Return whether the steps of a report are a run of a cluster."""
+    return len(card.steps) > 1 and card.steps[0].command.startswith("cluster ")
+
+
 def drawings(lesson: Lesson, answer: Answer, card: Card) -> tuple[Document, ...]:
     """Return timelines of the student's run and the reference run, as documents for ``raftkv.viewer``.
 
     Both mark the step where the runs diverge. The result is empty if the report is not about a cluster.
     """
     found = [check for check in checks_of(lesson).values() if isinstance(check, CoreRules)]
-    if not found or len(card.steps) < 2 or not card.steps[0].command.startswith("cluster "):
+    if not found or not is_about_a_cluster(card):
         return ()
     check, code = found[0], found[0].code_of(answer)
     assert not isinstance(code, Card), "the answer loaded, since the report has steps"

@@ -7,7 +7,7 @@ from typing import Any
 from raftkv.classroom.answer import load
 from raftkv.classroom.card import Card, Progress, summary, text
 from raftkv.classroom.claims import Claim, cite
-from raftkv.classroom.drawing import drawings, with_logs
+from raftkv.classroom.drawing import drawings, is_about_a_cluster, with_logs
 from raftkv.classroom.exercise import Effort, lessons
 from raftkv.classroom.page import page as page_of
 from raftkv.classroom.script import no_breakpoint
@@ -22,8 +22,9 @@ def check_source(
     """Check an answer to an exercise in this process, and return the verdict as a JSON object.
 
     The keys are ``right``, ``report`` (the text of ``learn check``), ``property``, ``rule``, ``section``,
-    ``expected``, ``got``, ``state``, ``method``, ``line``, ``progress`` and ``hints``. For a right answer
-    those about the failure are empty. With ``page`` there is also the HTML of ``learn show``.
+    ``expected``, ``got``, ``state``, ``method``, ``line``, ``progress``, its ``summary``, ``hints``
+    and ``diagram`` (whether there is a run to draw). For a right answer those about the failure are empty.
+    With ``page`` there is also the HTML of ``learn show``.
     """
     lesson, effort, html = lessons()[number].twisted(twist), Effort(seed), ""
     title = f"exercise {number}, {lesson.exercise.title}"
@@ -51,5 +52,7 @@ def check_source(
         "method": failure.method,
         "line": failure.line,
         "progress": [one._asdict() for one in progress],
+        "summary": summary(progress) if progress else "",
         "hints": list(lesson.hints_on(failure.method)),
+        "diagram": is_about_a_cluster(failure),
     } | ({"page": html} if page else {})

@@ -4,7 +4,9 @@ import base64
 import gzip
 import hashlib
 import json
+import re
 import subprocess
+import sys
 from io import BytesIO
 from pathlib import Path
 from zipfile import ZipFile
@@ -254,12 +256,30 @@ def test_a_build_replaces_the_previous_one_and_has_no_solutions_unless_asked(tmp
     assert [(one["number"], one["solutions"]) for one in course["exercises"]] == [(2, None), (6, None)]
     archive = ZipFile(BytesIO(gzip.decompress((assets / course["downloads"]["raftkv.zip"][0]).read_bytes())))
     assert not [name for name in archive.namelist() if "solution" in name]
+    assert {name.split("/")[3] for name in archive.namelist() if "/exercises/ex" in name} == {
+        "ex02_vote",
+        "ex06_commit",
+    }
     files = (one for one in tmp_path.rglob("*") if one.is_file())
     sizes = (
         one.stat().st_size if one.suffix == ".bin" else len(gzip.compress(one.read_bytes(), 1))
         for one in files
     )
     assert sum(sizes) < 10_000_000
+
+
+@pytest.mark.parametrize("lesson", lessons().values(), ids=lambda lesson: lesson.name)
+def test_an_exercise_needs_no_command_line_and_no_other_exercise(lesson):
+    assert "raftkv learn" not in builder._exercise(lesson, solutions=False)["stub"]
+    sources = "".join(one.read_text(encoding="utf-8") for one in lesson.folder.glob("*.py"))
+    assert set(re.findall(r"exercises(?:\.| import )(ex\d\d_\w+)", sources)) == {lesson.name}
+
+
+def test_the_browser_does_not_import_the_simulated_server():
+    code = "import sys, raftkv.classroom.site.calls as c; c.prepare(6); c.prepare(); print(*sys.modules)"
+    loaded = set(subprocess.check_output([sys.executable, "-c", code], text=True).split())
+    assert "raftkv.classroom.site.playground" in loaded
+    assert not loaded & {"asyncio", "raftkv.lab.checkers", "raftkv.lab.sim.run", "raftkv.server.node.node"}
 
 
 def test_bad_arguments_change_nothing(tmp_path, capsys):

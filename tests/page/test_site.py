@@ -121,6 +121,16 @@ def test_endless_answer_gets_a_verdict_and_an_answers_text_stays_text(page):
     verdict(page, 6, METHOD + "raise ValueError('<img src=x>')")
     expect(page.locator("#result")).to_contain_text("<img src=x>")
     expect(page.locator("img")).to_have_count(0)
+    expect(page.locator("#result .actions")).to_contain_text("cluster runs not run yet")
+
+
+def test_syntax_error_offers_no_diagram_and_reset_removes_its_verdict(page):
+    verdict(page, 6, METHOD + "return = 1")
+    expect(page.locator("#result button")).to_have_text(["Go to line 6"])
+    click(page, "Reset")
+    expect(page.locator("#result")).to_contain_text("Press Check")
+    expect(page.locator(".blamed")).to_have_count(0)
+    assert page.locator(".cm-scroller").evaluate("one => one.scrollWidth <= one.clientWidth")
 
 
 def test_figure_8_with_a_wrong_commit_rule_loses_an_entry_and_says_so(page):
@@ -216,3 +226,5 @@ def test_right_answer_is_downloaded_graded_uploaded_and_survives_a_reload(page, 
     expect(page.locator(".cm-content")).to_contain_text("Zoë's")
     page.reload()
     expect(page.locator(".cm-content")).to_contain_text("Zoë's")
+    visit(page, "play/run/raftkv/damaged")  # the first run since the reload
+    expect(page.locator("#invariants")).to_contain_text("Press New run")

@@ -18,7 +18,7 @@ from markdown_it import MarkdownIt
 
 import raftkv
 from raftkv import viewer
-from raftkv.classroom.exercise import Lesson
+from raftkv.classroom.exercise import EXERCISES_DIRECTORY, Lesson
 from raftkv.classroom.lecture import LECTURES, record_lecture
 from raftkv.classroom.site.packages import Package, cache_directory, fetch, pinned
 from raftkv.classroom.site.playground import core_check, demonstration
@@ -37,6 +37,9 @@ PYODIDE_FILES = (
     "python_stdlib.zip",
     "pyodide-lock.json",
 )
+
+STUB_COMMANDS = re.compile(r" Run ``raftkv learn check .*? for help\.")
+"""The sentence in each stub that names commands, for which the page has buttons."""
 
 _markdown = MarkdownIt("commonmark", {"html": False}).enable("table").render
 
@@ -67,7 +70,7 @@ def site_files(lessons: Sequence[Lesson], *, solutions: bool) -> dict[str, bytes
     contents = {one: one.files(cache) for one in packages}
     editor = {one: found for one, found in contents.items() if one.module != "-"}
     pyodide = next(found for one, found in contents.items() if one.name == "pyodide")
-    runtime = {name: pyodide[name] for name in PYODIDE_FILES} | {"raftkv.zip": _python_archive()}
+    runtime = {name: pyodide[name] for name in PYODIDE_FILES} | {"raftkv.zip": _python_archive(lessons)}
     downloads = dict(_download(name, data) for name, data in runtime.items())
     course = {
         "downloads": {
@@ -107,14 +110,16 @@ def _download(name: str, data: bytes) -> tuple[str, bytes]:
     return f"python/{name}.{hashlib.sha256(data).hexdigest()[:12]}.bin", gzip.compress(data, 6, mtime=0)
 
 
-def _python_archive() -> bytes:
-    """Return raftkv without the exercises' solutions, and msgpack's pure-Python part, as a zip archive."""
+def _python_archive(lessons: Sequence[Lesson]) -> bytes:
+    """Return a zip archive of msgpack's pure-Python part, and of raftkv with these exercises only."""
+    offered = {lesson.name for lesson in lessons}
+    left_out = {one.resolve() for one in EXERCISES_DIRECTORY.glob("ex*") if one.name not in offered}
     buffer = BytesIO()
     with ZipFile(buffer, "w") as archive:  # stored, because gzip does better on the whole archive
         for package in (raftkv, msgpack):
             root = Path(package.__file__ or "").parent
             for file in sorted(root.rglob("*")):
-                if _is_needed(file, root):
+                if _is_needed(file, root) and file.resolve().parent not in left_out:
                     archive.writestr(ZipInfo(file.relative_to(root.parent).as_posix()), file.read_bytes())
     return buffer.getvalue()
 
@@ -132,7 +137,7 @@ def _exercise(lesson: Lesson, *, solutions: bool) -> dict[str, Any]:
         "file": f"{lesson.name}.py",
         "title": lesson.exercise.title,
         "minutes": lesson.exercise.minutes,
-        "stub": lesson.stub.read_text(encoding="utf-8"),
+        "stub": STUB_COMMANDS.sub("", lesson.stub.read_text(encoding="utf-8")),
         "tasks": {twist: _markdown(one.text) for twist, one in variants.items()},
         "solutions": {twist: one.answer for twist, one in variants.items()} if solutions else None,
         "hasCore": core_check(lesson) is not None,

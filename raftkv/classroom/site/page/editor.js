@@ -21,7 +21,7 @@ export function createEditor(parent, onChange, onCheck) {
   const view = new EditorView({ parent });
   const extensions = [
     lineNumbers(), history(), highlightSpecialChars(), bracketMatching(), indentOnInput(), indentUnit.of("    "),
-    python(), syntaxHighlighting(classHighlighter), blamedLine,
+    python(), syntaxHighlighting(classHighlighter), blamedLine, EditorView.lineWrapping,
     keymap.of([{ key: "Mod-Enter", run: () => (onCheck(), true) }, ...defaultKeymap, ...historyKeymap, indentWithTab]),
     EditorView.contentAttributes.of({ "aria-label": "Your answer. Press Escape and then Tab to leave the editor.", tabindex: "0" }),
     EditorView.updateListener.of((update) => update.docChanged && onChange(update.state.doc.toString())),
@@ -29,9 +29,11 @@ export function createEditor(parent, onChange, onCheck) {
   return {
     // Open another file, with a new undo history.
     open: (source) => view.setState(EditorState.create({ doc: source, extensions })),
-    // Replace the text in a way that can be undone.
+    // Replace the text in a way that can be undone. Return whether it has changed.
     replace(source) {
-      if (source !== view.state.doc.toString()) view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert: source } });
+      if (source === view.state.doc.toString()) return false;
+      view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert: source } });
+      return true;
     },
     mark(line) {
       const place = line && line <= view.state.doc.lines ? view.state.doc.line(line).from : null;

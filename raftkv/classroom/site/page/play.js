@@ -207,6 +207,7 @@ export function playView({ exercises, scenarios }) {
       await (film.frame ? begin(script, chosen, film.position) : newRun(chosen));
     }
     if (film.frame) setRunning(isRunning); else if (at("notice").hidden) await newRun();
+    if (!film.frame) at("invariants").textContent = "No cluster is running. Press New run to start one.";
   }
 
   return { open, close() { isOpen = false; } };

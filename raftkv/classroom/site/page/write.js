@@ -47,11 +47,11 @@ export function writeView({ exercises }) {
   }
 
   function showWrong(verdict, values) {
-    const { rule, property, report, line, progress } = verdict, reason = exercise.reasons[property];
-    const counts = progress.map((one) => `${one.passed} of ${one.total} (${one.name})`).join(", ");
-    showResult("wrong", make("h2", "", `\u2717 Wrong: ${rule}`), make("p", "actions",
-      button("Show the diagram", () => showDiagram(values)), ...(line ? [button(`Go to line ${line}`, () => editor.mark(line))] : []),
-      make("span", "small", counts && `Passed ${counts}`)),
+    const { rule, property, report, line, summary, diagram } = verdict, reason = exercise.reasons[property];
+    showResult("wrong", make("h2", "", `\u2717 Wrong. This must hold: ${rule}`), make("p", "actions",
+      ...(diagram ? [button("Show the diagram", () => showDiagram(values))] : []),
+      ...(line ? [button(`Go to line ${line}`, () => editor.mark(line))] : []),
+      make("span", "small", summary)),
     make("pre", "", report), ...(reason ? [folded("Why this must hold", article(reason))] : []));
   }
 
@@ -70,7 +70,7 @@ export function writeView({ exercises }) {
     const [title, text] = reason === "stuck"
       ? ["Every call returns without blocking.", "A call did not return, so Python was restarted. Look for a loop that catches every exception, or for a function such as sum that is given an endless sequence."]
       : ["The check could not finish.", `Python failed and was restarted: ${message}`];
-    showResult("wrong", make("h2", "", `\u2717 ${reason === "stuck" ? "Wrong: " : ""}${title}`), make("pre", "", text));
+    showResult("wrong", make("h2", "", `\u2717 ${reason === "stuck" ? "Wrong. This must hold: " : ""}${title}`), make("pre", "", text));
   }
 
   async function check() {
@@ -94,6 +94,14 @@ export function writeView({ exercises }) {
     } finally {
       isChecking = false;
     }
+  }
+
+  // Put another text into the editor. The verdict was about the old one.
+  function replace(source) {
+    if (!editor?.replace(source)) return;
+    editor.mark(null);
+    if (!isChecking) showResult("", WELCOME);
+    writeChoices();
   }
 
   function showSolution() {
@@ -131,17 +139,18 @@ export function writeView({ exercises }) {
       writeHints();
       at("hints").lastChild.scrollIntoView();
     },
-    reset: () => confirm(`Replace ${exercise.file} with the starting file?`) && editor.replace(exercise.stub),
+    reset: () => confirm(`Replace ${exercise.file} with the starting file?`) && replace(exercise.stub),
   };
   for (const [id, action] of Object.entries(CLICKS)) at(id).addEventListener("click", action);
   at("exercise").addEventListener("change", () => { location.hash = `write/${at("exercise").value}`; });
   at("twist").addEventListener("change", () => {
     save(exercise, { twist: at("twist").value, passed: false });
+    if (!isChecking) showResult("", WELCOME);
     at("task").replaceChildren(article(exercise.tasks[at("twist").value]));
     writeChoices();
   });
   const reload = () => {
-    editor?.replace(workOn(exercise).source);
+    replace(workOn(exercise).source);
     writeChoices();
   };
   at("files").addEventListener("change", async () => {
