@@ -110,8 +110,7 @@ def main() -> None:
     """Write all pictures."""
     images = Path(sys.argv[1]) if sys.argv[1:] else IMAGES
     with tempfile.TemporaryDirectory() as work, sync_playwright() as playwright:
-        # Text without coloured edges makes smaller files, and scales better.
-        browser = playwright.chromium.launch(executable_path=require("chromium"), args=["--disable-lcd-text"])
+        browser = playwright.chromium.launch(executable_path=require("chromium"))
         for take in (cluster_picture, failure_picture, site_pictures, live_pictures):
             take(browser.new_page(viewport=PROJECTOR), Path(work), images)
         browser.close()
