@@ -56,10 +56,15 @@ class WatchFollower:
         for event in response.events:
             if (expected := self.due()) is None:
                 return f"got the event {plain(event)}, although none was due"
+            got, due = _revision(event), _revision(expected)
+            if got > due:
+                return f"skipped an event of revision {due} and got one of {got}; it missed {plain(expected)}"
+            if got < due:
+                return f"got an event of revision {got}, although {due} was next: {plain(event)}"
             if found := difference(
                 event, replace(expected, prev_kv=self._previous(event, expected)), "event"
             ):
-                return f"got a wrong event after revision {max(self.reached, self.start - 1)}: {found}"
+                return f"got a wrong event at revision {due}: {found}"
             self._next += 1
         if not response.fragment:
             self.reached = _revision(response.events[-1])
