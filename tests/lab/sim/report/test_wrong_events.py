@@ -3,6 +3,7 @@
 import pytest
 
 from raftkv.lab.sim.api.check_watches import WatchFollower
+from raftkv.lab.sim.report.explain import _REVISION
 from raftkv.schema.kv import KeyValue
 from raftkv.schema.watch import Event, WatchCreateRequest, WatchResponse
 
@@ -26,3 +27,8 @@ A, B, C = put(2, b"a"), put(3, b"b"), put(4, b"c")
 def test_problem_is_named(sent, problem):
     watch = WatchFollower(WatchCreateRequest(key=b"a", range_end=b"z"), 1, [A, B, C])
     assert watch.on_events(WatchResponse(events=sent)).split(";")[0].split(":")[0] == problem
+
+
+def test_report_explains_the_revision_of_the_event_and_not_the_start_of_the_watch():
+    detail = "the watch (key d, start revision 122) never got Event (create revision 88, mod revision 126)"
+    assert _REVISION.search(detail)[1] == "126"
