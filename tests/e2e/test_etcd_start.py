@@ -1,4 +1,4 @@
-"""What launchers and recovery scripts for etcd do before the first request."""
+"""The steps of launchers and recovery scripts for etcd that come before the first request."""
 
 import os
 import shutil

@@ -1,4 +1,4 @@
-"""What an operator does to a cluster, and what must hold afterwards.
+"""An operator's actions on a cluster, and the invariants that must hold after them.
 
 ``Operator.check`` runs after every action. It excuses only the limits that
 docs/deployment/disaster-recovery.md lists, and counts them in ``Operator.seen``. ``Operator.recover`` follows

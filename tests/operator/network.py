@@ -70,7 +70,7 @@ class NetworkLoop(SimLoop):
         self._unplugged = set()
 
     def unplug(self, process):
-        """Close a process's ports and connections for good, as its death does."""
+        """Close a process's ports and connections permanently, as its death does."""
         self._unplugged.add(process)
         for end in list(self.ends):
             if end.context[OWNER] is process:

@@ -53,8 +53,8 @@ class PeerGate:
         return "" if self._rule.named(peer) in (0, storage_id) else _wrong_storage(peer)
 
     def recorded_storage(self, member: int) -> int:
-        """Return the storage id with which to confront ``member``; 0 if the log names none for good."""
-        return self._rule.named_for_good(member)
+        """Return the storage id with which to confront ``member``; 0 if the log has no final name for it."""
+        return self._rule.final_name(member)
 
     def expected_storage(self, storage_id: int, other_cluster: int = 0) -> None:
         """Stop this member if a peer expects another directory at its address.

@@ -52,7 +52,7 @@ class VotingRule:
         records = (one for one in self._not_applied() if isinstance(one, RecordStorage))
         return next((record.storage_id for record in records if record.member == member), 0)
 
-    def named_for_good(self, member: int) -> int:
+    def final_name(self, member: int) -> int:
         """Like ``named``, without a name that another leader could still replace."""
         is_final = len(self._core.status().configuration.voters) <= 2  # every leader needs this log's vote
         return self.named(member) if is_final else self._machine.storage_ids.of(member) or 0

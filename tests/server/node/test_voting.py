@@ -87,9 +87,9 @@ def test_a_member_whose_removal_is_not_committed_can_campaign():
 
 
 def test_a_name_that_may_be_replaced_stops_nobody():
-    assert member_one(applied=False)[0].named_for_good(2) == 0
-    assert member_one()[0].named_for_good(2) == storage_of(2)
-    assert member_one(voters=(1, 2), applied=False)[0].named_for_good(2) == storage_of(2)
+    assert member_one(applied=False)[0].final_name(2) == 0
+    assert member_one()[0].final_name(2) == storage_of(2)
+    assert member_one(voters=(1, 2), applied=False)[0].final_name(2) == storage_of(2)
 
 
 def test_a_leader_is_the_sponsor_from_its_first_commit_until_it_hears_another():
