@@ -195,12 +195,16 @@ class Dialect:
     """How one program writes the documented messages.
 
     ``empty_vote`` and ``empty_log`` are how RequestVote and AppendEntries refer to the start of the log.
+    ``vote_shift`` and ``commit_shift`` are what last_log_index and leader_commit add to an entry's number
+    beyond that: one field may be a length where another is an index from 0.
     ``writes`` are entries that the program made, by the value that each writes to a key of the same number.
     ``index_fields`` are the fields in which an entry repeats its index.
     """
 
     empty_vote: Place = EMPTY
     empty_log: Place = EMPTY
+    vote_shift: int = 0
+    commit_shift: int = 0
     writes: dict[int, Entry] = field(default_factory=dict)
     index_fields: Sequence[str] = ()
     _extras: dict[str, Extras] = field(default_factory=lambda: defaultdict(Extras))
@@ -213,16 +217,16 @@ class Dialect:
             return Sent(src, dest, body)
 
     def _read(self, body: Body) -> Rpc | None:
-        def place(name: str, empty: Place) -> Place:
-            index = _number(body, f"{name}_index") - empty.index
-            return Place(_number(body, f"{name}_term"), index) if index else EMPTY
+        def place(name: str, empty: Place, shift: int = 0) -> Place:
+            term, index = _number(body, f"{name}_term"), _number(body, f"{name}_index") - empty.index
+            return Place(term, index - shift) if index or (shift and term != empty.term) else EMPTY
 
         kind = body.get("type")
         if kind == REQUEST_VOTE:
-            return RequestVote(_number(body, "term"), place("last_log", self.empty_vote))
+            return RequestVote(_number(body, "term"), place("last_log", self.empty_vote, self.vote_shift))
         if kind == APPEND:
             entries = tuple(Entry(_number(one, "term"), one) for one in body.get("entries") or ())
-            commit = max(0, _number(body, "leader_commit") - self.empty_log.index)
+            commit = max(0, _number(body, "leader_commit") - self.empty_log.index - self.commit_shift)
             return Append(_number(body, "term"), place("prev_log", self.empty_log), entries, commit)
         if kind in (VOTE, APPENDED):
             return Reply(_number(body, "term"), bool(body.get(FIELDS[kind][1])))
@@ -232,10 +236,10 @@ class Dialect:
         """Write a request whose ``msg_id`` is ``number``."""
         values: tuple[Any, ...]
         if isinstance(rpc, RequestVote):
-            kind, values = REQUEST_VOTE, _written(rpc.last, self.empty_vote)
+            kind, values = REQUEST_VOTE, _written(rpc.last, self.empty_vote, self.vote_shift)
         else:
             entries = [self._entry(*one) for one in enumerate(rpc.entries, rpc.previous.index + 1)]
-            commit = rpc.commit + self.empty_log.index
+            commit = rpc.commit + self.empty_log.index + self.commit_shift
             kind, values = APPEND, (*_written(rpc.previous, self.empty_log), entries, commit)
         body = {"type": kind, "msg_id": number} | dict(
             zip(FIELDS[kind], (rpc.term, src, *values), strict=True)
@@ -285,8 +289,8 @@ def _number(body: Body, name: str) -> int:
     return value
 
 
-def _written(place: Place, empty: Place) -> tuple[int, int]:
-    return place.index + empty.index, place.term if place.index else empty.term
+def _written(place: Place, empty: Place, shift: int = 0) -> tuple[int, int]:
+    return (place.index + empty.index + shift, place.term) if place.index else (empty.index, empty.term)
 
 
 def _reply_kind(kind: str, reply: Reply) -> str:

@@ -408,11 +408,8 @@ class Peers:
         return rpc.term
 
     def _ends(self, last: Place) -> str:
-        return (
-            f"ends at index {last.index + self.dialect.empty_vote.index}, term {last.term}"
-            if last.index
-            else "is empty"
-        )
+        index = last.index + self.dialect.empty_vote.index + self.dialect.vote_shift
+        return f"ends at index {index}, term {last.term}" if last.index else "is empty"
 
     async def append(
         self, src: str, term: int, log: Log, previous: int = 0, commit: int = 0, *, kill: bool = False

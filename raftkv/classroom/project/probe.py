@@ -22,6 +22,7 @@ from raftkv.classroom.project.dialect import (
     Entry,
     Place,
     Reply,
+    RequestVote,
     Sent,
     end_of,
 )
@@ -78,10 +79,14 @@ async def _watch(program: Program, out: Path) -> tuple[list[Sent], bool]:
     seen: list[Sent] = []
 
     def tap(sender: str, message: Message) -> bool:
-        if sender != message.dest and len(seen) < MAX_WATCHED:
-            seen.append(program.dialect.read(sender, message.dest, message.body))
+        sent = program.dialect.read(sender, message.dest, message.body)
         # The rule stages test a new n1, which must not find its own requests in the entries that it gets.
-        return (sender, message.body.get("type")) != ("n1", REQUEST_VOTE) or seen[0].rpc is None
+        # So n1 may not campaign, nor depose the leader with the terms that it reaches by trying.
+        is_rival = isinstance(sent.rpc, RequestVote) or (isinstance(sent.rpc, Reply) and not sent.rpc.ok)
+        is_dropped = sender == "n1" and is_rival and (seen[0] if seen else sent).rpc is not None
+        if sender != message.dest and len(seen) < MAX_WATCHED and not (is_dropped and seen):
+            seen.append(sent)
+        return not is_dropped
 
     async def work() -> None:
         nodes = ["n2", "n3"]
@@ -95,6 +100,7 @@ async def _watch(program: Program, out: Path) -> tuple[list[Sent], bool]:
         await trial.until(lambda: len(seen) >= busy + IDLE_MESSAGES, program.timeout)
         if len(idle := seen[busy:]) >= IDLE_MESSAGES and not any(one.rpc for one in idle):
             raise Undocumented(f"its idle leader sends {idle[0].words}, and not append_entries")
+        await trial.until(lambda: any(isinstance(one.rpc, Append) for one in seen[busy:]))  # its last commit
 
     network.tap = tap
     try:
@@ -156,6 +162,7 @@ def _learn(dialect: Dialect, seen: Sequence[Sent], *, works: bool) -> None:
     ]
     dialect.empty_vote = _start(seen[0], "last_log")
     dialect.empty_log = _start(appends[0], "prev_log") if appends else dialect.empty_vote
+    dialect.commit_shift = _commit_shift(seen) if works else 0
     entries: dict[int, Entry] = {}
     for sent in requests.values():
         dialect.learn_request(request := dialect.read(*sent[:3]))
@@ -165,6 +172,17 @@ def _learn(dialect: Dialect, seen: Sequence[Sent], *, works: bool) -> None:
         request = dialect.read(*sent[:3])
         dialect.learn_reply(request, reply, request.rpc.last if isinstance(request.rpc, Append) else EMPTY)
     _learn_entries(dialect, entries, works=works)
+
+
+def _commit_shift(seen: Sequence[Sent]) -> int:
+    """Return 1 or -1 if leader_commit is that far from the end of a log that is all committed, or else 0.
+
+    It must be so both in the first request, whose log is empty, and at the end, when the leader is idle.
+    """
+    appends = [one.rpc for one in seen if isinstance(one.rpc, Append)]
+    commits = [one.body.get("leader_commit") or 0 for one in seen if isinstance(one.rpc, Append)]
+    shift: int = max(commits) - max(one.end for one in appends)
+    return shift if abs(shift) == 1 and shift == commits[0] - appends[0].previous.index else 0
 
 
 def _learn_entries(dialect: Dialect, entries: dict[int, Entry], *, works: bool) -> None:
@@ -229,6 +247,10 @@ async def _sample_successes(peers: Peers) -> None:
     request = peers.campaigns[await peers.campaign()]["n2"]
     if missing := [name for name in FIELDS[REQUEST_VOTE] if name not in request.body]:
         raise Violation("protocol", f'its request_vote has no "{missing[0]}"')
+    # If the node does not read the field as it writes it, the voter rules will show that.
+    assert isinstance(request.rpc, RequestVote)
+    if abs(shift := request.rpc.last.index - len(log)) == 1:
+        peers.dialect.vote_shift = shift
 
 
 async def _lead(peers: Peers) -> None:

@@ -376,7 +376,7 @@ async def _stale_leader_and_candidate(peers: Peers) -> None:
     """n1 is a candidate, hears from the leader of an earlier term, and then gets a majority of the votes."""
     old = await peers.load(())
     term = await peers.campaign()
-    await peers.append("n2", old, ())
+    peers.post("n2", Append(old, EMPTY))  # if the node ignores it, a wait would outlast the election
     peers.grant(term, "n3", "n4")
     await peers.settle()
     if term not in peers.wire.leaders:

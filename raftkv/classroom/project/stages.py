@@ -208,6 +208,25 @@ async def _rival_candidates(trial: Trial) -> None:
                 await _poll(trial, copies, first, voters if shares_voters else voters[:1])
                 await _poll(trial, copies, second, voters if shares_voters else voters[1:])
         await _use_both(trial, (first, second), voters)
+    await _late_votes(trial)
+
+
+async def _late_votes(trial: Trial) -> None:
+    """Deliver a candidate's votes only after it has missed a write and has started further elections."""
+    candidate, *voters = trial.without(await trial.settled_leader())
+    with trial.split([candidate]):
+        with trial.network.copying() as copies:
+            await trial.await_message(candidate, voters[-1])
+            replies = asyncio.gather(*(trial.await_message(voter, candidate, 0.3) for voter in voters))
+            trial.deliver([(src, one) for src, one in copies if src == candidate])
+            await replies
+        await trial.insist(write := trial.write(), trial.without(candidate))
+        for _ in range(2):
+            await trial.await_message(candidate, voters[-1])
+        trial.deliver([(src, one) for src, one in copies if src in voters and one.dest == candidate])
+        await trial.await_message(candidate, voters[-1], 0.1)
+    await trial.insist({"type": "read", "key": write["key"]}, [candidate, *trial.without(candidate)])
+    trial.check()
 
 
 async def _poll(trial: Trial, copies: Copies, candidate: str, voters: Sequence[str]) -> None:
@@ -234,11 +253,16 @@ async def _partial_restarts(trial: Trial) -> None:
     for keeps_leader in (False, True):
         leader = await trial.settled_leader()
         *behind, first, second = trial.without(leader)
-        with trial.split(behind):  # so that a bare majority has the next write
-            await trial.insist(trial.write(), [leader, first, second])
+        with trial.split(behind):  # so that a bare majority has the next writes
+            with trial.network.copying() as copies:
+                for _ in range(2):
+                    await trial.insist(trial.write(), [leader, first, second])
             leader = trial.leader([leader, first, second])
             keeper = leader if keeps_leader else trial.without(leader, *behind)[0]
             async with trial.killed(*trial.without(keeper, *behind)):
+                if late := [(src, one) for src, one in copies if (src, one.dest) == (leader, keeper)]:
+                    trial.deliver(reversed(late))  # if these delete entries, only a restart shows it
+                    await asyncio.sleep(0.1)
                 await trial.restart(keeper)
                 with trial.split(trial.nodes):
                     await trial.insist(trial.write(), [*behind, keeper])

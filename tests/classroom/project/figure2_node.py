@@ -78,6 +78,8 @@ BUGS = {
     "leader-log-not-saved": (11, "persist log"),
     "truncation-not-saved": (11, "persist log"),
     "replies-before-saving": (11, "persist log"),
+    "sends-commit-plus-1": (8, "follower commit"),
+    "sends-last-plus-1": (7, "up to date"),
     "no-deduplication": None,
 }
 
@@ -88,11 +90,27 @@ OPTIONS = {
     "own-messages": "the types of the messages are not the documented ones",
     "no-single-node": "it never becomes leader alone",
     "null-reads": "a missing key reads as null",
+    "commit-plus-1": "leader_commit is the first index that is not committed",
+    "previous-plus-1": "prev_log_index is the index of the first new entry",
+    "last-from-0": "last_log_index counts from 0, and is also 0 for an empty log",
+    "ignores-stale": "a request of an earlier term gets no reply",
+    "ranked-timeouts": "n1 has by far the shortest election timeout, and n2 the next",
 }
 
 ON = set(sys.argv[1:]) if __name__ == "__main__" else set()
 PREFIX = "my_" if "own-messages" in ON else ""
 HEARTBEAT, ELECTION = 0.05, 0.3
+
+
+def renumber(body, sign):
+    """Convert the indexes of a message that is sent (1) or received (-1)."""
+    shifts = {
+        "leader_commit": "commit-plus-1" in ON or ("sends-commit-plus-1" in ON and sign > 0),
+        "prev_log_index": "previous-plus-1" in ON,
+        "last_log_index": ("sends-last-plus-1" in ON and sign > 0)
+        - ("last-from-0" in ON and body.get("last_log_term", 0) > 0),
+    }
+    return body | {name: body[name] + sign * shift for name, shift in shifts.items() if name in body}
 
 
 class Node:
@@ -128,7 +146,7 @@ class Node:
     def send(self, dest, **body):
         if dest in self.peers:
             body["type"] = PREFIX + body["type"]
-        print(json.dumps({"src": self.name, "dest": dest, "body": body}), flush=True)
+        print(json.dumps({"src": self.name, "dest": dest, "body": renumber(body, 1)}), flush=True)
 
     def call(self, dest, **body):
         self.next_id += 1
@@ -136,7 +154,10 @@ class Node:
         self.send(dest, msg_id=self.next_id, term=self.term, **body)
 
     def reset_timer(self):
-        self.deadline = time.monotonic() + ELECTION * (1 if "fixed-timeout" in ON else random.uniform(1, 2))
+        factor = 1 if "fixed-timeout" in ON else random.uniform(1, 2)
+        if "ranked-timeouts" in ON:
+            factor = int(self.name[1:]) * 1.5 - 0.8 + factor / 10
+        self.deadline = time.monotonic() + ELECTION * factor
 
     def tick(self):
         if time.monotonic() < self.deadline:
@@ -164,6 +185,8 @@ class Node:
             self.on_request(src, body)
             return
         if kind == "request_vote" and "sticky" in ON and self.has_leader():
+            return
+        if "ignores-stale" in ON and "msg_id" in body and body["term"] < self.term:
             return
         is_ignored = {"request_vote_res": "vote", "append_entries_res": "append"}.get(
             kind, ""
@@ -407,7 +430,7 @@ def main():
                 return
             *lines, partial = (partial + data).split(b"\n")
             for message in map(json.loads, lines):
-                body = message["body"]
+                body = renumber(message["body"], -1)
                 if node:
                     node.receive(message["src"], body)
                 else:

@@ -40,7 +40,6 @@ FROM_OUTSIDE = {
     "log-not-saved": 6,
     "longest-log-wins": 12,
     "no-prev-term-check": 12,
-    "always-truncates": 12,
     "never-truncates": 12,
     "stale-append-accepted": 12,
     "leader-stays": 12,
@@ -50,7 +49,9 @@ FROM_OUTSIDE = {
     "votes-twice": 13,
     "counts-refusals": 13,
     "counts-duplicate-votes": 13,
+    "counts-stale-votes": 13,
     "vote-not-saved": 14,
+    "always-truncates": 14,
     "term-not-saved": 14,
     "leader-log-not-saved": 14,
 }
@@ -88,6 +89,18 @@ def learn_project(tmp_path, capsys, node, *options):
 
 async def test_a_node_with_many_choices_of_its_own_passes_the_rule_stages(tmp_path):
     assert failures(await run(tmp_path, CORRECT["threaded"], RULE_STAGES)) == []
+
+
+@pytest.mark.parametrize(
+    ("options", "stages"),
+    [
+        ("commit-plus-1 last-from-0", [2, 7]),
+        pytest.param("ranked-timeouts previous-plus-1", [8], marks=pytest.mark.long),
+        pytest.param("ignores-stale", [9], marks=pytest.mark.long),
+    ],
+)
+async def test_a_node_with_other_conventions_is_not_blamed(options, stages, tmp_path):
+    assert failures(await run(tmp_path, (figure2_node, *options.split()), stages)) == []
 
 
 async def test_a_correct_node_passes_the_cluster_stages(tmp_path):
