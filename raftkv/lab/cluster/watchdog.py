@@ -58,7 +58,7 @@ class Watchdog:
         self._lock = threading.Lock()
         self._started: list[Process] = []
         self._process = subprocess.Popen(  # noqa: S603 - this Python and this module
-            [sys.executable, "-m", __name__, str(self.directory)],
+            [sys.executable, "-P", "-m", __name__, str(self.directory)],  # -P: none of the user's modules
             bufsize=0,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,

@@ -244,6 +244,13 @@ def test_stage_1_checks_the_error_codes(tmp_path, capsys):
     assert (code, "expected error 22" in output) == (1, True)
 
 
+def test_a_submission_may_have_the_name_of_one_of_the_graders_modules(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    Path("raftkv.py").write_text(starter("python"))
+    code, output, _ = learn_project(tmp_path, capsys, ("raftkv.py",), "--stage", "1")
+    assert code == 0, output
+
+
 def test_a_starter_never_overwrites_a_file(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     Path("node.go").write_text("mine")
