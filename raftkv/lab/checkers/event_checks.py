@@ -21,7 +21,15 @@ from raftkv.lab.checkers.elle.levels import (
 from raftkv.lab.checkers.elle.transactions import APPEND, WRITE
 from raftkv.lab.checkers.formats.event_log import EventLog, Order, read_events
 from raftkv.lab.checkers.formats.reader import is_null_read, make_model, read_operations
-from raftkv.lab.checkers.formats.records import BANK, COUNTER, LIST_APPEND, SET, TRANSACTIONAL, Records
+from raftkv.lab.checkers.formats.records import (
+    BANK,
+    COUNTER,
+    LIST_APPEND,
+    RW_REGISTER,
+    SET,
+    TRANSACTIONAL,
+    Records,
+)
 from raftkv.lab.checkers.history import HistoryError, Operation, Outcome
 from raftkv.lab.checkers.linearizability.check import MAX_STEPS, check
 from raftkv.lab.checkers.linearizability.custom import CUSTOM
@@ -54,7 +62,7 @@ def report_events(text: str, name: str, given: CheckOptions, model: str) -> Repo
         flags = _lenient_flags(readings, model, given, name) if given.suggest_flags else ()
         notes = [*flags, *_type_mismatch(checked, examined.verdict)]
     if (anomalies := examined.facts.get("anomaly_types")) is not None:
-        notes = [*describe_levels(anomalies), *notes]
+        notes = [*describe_levels(anomalies, registers=model == RW_REGISTER), *notes]
     of_model = assumptions.of_model(model, checked.header, ignore_nulls=given.ignore_null_reads)
     assumed = [*of_model, order, *of_file]
     return Report(model, examined, count_outcomes(checked.operations), assumed, notes, checked.operations)

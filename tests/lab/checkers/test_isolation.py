@@ -177,7 +177,7 @@ def test_without_a_final_read_only_snapshot_isolation_is_inexact():
 def test_registers_never_rule_out_a_possible_level_and_find_most_violations():
     violated, missed = compare(scaled(1200), registers=True)
     assert not any("committed" in name for name in missed)
-    assert missed.total() < violated.total() / 5  # the inference is incomplete, and misses about a tenth
+    assert missed.total() < violated.total() / 25  # the inference is incomplete, and misses about 2 %
 
 
 def test_single_steps_on_registers_are_checked_exactly_for_linearizability():
@@ -216,6 +216,7 @@ def test_a_lost_append_names_the_read_that_lacks_it():
         (["0 0-1 x+1", "1 2-3 x+2", "2 4-5 x=1"], "G-single-realtime", "returned at 1, and one with 2 was"),
         (["0 0-1 x+1", "0 2-3 x+2", "0 4-5 x=1"], "G-single-process", "one client saw 1 and then 2"),
         (["0 0-9 x+1", "1 0-9 x=1 x+2 y+3", "2 0-9 x=1 y=3"], "G-single", "with 2 read from one with 1"),
+        (["0 0-9 x+1 y+1", "1 0-9 x+2 y+2", "2 0-9 x=1 y=2"], "cyclic-versions", "judging by process 2"),
         (["0 0-9 x+1 x+2", "1 0-9 x=1"], "G1b", "but not its write of 2"),
         (["0 0-9 x=7"], "garbage-read", "which no transaction wrote"),
         (["0 0-9 x+1 x="], "internal", "had to be 1"),
@@ -224,6 +225,12 @@ def test_a_lost_append_names_the_read_that_lacks_it():
 def test_register_anomalies_are_explained(lines, name, words):
     anomalies = check_rw_register(as_registers(txns(*lines))).anomalies
     assert words in {one.name: one.text for one in anomalies}[name]
+
+
+def test_read_skew_between_blind_writes_rules_out_snapshot_isolation_but_not_read_committed():
+    history = as_registers(txns("0 0-1 x+1 y+1", "1 2-9 x+2 y+2", "2 2-9 x=1 y=2"))
+    assert check_rw_register(history, "snapshot-isolation").anomalies
+    assert not check_rw_register(history, "strong-read-committed").anomalies
 
 
 def test_a_register_may_start_with_a_value_that_nobody_writes():
@@ -249,7 +256,8 @@ def test_the_command_checks_a_claim_and_reports_all_levels(model, tmp_path, caps
     file.write_text("\n".join(lines).replace(",null]", "]", 2))  # the first reads are invoked without a value
     assert '["r","x"]' in file.read_text()
     assert main(["history", "check", "--consistency", "SNAPSHOT ISOLATION", str(file)]) == 0
-    assert "satisfies strong-snapshot-isolation and every weaker level" in capsys.readouterr().out
+    caveat = "\n" if model == "list-append" else ", as far as its reads reveal"
+    assert f"satisfies strong-snapshot-isolation and every weaker level{caveat}" in capsys.readouterr().out
     assert main(["history", "check", "--json", "--consistency", "serializable", str(file)]) == 1
     report = json.loads(capsys.readouterr().out)
     assert report["rules_out"] == ["repeatable-read", "serializable", "strong-session-serializable", STRICT]

@@ -5,11 +5,12 @@ some cycles of these dependencies. An indeterminate transaction whose writes no 
 happened.
 """
 
+import re
 from collections.abc import Hashable, Iterable, Sequence
 
 from raftkv.lab.checkers.elle.cycles import Cycle, find_cycles
 from raftkv.lab.checkers.elle.dependencies import PROCESS, RW, WR, WW, Edge, Graph, add_orders
-from raftkv.lab.checkers.elle.levels import LEVELS, SERIALIZABLE, STRICT, Level, level_named
+from raftkv.lab.checkers.elle.levels import LEVELS, SERIALIZABLE, STRICT, Level, level_named, ruled_out
 from raftkv.lab.checkers.elle.lists import ListOrder
 from raftkv.lab.checkers.elle.registers import RegisterOrder
 from raftkv.lab.checkers.elle.transactions import APPEND, WRITE, Transactions, anomaly, collect, participants
@@ -48,10 +49,22 @@ def find_anomalies(history: Iterable[Operation], verb: str, initial: Hashable = 
     graph: Graph = [[] for _ in found.operations]
     order.add_edges(graph)
     add_orders(graph, found, took_part)
-    for cycle in sorted(find_cycles(graph), key=lambda cycle: len(cycle.numbers)):
+    cycles, inferred = _shortest_first(graph), []
+    if verb == WRITE and cycles:  # the WW edges of registers do not hold below snapshot isolation
+        certain = [[edge for edge in edges if edge.kind != WW] for edges in graph]
+        cycles, inferred = _shortest_first(certain), cycles
+    for cycle in cycles:
         if cycle.name not in found.anomalies:
             found.anomalies[cycle.name] = _explained(found, cycle, order)
+    for cycle in inferred:
+        name = re.sub("^G0|^G1c", "cyclic-versions", cycle.name)
+        if ruled_out([*found.anomalies, name]) != ruled_out(found.anomalies):
+            found.anomalies[name] = _explained(found, cycle._replace(name=name), order)
     return one_of_each(found.anomalies.values(), sum(map(len, graph)))
+
+
+def _shortest_first(graph: Graph) -> list[Cycle]:
+    return sorted(find_cycles(graph), key=lambda cycle: len(cycle.numbers))
 
 
 def at_level(level: Level, everything: Verdict) -> Verdict:

@@ -16,7 +16,7 @@ SUFFIXES = ("", "-process", "-realtime")
 
 _UNCOMMITTED = frozenset({"G0", "duplicate-elements", "garbage-read"})
 _COMMITTED = _UNCOMMITTED | {"G1a", "G1b", "G1c", "future-read", "incompatible-order"}
-_SNAPSHOT = _COMMITTED | {"G-single", "G-nonadjacent", "internal", "lost-update"}
+_SNAPSHOT = _COMMITTED | {"G-single", "G-nonadjacent", "cyclic-versions", "internal", "lost-update"}
 _ALL = _SNAPSHOT | {"G2-item"}
 
 
@@ -75,7 +75,7 @@ def ruled_out(anomalies: Collection[str]) -> list[str]:
     return [name for name, level in LEVELS.items() if any(map(level.forbids, anomalies))]
 
 
-def describe_levels(anomalies: Collection[str]) -> Iterator[str]:
+def describe_levels(anomalies: Collection[str], *, registers: bool = False) -> Iterator[str]:
     """Yield the strongest levels that a history with these anomalies satisfies, and the weakest it breaks."""
     broken = [LEVELS[name] for name in ruled_out(anomalies)]
     kept = [level for level in LEVELS.values() if level not in broken]
@@ -88,6 +88,7 @@ def describe_levels(anomalies: Collection[str]) -> Iterator[str]:
         if not any(map(one.implies, broken[:at]))
     ]
     if strongest:
-        yield f"satisfies {', '.join(strongest)} and every weaker level"
+        caveat = ", as far as its reads reveal the order of writes" if registers else ""
+        yield f"satisfies {', '.join(strongest)} and every weaker level{caveat}"
     if weakest:
         yield f"rules out {', '.join(weakest)} and every stronger level"

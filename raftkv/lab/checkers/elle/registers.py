@@ -9,9 +9,9 @@ transaction writes to a key. Version a is known to precede version b if:
 - a client ends a transaction with a, and its next one on that key starts with b (process order);
 - a transaction that has a returns before one that has b is called (real-time order).
 
-These rules hold from snapshot isolation upwards, so they yield only RW edges, which the weaker levels ignore.
-Every cycle is a real anomaly, but the rules do not find all: that problem is NP-complete (Papadimitriou
-1979).
+These rules hold from snapshot isolation upwards. The weaker levels ignore the RW edges that they yield, and
+must be checked without the WW edges. Every cycle is a real anomaly, but the rules do not find all: that
+problem is NP-complete (Papadimitriou 1979).
 """
 
 from bisect import bisect_right
@@ -19,8 +19,8 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterator, Sequence
 from math import inf
 
-from raftkv.lab.checkers.elle.dependencies import PROCESS, REALTIME, RW, WR, Edge, Graph, Targets
-from raftkv.lab.checkers.elle.transactions import Transactions
+from raftkv.lab.checkers.elle.dependencies import PROCESS, REALTIME, RW, WR, WW, Edge, Graph, Targets
+from raftkv.lab.checkers.elle.transactions import Transactions, describe_transaction
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.values import show
 
@@ -75,22 +75,25 @@ class RegisterOrder:
         return None if version == _INITIAL else self._found.writes[version][key][-1]
 
     def add_edges(self, graph: Graph) -> None:
-        """Add the WR edges, and an RW edge from each read to the writers of the later versions."""
+        """Add the WR edges, and edges from each version's writer and readers to the later writers."""
         for writer, edge in self._observed:
             graph[writer].append(edge)
         later: dict[tuple[Hashable, int, int], dict[int, Hashable]] = defaultdict(dict)
-        for key, before, after, order in self._pairs():
-            if before not in (after, _INITIAL) and after != _INITIAL and before in self._readers[key]:
+        for _, key, before, after, order in self._pairs():
+            if before not in (after, _INITIAL) and after != _INITIAL:
                 later[key, before, order][after] = self._value(key, after)
         for (key, version, order), writers in later.items():
-            targets = Targets(graph, key, writers)
-            for reader in self._readers[key][version]:
-                targets.lead(reader, RW, self._value(key, version), order=order)
+            value = self._value(key, version)
+            graph[version] += (Edge(writer, WW, key, (value, to), order) for writer, to in writers.items())
+            if readers := self._readers[key].get(version):
+                targets = Targets(graph, key, writers)
+                for reader in readers:
+                    targets.lead(reader, RW, value, order=order)
         for key, spans in self._spans.items():
             self._add_by_time(graph, key, spans)
 
-    def _pairs(self) -> Iterator[tuple[Hashable, int, int, int]]:
-        """Yield a key, two of its versions in their order, and the order of transactions that proves it."""
+    def _pairs(self) -> Iterator[tuple[int, Hashable, int, int, int]]:
+        """Yield a transaction, a key, two versions whose order it proves, and the order that this needs."""
         latest: dict[tuple[int, Hashable], int] = {}
         for number, operation in enumerate(self._found.operations):
             first = self._first[number]
@@ -98,10 +101,10 @@ class RegisterOrder:
                 last = self._last[source]
                 for key in min(first, last, key=len):
                     if key in first and key in last:
-                        yield key, last[key], first[key], 0
+                        yield number, key, last[key], first[key], 0
             for key, version in self._last[number].items():
-                yield key, first[key], version, 0
-                yield key, latest.get((operation.process, key), _INITIAL), first[key], PROCESS
+                yield number, key, first[key], version, 0
+                yield number, key, latest.get((operation.process, key), _INITIAL), first[key], PROCESS
                 if operation.outcome is Outcome.OK:
                     latest[operation.process, key] = version
 
@@ -118,7 +121,11 @@ class RegisterOrder:
                 targets.lead(reader, RW, self._value(key, version), order=order, start=start, skip=version)
 
     def explain(self, edge: Edge) -> str:
-        """Return why the write that an RW edge leads to is later than the value that was read."""
+        """Return why the write that an edge leads to is later than the value at its source."""
+        if edge.kind == WW:
+            pair = edge.key, self._found.writers[edge.key][edge.elements[0]], edge.target, edge.order
+            number = next(one[0] for one in self._pairs() if one[1:] == pair)
+            return f", judging by {describe_transaction(self._found.operations[number])}"
         if edge.kind != RW or edge.elements[0] is None:
             return ""
         before, after = map(show, edge.elements)
