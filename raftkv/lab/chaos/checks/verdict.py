@@ -1,6 +1,6 @@
 """The verdict of a run, from its findings, its faults and its coverage."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +11,9 @@ from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.registry import MODELS
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.port import Finding
+
+_PROXIED = {"address": ("clients", {"client-links"}), "peer_address": ("nodes", {"partition", "links"})}
+"""The proxies of a user's node: who should connect to each, and the fault groups that act there."""
 
 
 def violation(model: str, name: str, text: str) -> Finding:
@@ -24,6 +27,7 @@ def judge(record: Record, thresholds: Thresholds, logs: Iterable[Path] = ()) -> 
     record.figures = figures.as_object()
     leaks = {one.kind: one.leak for one in reversed(record.faults) if one.leak}
     record.reasons += [f"the fault {kind} failed: {leak}" for kind, leak in sorted(leaks.items())]
+    record.reasons += _bypassed(record)
     record.reasons += shortcomings(figures, thresholds)
     record.reasons += unchecked(record.findings)
     record.reasons += [
@@ -32,6 +36,17 @@ def judge(record: Record, thresholds: Thresholds, logs: Iterable[Path] = ()) -> 
         if one.verdict.validity is Validity.UNKNOWN
     ]
     record.verdict = verdict_of(record.findings, record.error, record.reasons)
+
+
+def _bypassed(record: Record) -> Iterator[str]:
+    """Yield a reason for each kind of proxy that had faults, but no traffic in the whole run."""
+    for address in record.facts.get("unused_addresses", ()):
+        users, groups = _PROXIED[address]
+        if futile := sorted(groups & {one.group for one in record.faults}):
+            yield (
+                f"the {users} never used node.{address}, so {' and '.join(futile)} faults had no effect; "
+                "connect only there, or leave them out of --faults"
+            )
 
 
 def unchecked(findings: Sequence[Finding]) -> list[str]:

@@ -137,6 +137,11 @@ class Network:
         """Return the number of chunks that a node has sent through the proxies."""
         return sum(link.counters.sent for (source, _), link in self._links.items() if source == node)
 
+    def was_used(self, *, by_clients: bool) -> bool:
+        """Return whether the clients' proxies, or else the nodes', have had any traffic."""
+        links = (link for way, link in self._links.items() if (CLIENTS in way) == by_clients)
+        return total(links) != Counters()
+
     def degrade(self, ways: Iterable[Way], impairment: Impairment) -> Hold:
         """Impair these directions until ``restore``."""
         links = self._with_unidentified(ways)

@@ -10,11 +10,14 @@ import pytest
 
 from raftkv.lab.chaos.checks.coverage import Thresholds
 from raftkv.lab.chaos.checks.verdict import judge
+from raftkv.lab.chaos.clients.generators import GENERATORS
+from raftkv.lab.chaos.clients.keyed import Plan
 from raftkv.lab.chaos.errors import FaultFailed
 from raftkv.lab.chaos.nemesis import partitions, targets
 from raftkv.lab.chaos.nemesis.processes import Kill, Pause
 from raftkv.lab.chaos.record import RunVerdict
 from raftkv.lab.chaos.systems.custom.adapter import Adapter
+from raftkv.lab.chaos.systems.custom.clients import CustomClients
 from raftkv.lab.chaos.systems.custom.cluster import CustomCluster
 from tests.lab.chaos.proxy.echo import until
 from tests.lab.chaos.records import a_record
@@ -152,6 +155,27 @@ async def test_traffic_of_an_unknown_process_fails_the_partition(tmp_path):
             await until(lambda: counters.chunks > 10)
             with pytest.raises(FaultFailed, match="connections that no node's process had opened"):
                 undo()
+
+
+@pytest.mark.parametrize(
+    ("name", "group", "unused"),
+    [
+        ("AvoidsProxy", "partition", "the nodes never used node.peer_address"),
+        ("OwnSession", "client-links", "the clients never used node.address"),
+        ("OwnSession", "partition", ""),
+        ("AvoidsProxy", "pause", ""),
+    ],
+)
+async def test_faults_on_proxies_that_nobody_uses_never_pass(name, group, unused, tmp_path):
+    seen, record = a_record(), a_record()
+    async with running(name, tmp_path) as cluster:
+        await until(lambda: name == "AvoidsProxy" or cluster.output("n2") > 0)
+        CustomClients(cluster, Plan("register", GENERATORS["register"], 0, 0)).conclude(seen)
+    record.facts["unused_addresses"] = seen.facts["unused_addresses"]
+    record.reasons, record.findings = [], [one for one in record.findings if not one.verdict.reason]
+    record.faults = [record.faults[0]._replace(group=group)]
+    judge(record, Thresholds((), record.facts["time"], min_ops=1))
+    assert [one.partition(",")[0] for one in record.reasons] == ([unused] if unused else [])
 
 
 def test_a_run_with_a_failed_fault_never_passes():

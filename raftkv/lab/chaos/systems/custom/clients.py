@@ -10,6 +10,7 @@ from raftkv.lab.chaos.clients.generators import GENERATORS, Generator, Request, 
 from raftkv.lab.chaos.clients.keyed import KeyedClients, Plan
 from raftkv.lab.chaos.custom import Failed
 from raftkv.lab.chaos.errors import ChaosError
+from raftkv.lab.chaos.record import Record
 from raftkv.lab.chaos.systems.custom.cluster import CustomCluster
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.linearizability.custom import CUSTOM, CustomModel
@@ -77,6 +78,14 @@ class CustomClients(KeyedClients[Call]):
             self._source.seen[worker, call.key] = call.f == "acquire" and call.output
         self._note(call)
         return call
+
+    def conclude(self, record: Record) -> None:
+        super().conclude(record)
+        record.facts["unused_addresses"] = [
+            address
+            for address in ("address", "peer_address")
+            if not self._cluster.network.was_used(by_clients=address == "address")
+        ]
 
     def _validated(self, f: str, result: Any) -> Any:
         """Return a result as a JSON value, or None if it is ignored. Raises ``ChaosError`` if it is wrong."""
