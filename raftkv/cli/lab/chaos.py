@@ -28,6 +28,7 @@ from raftkv.lab.chaos.run import Progress
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.workloads.port import Finding
+from raftkv.lab.workloads.record import operation_text
 from raftkv.platform import console
 from raftkv.platform.network import loop_factory
 from raftkv.platform.signals import on_stop
@@ -275,7 +276,7 @@ def _finding_lines(finding: Finding, record: Record) -> Iterator[str]:
     if sentence := wording.check_sentence(finding.model, record):
         yield f"    the check: {sentence}"
     for operation in verdict.refused[:MAX_REFUSED]:
-        yield f"    could not be placed: {wording.operation_text(operation)[:MAX_FINDING_CHARS]}"
+        yield f"    could not be placed: {operation_text(operation)[:MAX_FINDING_CHARS]}"
     for anomaly in verdict.anomalies:
         if anomaly.text != verdict.reason:
             yield f"    {anomaly.name}: {anomaly.text[:MAX_FINDING_CHARS]}"

@@ -8,14 +8,8 @@ from typing import Any, NamedTuple
 from raftkv.lab.chaos.interface import FaultRecord, NodeState
 from raftkv.lab.checkers.report import Report
 from raftkv.lab.workloads.port import Finding
-from raftkv.lab.workloads.record import MAX_CLIENTS
 
 FORMAT = "raftkv-chaos/1"
-
-
-def client_name(process: int) -> str:
-    """Return the name in reports of the client that had this process number."""
-    return f"c{process % MAX_CLIENTS}"
 
 
 class RunVerdict(StrEnum):

@@ -24,13 +24,24 @@ Request = tuple[Any, ...]
 """An operation's input, in its model's shape."""
 
 
-def operation_text(operation: Operation, client: str = "") -> str:
-    """Return an operation for a report: its ``client`` or process, request, response and outcome."""
+def client_name(process: int) -> str:
+    """Return the name in reports of the client that had this process number."""
+    return f"c{process % MAX_CLIENTS}"
+
+
+class _Process(int):
+    """A process number that the checkers' texts show as its client's name."""
+
+    __str__ = client_name
+
+
+def operation_text(operation: Operation) -> str:
+    """Return an operation for a report: its client, request, response and outcome."""
     request = " ".join(plain(one) for one in operation.input if one is not None)
     response = "" if operation.output is None else f" -> {plain(operation.output)}"
     if is_null_read(operation):
         response = " -> null"
-    return f"{client or f'process {operation.process}'}: {request}{response} ({operation.outcome.value})"
+    return f"{client_name(operation.process)}: {request}{response} ({operation.outcome.value})"
 
 
 class Recorder(ABC):
@@ -105,7 +116,7 @@ class Recorder(ABC):
         # A client's own operations must not touch, which would make them concurrent.
         begun = max(begun, nextafter(self._free, inf))
         ended = None if ended is None or not known else max(begun, ended)
-        self.history.append(Operation(self._process, begun, ended, request, output, outcome))
+        self.history.append(Operation(_Process(self._process), begun, ended, request, output, outcome))
         self._sent, self._last_output = None, output
         self._free = begun if ended is None else ended
         if not known:

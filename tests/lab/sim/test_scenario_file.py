@@ -101,4 +101,4 @@ def test_a_history_that_is_not_linearizable_is_reported_in_words():
     read = Operation(3, 1.0, 2.0, ("get", "k1"), (7, None))
     verdict = Verdict(Validity.INVALID, 9, "no order fits", placed=(read,), refused=(read,))
     _, seen = anomaly_of(Finding(MvccKv.name, verdict, 1))
-    assert seen.text == "invalid: no order fits; cannot be linearized: process 3: get k1 -> [7, nothing] (ok)"
+    assert seen.text == "invalid: no order fits; cannot be linearized: c3: get k1 -> [7, nothing] (ok)"

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from raftkv.errors import ConfigError
-from raftkv.lab.checkers import MODELS, Validity
+from raftkv.lab.checkers import MODELS, Validity, check_list_append
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.registry import CheckOptions
 from raftkv.lab.workloads import NAMES, make
@@ -34,6 +34,15 @@ def test_its_histories_are_read_and_found_valid(name: str) -> None:
         examined = MODELS[model]("\n".join(lines) + "\n", model, CheckOptions())
         assert examined.verdict.validity is Validity.VALID, examined.verdict
         assert examined.operations > 0
+
+
+def test_anomalies_name_a_client_alike_after_an_indeterminate_operation():
+    workload = make("append", clients=4, random=Random(1))
+    client, read = workload.client(3), ("txn", (("r", "k", None),))
+    client.record(read, 0.0, None, None, Outcome.UNKNOWN)
+    client.record(read, 1.0, 2.0, (("r", "k", (7,)),), Outcome.OK)
+    assert [one.process for one in client.history] == [3, 1003]
+    assert check_list_append(client.history).anomalies[0].text.startswith("T1 is process c3: ")
 
 
 @pytest.mark.parametrize("name", NAMES)

@@ -8,7 +8,7 @@ from math import inf
 from typing import Any
 
 from raftkv.lab.chaos.clients.generators import Request
-from raftkv.lab.chaos.record import ClientOperation, client_name
+from raftkv.lab.chaos.record import ClientOperation
 from raftkv.lab.checkers.formats.history_jsonl import event_type, write_events
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.linearizability.check import check
@@ -16,7 +16,7 @@ from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.port import Finding
-from raftkv.lab.workloads.record import MAX_CLIENTS
+from raftkv.lab.workloads.record import MAX_CLIENTS, client_name
 
 CONTEXT_CALLS = 5
 """Number of earlier requests on the same key that are listed with a wrong answer."""

@@ -8,7 +8,7 @@ from typing import Any
 
 from raftkv.lab.chaos.checks.coverage import speaks_etcd
 from raftkv.lab.chaos.interface import FaultRecord, NodeState
-from raftkv.lab.chaos.record import ClientOperation, Record, RunVerdict, Sample, client_name
+from raftkv.lab.chaos.record import ClientOperation, Record, RunVerdict, Sample
 from raftkv.lab.chaos.report.page import FORMAT
 from raftkv.lab.chaos.report.run_dir import DIAGRAM, HISTORY
 from raftkv.lab.chaos.report.wording import (
@@ -17,7 +17,6 @@ from raftkv.lab.chaos.report.wording import (
     check_title,
     first_violation,
     notes,
-    operation_text,
     reasons,
 )
 from raftkv.lab.checkers.etcd.lock import Hold, holds_of
@@ -27,6 +26,7 @@ from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.workloads.lock import FENCED, UNFENCED
 from raftkv.lab.workloads.port import Finding
+from raftkv.lab.workloads.record import client_name, operation_text
 from raftkv.platform import console
 
 SENTENCES = {
@@ -120,7 +120,7 @@ def _facts(record: Record) -> list[list[str]]:
     facts, figures = record.facts, record.figures
     found = [
         ["nodes", str(facts.get("nodes", ""))],
-        ["clients", f"{facts.get('clients', '')} over {facts.get('through', 'http')}"],
+        ["clients", f"{facts.get('clients', '')}, using {facts.get('through', 'http')}"],
         ["faults", str(facts.get("faults", ""))],
         ["seed", str(facts.get("seed", ""))],
         ["time", f"{facts['time']:g} s"],

@@ -4,13 +4,13 @@ from collections.abc import Iterable, Iterator
 
 from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS
 from raftkv.lab.chaos.interface import UNFINISHED, FaultRecord
-from raftkv.lab.chaos.record import Record, RunVerdict, client_name
+from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.checkers.assumptions import describe_check
 from raftkv.lab.checkers.elle.levels import STRICT, describe_levels
+from raftkv.lab.checkers.formats.records import RW_REGISTER
 from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.registry import MODELS
 from raftkv.lab.checkers.verdict import Validity
-from raftkv.lab.workloads import record as histories
 from raftkv.lab.workloads.port import Finding
 
 _CHECKS = {
@@ -54,11 +54,6 @@ def check_sentence(name: str, record: Record) -> str:
     if name in MODELS or name == "custom":
         return describe_check(name, record.facts.get("consistency") or STRICT)
     return _CHECKS.get(name, ("", ""))[1]
-
-
-def operation_text(operation: Operation) -> str:
-    """Return an operation of a history, with its client's name."""
-    return histories.operation_text(operation, client_name(operation.process))
 
 
 def first_violation(findings: Iterable[Finding]) -> tuple[Finding, tuple[Operation, ...]] | None:
@@ -108,7 +103,8 @@ def notes(record: Record) -> Iterator[str]:
     """Yield notes on the faults at a violation, the isolation levels, and what was left out."""
     yield from faults_at_violation(record) if record.faults else ()
     if (anomalies := record.facts.get("anomaly_types")) is not None:
-        yield from (f"the history {text}" for text in describe_levels(anomalies))
+        registers = any(one.model == RW_REGISTER for one in record.findings)
+        yield from (f"the history {text}" for text in describe_levels(anomalies, registers=registers))
     yield from record.facts.get("notes", ())
     fired, others = (
         record.figures.get("fired", {}),

@@ -19,6 +19,7 @@ from raftkv.lab.checkers import Change, WatchRun, WatchStream, check_watches
 from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.verdict import Validity, Verdict
 from raftkv.lab.workloads.port import Finding
+from raftkv.lab.workloads.record import operation_text
 from tests.lab.chaos.records import EVIL, a_broken_lock_record, a_failed_record, a_record
 
 
@@ -228,4 +229,4 @@ def test_the_faults_at_a_violation_are_named(call, expected):
     record, wrong = a_record(), Operation(1003, call, call + 0.1, ("read", "k"), 7)
     record.findings = [Finding("cas-register", Verdict(Validity.INVALID, 1, "stale", refused=(wrong,)), 1)]
     assert next(wording.notes(record)) == f"faults active at the violation ({call + 0.1:.1f} s): {expected}"
-    assert wording.operation_text(wrong).startswith("c3: read")
+    assert operation_text(wrong).startswith("c3: read")

@@ -5,12 +5,13 @@ from itertools import pairwise
 from operator import itemgetter
 from typing import Any
 
-from raftkv.lab.chaos.record import Record, client_name
+from raftkv.lab.chaos.record import Record
 from raftkv.lab.chaos.report.wording import check_sentence, check_title, culprit, first_violation
 from raftkv.lab.chaos.systems.maelstrom.history import Call
 from raftkv.lab.chaos.systems.maelstrom.network import Network, Traced
 from raftkv.lab.chaos.systems.maelstrom.protocol import excerpt
 from raftkv.lab.checkers.verdict import Validity
+from raftkv.lab.workloads.record import client_name
 from raftkv.viewer import FORMAT, Document
 
 BEFORE_SECONDS, AFTER_SECONDS = 3.0, 0.2
