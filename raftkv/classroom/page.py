@@ -28,7 +28,8 @@ def page(card: Card, title: str, drawings: Sequence[Document] = (), source: str 
     code = "".join(source.split("\n")[card.line - 1 : card.line]).strip() if card.line else ""
     if drawings:
         yours, own = drawings
-        document = {**yours, "title": title, "failure": {**yours["failure"], "code": code}, "reference": own}
+        failure = {**yours["failure"], "code": code, "expected": (card.harm or card).expected}
+        document = {**yours, "title": title, "failure": failure, "reference": own}
         return render(document, html=_report(card, _comparison(card) if card.state else ""), css=STYLE)
     line = code and f" <code>{escape(code)}</code>"
     place = card.place and f"<p>Look at {escape(card.place)}{line}</p>"

@@ -49,7 +49,8 @@ failure
     ``step``, ``check`` (the name of the failed check), ``rule`` (the invariant as a sentence, or ""),
     ``source`` (for example a section of the thesis) and ``detail`` (what was observed). ``lane``? and
     ``index``? locate the offending member and log entry. ``place``? is a location in a student's file, and
-    ``code``? the line there. ``headline``? says in one sentence what went wrong.
+    ``code``? the line there. ``expected``? is the right result. ``headline``? says in one sentence what
+    went wrong.
 
 A page has at most ``MAX_PAGE_BYTES``. A larger document is thinned out, and a note says so.
 

@@ -630,7 +630,8 @@ function writeHead() {
   at("facts").prepend([failure.rule ? `${failure.check} (${failure.source})` : failure.headline && failure.check, trace.facts.length && " "].filter(Boolean).join(" \u00b7"));
   at("verdict").append(
     make("p", "", make("strong", "", failure.rule ? `Violated: ${failure.rule}` : failure.headline ?? `Failed: ${failure.check}.`)),
-    make("p", "", `Observed: ${clipped(failure.detail, MAX_DETAIL_CHARS)}`),
+    failure.expected ? make("p", "", `Expected: ${failure.expected}`) : "",
+    make("p", "", `Got: ${clipped(failure.detail, MAX_DETAIL_CHARS)}`),
   );
   if (failure.place) at("verdict").append(make("p", "", `Look at ${failure.place} `, failure.code ? make("code", "", failure.code) : ""));
   if (failure.detail.length > MAX_DETAIL_CHARS) at("verdict").append(make("details", "", make("summary", "", "full text"), failure.detail));
