@@ -11,7 +11,7 @@ import textwrap
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from raftkv.classroom.claims import Claim, cite
+from raftkv.classroom.claims import NO_VERDICT, REASONS, Claim, cite
 
 MAX_LINES = 38
 """Length of a report in a terminal. The steps of a longer one are folded, the earliest first."""
@@ -118,13 +118,17 @@ def summary(progress: Sequence[Progress]) -> str:
 
 
 def _head(card: Card) -> Iterator[str]:
-    yield f"WRONG  {card.claim.name}  ({cite(card.claim.section)})"
-    yield f"  Expected: {card.expected or card.claim.text}"
-    yield f"  Got:      {card.detail}"
-    if card.expected:
-        yield f"  Rule:     {card.claim.text}"
-    if card.place:
-        yield f"  Look at {card.place}."
+    if card.claim == NO_VERDICT:
+        yield "NO VERDICT  the check could not finish"
+        yield from (f"  {line}" for line in (card.detail, *REASONS[NO_VERDICT.name].splitlines()))
+    else:
+        yield f"WRONG  {card.claim.name}  ({cite(card.claim.section)})"
+        yield f"  Expected: {card.expected or card.claim.text}"
+        yield f"  Got:      {card.detail}"
+        if card.expected:
+            yield f"  Rule:     {card.claim.text}"
+        if card.place:
+            yield f"  Look at {card.place}."
     if card.state:
         yield from ("", "  The smallest case that fails:", *(f"    {line}" for line in card.state))
     if card.steps:

@@ -54,6 +54,7 @@ VALID_VALUES = Claim(
     CONTRACT,
     "What your code returns, stores and sends has the type and range that the stub gives.",
 )
+NO_VERDICT = Claim("no_verdict", CONTRACT, "raftkv finishes its check without an exception of its own.")
 RETURNS = Claim("returns", CONTRACT, "Every call returns without blocking.")
 PURE = Claim("pure", CONTRACT, "A core does not read the clock, use its own randomness or do I/O.")
 REPEATABLE = Claim("repeatable", CONTRACT, "The same sequence of calls always has the same effects.")
@@ -65,7 +66,7 @@ CLAIMS = {
     for claim in (
         *map(claim_of, RULES),
         *(LOADS, WRITTEN, RIGHT_TYPE, NO_EXCEPTION, RETURNS, PURE, REPEATABLE, NO_BREAKPOINT, PROGRESS),
-        VALID_VALUES,
+        *(VALID_VALUES, NO_VERDICT),
     )
 }
 """The properties that all exercises share, by name."""
@@ -74,9 +75,10 @@ REASONS = {
     NO_EXCEPTION.name: """\
 An exception stops the server. The report shows a state that a real cluster can reach, and the same input
 would stop the other servers too. `raftkv learn pdb N` stops in your code there.""",
-    VALID_VALUES.name: """\
-raftkv uses your values as they are. Look for a None or a list where a number belongs, an index beyond the
-log, or a changed signature. If there is none, the fault is raftkv's: please report it.""",
+    VALID_VALUES.name: "raftkv uses your values as they are, and cannot go on with others.",
+    NO_VERDICT.name: """\
+This may be a bug in raftkv. It can also follow from a changed signature, a None where a number belongs,
+or an index beyond the log. If your code has none of these, please report it.""",
     RIGHT_TYPE.name: "A path without `return` gives None, and `a and b` gives one of its operands.",
     RETURNS.name: "A server does one thing at a time. While a call runs, it answers nobody.",
     PURE.name: "The host supplies time, randomness and storage, so that a run can be repeated exactly.",

@@ -6,6 +6,7 @@ text to occur in the output since the previous ``expect``, or in a status line t
 """
 
 import sys
+import traceback
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from difflib import SequenceMatcher
@@ -17,9 +18,9 @@ from raftkv.classroom.answer import CallTracer, Endless, described, no_endless_c
 from raftkv.classroom.claims import (
     NO_BREAKPOINT,
     NO_EXCEPTION,
+    NO_VERDICT,
     RETURNS,
     RIGHT_TYPE,
-    VALID_VALUES,
     WRITTEN,
     Claim,
 )
@@ -202,10 +203,20 @@ def failure_from(error: BaseException, script: Script, answer: Path) -> Failure:
             missing = f"{place.partition(' ')[2]} is not implemented yet." if place else WITHHELD
             return Failure(WRITTEN, missing, place, script)
         case _ if place:
-            return Failure(NO_EXCEPTION, described(error), place, script)
+            return Failure(NO_EXCEPTION, described(error) + _raised_in(error, answer), place, script)
         case _:
-            detail = f"raftkv could not go on. It raised this itself, outside your code: {described(error)}"
-            return Failure(VALID_VALUES, detail, "", script)
+            return Failure(
+                NO_VERDICT, f"raftkv raised this outside your code: {described(error)}", "", script
+            )
+
+
+def _raised_in(error: BaseException, answer: Path) -> str:
+    """Return a remark if the exception only passed through the student's file, from a function of raftkv."""
+    *_, (frame, _) = traceback.walk_tb(error.__traceback__)
+    is_ours = str(frame.f_globals.get("__name__")).startswith("raftkv.")
+    if not is_ours or frame.f_code.co_filename == str(answer):
+        return ""
+    return f" (raised in raftkv's {frame.f_code.co_qualname}, during a call from your code)"
 
 
 def wrong_type(text: str, place: str) -> Broken:

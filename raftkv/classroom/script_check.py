@@ -6,6 +6,7 @@ implementation. Subclasses define the commands; ``raftkv.classroom.core_rules`` 
 """
 
 import functools
+import inspect
 import typing
 from abc import ABC, abstractmethod
 from collections import Counter
@@ -381,14 +382,17 @@ def _with_type_checks(code: type, base: type, rules: Sequence[str]) -> type:
 
 
 def _checked(code: type, base: type, name: str) -> Callable[..., Any]:
-    rule = getattr(code, name)
+    rule, declared = getattr(code, name), inspect.getattr_static(code, name)
+    binds = hasattr(declared, "__get__")  # bind it as Python would: it may be a static method, for example
     wanted = typing.get_type_hints(getattr(base, name))["return"]  # students may omit annotations
 
     @functools.wraps(rule)
-    def call(*arguments: Any) -> Any:
-        result = rule(*arguments)
+    def call(self: object, /, *arguments: Any, **keywords: Any) -> Any:
+        bound = declared.__get__(self, type(self)) if binds else declared
+        result = bound(*arguments, **keywords)
         if wanted is not type(None) and not isinstance(result, wanted):
-            place = f"{Path(rule.__code__.co_filename).name}:{rule.__code__.co_firstlineno} {name}"
+            body = getattr(inspect.unwrap(rule), "__code__", None)
+            place = f"{Path(body.co_filename).name}:{body.co_firstlineno} {name}" if body else ""
             raise wrong_type(f"{name} returned {result!r}, but must return {wanted.__name__}", place)
         return result
 

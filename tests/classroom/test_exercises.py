@@ -13,6 +13,7 @@ from raftkv.classroom.card import Card, text
 from raftkv.classroom.claims import NO_EXCEPTION, PURE, RETURNS, RIGHT_TYPE
 from raftkv.classroom.exercise import Effort, lessons
 from raftkv.classroom.exercises.ex07_crash.small_log import record
+from raftkv.classroom.spec import methods
 from tests.classroom import guide
 
 HERE = Path(__file__).parent
@@ -64,6 +65,49 @@ def test_counting_replicas_of_the_previous_term_fails(number: int, tmp_path: Pat
     file.write_text(source.replace("== self.current_term:", ">= self.current_term - 1:"), encoding="utf-8")
     card = check(number, file, explain=False)
     assert card is not None and card.claim.name == "commit_own_term"
+
+
+def edited(number: int, old: str, new: str, directory: Path) -> Card | None:
+    source = lessons()[number].solution.read_text(encoding="utf-8")
+    assert old in source
+    (directory / "answer.py").write_text(source.replace(old, new), encoding="utf-8")
+    return check(number, directory / "answer.py", explain=False)
+
+
+def test_a_static_method_passes(tmp_path):
+    assert edited(5, "def match_after(self, ", "@staticmethod\n    def match_after(", tmp_path) is None
+
+
+@pytest.mark.parametrize(
+    ("number", "old", "new", "claim"),
+    [
+        (4, "in entries:", "in entries[:10]:", "takes_new_entries"),
+        (5, "while ", "while index > message.hint_index - 10 and ", "one_question_a_term"),
+        (7, "from_bytes(length,", "from_bytes(length[:3],", "torn_end_is_cut"),
+    ],
+)
+def test_an_answer_that_works_only_for_small_sizes_fails(number, old, new, claim, tmp_path):
+    card = edited(number, old, new, tmp_path)
+    assert card is not None and card.claim.name == claim
+
+
+def test_a_denied_vote_that_is_recorded_is_blamed_on_the_assignment():
+    file = HERE / "wrong" / "02" / "blind_records_a_denied_vote.py"
+    card = check(2, file, explain=False)
+    assert card.expected == "votedFor is null."
+    assert "self.voted_for = " in file.read_text(encoding="utf-8").splitlines()[card.line - 1]
+
+
+def test_an_exception_of_the_checker_is_not_called_wrong(monkeypatch):
+    monkeypatch.setattr(methods, "look", lambda status: 1 / 0)
+    report = text(check(6, lessons()[6].solution))
+    assert report.startswith("NO VERDICT") and "ZeroDivisionError" in report
+    assert "Look at" not in report and "Expected" not in report
+
+
+def test_an_exception_below_the_students_call_names_the_function_of_raftkv(tmp_path):
+    card = edited(6, "self.log.term(", "self.log.term(None) or self.log.term(", tmp_path)
+    assert card.claim == NO_EXCEPTION and "raised in raftkv's RaftLog.term" in card.detail
 
 
 def test_a_partly_written_length_field_is_a_torn_tail() -> None:

@@ -71,7 +71,7 @@ def test_an_exception_outside_the_answer_is_not_reported_as_the_students():
     verdict = check_source(
         9, solution(9, "self.snapshot = snapshot", "self.snapshot = snapshot; self.log = None; return")
     )
-    assert verdict["property"] == "valid_values" and "outside your code" in verdict["got"]
+    assert verdict["property"] == "no_verdict" and "outside your code" in verdict["got"]
     assert verdict["line"] is None
 
 

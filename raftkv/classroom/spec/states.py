@@ -21,7 +21,10 @@ Log = tuple[int, ...]
 Configurations = tuple[tuple[int, Configuration], ...]
 """The configuration entries of a log, with their indexes."""
 
-LONG_LOGS: tuple[Log, ...] = ((1, *[2] * 11), (1, *[2] * 300), (1, 12), (1, 300))
+LONG_RUN = 300
+"""The length of a run of entries with one term, for answers that search only a part of the log."""
+
+LONG_LOGS: tuple[Log, ...] = ((1, *[2] * 11), (1, *[2] * LONG_RUN), (1, 12), (1, 300))
 """Logs beyond the small bounds, for answers that work only while indexes and terms are small."""
 
 PAPER_NAMES = {

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from itertools import product
 
-from raftkv.classroom.spec import Seen, Spec, State
+from raftkv.classroom.spec import RESULT, Seen, Spec, State
 from raftkv.classroom.spec.elections import judge_log, judge_vote, voter_states
 from raftkv.classroom.spec.states import LONG_LOGS, logs
 
@@ -29,8 +29,11 @@ def requests() -> Iterator[State]:
 
 
 def judge_request(state: State, seen: Seen) -> None:
-    """Require the receiver's rule 2 of Figure 2."""
-    seen.returns(*judge_vote(state, state.arguments["message"]))
+    """Require the receiver's rule 2 of Figure 2. An answer may record the vote itself, if it grants it."""
+    claim, *allowed = judge_vote(state, state.arguments["message"])
+    seen.returns(claim, *allowed)
+    if not seen[RESULT]:
+        seen.expect(claim, "votedFor", state.vote)
 
 
 SPECS = (

@@ -38,6 +38,9 @@ def merges() -> Iterator[State]:
                 yield State(log, request.term, commit=commit, arguments={"entries": request.entries})
     for log in ((), (1,), (1, 2)):
         yield State(log, 3, commit=0, arguments={"entries": entries_of((1, 3))})
+    batch = entries_of((1, *[2] * 63, 4))[1:]
+    for log in ((1,), (1, *[2] * 63, 3, 3)):  # a long batch that is all new, or conflicts only at its end
+        yield State(log, 4, arguments={"entries": batch})
 
 
 def judge_entries(state: State, seen: Seen) -> None:

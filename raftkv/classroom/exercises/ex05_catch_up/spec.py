@@ -8,7 +8,7 @@ from typing import Any
 
 from raftkv.classroom.spec import RESULT, Seen, Spec, State
 from raftkv.classroom.spec.methods import MATCH_INDEX, call_method
-from raftkv.classroom.spec.states import common_prefix, entries_of, log_pairs
+from raftkv.classroom.spec.states import LONG_RUN, common_prefix, entries_of, log_pairs
 from raftkv.raft import Role
 from raftkv.raft.log import RaftLog
 from raftkv.raft.messages import AppendEntriesReply
@@ -39,11 +39,11 @@ def judge_match(state: State, seen: Seen) -> None:
 
 
 def rejections() -> Iterator[State]:
-    """Yield every rejection that a follower with a small log can send."""
-    seen = set()
-    for old, follower in (*log_pairs(5, (2, 3, 4, 5)), ((1,), ()), ((1, 2), ())):
+    """Yield every rejection that a follower with a small log can send, and some after a long conflict."""
+    seen, long = set(), ((1, *[3] * LONG_RUN), (1, *[2] * LONG_RUN))
+    for old, follower in (*log_pairs(5, (2, 3, 4, 5)), ((1,), ()), ((1, 2), ()), long):
         log = (*old, 6)
-        for previous in range(common_prefix(log, follower) + 1, len(log)):
+        for previous in range(common_prefix(log, follower) + 1, len(log))[-5:]:
             theirs = RaftLog(entries_of(follower))
             hint = theirs.last_index_not_above(previous, log[previous - 1])
             reply = AppendEntriesReply(2, 1, 6, False, previous, hint, theirs.term(hint) or 0)

@@ -6,7 +6,14 @@ from itertools import combinations_with_replacement, product
 from raftkv.classroom.spec import RESULT, Seen, Spec, State
 from raftkv.classroom.spec.methods import DURABLE_INDEX, MATCH_INDEX
 from raftkv.classroom.spec.replication import judge_commit
-from raftkv.classroom.spec.states import cluster, leader_states, leaders_of_changing_clusters, reelected
+from raftkv.classroom.spec.states import (
+    LONG_RUN,
+    cluster,
+    leader_states,
+    leaders_of_changing_clusters,
+    reelected,
+)
+from raftkv.raft import Role
 
 
 def replicas() -> Iterator[State]:
@@ -33,7 +40,7 @@ def replicas() -> Iterator[State]:
 
 
 def with_a_past() -> Iterator[State]:
-    """Yield the states of ``replicas``, and then leaders of a second term or of a changed configuration."""
+    """Yield the states of ``replicas``, then leaders of a second term, a changed cluster or a long log."""
     yield from (states := list(replicas()))
     for state in reelected(one for one in states if len(one.voters) == 3):
         assert state.earlier is not None, "see reelected()"
@@ -46,6 +53,10 @@ def with_a_past() -> Iterator[State]:
             facts = {DURABLE_INDEX: stored.get(1, len(state.log)), MATCH_INDEX: peers}
             commit = len(state.log) - 1
             yield state._replace(commit=commit, facts=facts, arguments={"match_indexes": [*stored.values()]})
+    for log in ((1, *[2] * LONG_RUN, 3), (1, *[3] * LONG_RUN)):
+        for index in (2, len(log) // 2, len(log)):
+            facts, arguments = {MATCH_INDEX: {2: index, 3: 0}}, {"match_indexes": [len(log), index, 0]}
+            yield State(log, 3, Role.LEADER, 1, facts=facts, arguments=arguments)
 
 
 def judge_replicas(state: State, seen: Seen) -> None:

@@ -96,7 +96,7 @@ class LogStage:
             if end is not None:
                 raise Broken(REFUSED, f"it returns {end}", expected="recover raises Damaged.")
             self._damaged = None
-            self.lines.append("the corruption is repaired")
+            self.lines.append("the test then restores the file")
         elif end != good:
             claim = CUT if (torn if end is None else end > good) else KEPT
             got = "it raises Damaged" if end is None else f"it returns {end}"
@@ -139,6 +139,7 @@ class Recovery(ScriptCheck):
                     yield from ((*start, f"damage {number} at {at}", "restart") for at in positions)
         for long in ("x*300", "x*70000"):  # their lengths have two bytes and three
             yield BEGIN, f"write {long}", "write a", "restart", f"crash writing {long} after 200"
+        yield BEGIN, "write a", f"crash writing x*{2**24 + 1} after 20"  # and four
 
     def begin(self, seed: int) -> str:
         return BEGIN
