@@ -17,6 +17,7 @@ from raftkv.cli import shell
 from raftkv.cli.admin import snapshot
 from raftkv.errors import StorageError
 from raftkv.platform import limits as process_limits
+from raftkv.platform.processes import Process, wait_until
 from raftkv.server.api.ops import metrics
 from raftkv.server.peer import sender as outgoing
 from raftkv.server.storage.disk import FileDisk
@@ -150,3 +151,21 @@ def test_the_grader_stops_a_submission_whose_state_is_not_reported(code, reason,
                 )
         finally:
             child.kill()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux shows such a process as a zombie")
+def test_a_process_is_alive_until_its_last_thread_has_exited():
+    """After SIGKILL that takes a moment, during which its ports are still open."""
+    code = (
+        "import ctypes, threading, time; threading.Thread(target=time.sleep, args=(60,)).start(); "
+        "ctypes.CDLL(None).pthread_exit(0)"
+    )
+    command = (sys.executable, "-c", code)
+    with subprocess.Popen(command) as child:
+        try:
+            process = Process.of(child.pid)._replace(command=command)
+            assert wait_until(lambda: psutil.Process(child.pid).status() == psutil.STATUS_ZOMBIE, 30)
+            assert process.is_alive()
+        finally:
+            child.kill()
+    assert process.wait_gone(30)

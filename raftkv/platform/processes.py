@@ -136,7 +136,7 @@ class Process(NamedTuple):
                 return None
             # A process has no command line between spawn and exec, or while it exits. On other systems than
             # Linux, Python replaces its own.
-            if not self.command or not _has_proc() or tuple(process.cmdline()) in ((), self.command):
+            if not self.command or not _has_proc() or _arguments(process) in ((), self.command):
                 return process
         return None
 
@@ -337,6 +337,15 @@ def _younger(root: Process, pids: Iterable[int]) -> Iterator[int]:
         with suppress(OSError):
             if not is_known or _start_ticks(pid) >= int(ticks):
                 yield pid
+
+
+def _arguments(process: "psutil.Process") -> tuple[str, ...]:
+    import psutil
+
+    try:
+        return tuple(process.cmdline())
+    except psutil.ZombieProcess:  # its other threads may still be exiting
+        return ()
 
 
 def _has_exited(process: "psutil.Process") -> bool:
