@@ -124,7 +124,8 @@ def site(tmp_path):
 
 
 def test_every_command_on_the_page_is_in_a_tested_section():
-    assert list(COMMANDS) == ["A member is lost", "The quorum is lost", "Everything is lost"]
+    with_commands = [title for title, commands in COMMANDS.items() if commands]
+    assert with_commands == ["A member is lost", "The quorum is lost", "Everything is lost"]
     lines = "".join(re.findall(r"^```text\n(.*?)^```$", PAGE, re.M | re.S)).splitlines()
     assert len(lines) == sum(map(len, COMMANDS.values()))
 
