@@ -26,7 +26,7 @@ NAME = f"raftkv-{raftkv.__version__}"
 EXTRA_OF = {"cryptography": "certs", "distributed": "dask", "jwt": "jwt", "pytest": "test"}
 """Optional module -> the extra that installs it."""
 
-CALLED = {"jwt": "pyjwt", "yaml": "pyyaml"}
+CALLED = {"markdown_it": "markdown-it-py", "jwt": "pyjwt", "yaml": "pyyaml"}
 """Module -> its distribution, where the names differ."""
 
 BROUGHT_BY = {"multidict": "aiohttp", "yarl": "aiohttp"}
@@ -63,7 +63,7 @@ def built(tmp_path_factory: pytest.TempPathFactory, long: bool) -> Built:
     Without ``--long``, the thousand files of tests and benchmarks are left out.
     """
     directory = tmp_path_factory.mktemp("package")
-    unwanted = [".*", "__pycache__", "*.egg-info", "build", "dist", "site"]
+    unwanted = [".*", "__pycache__", "*.egg-info", "build", "dist"]
     unwanted += [] if long else ["tests", "bench"]
     shutil.copytree(ROOT, directory / "checkout", ignore=shutil.ignore_patterns(*unwanted))
     run(

@@ -48,6 +48,6 @@ def test_tls_connection_is_forwarded_without_waiting_for_headers() -> None:
 
 
 def test_repeat_command_includes_the_security_options() -> None:
-    options = RunOptions("raftkv", 3, "mixed", "all", 5.0, 1, Path("out"), security=Security(tls=True))
+    options = RunOptions("raftkv", 3, "mixed", "all", 5.0, 1, Path("out"), tls=True)
     assert "--tls" in options.command()
     assert "--auth" not in options.command()
