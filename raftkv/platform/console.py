@@ -5,7 +5,6 @@ import io
 import os
 import re
 import shlex
-import shutil
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
@@ -15,8 +14,13 @@ from pathlib import Path
 IS_POSIX = sys.platform != "win32"
 """Whether the user's shell has POSIX quoting."""
 
-PYTHON = ("python" if shutil.which("py") is None else "py") if sys.platform == "win32" else "python3"
+PYTHON = "python3"
 """The usual name of the interpreter, for hints."""
+
+if sys.platform == "win32":
+    import shutil  # slow to import, and every command imports this module
+
+    PYTHON = "python" if shutil.which("py") is None else "py"
 
 _PLAIN_ON_WINDOWS = re.compile(r"[\w+=:./\\~-]+")
 """A word that neither cmd nor PowerShell changes."""

@@ -1,22 +1,27 @@
 """Event loops and sockets."""
 
-import asyncio
 import errno
 import os
 import selectors
 import socket
 import sys
 from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    import asyncio
 
 RESERVES_PORTS = sys.platform == "linux"
 """Whether a server can bind beside an idle socket with ``reuse_address``, which keeps others off the port."""
 
 
-def loop_factory(*, subprocesses: bool = False) -> Callable[[], asyncio.AbstractEventLoop]:
+def loop_factory(*, subprocesses: bool = False) -> Callable[[], "asyncio.AbstractEventLoop"]:
     """Return the factory of the fastest event loop: uvloop's, if that is installed.
 
     On Windows a loop has either ``add_reader``, which a member needs, or with ``subprocesses`` those.
     """
+    import asyncio  # slow to import, and the commands that only probe ports do not need it
+
     if sys.platform == "win32":
         return asyncio.ProactorEventLoop if subprocesses else asyncio.SelectorEventLoop
     try:

@@ -79,7 +79,8 @@ def test_invalid_endpoint_is_a_usage_error(command: Command) -> None:
     done = command("get", "k", "--endpoint", "127.0.0.1")
     assert (done.returncode, done.stderr) == (
         Exit.USAGE,
-        "raftkv: endpoint '127.0.0.1': expected http://HOST:PORT or https://HOST:PORT\n",
+        "raftkv: endpoint '127.0.0.1': expected http://HOST:PORT or https://HOST:PORT; "
+        "add the port, as in http://127.0.0.1:2379\n",
     )
 
 
