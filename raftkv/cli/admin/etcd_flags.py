@@ -316,6 +316,11 @@ def usable_config(fields: Mapping[str, str], warn: Warn) -> "Config":
             value = fields.pop(name.replace("-", "_"), None)
             if name not in TUNING or value is None or not re.fullmatch(TUNING[name], value):
                 raise
+            if name == "auto-compaction-mode" and fields.get("auto_compaction_retention", "0") not in (
+                "",
+                "0",
+            ):
+                raise  # as in etcd: the retention would have another unit
             if name == "max-request-bytes" and int(value) > MAX_REQUEST_BYTES:
                 fields["max_request_bytes"] = str(MAX_REQUEST_BYTES)
                 warn(f"{error}; using that")
