@@ -125,6 +125,9 @@ class Checkout(NamedTuple):
 
     def environment(self, step: Step) -> dict[str, str]:
         environ = {name: value for name, value in os.environ.items() if not name.startswith("RAFTKV_")}
+        # etcd3gw imports eventlet, which other tests need, wherever it is installed. That import warns.
+        if "etcd3gw" in step.text:
+            environ["PYTHONWARNINGS"] = "ignore"
         size = int(found[1]) if (found := re.search(r" up -n (\d)", step.text)) else 3
         if step.text.startswith("./cluster.sh up") and not (self.directory / ".raftkv").exists():
             environ["RAFTKV_PORTS"] = ",".join(map(str, self.ports[: 2 * size]))
