@@ -47,10 +47,12 @@ def prepare_streams() -> None:
 
 def program(name: str) -> str:
     """Return the command that runs a Python package's script. On Windows, scripts are often not on PATH."""
-    if sys.platform != "win32" or shutil.which(name):
+    from shutil import which
+
+    if sys.platform != "win32" or which(name):
         return name
     python = Path(sys.executable)
-    if (found := shutil.which("python")) and Path(found) == python:
+    if (found := which("python")) and Path(found) == python:
         python = Path("python")
     elif python.parent.is_relative_to(Path.cwd()) and python.parent != Path.cwd():
         python = python.relative_to(Path.cwd())
