@@ -47,9 +47,11 @@ def prepare_streams() -> None:
 
 def program(name: str) -> str:
     """Return the command that runs a Python package's script. On Windows, scripts are often not on PATH."""
+    if IS_POSIX:
+        return name
     from shutil import which
 
-    if sys.platform != "win32" or which(name):
+    if which(name):
         return name
     python = Path(sys.executable)
     if (found := which("python")) and Path(found) == python:
