@@ -29,7 +29,8 @@ def run(arguments: argparse.Namespace) -> int:
     """Grade all submissions and print the result in the ``--out`` format."""
     source, roster = Path(arguments.directory), Path(arguments.roster) if arguments.roster else None
     if isinstance(sys.stdout, TextIOWrapper):
-        sys.stdout.reconfigure(encoding="utf-8")  # the formats are UTF-8, whatever the locale
+        # The formats are UTF-8, whatever the locale. A new encoding alone would reset the error handler.
+        sys.stdout.reconfigure(encoding="utf-8", errors=sys.stdout.errors)
     if arguments.kit:
         return _write_kit(source, arguments)
     if arguments.project or arguments.build or arguments.stage:

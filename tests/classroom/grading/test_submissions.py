@@ -4,7 +4,7 @@ import csv
 import os
 import subprocess
 import sys
-from io import BytesIO, StringIO
+from io import BytesIO, StringIO, TextIOWrapper
 from zipfile import ZIP_BZIP2, ZIP_DEFLATED, ZipFile
 
 import pytest
@@ -256,6 +256,13 @@ def test_the_output_is_utf8_in_any_locale(tmp_path):
         command, env={**os.environ, "PYTHONIOENCODING": "ascii"}, capture_output=True, check=True
     )
     assert "Anna Müller".encode() in done.stdout
+
+
+def test_changing_the_encoding_keeps_the_error_handler_of_stdout(tmp_path, monkeypatch):
+    source, roster = write(tmp_path, TWO, PLAIN)
+    monkeypatch.setattr(sys, "stdout", TextIOWrapper(BytesIO(), "ascii", "backslashreplace"))
+    assert main(["grade", str(source), "--roster", str(roster), "--hand-out"]) == 0
+    assert (sys.stdout.encoding, sys.stdout.errors) == ("utf-8", "backslashreplace")
 
 
 def test_single_takes_subdirectories_for_one_student(graded):
