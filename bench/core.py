@@ -25,11 +25,10 @@ from statistics import median
 from time import perf_counter
 from typing import NamedTuple
 
-from raftkv.lab.replay.recorder import RecordedCore
+from raftkv.lab.replay.recorder import RecordedCore, Recorder
 from raftkv.raft import Consensus, Entry, EntryKind, HardState, Message, Role, bootstrap_entry, make_core
 from raftkv.raft.core import Raft
 from raftkv.server.peer.codec import decode_message, encode_message
-from raftkv.trace import Recorder
 
 VOTERS = (1, 2, 3)
 

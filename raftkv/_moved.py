@@ -47,6 +47,8 @@ RENAMED = {
     "raftkv.server:run": "raftkv.lab.member:run",
     "raftkv.server:Server": "raftkv.server.main:Server",
     "raftkv.server:EventLog": "raftkv.server.logs.events:EventLog",
+    "raftkv.trace:Record": "raftkv.lab.replay.recorder:Record",
+    "raftkv.trace:Recorder": "raftkv.lab.replay.recorder:Recorder",
     "raftkv.classroom.answer:Watch": "raftkv.classroom.answer:CallTracer",
     "raftkv.lab.cluster.fault_client:FaultVerbs": "raftkv.lab.cluster.fault_client:FaultClient",
     "raftkv.lab.cluster.fault_client:VerbRefused": "raftkv.lab.cluster.fault_client:FaultRefused",

@@ -1,17 +1,15 @@
-"""Events that a member reports, and the recorder of core calls.
+"""Events that a member reports.
 
 Log lines, simulator digests and the web pages are all derived from these events. An event is a small
 immutable value without a timestamp: the receiver adds the time and the member. Components report events
 through an ``Emit`` function, which must not block or raise. The class names and fields are part of the JSON
 log format.
-
-The recorder is off by default. It keeps one record per call of a consensus core in a bounded ring buffer.
-``raftkv.lab.replay`` writes and replays the records.
 """
 
-from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import NamedTuple
+
+from raftkv._moved import renamed
 
 
 class Started(NamedTuple):
@@ -421,48 +419,4 @@ def discard(event: Event) -> None:
     """Ignore an event. This is the default ``Emit`` of a core."""
 
 
-class Record(NamedTuple):
-    """One call of a core: its arguments, its random draws and its effects.
-
-    ``sequence`` numbers the calls of all members that share a recorder. ``arguments`` and ``effects`` are
-    encoded with msgpack. ``digest`` is a hash of the member's state after the call.
-    """
-
-    sequence: int
-    node_id: int
-    call: str
-    arguments: bytes
-    draws: tuple[int | float, ...]
-    effects: bytes
-    digest: bytes
-
-
-class Recorder:
-    """Ring buffer of the last ``capacity`` records of the members that share it."""
-
-    def __init__(self, capacity: int) -> None:
-        self._ring: deque[Record] = deque(maxlen=capacity)
-        self._next = 1
-
-    @property
-    def given_up(self) -> int:
-        """Number of old records that the buffer has dropped."""
-        return self._next - 1 - len(self._ring)
-
-    def add(
-        self,
-        node_id: int,
-        call: str,
-        *,
-        arguments: bytes,
-        draws: Iterable[int | float],
-        effects: bytes,
-        digest: bytes,
-    ) -> None:
-        """Append a record of one call."""
-        self._ring.append(Record(self._next, node_id, call, arguments, tuple(draws), effects, digest))
-        self._next += 1
-
-    def records(self) -> list[Record]:
-        """Return the buffered records in call order."""
-        return list(self._ring)
+__getattr__ = renamed(__name__)

@@ -6,11 +6,11 @@ import pickle
 
 import pytest
 
-from raftkv import text
 from raftkv.raft.messages import RequestVoteReply
 from raftkv.schema.kv import KeyValue
-from raftkv.text import LineReader, TextError, decode
+from raftkv.text import files
 from raftkv.text.durations import parse_duration, whole_duration
+from raftkv.text.files import LineReader, TextError, decode
 from raftkv.text.values import plain
 
 LINES = ["name;city", "", "Zoë;Köln €", "last"]
@@ -47,7 +47,7 @@ def test_every_encoding_and_line_end_gives_the_same_text(encoding, end, monkeypa
     data = end.join([*LINES, ""]).encode(encoding)
     assert decode(data) == "\n".join([*LINES, ""])
     for size in (1, 3, 4096):
-        monkeypatch.setattr(text, "CHUNK_BYTES", size)
+        monkeypatch.setattr(files, "CHUNK_BYTES", size)
         assert streamed(data) == LINES
 
 
@@ -101,12 +101,12 @@ def test_binary_data_is_not_decoded():
 def test_a_line_is_returned_before_the_next_one_arrives(monkeypatch):
     assert next(LineReader(Pipe(b"\n"))) == ""
     assert next(LineReader(Pipe(b"put", b" a\r\nb"))) == "put a"
-    monkeypatch.setattr(text, "CR_PROBE_BYTES", 4)
+    monkeypatch.setattr(files, "CR_PROBE_BYTES", 4)
     assert next(LineReader(Pipe(b"one\rtwo\r"))) == "one"
 
 
 def test_an_endless_line_is_refused(monkeypatch):
-    monkeypatch.setattr(text, "MAX_LINE_BYTES", 10)
+    monkeypatch.setattr(files, "MAX_LINE_BYTES", 10)
     with pytest.raises(TextError, match="line 2: the line is longer"):
         list(LineReader(Pipe(b"a\n", b"x" * 8, b"x" * 8)))
 

@@ -23,7 +23,7 @@ from raftkv._moved import renamed
 from raftkv.classroom.card import Card
 from raftkv.classroom.claims import LOADS, RETURNS
 from raftkv.platform import isolation, timers
-from raftkv.text import decode
+from raftkv.text.files import decode
 
 __getattr__ = renamed(__name__)
 

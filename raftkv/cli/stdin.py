@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from typing import Any, TextIO, cast
 
 from raftkv.errors import ConfigError
-from raftkv.text import LineReader, TextError
+from raftkv.text.files import LineReader, TextError
 
 
 class CommandInput(io.TextIOBase):

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import raftkv
 from raftkv.errors import ConfigError
-from raftkv.text import decode
+from raftkv.text.files import decode
 
 if TYPE_CHECKING:
     from raftkv.lab.checkers.linearizability.custom import CustomModel

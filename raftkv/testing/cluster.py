@@ -10,7 +10,8 @@ from raftkv.client import LeaseNotFound, SyncClient, Unreachable
 from raftkv.lab import cluster as local
 from raftkv.lab.cluster import free_ports, launcher
 from raftkv.lab.cluster.errors import NotHealthy
-from raftkv.lab.cluster.fault_client import ClusterFaults, cuts_between, parse_groups, parse_links
+from raftkv.lab.cluster.fault_client import ClusterFaults
+from raftkv.lab.cluster.fault_text import cuts_between, parse_groups, parse_links
 from raftkv.lab.cluster.processes import wait_until
 from raftkv.lab.cluster.status import ClusterView
 from raftkv.lab.cluster.watchdog import CLUSTER, Watchdog

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from raftkv.classroom.grading.spreadsheet import SEPARATORS, Line, read_csv
 from raftkv.errors import ConfigError
-from raftkv.text import decode
+from raftkv.text.files import decode
 
 MAX_BYTES = 10_000_000
 """A larger roster is refused."""

@@ -18,7 +18,7 @@ from zipfile import ZIP_DEFLATED, ZIP_STORED, BadZipFile, ZipFile, ZipInfo
 from raftkv.classroom.answer import decode_source
 from raftkv.classroom.exercise import lessons
 from raftkv.errors import ConfigError
-from raftkv.text import decode
+from raftkv.text.files import decode
 
 MAX_CHARACTERS = 100_000
 """A longer answer is not graded. A whole core has half as many."""

@@ -15,7 +15,7 @@ import yaml
 
 from raftkv.cli.admin.etcd_flags import ALL_FLAGS, NOTICE, Warn
 from raftkv.errors import ConfigError
-from raftkv.text import TextError, decode
+from raftkv.text.files import TextError, decode
 
 MAX_FILE_BYTES = 128 * 1024
 """A larger file is refused. etcd's sample, with all its comments, has 4 KiB."""

@@ -7,14 +7,8 @@ from raftkv.cli.output import print_stderr
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster import LocalCluster
 from raftkv.lab.cluster.errors import command_hint
-from raftkv.lab.cluster.fault_client import (
-    ClusterFaults,
-    Delivery,
-    cuts_between,
-    describe_faults,
-    parse_groups,
-    parse_links,
-)
+from raftkv.lab.cluster.fault_client import ClusterFaults, Delivery
+from raftkv.lab.cluster.fault_text import cuts_between, describe_faults, parse_groups, parse_links
 from raftkv.lab.faults.spec import DiskFault
 from raftkv.text.durations import parse_duration
 

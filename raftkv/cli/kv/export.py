@@ -22,7 +22,7 @@ from raftkv.cli.output import Summary, print_result, print_stderr
 from raftkv.client import SyncClient
 from raftkv.client.keys import prefix_of
 from raftkv.errors import ConfigError, RaftKvError
-from raftkv.text import LineReader, TextError
+from raftkv.text.files import LineReader, TextError
 
 FORMAT = "raftkv-export/1"
 

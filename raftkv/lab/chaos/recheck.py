@@ -23,7 +23,7 @@ from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.kv_checks import OTHERS, durability, writes_of
 from raftkv.lab.workloads.port import Finding, Truth
 from raftkv.lab.workloads.register import misplaced
-from raftkv.text import LineReader
+from raftkv.text.files import LineReader
 from raftkv.text.values import plain
 
 _INCOMPLETE_IN_0_1_0 = "nobody told all changes, so answers were only held against each other"

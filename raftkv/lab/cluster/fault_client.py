@@ -26,7 +26,7 @@ fault, as this member sees it. ``refused`` counts writes and reservations reject
 """
 
 import json
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from http import HTTPStatus
@@ -37,6 +37,7 @@ from raftkv._moved import renamed
 from raftkv.client import Unreachable
 from raftkv.errors import RaftKvError
 from raftkv.lab.cluster.errors import LocalError, WrongArguments, command_hint
+from raftkv.lab.cluster.fault_text import Ends
 from raftkv.lab.cluster.layout import HOST, Layout, MemberPlace
 from raftkv.lab.faults.spec import LOG, SNAPSHOTS, ClockFault, DiskFault, FaultSpec, LinkFault, encode
 
@@ -53,9 +54,6 @@ BLOCKING_SECONDS: Final = 3.0
 
 MAX_QUOTED_CHARS: Final = 200
 """Characters of a non-JSON response that an error message quotes. The rest is truncated."""
-
-Ends = tuple[str, str]
-"""Names of the sender and the receiver."""
 
 LinkEdit = Callable[[LinkFault, str], LinkFault]
 """Takes a link's current fault and the name of the member at one end, and returns the new fault."""
@@ -300,93 +298,6 @@ def _link_fault(fields: Mapping[str, Any]) -> LinkFault:
         fields["duplicate"],
         fields["seconds_left"] or None,
     )
-
-
-# ---------------------------------------------------------------- parsing and formatting
-
-
-def parse_groups(text: str, names: Sequence[str]) -> list[list[str]]:
-    """Parse the sides of a partition, such as ``1|2,3``. A single side is split from all other members.
-
-    Raises ``WrongArguments`` for an unknown or repeated member, or an empty side.
-    """
-    sides = [[_parse_member(word, names) for word in side.split(",")] for side in text.split("|")]
-    named = [name for side in sides for name in side]
-    if len(set(named)) != len(named):
-        raise WrongArguments(f"partition {text!r}: a member is named twice")
-    if len(sides) == 1:
-        sides.append([name for name in names if name not in named])
-    if not all(sides):
-        raise WrongArguments(f"partition {text!r}: no member is left for the other side")
-    return sides
-
-
-def cuts_between(sides: Sequence[Sequence[str]], *, oneway: bool) -> set[Ends]:
-    """Return the links between sides. With ``oneway``, only those from an earlier side to a later one."""
-    return {
-        (source, target)
-        for place, side in enumerate(sides)
-        for other_place, other in enumerate(sides)
-        if (place < other_place if oneway else place != other_place)
-        for source in side
-        for target in other
-    }
-
-
-def parse_links(text: str, names: Sequence[str], *, oneway: bool) -> set[Ends]:
-    """Parse a link such as ``1-2``, in both directions unless ``oneway``. ``1`` means all links of n1."""
-    first, dash, second = text.partition("-")
-    source = _parse_member(first, names)
-    targets = [_parse_member(second, names)] if dash else [name for name in names if name != source]
-    if source in targets or not targets:
-        raise WrongArguments(f"{text!r} is not a link: name two different members, as in 1-2")
-    there = {(source, target) for target in targets}
-    return there if oneway else there | {(target, source) for target in targets}
-
-
-def _parse_member(word: str, names: Sequence[str]) -> str:
-    word = word.strip()
-    for name in names:
-        if word in (name, name[1:]):
-            return name
-    raise WrongArguments(f"there is no member {word!r} in this cluster; its members are {', '.join(names)}")
-
-
-def describe_faults(states: Mapping[str, Mapping[str, Any] | None]) -> list[str]:
-    """Describe each active fault: ``n1-n2 cut``, ``n1>n3 200 ms late``, ``n2 disk full``."""
-    links: dict[Ends, dict[str, None]] = {}
-    found: list[str] = []
-    for name, state in states.items():
-        for link in state["links"] if state is not None else ():
-            links.setdefault((link["from"], link["to"]), {}).update(dict.fromkeys(_describe_link(link)))
-        if state is not None:
-            found += [f"{name} {text}" for text in _describe_disk_and_clock(state)]
-    texts = {ends: ", ".join(parts) for ends, parts in links.items() if parts}
-    shown = []
-    for (source, target), text in sorted(texts.items()):
-        if texts.get((target, source)) != text:
-            shown.append(f"{source}>{target} {text}")
-        elif source < target:
-            shown.append(f"{source}-{target} {text}")
-    return shown + found
-
-
-def _describe_link(link: Mapping[str, Any]) -> list[str]:
-    if link["cut"]:
-        return ["cut"]
-    parts = [f"{link['delay_ms']:g} ms late"] if link["delay_ms"] else []
-    parts += [f"loses {link['drop']:.0%}"] if link["drop"] else []
-    return parts + ([f"doubles {link['duplicate']:.0%}"] if link["duplicate"] else [])
-
-
-def _describe_disk_and_clock(state: Mapping[str, Any]) -> list[str]:
-    disk, clock = state["disk"]["log"], state["clock"]
-    parts = ["disk full"] if disk["full"] else []
-    parts += [f"disk {disk['slow_fsync_ms']:g} ms slower"] if disk["slow_fsync_ms"] else []
-    parts += ["disk about to fail"] if disk["fail_fsyncs"] else []
-    if clock["jump_ms"] or clock["drift_ppm"]:
-        parts.append(f"clock {clock['offset_ms'] / 1000:+.1f} s")
-    return parts
 
 
 __getattr__ = renamed(__name__)

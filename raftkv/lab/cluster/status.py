@@ -9,7 +9,8 @@ from raftkv.client import Refused, SyncClient
 from raftkv.errors import RaftKvError
 from raftkv.lab.cluster.clients import Clients
 from raftkv.lab.cluster.errors import LocalError
-from raftkv.lab.cluster.fault_client import ClusterFaults, describe_faults
+from raftkv.lab.cluster.fault_client import ClusterFaults
+from raftkv.lab.cluster.fault_text import describe_faults
 from raftkv.lab.cluster.layout import HOST, Layout, MemberPlace
 
 STATUS_PATH = "/raftkv/v1/status"

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from raftkv.errors import ConfigError
 from raftkv.lab.rafttest.playback import LIMITS
-from raftkv.text import TextError, decode
+from raftkv.text.files import TextError, decode
 
 FORMAT = "# raftkv schedule 1"
 

@@ -12,7 +12,8 @@ from typing import BinaryIO
 import msgpack
 
 from raftkv.errors import RaftKvError
-from raftkv.trace import Emit, Record, RecordEnded
+from raftkv.lab.replay.recorder import Record
+from raftkv.trace import Emit, RecordEnded
 
 FORMAT = "raftkv core record"
 VERSION = 1
@@ -26,7 +27,7 @@ class RecordUnreadable(RaftKvError):
 
 
 class RecordFile:
-    """Writes records to ``stream``, up to ``limit`` bytes. Has the same ``add`` as ``trace.Recorder``.
+    """Writes records to ``stream``, up to ``limit`` bytes. Has the same ``add`` as ``Recorder``.
 
     An I/O error or the limit stops the recording and emits one ``RecordEnded``. The member keeps running.
     """

@@ -18,6 +18,7 @@ The digest is an eight-byte hash of the status. It includes the log's bounds and
 whole log by Log Matching (paper §5.3, thesis §3.5).
 """
 
+from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, cast
@@ -41,7 +42,7 @@ from raftkv.raft.types import (
 )
 from raftkv.server.peer.codec import decode_message, encode_message
 from raftkv.text.values import plain
-from raftkv.trace import Emit, Record, discard
+from raftkv.trace import Emit, discard
 
 if TYPE_CHECKING:
     from random import Random
@@ -55,8 +56,55 @@ CoreMaker = Callable[..., Consensus]
 """Factory for cores, usually a class: ``make(node_id, entries, hard_state, rng=..., **options)``."""
 
 
+class Record(NamedTuple):
+    """One call of a core: its arguments, its random draws and its effects.
+
+    ``sequence`` numbers the calls of all members that share a recorder. ``arguments`` and ``effects`` are
+    encoded with msgpack. ``digest`` is a hash of the member's state after the call.
+    """
+
+    sequence: int
+    node_id: int
+    call: str
+    arguments: bytes
+    draws: tuple[int | float, ...]
+    effects: bytes
+    digest: bytes
+
+
+class Recorder:
+    """Ring buffer of the last ``capacity`` records of the members that share it."""
+
+    def __init__(self, capacity: int) -> None:
+        self._ring: deque[Record] = deque(maxlen=capacity)
+        self._next = 1
+
+    @property
+    def given_up(self) -> int:
+        """Number of old records that the buffer has dropped."""
+        return self._next - 1 - len(self._ring)
+
+    def add(
+        self,
+        node_id: int,
+        call: str,
+        *,
+        arguments: bytes,
+        draws: Iterable[int | float],
+        effects: bytes,
+        digest: bytes,
+    ) -> None:
+        """Append a record of one call."""
+        self._ring.append(Record(self._next, node_id, call, arguments, tuple(draws), effects, digest))
+        self._next += 1
+
+    def records(self) -> list[Record]:
+        """Return the buffered records in call order."""
+        return list(self._ring)
+
+
 class Records(Protocol):
-    """A destination for records: a ring buffer (``trace.Recorder``) or a file (``RecordFile``)."""
+    """A destination for records: a ring buffer (``Recorder``) or a file (``RecordFile``)."""
 
     def add(
         self,

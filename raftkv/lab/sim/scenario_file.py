@@ -19,8 +19,8 @@ from raftkv.lab.sim.world.limits import LIMITS
 from raftkv.lab.sim.world.members import SWITCHES
 from raftkv.lab.sim.world.world import OPTIONS
 from raftkv.lab.workloads import make
-from raftkv.text import TextError, decode
 from raftkv.text.durations import whole_duration
+from raftkv.text.files import TextError, decode
 
 MAX_BYTES = 64 * 1024 * 1024
 """Maximum size of a scenario file in bytes. A larger file is rejected."""

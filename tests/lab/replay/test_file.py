@@ -10,11 +10,11 @@ import msgpack
 import pytest
 
 from raftkv.lab.replay.file import FORMAT, VERSION, RecordFile, RecordUnreadable, read_records
-from raftkv.lab.replay.recorder import RecordedCore, replay
+from raftkv.lab.replay.recorder import Record, RecordedCore, replay
 from raftkv.raft import HardState, bootstrap_entry, make_core
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import AppendEntries
-from raftkv.trace import Event, Record, RecordEnded, discard
+from raftkv.trace import Event, RecordEnded, discard
 
 LOG = [bootstrap_entry((1, 2, 3), b"")]
 

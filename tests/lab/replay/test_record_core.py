@@ -9,10 +9,9 @@ import pytest
 
 from raftkv.errors import ConfigError
 from raftkv.lab.replay.file import read_records
-from raftkv.lab.replay.recorder import START, replay
+from raftkv.lab.replay.recorder import START, Record, replay
 from raftkv.raft import make_core
 from raftkv.server.config import Config
-from raftkv.trace import Record
 from tests.server.test_main import Running, free_port, make_config, put, start
 
 __all__ = ["make_config"]  # a fixture

@@ -8,7 +8,15 @@ import msgpack
 import pytest
 
 from raftkv.errors import ChangeRefused, MemberRemoved, NoLeader, NotLeader
-from raftkv.lab.replay.recorder import CoreMaker, RecordedCore, RecordingRandom, digest_of, replay
+from raftkv.lab.replay.recorder import (
+    CoreMaker,
+    Record,
+    RecordedCore,
+    Recorder,
+    RecordingRandom,
+    digest_of,
+    replay,
+)
 from raftkv.raft import (
     Change,
     ChangeKind,
@@ -33,7 +41,6 @@ from raftkv.raft.messages import (
     TimeoutNow,
 )
 from raftkv.server.peer.codec import encode_message
-from raftkv.trace import Record, Recorder
 from tests.raft.mutants import E12, L1, L9
 
 VOTERS = (1, 2, 3)

@@ -35,7 +35,7 @@ from raftkv.server.storage import records, snapshot_format
 from raftkv.server.storage.recovery import RecoveredLog, read_log, repair
 from raftkv.server.storage.segments import segment_name
 from raftkv.server.storage.snapshot_format import SnapshotDecoder, SnapshotEncoder, SnapshotMeta
-from raftkv.text import LineReader
+from raftkv.text.files import LineReader
 from tests.server.state.snapshots import Recorded, some_request, written
 from tests.server.storage.damage import MARKED_STEPS, RELEASED_STEPS, STEPS, killed_log
 from tests.server.storage.logs import DIRECTORY, SMALL_SEGMENT

@@ -28,7 +28,7 @@ from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
 from raftkv.lab.checkers.history import HistoryError, Operation
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.workloads.port import Finding
-from raftkv.text import LineReader, TextError, decode
+from raftkv.text.files import LineReader, TextError, decode
 from raftkv.text.values import plain
 
 RUN = "run.json"

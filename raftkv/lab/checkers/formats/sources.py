@@ -6,7 +6,7 @@ import zlib
 from pathlib import Path
 
 from raftkv.lab.checkers.history import HistoryError
-from raftkv.text import decode
+from raftkv.text.files import decode
 
 MAX_UNPACKED_BYTES = 1 << 30
 """Bytes that a gzipped file may unpack to. A larger one is refused."""

@@ -6,13 +6,8 @@ from typing import Any
 import pytest
 
 from raftkv.lab.cluster.errors import WrongArguments
-from raftkv.lab.cluster.fault_client import (
-    ClusterFaults,
-    cuts_between,
-    describe_faults,
-    parse_groups,
-    parse_links,
-)
+from raftkv.lab.cluster.fault_client import ClusterFaults
+from raftkv.lab.cluster.fault_text import cuts_between, describe_faults, parse_groups, parse_links
 from raftkv.lab.cluster.layout import plan
 
 NAMES = ["n1", "n2", "n3"]
