@@ -350,7 +350,8 @@ def test_a_file_that_hangs_or_exits_while_loading_is_reported(
 @pytest.fixture
 def watching(workspace: Path) -> Iterator["subprocess.Popen[str]"]:
     main(["learn", "start", "2"])
-    command = [sys.executable, "-m", "raftkv", "learn", "check", "2", "--watch"]
+    (workspace / "random.py").write_text("raise SystemExit('not the standard module')", encoding="utf-8")
+    command = [sys.executable, "-P", "-m", "raftkv", "learn", "check", "2", "--watch"]
     with subprocess.Popen(command, cwd=workspace, stdout=subprocess.PIPE, text=True) as process:
         yield process
         os.kill(process.pid, signal.SIGINT)

@@ -1,6 +1,7 @@
 """``raftkv learn``: the course's exercises, solved in files in the current directory."""
 
 import argparse
+import os
 import subprocess
 import sys
 import time
@@ -188,23 +189,17 @@ def _pdb(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
 
 def _watch(file: Path, arguments: argparse.Namespace) -> int:
     """Check the file after each save, in a new process so that no module stays cached."""
-    again = [
-        sys.executable,
-        "-m",
-        "raftkv",
-        "learn",
-        "check",
-        str(arguments.number),
-        f"--seed={arguments.seed}",
-    ]
+    again = [sys.executable, "-P", "-m", "raftkv", "learn", "check", str(arguments.number)]
+    again += [f"--seed={arguments.seed}"] + ["--long"] * arguments.long
+    # With -P and this path, it imports what this process does, and not a random.py of the student.
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
     seen = 0
     while True:
-        saved = (
-            file.stat().st_mtime_ns if file.exists() else seen
-        )  # an editor may briefly remove the file while saving
+        # An editor may briefly remove the file while saving.
+        saved = file.stat().st_mtime_ns if file.exists() else seen
         if saved != seen:
             seen = saved
-            subprocess.run(again + ["--long"] * arguments.long, check=False)
+            subprocess.run(again, env=environment, check=False)
             print(f"-- waiting for {file} to be saved; Ctrl-C to quit", flush=True)
         time.sleep(POLL_SECONDS)
 

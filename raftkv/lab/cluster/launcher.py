@@ -23,8 +23,8 @@ from raftkv.lab.cluster.ports import free_ports
 from raftkv.platform.console import pip_install
 from raftkv.platform.processes import OWN_GROUP, Process, wait_until
 
-RAFTKV = (sys.executable, "-m", "raftkv", "serve")
-"""The command that runs a member of this raftkv, before its flags."""
+RAFTKV = (sys.executable, "-P", "-m", "raftkv", "serve")
+"""The command that runs a member of this raftkv, before its flags. ``-P`` keeps the user's modules out."""
 
 LAST_LINES = 15
 """Log lines quoted in an error about a member."""

@@ -8,7 +8,14 @@ from pathlib import Path
 import pytest
 
 from raftkv.lab.cluster.errors import MemberDied, NotHealthy
-from raftkv.lab.cluster.launcher import MemberChild, MemberConfig, environment, is_healthy, tail
+from raftkv.lab.cluster.launcher import (
+    MemberChild,
+    MemberConfig,
+    environment,
+    is_healthy,
+    raftkv_program,
+    tail,
+)
 
 SECONDS = 60
 SLEEPS = "import time; print('up', flush=True); time.sleep(600)"
@@ -62,6 +69,13 @@ def test_member_that_ignores_sigterm_is_killed(tmp_path):
         assert member.returncode == -signal.SIGKILL
     finally:
         member.crash()
+
+
+def test_member_does_not_import_the_modules_of_the_working_directory(tmp_path):
+    (tmp_path / "argparse.py").write_text("raise SystemExit('a file of the user')")
+    program = raftkv_program()
+    usage = subprocess.check_output([*program.arguments, "--help"], cwd=tmp_path, env=program.environment)
+    assert b"--data-dir" in usage
 
 
 def test_member_does_not_inherit_raftkv_variables() -> None:
