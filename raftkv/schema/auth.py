@@ -1,9 +1,8 @@
 """etcd's Auth messages, with the field names and numbers of etcd 3.5 (authpb, etcdserverpb)."""
 
-from dataclasses import dataclass
 from enum import IntEnum
 
-from raftkv.schema.base import Kind, bool_, bytes_, enum, message, repeated, string, uint64
+from raftkv.schema.base import Kind, bool_, bytes_, enum, message, message_class, repeated, string, uint64
 from raftkv.schema.kv import ResponseHeader
 
 
@@ -15,7 +14,7 @@ class PermissionType(IntEnum):
     READWRITE = 2
 
 
-@dataclass(slots=True)
+@message_class
 class Permission:
     """A role's permission to read or write a key range (authpb.Permission)."""
 
@@ -24,43 +23,43 @@ class Permission:
     range_end: bytes = bytes_(3)
 
 
-@dataclass(slots=True)
+@message_class
 class UserAddOptions:
     """Options for a new user. A user without a password can authenticate only with a certificate."""
 
     no_password: bool = bool_(1)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthEnableRequest:
     """Enable authentication."""
 
 
-@dataclass(slots=True)
+@message_class
 class AuthEnableResponse:
     """Confirms that authentication is enabled."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthDisableRequest:
     """Disable authentication, which gives every client full access."""
 
 
-@dataclass(slots=True)
+@message_class
 class AuthDisableResponse:
     """Confirms that authentication is disabled."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthStatusRequest:
     """Check whether authentication is enabled."""
 
 
-@dataclass(slots=True)
+@message_class
 class AuthStatusResponse:
     """Whether authentication is enabled, and the revision of the users, roles and permissions."""
 
@@ -69,7 +68,7 @@ class AuthStatusResponse:
     authRevision: int = uint64(3)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthenticateRequest:
     """Log in with a user name and password to get a token."""
 
@@ -77,7 +76,7 @@ class AuthenticateRequest:
     password: str = string(2)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthenticateResponse:
     """The token to send with later calls."""
 
@@ -85,7 +84,7 @@ class AuthenticateResponse:
     token: str = string(2)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthUserAddRequest:
     """Add a user. Only the password's hash is written to the Raft log."""
 
@@ -95,21 +94,21 @@ class AuthUserAddRequest:
     hashedPassword: str = string(4)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthUserAddResponse:
     """Confirms that the user was added."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthUserGetRequest:
     """Get a user's roles."""
 
     name: str = string(1)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthUserGetResponse:
     """The user's roles."""
 
@@ -117,21 +116,21 @@ class AuthUserGetResponse:
     roles: list[str] = repeated(2, Kind.STRING)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthUserDeleteRequest:
     """Delete a user and invalidate the user's tokens."""
 
     name: str = string(1)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthUserDeleteResponse:
     """Confirms that the user was deleted."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthUserChangePasswordRequest:
     """Change a user's password and invalidate the user's tokens. Only the hash is written to the Raft log."""
 
@@ -140,14 +139,14 @@ class AuthUserChangePasswordRequest:
     hashedPassword: str = string(3)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthUserChangePasswordResponse:
     """Confirms that the password was changed."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthUserGrantRoleRequest:
     """Grant a role to a user."""
 
@@ -155,14 +154,14 @@ class AuthUserGrantRoleRequest:
     role: str = string(2)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthUserGrantRoleResponse:
     """Confirms that the role was granted."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthUserRevokeRoleRequest:
     """Revoke a role from a user."""
 
@@ -170,19 +169,19 @@ class AuthUserRevokeRoleRequest:
     role: str = string(2)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthUserRevokeRoleResponse:
     """Confirms that the role was revoked."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthUserListRequest:
     """List all users."""
 
 
-@dataclass(slots=True)
+@message_class
 class AuthUserListResponse:
     """The names of all users, sorted."""
 
@@ -190,28 +189,28 @@ class AuthUserListResponse:
     users: list[str] = repeated(2, Kind.STRING)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthRoleAddRequest:
     """Add a role."""
 
     name: str = string(1)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthRoleAddResponse:
     """Confirms that the role was added."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthRoleGetRequest:
     """Get a role's permissions."""
 
     role: str = string(1)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthRoleGetResponse:
     """The role's permissions, sorted by key."""
 
@@ -219,26 +218,26 @@ class AuthRoleGetResponse:
     perm: list[Permission] = repeated(2, Permission)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthRoleDeleteRequest:
     """Delete a role and revoke it from all users."""
 
     role: str = string(1)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthRoleDeleteResponse:
     """Confirms that the role was deleted."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthRoleListRequest:
     """List all roles."""
 
 
-@dataclass(slots=True)
+@message_class
 class AuthRoleListResponse:
     """The names of all roles, sorted."""
 
@@ -246,7 +245,7 @@ class AuthRoleListResponse:
     roles: list[str] = repeated(2, Kind.STRING)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthRoleGrantPermissionRequest:
     """Grant a role a permission on a key range."""
 
@@ -254,14 +253,14 @@ class AuthRoleGrantPermissionRequest:
     perm: Permission | None = message(2, Permission)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthRoleGrantPermissionResponse:
     """Confirms that the permission was granted."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthRoleRevokePermissionRequest:
     """Revoke a role's permission on exactly this key range."""
 
@@ -270,7 +269,7 @@ class AuthRoleRevokePermissionRequest:
     range_end: bytes = bytes_(3)
 
 
-@dataclass(slots=True)
+@message_class
 class AuthRoleRevokePermissionResponse:
     """Confirms that the permission was revoked."""
 

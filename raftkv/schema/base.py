@@ -9,7 +9,9 @@ declarations.
 import dataclasses
 import sys
 from enum import Enum, IntEnum
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar, dataclass_transform
+
+T = TypeVar("T")
 
 
 class Kind(Enum):
@@ -46,6 +48,37 @@ class FieldSpec(NamedTuple):
     repeated: bool
     of: type | None
     oneof: str
+
+
+_GENERATED = ("__init__", "__repr__", "__eq__")
+
+
+class _Deferred(NamedTuple):
+    """Descriptor for a method in ``_GENERATED``. The first use of one replaces them all."""
+
+    cls: type
+    name: str
+
+    def __get__(self, instance: object, owner: type) -> Any:
+        same_fields = type(self.cls.__name__, (self.cls,), {"__doc__": self.cls.__doc__})
+        methods = vars(dataclasses.dataclass(same_fields))
+        for name in (*_GENERATED, "__dataclass_params__"):
+            setattr(self.cls, name, methods[name])
+        return methods[self.name].__get__(instance, owner)
+
+
+@dataclass_transform()
+def message_class(cls: type[T]) -> type[T]:
+    """Like ``dataclass(slots=True)``, but compile the methods at their first use.
+
+    A process uses few of the API's messages, and compiling all took a tenth of a member's start.
+    """
+    cls.__hash__ = None  # type: ignore[assignment,method-assign]
+    cls.__init__ = lambda _: None  # type: ignore[assignment,method-assign]  # Python 3.14.1 needs one
+    cls = dataclasses.dataclass(cls, slots=True, init=False, repr=False, eq=False)
+    for name in _GENERATED:
+        setattr(cls, name, _Deferred(cls, name))
+    return cls
 
 
 def _field(kind: Kind, number: int, of: type | None = None, oneof: str = "") -> Any:

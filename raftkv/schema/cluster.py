@@ -1,12 +1,10 @@
 """etcd's Cluster messages, with the field names and numbers of etcd 3.5."""
 
-from dataclasses import dataclass
-
-from raftkv.schema.base import Kind, bool_, message, repeated, string, uint64
+from raftkv.schema.base import Kind, bool_, message, message_class, repeated, string, uint64
 from raftkv.schema.kv import ResponseHeader
 
 
-@dataclass(slots=True)
+@message_class
 class Member:
     """One member of the cluster; ``name`` and ``clientURLs`` are empty until it has started."""
 
@@ -17,14 +15,14 @@ class Member:
     isLearner: bool = bool_(5)
 
 
-@dataclass(slots=True)
+@message_class
 class MemberListRequest:
     """List the members. Without ``linearizable`` the list is this member's local view."""
 
     linearizable: bool = bool_(1)
 
 
-@dataclass(slots=True)
+@message_class
 class MemberListResponse:
     """All members, sorted by id; the header carries no revision."""
 
@@ -32,7 +30,7 @@ class MemberListResponse:
     members: list[Member] = repeated(2, Member)
 
 
-@dataclass(slots=True)
+@message_class
 class MemberAddRequest:
     """Add a voter or a learner that will listen at ``peerURLs``."""
 
@@ -40,7 +38,7 @@ class MemberAddRequest:
     isLearner: bool = bool_(2)
 
 
-@dataclass(slots=True)
+@message_class
 class MemberAddResponse:
     """The new member, and the member list that includes it."""
 
@@ -49,14 +47,14 @@ class MemberAddResponse:
     members: list[Member] = repeated(3, Member)
 
 
-@dataclass(slots=True)
+@message_class
 class MemberRemoveRequest:
     """Remove a member from the cluster permanently."""
 
     ID: int = uint64(1)
 
 
-@dataclass(slots=True)
+@message_class
 class MemberRemoveResponse:
     """The remaining members."""
 
@@ -64,7 +62,7 @@ class MemberRemoveResponse:
     members: list[Member] = repeated(2, Member)
 
 
-@dataclass(slots=True)
+@message_class
 class MemberUpdateRequest:
     """Change a member's peer URLs."""
 
@@ -72,7 +70,7 @@ class MemberUpdateRequest:
     peerURLs: list[str] = repeated(2, Kind.STRING)
 
 
-@dataclass(slots=True)
+@message_class
 class MemberUpdateResponse:
     """The member list after the update."""
 
@@ -80,14 +78,14 @@ class MemberUpdateResponse:
     members: list[Member] = repeated(2, Member)
 
 
-@dataclass(slots=True)
+@message_class
 class MemberPromoteRequest:
     """Promote a learner to a voter."""
 
     ID: int = uint64(1)
 
 
-@dataclass(slots=True)
+@message_class
 class MemberPromoteResponse:
     """The member list after the promotion."""
 

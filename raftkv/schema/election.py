@@ -1,12 +1,10 @@
 """etcd's Election messages, with the field names and numbers of etcd 3.5 (v3electionpb)."""
 
-from dataclasses import dataclass
-
-from raftkv.schema.base import bytes_, int64, message
+from raftkv.schema.base import bytes_, int64, message, message_class
 from raftkv.schema.kv import KeyValue, ResponseHeader
 
 
-@dataclass(slots=True)
+@message_class
 class LeaderKey:
     """Proof of leadership in an election: the leader's key, its create revision ``rev``, and its lease."""
 
@@ -16,7 +14,7 @@ class LeaderKey:
     lease: int = int64(4)
 
 
-@dataclass(slots=True)
+@message_class
 class CampaignRequest:
     """Campaign in the election ``name`` with a ``value``, and wait until elected."""
 
@@ -25,7 +23,7 @@ class CampaignRequest:
     value: bytes = bytes_(3)
 
 
-@dataclass(slots=True)
+@message_class
 class CampaignResponse:
     """The leader key of the campaign that won."""
 
@@ -33,7 +31,7 @@ class CampaignResponse:
     leader: LeaderKey | None = message(2, LeaderKey)
 
 
-@dataclass(slots=True)
+@message_class
 class ProclaimRequest:
     """Change the leader's value without a new election."""
 
@@ -41,21 +39,21 @@ class ProclaimRequest:
     value: bytes = bytes_(2)
 
 
-@dataclass(slots=True)
+@message_class
 class ProclaimResponse:
     """Confirms that the value was changed."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
-@dataclass(slots=True)
+@message_class
 class LeaderRequest:
     """Get the current leader of an election or, as a stream, observe each new leader and value."""
 
     name: bytes = bytes_(1)
 
 
-@dataclass(slots=True)
+@message_class
 class LeaderResponse:
     """The leader's key and value."""
 
@@ -63,14 +61,14 @@ class LeaderResponse:
     kv: KeyValue | None = message(2, KeyValue)
 
 
-@dataclass(slots=True)
+@message_class
 class ResignRequest:
     """Resign as the leader of an election."""
 
     leader: LeaderKey | None = message(1, LeaderKey)
 
 
-@dataclass(slots=True)
+@message_class
 class ResignResponse:
     """Confirms the resignation."""
 

@@ -1,9 +1,8 @@
 """Messages of gRPC's health checking protocol (grpc.health.v1)."""
 
-from dataclasses import dataclass
 from enum import IntEnum
 
-from raftkv.schema.base import enum, string
+from raftkv.schema.base import enum, message_class, string
 
 
 class ServingStatus(IntEnum):
@@ -15,14 +14,14 @@ class ServingStatus(IntEnum):
     SERVICE_UNKNOWN = 3
 
 
-@dataclass(slots=True)
+@message_class
 class HealthCheckRequest:
     """Check the health of one service, or of the whole server if ``service`` is empty."""
 
     service: str = string(1)
 
 
-@dataclass(slots=True)
+@message_class
 class HealthCheckResponse:
     """The serving status."""
 

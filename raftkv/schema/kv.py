@@ -1,9 +1,8 @@
 """etcd's KV messages, with the field names and numbers of etcd 3.5 (mvccpb, etcdserverpb)."""
 
-from dataclasses import dataclass
 from enum import IntEnum
 
-from raftkv.schema.base import bool_, bytes_, enum, forward, int64, message, repeated, uint64
+from raftkv.schema.base import bool_, bytes_, enum, forward, int64, message, message_class, repeated, uint64
 
 
 class SortOrder(IntEnum):
@@ -43,7 +42,7 @@ class CompareTarget(IntEnum):
     LEASE = 4
 
 
-@dataclass(slots=True)
+@message_class
 class KeyValue:
     """mvccpb.KeyValue: one key at one revision."""
 
@@ -55,7 +54,7 @@ class KeyValue:
     lease: int = int64(6)
 
 
-@dataclass(slots=True)
+@message_class
 class ResponseHeader:
     """The responding cluster and member, with the store's revision and the Raft term."""
 
@@ -65,7 +64,7 @@ class ResponseHeader:
     raft_term: int = uint64(4)
 
 
-@dataclass(slots=True)
+@message_class
 class RangeRequest:
     """Read one key, or the keys in [key, range_end)."""
 
@@ -84,7 +83,7 @@ class RangeRequest:
     max_create_revision: int = int64(13)
 
 
-@dataclass(slots=True)
+@message_class
 class RangeResponse:
     """The matching pairs. ``count`` is their number before the limit and filters are applied."""
 
@@ -94,7 +93,7 @@ class RangeResponse:
     count: int = int64(4)
 
 
-@dataclass(slots=True)
+@message_class
 class PutRequest:
     """Write one key."""
 
@@ -106,7 +105,7 @@ class PutRequest:
     ignore_lease: bool = bool_(6)
 
 
-@dataclass(slots=True)
+@message_class
 class PutResponse:
     """The put's revision, and the previous pair if it was requested."""
 
@@ -114,7 +113,7 @@ class PutResponse:
     prev_kv: KeyValue | None = message(2, KeyValue)
 
 
-@dataclass(slots=True)
+@message_class
 class DeleteRangeRequest:
     """Delete one key, or the keys in [key, range_end)."""
 
@@ -123,7 +122,7 @@ class DeleteRangeRequest:
     prev_kv: bool = bool_(3)
 
 
-@dataclass(slots=True)
+@message_class
 class DeleteRangeResponse:
     """The number of deleted keys, and the deleted pairs if they were requested."""
 
@@ -132,7 +131,7 @@ class DeleteRangeResponse:
     prev_kvs: list[KeyValue] = repeated(3, KeyValue)
 
 
-@dataclass(slots=True)
+@message_class
 class Compare:
     """One condition of a txn. The key is compared with the oneof field that matches ``target``."""
 
@@ -147,7 +146,7 @@ class Compare:
     range_end: bytes = bytes_(64)
 
 
-@dataclass(slots=True)
+@message_class
 class RequestOp:
     """One operation of a txn. Exactly one field is set."""
 
@@ -157,7 +156,7 @@ class RequestOp:
     request_txn: "TxnRequest | None" = message(4, forward("TxnRequest"), oneof="request")
 
 
-@dataclass(slots=True)
+@message_class
 class TxnRequest:
     """Atomically run ``success`` if every condition in ``compare`` holds, and ``failure`` otherwise."""
 
@@ -166,7 +165,7 @@ class TxnRequest:
     failure: list[RequestOp] = repeated(3, RequestOp)
 
 
-@dataclass(slots=True)
+@message_class
 class ResponseOp:
     """The response to one operation of a txn."""
 
@@ -176,7 +175,7 @@ class ResponseOp:
     response_txn: "TxnResponse | None" = message(4, forward("TxnResponse"), oneof="response")
 
 
-@dataclass(slots=True)
+@message_class
 class TxnResponse:
     """Whether the conditions held, and the responses of the branch that ran."""
 
@@ -185,7 +184,7 @@ class TxnResponse:
     responses: list[ResponseOp] = repeated(3, ResponseOp)
 
 
-@dataclass(slots=True)
+@message_class
 class CompactionRequest:
     """Discard the history before ``revision``. With ``physical``, wait until this member has removed it."""
 
@@ -193,7 +192,7 @@ class CompactionRequest:
     physical: bool = bool_(2)
 
 
-@dataclass(slots=True)
+@message_class
 class CompactionResponse:
     """The current revision."""
 

@@ -1,12 +1,10 @@
 """etcd's Lease messages, with the field names and numbers of etcd 3.5."""
 
-from dataclasses import dataclass
-
-from raftkv.schema.base import Kind, bool_, int64, message, repeated, string
+from raftkv.schema.base import Kind, bool_, int64, message, message_class, repeated, string
 from raftkv.schema.kv import ResponseHeader
 
 
-@dataclass(slots=True)
+@message_class
 class LeaseGrantRequest:
     """Grant a lease of ``TTL`` seconds. If ``ID`` is 0, the server chooses one."""
 
@@ -14,7 +12,7 @@ class LeaseGrantRequest:
     ID: int = int64(2)
 
 
-@dataclass(slots=True)
+@message_class
 class LeaseGrantResponse:
     """The lease's id and its granted TTL in seconds. ``error`` is never set."""
 
@@ -24,21 +22,21 @@ class LeaseGrantResponse:
     error: str = string(4)
 
 
-@dataclass(slots=True)
+@message_class
 class LeaseRevokeRequest:
     """Revoke a lease and delete its keys."""
 
     ID: int = int64(1)
 
 
-@dataclass(slots=True)
+@message_class
 class LeaseRevokeResponse:
     """The revision after the deletion."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
-@dataclass(slots=True)
+@message_class
 class LeaseCheckpoint:
     """A lease's remaining TTL in seconds. Used only in the Raft log."""
 
@@ -46,28 +44,28 @@ class LeaseCheckpoint:
     remaining_TTL: int = int64(2)
 
 
-@dataclass(slots=True)
+@message_class
 class LeaseCheckpointRequest:
     """Record the remaining TTLs of leases for the next leader. Used only in the Raft log."""
 
     checkpoints: list[LeaseCheckpoint] = repeated(1, LeaseCheckpoint)
 
 
-@dataclass(slots=True)
+@message_class
 class LeaseCheckpointResponse:
     """Confirms that the checkpoints were recorded."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
-@dataclass(slots=True)
+@message_class
 class LeaseKeepAliveRequest:
     """Renew a lease for its full TTL."""
 
     ID: int = int64(1)
 
 
-@dataclass(slots=True)
+@message_class
 class LeaseKeepAliveResponse:
     """The renewed TTL in seconds, or 0 if the lease does not exist. The header predates the renewal."""
 
@@ -76,7 +74,7 @@ class LeaseKeepAliveResponse:
     TTL: int = int64(3)
 
 
-@dataclass(slots=True)
+@message_class
 class LeaseTimeToLiveRequest:
     """Get a lease's remaining TTL and, optionally, its keys."""
 
@@ -84,7 +82,7 @@ class LeaseTimeToLiveRequest:
     keys: bool = bool_(2)
 
 
-@dataclass(slots=True)
+@message_class
 class LeaseTimeToLiveResponse:
     """The remaining TTL in seconds, rounded down, or -1 if the lease does not exist."""
 
@@ -95,19 +93,19 @@ class LeaseTimeToLiveResponse:
     keys: list[bytes] = repeated(5, Kind.BYTES)
 
 
-@dataclass(slots=True)
+@message_class
 class LeaseLeasesRequest:
     """List the ids of all leases."""
 
 
-@dataclass(slots=True)
+@message_class
 class LeaseStatus:
     """One lease in a list of leases."""
 
     ID: int = int64(1)
 
 
-@dataclass(slots=True)
+@message_class
 class LeaseLeasesResponse:
     """All leases."""
 

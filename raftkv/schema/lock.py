@@ -1,12 +1,10 @@
 """etcd's Lock messages, with the field names and numbers of etcd 3.5 (v3lockpb)."""
 
-from dataclasses import dataclass
-
-from raftkv.schema.base import bytes_, int64, message
+from raftkv.schema.base import bytes_, int64, message, message_class
 from raftkv.schema.kv import ResponseHeader
 
 
-@dataclass(slots=True)
+@message_class
 class LockRequest:
     """Acquire the lock ``name`` for the lifetime of ``lease``.
 
@@ -17,7 +15,7 @@ class LockRequest:
     lease: int = int64(2)
 
 
-@dataclass(slots=True)
+@message_class
 class LockResponse:
     """The acquired lock's ``key``, which exists for as long as the lock is held."""
 
@@ -25,14 +23,14 @@ class LockResponse:
     key: bytes = bytes_(2)
 
 
-@dataclass(slots=True)
+@message_class
 class UnlockRequest:
     """Release the lock identified by ``key``."""
 
     key: bytes = bytes_(1)
 
 
-@dataclass(slots=True)
+@message_class
 class UnlockResponse:
     """Confirms that the lock was released."""
 

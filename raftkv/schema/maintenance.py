@@ -1,9 +1,20 @@
 """etcd's Maintenance messages, with the field names and numbers of etcd 3.5."""
 
-from dataclasses import dataclass
 from enum import IntEnum
 
-from raftkv.schema.base import Kind, bool_, bytes_, enum, int64, message, repeated, string, uint32, uint64
+from raftkv.schema.base import (
+    Kind,
+    bool_,
+    bytes_,
+    enum,
+    int64,
+    message,
+    message_class,
+    repeated,
+    string,
+    uint32,
+    uint64,
+)
 from raftkv.schema.kv import ResponseHeader
 
 
@@ -31,12 +42,12 @@ class DowngradeAction(IntEnum):
     CANCEL = 2
 
 
-@dataclass(slots=True)
+@message_class
 class StatusRequest:
     """Get the status of one member."""
 
 
-@dataclass(slots=True)
+@message_class
 class StatusResponse:
     """The status of the responding member."""
 
@@ -52,7 +63,7 @@ class StatusResponse:
     isLearner: bool = bool_(10)
 
 
-@dataclass(slots=True)
+@message_class
 class AlarmRequest:
     """List alarms, or raise or clear one member's alarm. Member id 0 is an ordinary id, not a wildcard."""
 
@@ -61,7 +72,7 @@ class AlarmRequest:
     alarm: int = enum(3, AlarmType)
 
 
-@dataclass(slots=True)
+@message_class
 class AlarmMember:
     """An active alarm of one member."""
 
@@ -69,7 +80,7 @@ class AlarmMember:
     alarm: int = enum(2, AlarmType)
 
 
-@dataclass(slots=True)
+@message_class
 class AlarmResponse:
     """The active alarms, or the one that was changed."""
 
@@ -77,24 +88,24 @@ class AlarmResponse:
     alarms: list[AlarmMember] = repeated(2, AlarmMember)
 
 
-@dataclass(slots=True)
+@message_class
 class DefragmentRequest:
     """Release one member's unused storage."""
 
 
-@dataclass(slots=True)
+@message_class
 class DefragmentResponse:
     """Confirms the defragmentation. As in etcd, the header is never set."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
-@dataclass(slots=True)
+@message_class
 class SnapshotRequest:
     """Stream a backup of one member's data."""
 
 
-@dataclass(slots=True)
+@message_class
 class SnapshotResponse:
     """One piece of a backup, at most 32 KiB; the last one is the SHA-256 of all pieces before it."""
 
@@ -103,12 +114,12 @@ class SnapshotResponse:
     blob: bytes = bytes_(3)
 
 
-@dataclass(slots=True)
+@message_class
 class HashRequest:
     """Get a hash of everything that one member stores."""
 
 
-@dataclass(slots=True)
+@message_class
 class HashResponse:
     """The hash of one member's whole storage. It is for tests, and is not comparable between members."""
 
@@ -116,14 +127,14 @@ class HashResponse:
     hash: int = uint32(2)
 
 
-@dataclass(slots=True)
+@message_class
 class HashKVRequest:
     """Get a hash of the keys and their history up to ``revision``, or up to the current one if that is 0."""
 
     revision: int = int64(1)
 
 
-@dataclass(slots=True)
+@message_class
 class HashKVResponse:
     """The hash, which is the same on all members for the same revision and compact revision."""
 
@@ -132,21 +143,21 @@ class HashKVResponse:
     compact_revision: int = int64(3)
 
 
-@dataclass(slots=True)
+@message_class
 class MoveLeaderRequest:
     """Transfer leadership to the member ``targetID``. Must be sent to the leader."""
 
     targetID: int = uint64(1)
 
 
-@dataclass(slots=True)
+@message_class
 class MoveLeaderResponse:
     """Confirms the transfer. As in etcd, the header is never set."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
-@dataclass(slots=True)
+@message_class
 class DowngradeRequest:
     """Validate, start or cancel a downgrade of the cluster to ``version``."""
 
@@ -154,7 +165,7 @@ class DowngradeRequest:
     version: str = string(2)
 
 
-@dataclass(slots=True)
+@message_class
 class DowngradeResponse:
     """The cluster's version."""
 

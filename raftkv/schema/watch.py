@@ -1,9 +1,8 @@
 """etcd's Watch messages, with the field names and numbers of etcd 3.5 (mvccpb, etcdserverpb)."""
 
-from dataclasses import dataclass
 from enum import IntEnum
 
-from raftkv.schema.base import bool_, bytes_, enum, int64, message, repeated, string
+from raftkv.schema.base import bool_, bytes_, enum, int64, message, message_class, repeated, string
 from raftkv.schema.kv import KeyValue, ResponseHeader
 
 
@@ -21,7 +20,7 @@ class FilterType(IntEnum):
     NODELETE = 1
 
 
-@dataclass(slots=True)
+@message_class
 class Event:
     """A change to one key (mvccpb.Event). For a deletion, ``kv`` has only the key and ``mod_revision``."""
 
@@ -30,7 +29,7 @@ class Event:
     prev_kv: KeyValue | None = message(3, KeyValue)
 
 
-@dataclass(slots=True)
+@message_class
 class WatchCreateRequest:
     """Watch a key range from ``start_revision``, or from now if that is 0."""
 
@@ -44,19 +43,19 @@ class WatchCreateRequest:
     fragment: bool = bool_(8)
 
 
-@dataclass(slots=True)
+@message_class
 class WatchCancelRequest:
     """Cancel one watch of the stream."""
 
     watch_id: int = int64(1)
 
 
-@dataclass(slots=True)
+@message_class
 class WatchProgressRequest:
     """Request the revision that all watches of the stream have reached."""
 
 
-@dataclass(slots=True)
+@message_class
 class WatchRequest:
     """One request on a watch stream. Exactly one field is set."""
 
@@ -65,7 +64,7 @@ class WatchRequest:
     progress_request: WatchProgressRequest | None = message(3, WatchProgressRequest, oneof="request_union")
 
 
-@dataclass(slots=True)
+@message_class
 class WatchResponse:
     """One response on a watch stream. ``watch_id`` is -1 if it concerns all watches or none."""
 
