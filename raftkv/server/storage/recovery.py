@@ -127,12 +127,19 @@ class _Image:
 
 
 async def read_log(
-    disk: Disk, directory: str, stack: AsyncExitStack, *, into: RecoveredLog | None = None, sync: bool = True
+    disk: Disk,
+    directory: str,
+    stack: AsyncExitStack,
+    *,
+    into: RecoveredLog | None = None,
+    sync: bool = True,
+    written: int = 0,
 ) -> RecoveredLog:
     """Read and verify every segment. With ``sync``, also fsync what was read.
 
     Files that stay open are registered on ``stack``. Pass an empty ``RecoveredLog`` as ``into`` to see how
-    far recovery got if it fails. Raises ``StorageCorrupt``, ``FormatTooNew`` or ``StorageError``.
+    far recovery got if it fails. ``written`` is the length of a log that this process has just created; the
+    zeros after it are not read. Raises ``StorageCorrupt``, ``FormatTooNew`` or ``StorageError``.
     """
     names = await disk.list(directory)
     sequences = [number for name in names if (number := parse_segment_name(name)) is not None]
@@ -146,7 +153,7 @@ async def read_log(
         file = await disk.open(path)
         stack.push_async_callback(file.close)
         segment = Segment(sequence, path, file, await file.size())
-        image = await _read_image(segment)
+        image = await _read_image(segment, written or segment.size)
         if sync:
             await file.sync()  # a killed process may have left data in the page cache only
         try:
@@ -197,11 +204,11 @@ async def _remove_unused(disk: Disk, directory: str, log: RecoveredLog) -> None:
         await disk.sync_directory(directory)
 
 
-async def _read_image(segment: Segment) -> _Image:
+async def _read_image(segment: Segment, end: int) -> _Image:
     # Joining a list of chunks would need twice the memory, and page faults cost more than the reads.
     content = BytesIO()
     last, last_offset = b"", 0
-    for offset in range(0, segment.size, CHUNK_BYTES):
+    for offset in range(0, end, CHUNK_BYTES):
         chunk = await segment.file.read(offset, CHUNK_BYTES)
         if not ZEROS.startswith(chunk):
             content.seek(offset)  # BytesIO fills the gap with zeros

@@ -154,7 +154,7 @@ class Wal:
             size = max(segment_bytes, used + _reserve_bytes(segment_bytes))
             content = encode_segment_header(header._replace(size=size)) + batch
             await publish_segment(disk, directory, 1, size, content)
-            wal = await cls._open_locked(disk, directory, segment_bytes, lock, stack)
+            wal = await cls._open_locked(disk, directory, segment_bytes, lock, stack, written=len(content))
             stack.pop_all()
             return wal
 
@@ -176,9 +176,16 @@ class Wal:
 
     @classmethod
     async def _open_locked(
-        cls, disk: Disk, directory: str, segment_bytes: int, lock: Lock, stack: AsyncExitStack
+        cls,
+        disk: Disk,
+        directory: str,
+        segment_bytes: int,
+        lock: Lock,
+        stack: AsyncExitStack,
+        *,
+        written: int = 0,
     ) -> tuple["Wal", Recovered]:
-        log = await read_log(disk, directory, stack)
+        log = await read_log(disk, directory, stack, written=written)
         torn = await repair(disk, directory, log)
         replay = log.replay
         wal = cls(disk, directory, lock, log, segment_bytes)

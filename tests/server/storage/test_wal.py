@@ -7,10 +7,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftkv.errors import DataDirInUse, StorageError
-from raftkv.lab.sim.world.disk import DiskCrashed, Outcome, SimDisk
+from raftkv.lab.sim.world.disk import DiskCrashed, Outcome, SimDisk, SimFile
 from raftkv.raft.ready import Write
 from raftkv.raft.types import Entry, HardState
 from raftkv.server.storage.disk import Disk
+from raftkv.server.storage.recovery import CHUNK_BYTES
 from raftkv.server.storage.segments import segment_name
 from raftkv.server.storage.wal import Recovered, Wal
 from tests.examples import scaled
@@ -41,6 +42,17 @@ async def test_a_created_log_holds_what_it_was_created_with(disk: Disk) -> None:
     await wal.close()
     assert recovered == Recovered(METADATA, 1, FIRST_STATE, (), 0, list(FIRST_ENTRIES), None)
     assert await reopen(disk) == recovered._replace(boot=2)
+
+
+async def test_creation_reads_back_all_its_entries_but_not_the_zeros(monkeypatch: pytest.MonkeyPatch) -> None:
+    disk, offsets, read = SimDisk(), [], SimFile.read
+    monkeypatch.setattr(SimFile, "read", lambda file, at, size: offsets.append(at) or read(file, at, size))
+    entries = [Entry(1, 1, FIRST_ENTRIES[0].kind, b"x" * CHUNK_BYTES)]
+    wal, recovered = await Wal.create(
+        disk, DIRECTORY, METADATA, HardState(1, 0, 0), entries, segment_bytes=4 * CHUNK_BYTES
+    )
+    await wal.close()
+    assert (recovered.entries, offsets) == (entries, [0, CHUNK_BYTES])
 
 
 async def test_script_of_saves_and_restarts_is_recovered(disk: Disk) -> None:

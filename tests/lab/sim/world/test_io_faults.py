@@ -224,9 +224,9 @@ def test_raftkv_survives_a_fault_at_every_disk_call(activity: str, outcome: str)
 def test_read_error_taken_for_the_end_of_the_log_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     read_image = recovery._read_image
 
-    async def forgiving(segment):
+    async def forgiving(segment, end):
         try:
-            return await read_image(segment)
+            return await read_image(segment, end)
         except StorageError:
             return recovery._Image(b"", 0, segment.size)
 
