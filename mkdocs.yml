@@ -1,14 +1,14 @@
-# The documentation as a site: mkdocs build --strict (the packages: pip install raftkv[docs]).
+# The manual and the course as one site: mkdocs build. It needs pip install ".[docs]", and npm the first time.
 # The site loads no fonts, scripts or analytics from other hosts.
 site_name: raftkv
 site_description: A replicated key-value store in pure Python that speaks etcd's API
 docs_dir: docs
 site_dir: site
 strict: true
-use_directory_urls: false # the built pages can be opened as files
+use_directory_urls: false # the manual can be opened as files
 
 exclude_docs: |
-  theme/*.py
+  theme/
   man/
 
 validation:
@@ -20,7 +20,7 @@ validation:
 theme:
   name: material
   font: false
-  features: [navigation.sections, navigation.indexes, navigation.top, content.code.copy, toc.follow]
+  features: [navigation.top, content.code.copy, toc.follow]
   palette:
     - media: "(prefers-color-scheme: light)"
       scheme: default
@@ -33,7 +33,6 @@ theme:
 
 extra:
   generator: false
-extra_css: [theme/style.css]
 hooks: [docs/theme/hooks.py]
 plugins: [search]
 
@@ -41,32 +40,26 @@ markdown_extensions:
   - tables
   - attr_list
   - toc: {permalink: true}
-  - pymdownx.superfences
+  - pymdownx.superfences:
+      custom_fences:
+        - {name: mermaid, class: mermaid, format: !!python/name:pymdownx.superfences.fence_code_format ""}
   - pymdownx.highlight: {guess_lang: false}
 
 # "*" matches several pages, so a new decision record needs no line here.
 nav:
-  - index.md
+  - Home: index.md
   - quick-start.md
   - glossary.md
-  - Guide:
-      - guide/overview.md
-      - guide/raft.md
-      - guide/node.md
-      - guide/storage.md
-      - guide/state-machine.md
-      - guide/put.md
-      - guide/reads-and-membership.md
-      - guide/lab.md
-  - Course:
+  - Learn or teach Raft:
+      - Open the course: learn/index.html
       - course/student.md
-      - course/site.md
-      - course/project.md
       - course/scenarios.md
+      - course/project.md
+      - course/core-contract.md
       - course/teacher.md
       - course/lessons.md
-      - course/core-contract.md
-  - Use:
+      - course/site.md
+  - Use a cluster:
       - local-cluster.md
       - live-page.md
       - cli.md
@@ -76,25 +69,37 @@ nav:
       - replace-etcd.md
       - migrate.md
       - kubernetes.md
-  - Operate:
+  - Operate a cluster:
       - deployment/index.md
       - deployment/maintenance.md
       - deployment/tls.md
       - deployment/backups.md
       - deployment/disaster-recovery.md
       - monitoring/index.md
-  - Test lab:
+      - SECURITY.md
+  - Test a system:
+      - lab/chaos.md
+      - lab/own-system.md
+      - lab/maelstrom.md
+      - lab/histories.md
       - lab/simulator.md
       - lab/simulator-checks.md
       - lab/simulator-scripts.md
-      - lab/chaos.md
-      - lab/maelstrom.md
-      - lab/own-system.md
-      - lab/histories.md
       - lab/results.md
       - lab/found-bugs.md
+  - Guide to the code:
+      - guide/overview.md
+      - guide/raft.md
+      - guide/node.md
+      - guide/storage.md
+      - guide/state-machine.md
+      - guide/put.md
+      - guide/reads-and-membership.md
+      - guide/lab.md
+      - CONTRIBUTING.md
   - Reference:
       - reference/*.md
+      - CHANGELOG.md
   - Decisions:
       - decisions/index.md
       - decisions/0*.md

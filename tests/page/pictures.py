@@ -24,7 +24,7 @@ WRONG = Path(__file__).parents[1] / "classroom" / "wrong" / "06" / "counts_older
 
 
 def cluster_picture(page: Page, work: Path, images: Path) -> None:
-    """Photograph the guided scenario of a partitioned leader, for the README."""
+    """Photograph the guided scenario of a partitioned leader."""
     (work / "scenario.html").write_text(
         render(record_lecture(LECTURES["partitioned-leader"])), encoding="ascii"
     )

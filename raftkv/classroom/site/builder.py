@@ -7,6 +7,7 @@ import re
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
+from html import escape
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from io import BytesIO
 from pathlib import Path
@@ -63,8 +64,8 @@ def write_site(directory: Path, lessons: Sequence[Lesson], *, solutions: bool) -
     return sum(map(len, files.values()))
 
 
-def site_files(lessons: Sequence[Lesson], *, solutions: bool) -> dict[str, bytes]:
-    """Return the site's files by path."""
+def site_files(lessons: Sequence[Lesson], *, solutions: bool, manual: str = "") -> dict[str, bytes]:
+    """Return the site's files by path. If ``manual`` is a URL, the page links to it."""
     packages, cache = pinned(), cache_directory()
     fetch(packages, cache)
     contents = {one: one.files(cache) for one in packages}
@@ -90,15 +91,18 @@ def site_files(lessons: Sequence[Lesson], *, solutions: bool) -> dict[str, bytes
         **{f"scenarios/{name}.html": viewer.render(record_lecture(one)) for name, one in LECTURES.items()},
     }
     assets |= {name: text.encode() for name, text in texts.items()}
-    return {"index.html": _index(list(editor))} | {f"{ASSETS}/{name}": data for name, data in assets.items()}
+    index = _index(list(editor), manual)
+    return {"index.html": index} | {f"{ASSETS}/{name}": data for name, data in assets.items()}
 
 
-def _index(editor: Sequence[Package]) -> bytes:
+def _index(editor: Sequence[Package], manual: str) -> bytes:
     """Return the page. Its policy also covers the failure pages inside it, so it allows their script."""
     imports = json.dumps({"imports": {one.name: f"./{ASSETS}/editor/{one.stem}.js" for one in editor}})
     hashes = " ".join(f"'{csp_hash(text)}'" for text in (imports, viewer.joined(viewer.SCRIPTS)))
     template = (PAGE_DIRECTORY / "index.html").read_text(encoding="utf-8")
-    return substitute(template, {"IMPORTS": imports, "HASHES": hashes, "ASSETS": ASSETS}).encode()
+    link = f'<a href="{escape(manual)}">Manual</a>' if manual else ""
+    values = {"IMPORTS": imports, "HASHES": hashes, "ASSETS": ASSETS, "MANUAL": link}
+    return substitute(template, values).encode()
 
 
 def _download(name: str, data: bytes) -> tuple[str, bytes]:

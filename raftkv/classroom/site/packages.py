@@ -65,7 +65,7 @@ def fetch(packages: Sequence[Package], cache: Path) -> None:
     missing = [one for one in packages if not one.is_in(cache)]
     if not missing:
         return
-    needs = "the first build downloads Pyodide and CodeMirror from the npm registry"
+    needs = "the first build downloads the site's JavaScript libraries from the npm registry"
     if (npm := shutil.which("npm")) is None:
         raise ConfigError(f"npm is not installed, and {needs}: install Node.js, which includes npm")
     cache.mkdir(parents=True, exist_ok=True)
