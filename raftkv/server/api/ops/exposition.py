@@ -1,6 +1,6 @@
 """The Prometheus text exposition format, version 0.0.4.
 
-docs/decisions/024 explains why Prometheus' Python library is not used.
+docs/decisions/001-dependencies.md explains why Prometheus' Python library is not used.
 """
 
 from collections.abc import Iterable, Mapping
