@@ -58,7 +58,7 @@ nav:
       - course/core-contract.md
       - course/teacher.md
       - course/lessons.md
-      - course/site.md
+      - A site for your class: course/site.md
   - Use a cluster:
       - local-cluster.md
       - live-page.md
