@@ -327,6 +327,14 @@ class DowngradeImpossible(RequestError):
     """No older version can read this cluster's data."""
 
 
+class StreamCannotSort(RequestError):
+    """A streamed range asks for another order than that of the keys."""
+
+
+class StreamCannotFilter(RequestError):
+    """A streamed range has a revision filter."""
+
+
 class UnknownService(RequestError):
     """A health check asks for a service that the server does not have."""
 

@@ -94,6 +94,13 @@ class RangeResponse:
 
 
 @message_class
+class RangeStreamResponse:
+    """One chunk of a streamed range. Only the last has ``header``, ``more`` and ``count``."""
+
+    range_response: RangeResponse | None = message(1, RangeResponse)
+
+
+@message_class
 class PutRequest:
     """Write one key."""
 

@@ -1,4 +1,4 @@
-"""etcd's Maintenance messages, with the field names and numbers of etcd 3.5."""
+"""etcd's Maintenance messages, with the field names and numbers of etcd 3.7."""
 
 from enum import IntEnum
 
@@ -48,6 +48,14 @@ class StatusRequest:
 
 
 @message_class
+class DowngradeInfo:
+    """Whether the cluster is being downgraded, and to which version."""
+
+    enabled: bool = bool_(1)
+    targetVersion: str = string(2)
+
+
+@message_class
 class StatusResponse:
     """The status of the responding member."""
 
@@ -61,6 +69,9 @@ class StatusResponse:
     errors: list[str] = repeated(8, Kind.STRING)
     dbSizeInUse: int = int64(9)
     isLearner: bool = bool_(10)
+    storageVersion: str = string(11)
+    dbSizeQuota: int = int64(12)
+    downgradeInfo: DowngradeInfo | None = message(13, DowngradeInfo)
 
 
 @message_class
@@ -112,6 +123,7 @@ class SnapshotResponse:
     header: ResponseHeader | None = message(1, ResponseHeader)
     remaining_bytes: int = uint64(2)
     blob: bytes = bytes_(3)
+    version: str = string(4)
 
 
 @message_class
@@ -141,6 +153,7 @@ class HashKVResponse:
     header: ResponseHeader | None = message(1, ResponseHeader)
     hash: int = uint32(2)
     compact_revision: int = int64(3)
+    hash_revision: int = int64(4)
 
 
 @message_class

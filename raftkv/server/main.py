@@ -41,7 +41,7 @@ from raftkv.server.node.tasks.publisher import is_published
 from raftkv.server.peer.transport import PeerTransport
 from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.runtime.sockets import notify_ready
-from raftkv.server.service.maintenance import CLUSTER_VERSION, ETCD_VERSION
+from raftkv.server.service.maintenance import VERSIONS
 from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.records import Metadata
 from raftkv.server.storage.snapshots import SnapshotDirectory
@@ -287,7 +287,7 @@ def build_transport(
         emit,
         SystemRandom(),
         members=lambda: tuple(server.node.members()),
-        version=lambda: {"etcdserver": ETCD_VERSION, "etcdcluster": CLUSTER_VERSION},
+        version=lambda: VERSIONS,
         urls=lambda: peer_urls(server.node),
         cluster_level=lambda: server.node.cluster_level,
         tls=tls,

@@ -21,6 +21,7 @@ class Rule(NamedTuple):
 
 OWN_SIZE = "etcd counts bbolt pages; raftkv counts the bytes of keys, values and their history"
 OWN_LOG = "each system adds its own entries (name, version) to the log"
+SINCE_3_6 = "raftkv also sends the fields that etcd 3.6 added"
 
 TIME = "time passes between requests, so a TTL is only checked against the granted one"
 
@@ -51,6 +52,9 @@ BODY: tuple[Rule, ...] = (
         "a help text",
         "the help text names the program and its flags",
     ),
+    Rule(r',"storageVersion":"3.5.0","dbSizeQuota":"-?\d+","downgradeInfo":\{\}', "", SINCE_3_6),
+    Rule(r',"hash_revision":"-?\d+"', "", SINCE_3_6),
+    Rule(r',"storage":"3.5.0"', "", SINCE_3_6),
     Rule(r',"raftkv":"[^"]+"', "", "in /version, raftkv adds its own version to that of the API"),
 )
 

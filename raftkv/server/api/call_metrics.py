@@ -53,14 +53,16 @@ _UNARY = {
     " UserGrantRole UserList UserRevokeRole",
     "grpc.health.v1.Health": "Check",
 }
+RANGE_STREAM = ("etcdserverpb.KV", "RangeStream")
 METHODS = {
     **{(service, name): "unary" for service, names in _UNARY.items() for name in names.split()},
+    RANGE_STREAM: "server_stream",
     ("etcdserverpb.Lease", "LeaseKeepAlive"): "bidi_stream",
     ("etcdserverpb.Maintenance", "Snapshot"): "server_stream",
     ("etcdserverpb.Watch", "Watch"): "bidi_stream",
     ("grpc.health.v1.Health", "Watch"): "server_stream",
 }
-"""The gRPC call type of each (service, method) that etcd 3.5.1 counts, which excludes locks and elections."""
+"""The gRPC call type of each (service, method) that etcd counts, which excludes locks and elections."""
 
 PATHS = {
     "/v3/kv/range": ("etcdserverpb.KV", "Range"),

@@ -51,7 +51,7 @@ from raftkv.schema.maintenance import (
     StatusRequest,
 )
 from raftkv.schema.watch import WatchRequest
-from raftkv.server.api.call_metrics import CallCounts, CallMetrics
+from raftkv.server.api.call_metrics import RANGE_STREAM, CallCounts, CallMetrics
 from raftkv.server.api.call_options import CallOptions, check_deadline
 from raftkv.server.api.status import CallFailed, status_of
 from raftkv.server.auth.principal import Caller, acting_as, with_client_address
@@ -128,7 +128,7 @@ class Routes:
     """A member's routes, keyed by their path in etcd's JSON gateway.
 
     ``clock`` returns Unix time. ``calls`` holds the call metrics. The route of ``SNAPSHOT_PATH`` streams a
-    backup in raftkv's format, and ``etcd_snapshot`` one in etcd's.
+    backup in raftkv's format, and ``etcd_snapshot`` one in etcd's. ``range_stream`` has no path.
     """
 
     def __init__(self, node: Node, clock: Callable[[], float]) -> None:
@@ -144,6 +144,7 @@ class Routes:
         self.etcd_snapshot = StreamRoute(
             SnapshotRequest, maintenance.etcd_snapshot, self.calls.of(SNAPSHOT_PATH)
         )
+        self.range_stream = StreamRoute(RangeRequest, kv.range_stream, self.calls.methods[RANGE_STREAM])
 
     def _plain(
         self, kv: KvService, lease: LeaseService, cluster: ClusterService, maintenance: MaintenanceService

@@ -90,6 +90,8 @@ _FIXED: dict[type[errors.RaftKvError], Status] = {
     errors.InvalidDowngradeTarget: Status(3, 400, "etcdserver: invalid downgrade target version"),
     errors.NoDowngrade: Status(9, 400, "etcdserver: no inflight downgrade job"),
     errors.DowngradeImpossible: Status(12, 501, "raftkv: there is no older version to downgrade to"),
+    errors.StreamCannotSort: Status(12, 501, "RangeStream does not support custom sort orders"),
+    errors.StreamCannotFilter: Status(12, 501, "RangeStream does not support revision filters"),
     errors.UnknownService: Status(5, 404, "unknown service"),
     errors.UnknownAction: Status(2, 500, "etcdserver: unknown method"),
     errors.NodeStopped: Status(14, 503, "etcdserver: server stopped"),

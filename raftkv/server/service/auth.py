@@ -65,8 +65,8 @@ class AuthService:
         return schema.AuthDisableResponse(await self._change(request))
 
     async def status(self, request: schema.AuthStatusRequest) -> schema.AuthStatusResponse:
-        """Report whether authentication is enabled."""
-        await self._check_root()
+        """Report whether authentication is enabled. As in etcd 3.7, this needs no token."""
+        await self._node.read_barrier()
         return schema.AuthStatusResponse(current_header(self._node), self._auth.enabled, self._auth.revision)
 
     async def authenticate(self, request: schema.AuthenticateRequest) -> schema.AuthenticateResponse:

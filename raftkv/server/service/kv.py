@@ -1,4 +1,4 @@
-"""etcd's KV service: range, put, delete_range, txn and compact.
+"""etcd's KV service: range, range_stream, put, delete_range, txn and compact.
 
 This is where a request enters the store.
 
@@ -12,8 +12,11 @@ No request blocks the event loop for long: a large range is read in slices, all 
 """
 
 import asyncio
+from collections.abc import AsyncGenerator
 from contextlib import ExitStack
+from dataclasses import replace
 
+from raftkv.errors import NotSupportedForLearner
 from raftkv.schema.kv import (
     CompactionRequest,
     CompactionResponse,
@@ -23,6 +26,7 @@ from raftkv.schema.kv import (
     PutResponse,
     RangeRequest,
     RangeResponse,
+    RangeStreamResponse,
     ResponseHeader,
     ResponseOp,
     TxnRequest,
@@ -31,7 +35,7 @@ from raftkv.schema.kv import (
 from raftkv.server.auth.principal import current_principal
 from raftkv.server.node.node import Node
 from raftkv.server.service.checks import check_message, check_proposal
-from raftkv.server.service.header import fill_header
+from raftkv.server.service.header import fill_header, new_header
 from raftkv.server.service.txn_cost import check_keys, estimate_cost
 from raftkv.server.state.auth.permissions import check_request
 from raftkv.server.state.mvcc import validate
@@ -42,6 +46,9 @@ from raftkv.server.state.mvcc.txn import OpenTxn, is_read_only, is_serializable,
 
 RANGE_SLICE_KEYS = 1000
 """Keys scanned per slice, 1 to 2 ms. A longer range yields to other requests between slices."""
+
+RANGE_CHUNK_BYTES = 256 * 1024
+"""A chunk of a streamed range ends once its keys and values reach this size."""
 
 COMPACTION_POLL_SECONDS = 0.005
 """Interval at which a physical compaction checks whether the old versions have been removed."""
@@ -92,6 +99,38 @@ class KvService:
             response = self._store.range(request)
         fill_header(response.header, self._node)
         return response
+
+    async def range_stream(self, request: RangeRequest) -> AsyncGenerator[RangeStreamResponse, None]:
+        """Read a range in chunks, all at one revision. Merged, they are the response of ``range``.
+
+        A chunk is read when the client has taken the one before. Nothing is pinned meanwhile, so a slow
+        client cannot hold up compaction; as in etcd, it gets Compacted if its revision is gone.
+        """
+        if self._node.is_learner:
+            raise NotSupportedForLearner("RangeStream on a learner")
+        check_message(request, self._max_request_bytes)
+        validate.check_range_stream(request)
+        if not request.serializable:
+            await self._node.read_barrier()
+        current = self._store.revision
+        rest = replace(request, revision=request.revision if request.revision > 0 else current)
+        count = 0
+        while True:
+            self._authorize_read(request)
+            kvs, next_key = self._store.range_chunk(rest, RANGE_SLICE_KEYS, RANGE_CHUNK_BYTES)
+            count += len(kvs)
+            if next_key is None or request.count_only or 0 < request.limit == count:
+                break
+            rest.key, rest.limit = next_key, request.limit - count
+            if kvs:
+                yield RangeStreamResponse(RangeResponse(kvs=kvs))
+            await self._node.scheduler.next()
+        left = 0
+        if next_key is not None:
+            with self._store.open_range(replace(rest, key=next_key, count_only=True)) as scan:
+                left = (await self._read_in_slices(scan)).count
+        more = left > 0 and not request.count_only
+        yield RangeStreamResponse(RangeResponse(new_header(self._node, current), kvs, more, count + left))
 
     async def delete_range(self, request: DeleteRangeRequest) -> DeleteRangeResponse:
         """Delete one key or a range of keys."""

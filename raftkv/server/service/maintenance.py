@@ -29,6 +29,7 @@ from raftkv.schema.maintenance import (
     DefragmentRequest,
     DefragmentResponse,
     DowngradeAction,
+    DowngradeInfo,
     DowngradeRequest,
     DowngradeResponse,
     HashKVRequest,
@@ -76,6 +77,12 @@ REPACK_BLOCKS = 16
 CLUSTER_VERSION = "3.5.0"
 """The lowest API version among the members, in the form that etcd reports it."""
 
+STORAGE_VERSION = "3.5.0"
+"""The version of etcd's storage schema in which backups are written."""
+
+VERSIONS = {"etcdserver": ETCD_VERSION, "etcdcluster": CLUSTER_VERSION, "storage": STORAGE_VERSION}
+"""The fields of ``GET /version``."""
+
 DOWNGRADE_TARGET = (3, 4)
 """The previous minor version: the only one to which etcd would allow a downgrade."""
 
@@ -111,6 +118,9 @@ class MaintenanceService:
             errors=[NO_LEADER] if raft.leader == NO_NODE else [],
             dbSizeInUse=EMPTY_BYTES + store.size_in_use_bytes + self._machine.leases.size_bytes,
             isLearner=self._node.member_id in raft.configuration.learners,
+            storageVersion=STORAGE_VERSION,
+            dbSizeQuota=self._node.config.quota_bytes,
+            downgradeInfo=DowngradeInfo(),
         )
         response.errors += [describe_alarm(alarm) for alarm in self._machine.alarms.raised()]
         fill_header(response.header, self._node)
@@ -154,12 +164,14 @@ class MaintenanceService:
 
     def etcd_snapshot(self, request: SnapshotRequest) -> AsyncGenerator[SnapshotResponse, None]:
         """Stream a backup in etcd's format. See ``_stream_backup``."""
-        return self._stream_backup(self._node.etcd_backup)
+        return self._stream_backup(self._node.etcd_backup, STORAGE_VERSION)
 
     async def _stream_backup(
-        self, write_backup: Callable[[], AbstractAsyncContextManager[Backup]]
+        self, write_backup: Callable[[], AbstractAsyncContextManager[Backup]], version: str = ""
     ) -> AsyncGenerator[SnapshotResponse, None]:
         """Stream a backup of the current state in chunks, padded to a whole sector, followed by its SHA-256.
+
+        ``version`` names the etcd that can restore it, if any can.
 
         The backup is first written to a file, which is deleted when the generator is closed. So a slow reader
         holds a file rather than memory, and blocks nothing. Raises TooManyBackups, NoSpace, StorageError.
@@ -180,8 +192,8 @@ class MaintenanceService:
                     for start in range(0, len(piece), BLOB_BYTES):
                         blob = piece[start : start + BLOB_BYTES]
                         sent += len(blob)
-                        yield SnapshotResponse(remaining_bytes=size - sent, blob=blob)
-                yield SnapshotResponse(blob=hashed.digest())
+                        yield SnapshotResponse(remaining_bytes=size - sent, blob=blob, version=version)
+                yield SnapshotResponse(blob=hashed.digest(), version=version)
             self._node.metrics.backups.observe(self._node.metrics.now() - begin)
         finally:
             self._backups -= 1
@@ -222,9 +234,8 @@ class MaintenanceService:
                     more = hashing.step()
                 await asyncio.sleep(0)
         self._node.metrics.revision_hashes.observe(self._node.metrics.now() - begin)
-        return HashKVResponse(
-            new_header(self._node, hashing.current), hashing.value, hashing.compact_revision
-        )
+        header, revision = new_header(self._node, hashing.current), request.revision or hashing.current
+        return HashKVResponse(header, hashing.value, hashing.compact_revision, revision)
 
     async def move_leader(self, request: MoveLeaderRequest) -> MoveLeaderResponse:
         """Transfer leadership to a voter and return once it leads (thesis §3.10).

@@ -4,7 +4,7 @@
 
 ``NEEDS`` must come from etcd's source and not from what raftkv does, or the table would confirm a missing
 check. It follows etcd at commit c34dc7ee (``v3_server.go``, ``apply/auth.go`` and ``api/v3rpc`` in
-``server/etcdserver``), except that ``auth/status`` needs root, as up to etcd 3.6.
+``server/etcdserver``).
 """
 
 import asyncio
@@ -38,9 +38,11 @@ from tests.server.api.grpc.client import connected
 from tests.server.api.http.websocket import Socket
 
 OPEN, USER, ROOT, KEYS = "nothing", "a valid token", "the root role", "permission for its keys"
+NO_BAD_TOKEN = "no token, or a valid one"
 CHAOS_TOKEN = "the token that the member was started with"
 """The credentials that a call or endpoint can require."""
 
+RANGE_STREAM: Final = "/etcdserverpb.KV/RangeStream"
 NEEDS: Final = {
     "/": OPEN,
     "/debug/vars": OPEN,
@@ -61,6 +63,8 @@ NEEDS: Final = {
     "/raftkv/v1/chaos": CHAOS_TOKEN,
     "/raftkv/v1/chaos/snapshot": CHAOS_TOKEN,
     "/v3/auth/authenticate": OPEN,
+    "/v3/auth/status": NO_BAD_TOKEN,
+    RANGE_STREAM: KEYS,
     "/v3/kv/range": KEYS,
     "/v3/kv/put": KEYS,
     "/v3/kv/deleterange": KEYS,
@@ -90,6 +94,7 @@ NEEDS: Final = {
 DEBUG: Final = "/raftkv/v1/"
 LEADER: Final = {"name": "YQ==", "key": "YS83", "lease": 7}
 BODIES: Final[dict[str, dict[str, Any]]] = {
+    RANGE_STREAM: {"key": "YQ=="},
     "/v3/kv/range": {"key": "YQ=="},
     "/v3/kv/put": {"key": "YQ=="},
     "/v3/kv/deleterange": {"key": "YQ=="},
@@ -136,7 +141,8 @@ UNARY_REASON = "a unary call has no open stream: permissions are checked when it
 BACKUP = "a backup is a single point-in-time response, sent in pieces"
 FOR_ALL = "the call is open to everyone, so there is no permission to revoke"
 ENDPOINT_REASON = "an HTTP endpoint has no gRPC method"
-CALL = "gRPC's health service has no path in the JSON gateway"
+CALL = "the method has no path in the JSON gateway"
+LONG = "only a long range is still open when its permission is revoked: see test_range_stream.py"
 SAME = "a second path of a call that has only one gRPC method"
 
 CARDINALITY: Final = {
@@ -170,16 +176,17 @@ def needs_of(path: str) -> str:
 
 def reason_of(path: str, protocol: str, caller: str) -> str:
     """Return why a cell does not apply, or the empty string."""
-    is_health = path.startswith(HEALTH)
-    if protocol is not GRPC and is_health:
+    is_method = path.startswith((HEALTH, RANGE_STREAM))
+    if protocol is not GRPC and is_method:
         return CALL
-    if protocol is GRPC and not (is_health or path.startswith("/v3/")):
+    if protocol is GRPC and not (is_method or path.startswith("/v3/")):
         return ENDPOINT_REASON
     if protocol is GRPC and path.startswith("/v3/kv/lease/"):
         return SAME
     if caller != "revoked" or path in STREAMS or path in EVENTS:
         return ""
-    return {"/v3/maintenance/snapshot": BACKUP, f"{HEALTH}Watch": FOR_ALL}.get(path, UNARY_REASON)
+    reasons = {"/v3/maintenance/snapshot": BACKUP, f"{HEALTH}Watch": FOR_ALL, RANGE_STREAM: LONG}
+    return reasons.get(path, UNARY_REASON)
 
 
 def wanted(path: str, caller: str) -> str:
@@ -192,10 +199,10 @@ def wanted(path: str, caller: str) -> str:
     if caller == "root":
         return ""
     if caller == "no token":
-        return EMPTY
+        return "" if needs is NO_BAD_TOKEN else EMPTY
     if caller in ("bad token", "expired token"):
         return INVALID
-    return "" if needs is USER else DENIED
+    return "" if needs in (USER, NO_BAD_TOKEN) else DENIED
 
 
 def token_for(here: Member, path: str, caller: str) -> str:
@@ -275,7 +282,8 @@ async def grpc_call(here: Member, path: str, token: str) -> AsyncIterator[Any]:
     """Start a call with its first request, which ``send_message(stream.first)`` can send again."""
     route = here.calls[path]
     responses = {**message_classes(), "HealthCheckResponse": HealthCheckResponse}
-    response = responses[route.request.__name__.replace("Request", "Response")]
+    name = "RangeStreamRequest" if path == RANGE_STREAM else route.request.__name__
+    response = responses[name.replace("Request", "Response")]
     message: Any = json_decode.decode(route.request, json.dumps(BODIES.get(path, {})).encode())
     async with (
         connected(here.port) as channel,
@@ -454,9 +462,9 @@ def permissions_table(paths: list[str]) -> str:
     """Return the table of docs/reference/api.md: what a caller needs for each path."""
     rows = (
         f"| {needed} | {', '.join(f'`{path}`' for path in paths if needs_of(path) == needed)} |\n"
-        for needed in (OPEN, USER, KEYS, ROOT, CHAOS_TOKEN)
+        for needed in (OPEN, NO_BAD_TOKEN, USER, KEYS, CHAOS_TOKEN)
     )
-    return "| needed | for |\n|---|---|\n" + "".join(rows)
+    return "| needed | for |\n|---|---|\n" + "".join(rows) + f"| {ROOT} | everything else |\n"
 
 
 def main() -> int:

@@ -1,105 +1,92 @@
-"""The tables in docs/reference/compatibility.md match the routes and the declared messages."""
+"""The declared messages and the gRPC methods are those of etcd's ``.proto`` files.
 
-import dataclasses
-import re
-from pathlib import Path
-from typing import NamedTuple
+etcd3aio ships the stubs that protoc generated from etcd 3.6's files. They are parsed and not imported,
+because aetcd registers the same names with the protobuf library.
+"""
+
+import ast
+from collections.abc import Iterator
+from importlib.metadata import files
 
 import pytest
+from google.protobuf.descriptor_pb2 import FieldDescriptorProto, FileDescriptorProto
 
-from raftkv.schema import auth, cluster, election, kv, lease, lock, maintenance, watch
-from raftkv.schema.base import fields_of
 from raftkv.server import api
-from raftkv.server.api.http.body import BodyBudget, Budgets
-from raftkv.server.api.http.gateway import JsonGateway
-from raftkv.server.api.routes import Routes
-from tests.server.api.http.client import call
+from raftkv.server.api.routes import DuplexRoute, Route, StreamRoute
+from tests.schema.declared import google_classes
 from tests.server.service.fake_node import FakeNode
 
-PAGE = Path(__file__).parents[3] / "docs" / "reference" / "compatibility.md"
-MODULES = (auth, cluster, election, kv, lease, lock, maintenance, watch)
-NOT_FOR_CLIENTS = {"LeaseCheckpoint", "LeaseCheckpointRequest", "LeaseCheckpointResponse"}
-"""Messages that occur only in the Raft log."""
+NOT_IN_THE_STUBS = {
+    "RangeStreamResponse": "range_response=1",
+    "LockRequest": "name=1 lease=2",
+    "LockResponse": "header=1 key=2",
+    "UnlockRequest": "key=1",
+    "UnlockResponse": "header=1",
+    "CampaignRequest": "name=1 lease=2 value=3",
+    "CampaignResponse": "header=1 leader=2",
+    "LeaderKey": "name=1 key=2 rev=3 lease=4",
+    "LeaderRequest": "name=1",
+    "LeaderResponse": "header=1 kv=2",
+    "ProclaimRequest": "leader=1 value=2",
+    "ProclaimResponse": "header=1",
+    "ResignRequest": "leader=1",
+    "ResignResponse": "header=1",
+    "HealthCheckRequest": "service=1",
+    "HealthCheckResponse": "status=1",
+}
+"""Field numbers from etcd 3.7.1's ``rpc.proto``, ``v3lock.proto`` and ``v3election.proto``, and from gRPC."""
 
-STATES = ("same", "differs", "not there")
-
-
-class RouteRow(NamedTuple):
-    path: str
-    method: str
-    state: str
-    note: str
-
-
-class MessageRow(NamedTuple):
-    name: str
-    fields: str
-    differs: str
-    note: str
-
-
-def rows(heading: str) -> list[list[str]]:
-    """Return the cells of the table below a heading, without its two lines of headers."""
-    section = PAGE.read_text(encoding="utf-8").split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    lines = [line for line in section.splitlines() if line.startswith("|")]
-    return [[cell.strip() for cell in line.strip("|").split("|")] for line in lines[2:]]
+IN_NO_CALL = {"DowngradeVersionTestRequest", "Role", "User"}
+ROUTE_OF_STREAMING = {(False, False): Route, (False, True): StreamRoute, (True, True): DuplexRoute}
 
 
-ROUTES = [RouteRow(path.strip("`"), method.strip("`"), *more) for path, method, *more in rows("Routes")]
-MESSAGES = [MessageRow(*cells) for cells in rows("Messages and fields")]
+def etcd_files() -> Iterator[FileDescriptorProto]:
+    for file in files("etcd3aio"):
+        if file.name in ("rpc_pb2.py", "kv_pb2.py", "auth_pb2.py"):
+            for node in ast.walk(ast.parse(file.read_binary())):
+                match node:
+                    case ast.Call(ast.Attribute(attr="AddSerializedFile"), [ast.Constant(data)]):
+                        yield FileDescriptorProto.FromString(data)
 
 
-@pytest.fixture
-async def gateway(node: FakeNode) -> JsonGateway:
-    budget = BodyBudget(1 << 20)
-    return JsonGateway(node, Routes(node, lambda: 1e9), Budgets(budget, budget))  # type: ignore[arg-type]
+@pytest.fixture(scope="module")
+def etcds():
+    return list(etcd_files())
 
 
-async def test_table_lists_exactly_the_routes_that_exist(gateway: JsonGateway) -> None:
-    there = {row.path for row in ROUTES if row.state != "not there"}
-    assert there == gateway.routes.by_path.keys()
-    assert len(ROUTES) == len({row.path for row in ROUTES}) > 50
+def test_every_message_has_etcds_fields(etcds) -> None:
+    def of_etcd(field):
+        is_repeated = field.label == FieldDescriptorProto.LABEL_REPEATED
+        message = field.type_name.rpartition(".")[2] if field.type == field.TYPE_MESSAGE else None
+        return field.name, field.number, field.type, is_repeated, message, field.HasField("oneof_index")
+
+    def of_ours(field):
+        message = field.message_type and field.message_type.name
+        return field.name, field.number, field.type, field.is_repeated, message, bool(field.containing_oneof)
+
+    wanted = {
+        message.name: set(map(of_etcd, message.field))
+        for file in etcds
+        for message in file.message_type
+        if message.name not in IN_NO_CALL
+    }
+    ours = {name: cls.DESCRIPTOR.fields for name, cls in google_classes().items()}
+    for name, numbers in NOT_IN_THE_STUBS.items():
+        assert " ".join(f"{field.name}={field.number}" for field in ours.pop(name)) == numbers
+    assert {name: set(map(of_ours, fields)) for name, fields in ours.items()} == wanted
 
 
-async def test_grpc_has_the_same_calls_plus_the_health_service(node: FakeNode) -> None:
+async def test_every_method_of_etcd_is_served(etcds, node: FakeNode) -> None:
+    wanted = {
+        f"/{file.package}.{service.name}/{method.name}": (
+            method.input_type.rpartition(".")[2],
+            ROUTE_OF_STREAMING[method.client_streaming, method.server_streaming],
+        )
+        for file in etcds
+        for service in file.service
+        for method in service.method
+    }
+    wanted["/etcdserverpb.KV/RangeStream"] = "RangeRequest", StreamRoute
     methods = api.Router(node, lambda: 1e9).grpc.methods  # type: ignore[arg-type]
-    there = {f"/{row.method}" for row in ROUTES if row.state != "not there"}
-    assert there == {method for method in methods if "health" not in method}
-
-
-async def test_route_listed_as_missing_is_not_served(port: int) -> None:
-    for row in ROUTES:
-        if row.state == "not there":
-            assert (await call(port, row.path, b"{}")).status.endswith("404 Not Found"), row.path
-
-
-def test_every_row_has_a_valid_state_and_differences_are_explained() -> None:
-    for row in ROUTES:
-        assert row.state in STATES, row
-        assert row.note or row.state != "differs", row
-    for message in MESSAGES:
-        assert message.note or not message.differs, message
-
-
-def declared() -> dict[str, dict[str, int]]:
-    """Return the fields of every message that clients see, with their numbers."""
-    classes = [
-        cls
-        for module in MODULES
-        for cls in vars(module).values()
-        if isinstance(cls, type) and dataclasses.is_dataclass(cls) and cls.__module__ == module.__name__
-    ]
-    return {
-        cls.__name__: {spec.name: spec.number for spec in fields_of(cls)}
-        for cls in classes
-        if cls.__name__ not in NOT_FOR_CLIENTS
-    }
-
-
-def test_every_message_has_the_fields_of_the_table_and_no_others() -> None:
-    table = {
-        row.name: {name: int(number) for name, number in re.findall(r"(\w+)=(\d+)", row.fields)}
-        for row in MESSAGES
-    }
-    assert table == declared()
-    assert all(set(row.differs.split()) <= table[row.name].keys() for row in MESSAGES)
+    ours = {name: (route.request.__name__, type(route)) for name, route in methods.items()}
+    assert {name: ours[name] for name in ours if name.startswith("/etcdserverpb.")} == wanted

@@ -98,7 +98,8 @@ async def test_options_is_answered_with_the_cors_headers(port: int, path: str) -
 async def test_version_reports_etcds_and_raftkvs_versions(port: int) -> None:
     reply = await call(port, "/version", method="GET")
     assert reply.body == (
-        b'{"etcdserver":"3.5.30","etcdcluster":"3.5.0","raftkv":"%s"}' % raftkv.__version__.encode()
+        b'{"etcdserver":"3.5.30","etcdcluster":"3.5.0","storage":"3.5.0","raftkv":"%s"}'
+        % raftkv.__version__.encode()
     )
     assert "Content-Type: application/json" in reply.headers
 

@@ -288,6 +288,7 @@ async def test_hash_kv_reports_its_revision_and_compact_revision(
     assert (
         (newest.header, newest.compact_revision) == (older.header, older.compact_revision) == (header(4), -1)
     )
+    assert (newest.hash_revision, older.hash_revision) == (4, 3)
     assert 0 < newest.hash != older.hash > 0
     await kv.compact(CompactionRequest(3, physical=True))
     compacted = await maintenance.hash_kv(HashKVRequest())

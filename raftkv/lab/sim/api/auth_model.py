@@ -75,6 +75,8 @@ class AuthModel:
 
     def read(self, request: Any, user: str, header: ResponseHeader) -> Any:
         """Answer a request that changes nothing."""
+        if isinstance(request, auth.AuthStatusRequest):
+            return auth.AuthStatusResponse(header, self.enabled, self.revision)
         require(user or not self.enabled, errors.UserEmpty)
         is_root = self.is_unrestricted(user)
         match request:
@@ -91,8 +93,6 @@ class AuthModel:
                     header, [auth.Permission(kind, *keys) for keys, kind in granted]
                 )
         require(is_root, errors.PermissionDenied)
-        if isinstance(request, auth.AuthStatusRequest):
-            return auth.AuthStatusResponse(header, self.enabled, self.revision)
         if isinstance(request, auth.AuthUserListRequest):
             return auth.AuthUserListResponse(header, sorted(self.users))
         return auth.AuthRoleListResponse(header, sorted(self.roles))

@@ -94,6 +94,7 @@ class GrpcCalls:
             if path in routes.by_path
         }
         self.methods["/etcdserverpb.Maintenance/Snapshot"] = routes.etcd_snapshot
+        self.methods["/etcdserverpb.KV/RangeStream"] = routes.range_stream
         counts = routes.calls.methods
         self.methods[f"/{HEALTH}/Check"] = Route(HealthCheckRequest, health.check, counts[HEALTH, "Check"])
         self.methods[f"/{HEALTH}/Watch"] = StreamRoute(

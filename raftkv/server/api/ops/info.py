@@ -9,11 +9,10 @@ from aiohttp import web
 import raftkv
 from raftkv.platform.limits import open_file_limit
 from raftkv.raft import Role
-from raftkv.schema.json_encode import quote
 from raftkv.server.api.http import replies
 from raftkv.server.api.http.replies import EndpointHandler, Query
 from raftkv.server.node.node import Node
-from raftkv.server.service.maintenance import CLUSTER_VERSION, ETCD_VERSION
+from raftkv.server.service.maintenance import VERSIONS
 
 NOT_DECIDED = "not_decided"
 
@@ -33,15 +32,11 @@ class InfoEndpoints:
         self.routes: dict[str, EndpointHandler] = {"/version": self.version, "/debug/vars": self.debug_vars}
 
     async def version(self, request: web.BaseRequest, query: Query) -> web.Response:
-        """Return the etcd API version, the cluster version and raftkv's own version."""
+        """Return the versions of the etcd API, the cluster and the storage, and raftkv's own."""
         # the membership comes from the log, which is applied only after a leader has been elected
-        decided = bool(self._node.machine.membership.members())
-        body = b'{"etcdserver":%s,"etcdcluster":%s,"raftkv":%s}' % (
-            quote(ETCD_VERSION),
-            quote(CLUSTER_VERSION if decided else NOT_DECIDED),
-            quote(raftkv.__version__),
-        )
-        return replies.json(body)
+        cluster = {} if self._node.machine.membership.members() else {"etcdcluster": NOT_DECIDED}
+        versions = VERSIONS | cluster | {"raftkv": raftkv.__version__}
+        return replies.json(json.dumps(versions, separators=(",", ":")).encode())
 
     async def debug_vars(self, request: web.BaseRequest, query: Query) -> web.Response:
         """Return the variables that etcd exports, except for Go's memory statistics."""

@@ -88,6 +88,27 @@ def look_up(table: VersionTable, request: RangeRequest, revision: int) -> RangeR
     return response
 
 
+def read_chunk(
+    table: VersionTable, request: RangeRequest, budget_keys: int, budget_bytes: int
+) -> tuple[list[KeyValue], bytes | None]:
+    """Read the first pairs of a range at ``request.revision``, in key order.
+
+    Return them, and the key to continue from or None at the end. Deleted keys count against ``budget_keys``.
+    The last pair may exceed ``budget_bytes``.
+    """
+    to_pair = to_bare_key if request.keys_only else to_key_value
+    entries = table.entries.slice(*bounds(request.key, request.range_end), budget_keys + 1)
+    kvs: list[KeyValue] = []
+    for scanned, entry in enumerate(entries):
+        has_enough = request.count_only or 0 < request.limit == len(kvs)
+        if has_enough or scanned == budget_keys or budget_bytes <= 0:
+            return kvs, newest_of(entry)[KEY]
+        if (version := visible_at(entry, request.revision)) is not None:
+            kvs.append(pair := to_pair(version))
+            budget_bytes -= len(pair.key) + len(pair.value)
+    return kvs, None
+
+
 class RangeScan:
     """A range read in progress.
 

@@ -9,6 +9,7 @@ from raftkv.schema.kv import (
     CompactionResponse,
     DeleteRangeRequest,
     DeleteRangeResponse,
+    KeyValue,
     PutRequest,
     PutResponse,
     RangeRequest,
@@ -22,7 +23,7 @@ from raftkv.server.state.mvcc.compaction import Compactor
 from raftkv.server.state.mvcc.dump import StoreDump
 from raftkv.server.state.mvcc.hashing import RevisionHash
 from raftkv.server.state.mvcc.load import StoreLoader
-from raftkv.server.state.mvcc.range import RangeScan, is_lookup, look_up
+from raftkv.server.state.mvcc.range import RangeScan, is_lookup, look_up, read_chunk
 from raftkv.server.state.mvcc.slicing import SLICE_KEYS, Sliced, finish
 from raftkv.server.state.mvcc.staging import StagedRevision
 from raftkv.server.state.mvcc.txn import OpenTxn, plan_txn
@@ -219,6 +220,14 @@ class Store:
             return look_up(self.table, request, self.revision)
         with self.open_range(request) as scan:
             return scan.run()
+
+    def range_chunk(
+        self, request: RangeRequest, budget_keys: int, budget_bytes: int
+    ) -> tuple[list[KeyValue], bytes | None]:
+        """See ``read_chunk``. Raises the errors of ``check_range``."""
+        self.check_range(request)
+        self.table.counts.ranges += 1
+        return read_chunk(self.table, request, budget_keys, budget_bytes)
 
     def compact(self, request: CompactionRequest) -> CompactionResponse:
         """Make reads below a revision fail from now on. ``compact_step`` removes the old versions later.

@@ -14,11 +14,13 @@ from raftkv.schema.kv import (
     PutRequest,
     RangeRequest,
     RequestOp,
+    SortOrder,
     SortTarget,
     TxnRequest,
 )
 from raftkv.schema.lease import LeaseGrantRequest
 from raftkv.server.state.mvcc.bounds import FROM_KEY, BoundsSet, bounds
+from raftkv.server.state.mvcc.range import is_filtered
 
 MAX_TXN_OPS = 128
 """etcd's default limit on each list of a txn (compare, success, failure). Beyond it: TooManyOps."""
@@ -46,6 +48,20 @@ def check_range(request: RangeRequest) -> None:
         raise errors.EmptyKey
     if request.sort_target not in _SORT_TARGETS:
         raise errors.InvalidSortOption
+
+
+def check_range_stream(request: RangeRequest) -> None:
+    """Like ``check_range``, and raise StreamCannotSort or StreamCannotFilter.
+
+    etcd 3.7 accepts a sort target without an order. It then sorts each chunk, and so repeats keys.
+    """
+    check_range(request)
+    if request.sort_order not in list(SortOrder):
+        raise errors.InvalidSortOption
+    if request.sort_target != SortTarget.KEY or request.sort_order == SortOrder.DESCEND:
+        raise errors.StreamCannotSort
+    if is_filtered(request):
+        raise errors.StreamCannotFilter
 
 
 def check_put(request: PutRequest) -> None:

@@ -37,7 +37,7 @@ EXCUSED = {
         node.display:MAX_COMMANDS node.display:MAX_SHOWN_BYTES node.display:MAX_TEXT_CHARS
         node.display:MAX_DECODED_BYTES
         raft.figure2:MAX_ENTRIES storage.disk:* storage.inspection:* runtime.gc:* runtime.metrics:*
-        node.tasks.compactor:SLICES_PER_GC Config:max_waiting_logins""",
+        node.tasks.compactor:SLICES_PER_GC Config:max_waiting_logins service.kv:RANGE_CHUNK_BYTES""",
     "fixed by a file format": """
         storage.records:* storage.snapshot_format:* storage.segments:SEQUENCE_DIGITS
         state.commands:_MAX_RECORD_BYTES service.maintenance:SECTOR_BYTES""",

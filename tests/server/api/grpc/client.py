@@ -11,7 +11,15 @@ from grpclib.encoding.base import CodecBase
 from raftkv.schema import protobuf
 from raftkv.schema.cluster import MemberListRequest, MemberListResponse
 from raftkv.schema.health import HealthCheckRequest, HealthCheckResponse
-from raftkv.schema.kv import PutRequest, PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse
+from raftkv.schema.kv import (
+    PutRequest,
+    PutResponse,
+    RangeRequest,
+    RangeResponse,
+    RangeStreamResponse,
+    TxnRequest,
+    TxnResponse,
+)
 from raftkv.schema.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 from raftkv.schema.lock import LockRequest, LockResponse
 from raftkv.schema.maintenance import SnapshotRequest, SnapshotResponse
@@ -30,6 +38,7 @@ DUPLEX = {
     "etcdserverpb.Lease/LeaseKeepAlive": (LeaseKeepAliveRequest, LeaseKeepAliveResponse),
 }
 STREAMED = {
+    "etcdserverpb.KV/RangeStream": (RangeRequest, RangeStreamResponse),
     "etcdserverpb.Maintenance/Snapshot": (SnapshotRequest, SnapshotResponse),
     "grpc.health.v1.Health/Watch": (HealthCheckRequest, HealthCheckResponse),
 }

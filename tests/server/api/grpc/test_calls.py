@@ -221,7 +221,9 @@ async def test_backup_is_streamed_in_pieces(channel: Channel, node: FakeNode) ->
     node.backup_file = FakeFile(b"x" * 300_000)
     async with streamed(channel, "etcdserverpb.Maintenance/Snapshot") as stream:
         await stream.send_message(SnapshotRequest(), end=True)
-        pieces = [message.blob async for message in stream]
+        messages = [message async for message in stream]
+    assert {message.version for message in messages} == {"3.5.0"}
+    pieces = [message.blob for message in messages]
     assert b"".join(pieces[:-1]).rstrip(b"\0") == b"x" * 300_000, "it is padded with zeros for etcdctl"
     assert len(pieces[-1]) == 32
 

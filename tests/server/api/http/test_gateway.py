@@ -81,7 +81,8 @@ async def test_members_and_status_are_listed(port: int, node: FakeNode) -> None:
     status = await call(port, "/v3/maintenance/status", b"{}")
     assert status.body == (
         b'{%s,"version":"3.5.30","dbSize":"4096","raftIndex":"2","raftTerm":"2","raftAppliedIndex":"2",'
-        b'"errors":["etcdserver: no leader"],"dbSizeInUse":"4096"}' % header(1)
+        b'"errors":["etcdserver: no leader"],"dbSizeInUse":"4096",'
+        b'"storageVersion":"3.5.0","dbSizeQuota":"2147483648","downgradeInfo":{}}' % header(1)
     )
 
 

@@ -13,7 +13,7 @@ from raftkv.raft import NO_NODE
 from raftkv.schema.kv import PutRequest
 from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
 from raftkv.server import api
-from raftkv.server.api.call_metrics import CODE_NAMES, METHODS, PATHS
+from raftkv.server.api.call_metrics import CODE_NAMES, METHODS, PATHS, RANGE_STREAM
 from raftkv.server.api.ops.exposition import counters, gauge, histogram, render
 from raftkv.server.config import Config
 from raftkv.server.runtime.event_bus import EventBus
@@ -116,7 +116,9 @@ async def test_every_method_and_code_is_exported_before_any_call(port: int) -> N
 
 
 def test_every_call_has_a_method() -> None:
-    assert set(PATHS.values()) == {method for method in METHODS if not method[0].startswith("grpc.health")}
+    assert {*PATHS.values(), RANGE_STREAM} == {
+        method for method in METHODS if not method[0].startswith("grpc.health")
+    }
 
 
 async def test_the_routes_that_etcd_counts_are_counted(node: FakeNode) -> None:
