@@ -1,8 +1,8 @@
 """Compares raftkv with etcd over HTTP, with the same requests from the same load generator.
 
 Both clusters have three members and run side by side, with the same disk, timeouts and keys. Each workload
-runs against one and then the other for S seconds, in K rounds. The machine's speed varies, so the result is
-the median of the per-round *ratios*. A "spread" workload goes to all three members, a "follower" one to a
+runs against one and then the other for S seconds, in K rounds. The machine's speed varies, so a row shows
+the round with the median ratio. A "spread" workload goes to all three members, a "follower" one to a
 follower, and any other to the leader. The generator is wrk, one process per target member. The table includes
 its CPU use, and is followed by the rate of a plain fsync loop on the same disk. ``--baseline`` puts another
 checkout of raftkv in etcd's place.
@@ -16,7 +16,6 @@ import sys
 from collections.abc import Iterator, Sequence
 from itertools import product
 from pathlib import Path
-from statistics import median
 from typing import Any, NamedTuple
 
 import generator
@@ -27,6 +26,7 @@ from systems import (
     Cluster,
     add_comparison_arguments,
     fsync_loop,
+    median_round,
     new_parser,
     run,
     selected,
@@ -98,18 +98,6 @@ class Row(NamedTuple):
     work: Workload
     loads: dict[str, list[Load]]
 
-    def ratio(self, figure: str) -> float:
-        """Return the median over the rounds of raftkv's figure as a multiple of the other system's."""
-        return median(self._ratios(figure))
-
-    def spread(self, figure: str) -> tuple[float, float]:
-        """Return the smallest and the largest per-round ratio."""
-        return min(self._ratios(figure)), max(self._ratios(figure))
-
-    def _ratios(self, figure: str) -> list[float]:
-        rounds = zip(*self.loads.values(), strict=True)
-        return [getattr(ours, figure) / getattr(theirs, figure) for theirs, ours in rounds]
-
 
 def measure(
     directory: Path, works: Sequence[Workload], rounds: int, seconds: int, baseline: Path | None
@@ -173,24 +161,12 @@ def markdown(rows: Sequence[Row], disk: Sequence[float], baseline: Path | None) 
     yield f"| {' | '.join(columns)} |"
     yield f"| --- |{' ---: |' * (len(columns) - 1)}"
     for row in rows:
-        theirs, ours = row.loads.values()
-        least, most = row.spread("rate")
-        cells = [
-            row.work.name,
-            f"{median(load.rate for load in theirs):,.0f}",
-            f"{median(load.rate for load in ours):,.0f}",
-            f"**{row.ratio('rate'):.2f}**",
-            f"{least:.2f}-{most:.2f}",
-            *(
-                text
-                for figure in ("p50", "p99")
-                for text in (
-                    f"{median(getattr(load, figure) for load in ours):.2f}",
-                    f"{row.ratio(figure):.2f}",
-                )
-            ),
-            f"{100 * median(load.generator for load in ours):.0f} %",
+        theirs, ours, ratios = median_round(zip(*row.loads.values(), strict=True), lambda load: load.rate)
+        cells = [row.work.name, f"{theirs.rate:,.0f}", f"{ours.rate:,.0f}", *ratios]
+        cells += [
+            f"{figure:.2f}" for figure in (ours.p50, ours.p50 / theirs.p50, ours.p99, ours.p99 / theirs.p99)
         ]
+        cells.append(f"{100 * ours.generator:.0f} %")
         yield f"| {' | '.join(cells)} |"
     yield ""
     rates = ", ".join(f"{rate:,.0f}" for rate in disk)
@@ -207,7 +183,6 @@ def figures(rows: Sequence[Row], disk: Sequence[float]) -> dict[str, Any]:
             {
                 "work": row.work.name,
                 "loads": {system: [load._asdict() for load in loads] for system, loads in row.loads.items()},
-                "ratio": {figure: row.ratio(figure) for figure in ("rate", "p50", "p99")},
             }
             for row in rows
         ],

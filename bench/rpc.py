@@ -1,13 +1,14 @@
 """Compares raftkv with etcd over gRPC, with the same calls from the same load generator.
 
 Both clusters have three members and run side by side. Each workload goes to one cluster and then the other
-for S seconds, in K rounds; the result is the median of the per-round ratios. Calls go to the leader, or with
+for S seconds, in K rounds; a row shows the round with the median ratio. Calls go to the leader, or with
 "follower" to a follower. ``--baseline`` puts another checkout of raftkv in etcd's place.
 
 The generator is h2load, with one connection per call in flight. "One connection" multiplexes all calls, as
-etcd's client does. Each keepalive is a stream of its own. The table gives the generator's CPU use, and the
-CPU time of all three members per call, which depends less on other load than the rate does. h2load ignores
-the gRPC status, so the response bytes are checked, and the puts are counted in the store afterwards.
+etcd's client does. h2load opens a stream for each keepalive, so "open keepalive" uses open_streams.py, with
+one stream on each connection. The table gives the generator's CPU use, and the CPU time of all three members
+per call, which depends less on other load than the rate does. h2load ignores the gRPC status, so the response
+bytes are checked, and the puts are counted in the store afterwards.
 """
 
 import argparse
@@ -16,17 +17,20 @@ import re
 import shutil
 import subprocess
 import sys
+import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
+import open_streams
 from generator import children_cpu_seconds
 from systems import (
     BenchError,
     Cluster,
     Member,
     add_comparison_arguments,
+    median_round,
     new_parser,
     run,
     selected,
@@ -36,11 +40,12 @@ from systems import (
 
 from raftkv.schema import protobuf
 from raftkv.schema.kv import PutRequest, RangeRequest
-from raftkv.schema.lease import LeaseKeepAliveRequest
+from raftkv.schema.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 
 MEMBERS = 3
 KEY = b"key"
-LEASE = 7777
+LEASE, TTL = 7777, 3600
+OPEN = "open keepalive"
 MISSING = "the load generator h2load is missing; on Debian and Ubuntu: apt install nghttp2-client"
 HEADERS = ("content-type: application/grpc", "te: trailers")
 CALLS = {
@@ -57,7 +62,7 @@ _DATA = re.compile(r"\((\d+)\) data")
 
 
 class Workload(NamedTuple):
-    """One row: a key of ``CALLS``, calls in flight, and connections."""
+    """One row: a key of ``CALLS`` or ``OPEN``, calls in flight, and connections."""
 
     call: str
     in_flight: int
@@ -80,6 +85,9 @@ WORKLOADS = (
     Workload("range", 64, 1),
     Workload("keepalive", 64, 64),
     Workload("keepalive", 64, 64, at_follower=True),
+    Workload(OPEN, 64, 64),
+    Workload(OPEN, 64, 1),
+    Workload(OPEN, 64, 64, at_follower=True),
 )
 
 
@@ -96,21 +104,29 @@ Loads = dict[str, list[Load]]
 """A ``Load`` per round for each system, with raftkv last."""
 
 
+def call_of(name: str) -> tuple[str, bytes]:
+    """Return a call's path and its request, with gRPC's prefix."""
+    method, message = CALLS[name]
+    data = protobuf.encode(message)
+    return f"/etcdserverpb.{method}", b"\0" + len(data).to_bytes(4) + data
+
+
 def h2load(member: Member, work: Workload, seconds: int, body: Path, log: Path) -> str:
     """Run the generator and return its output."""
-    method, message = CALLS[work.call]
-    data = protobuf.encode(message)
-    body.write_bytes(b"\0" + len(data).to_bytes(4) + data)
+    path, request = call_of(work.call)
+    body.write_bytes(request)
     log.unlink(missing_ok=True)
     command = ["h2load", "-t1", f"-c{work.connections}", f"-m{work.in_flight // work.connections}"]
     command += [f"-D{seconds}", *(word for header in HEADERS for word in ("-H", header))]
-    command += ["-d", str(body), f"--log-file={log}", f"{member.url}/etcdserverpb.{method}"]
+    command += ["-d", str(body), f"--log-file={log}", member.url + path]
     return subprocess.run(command, capture_output=True, text=True, check=False).stdout
 
 
 def run_load(cluster: Cluster, work: Workload, seconds: int, directory: Path) -> Load:
     """Run one workload. Raises BenchError if calls fail."""
     member, log = cluster.follower() if work.at_follower else cluster.leader(), directory / "log"
+    if work.call == OPEN:
+        return run_open_streams(cluster, member, work, seconds)
     puts, members_before, generator_before = version_of(member), cluster.cpu_seconds(), children_cpu_seconds()
     output = h2load(member, work, seconds, directory / "body", log)
     members, generator = cluster.cpu_seconds() - members_before, children_cpu_seconds() - generator_before
@@ -126,6 +142,18 @@ def run_load(cluster: Cluster, work: Workload, seconds: int, directory: Path) ->
     return Load(float(rate[1]), median(latencies), 1e6 * members / done, generator / seconds)
 
 
+def run_open_streams(cluster: Cluster, member: Member, work: Workload, seconds: int) -> Load:
+    """Send keepalives on streams that stay open. Every response must have the lease's TTL."""
+    ending = protobuf.encode(LeaseKeepAliveResponse(None, LEASE, TTL))
+    size = {"streams": work.connections, "each": work.in_flight // work.connections, "seconds": seconds}
+    members, generator = cluster.cpu_seconds(), time.process_time()
+    latencies = open_streams.load(member.port, *call_of("keepalive"), ending, **size)
+    members, generator = cluster.cpu_seconds() - members, time.process_time() - generator
+    return Load(
+        len(latencies) / seconds, median(latencies), 1e6 * members / len(latencies), generator / seconds
+    )
+
+
 def version_of(member: Member) -> int:
     """Return how many times the key was put."""
     found = member.post("/v3/kv/range", {"key": "a2V5"}).get("kvs", [{"version": 0}])
@@ -137,7 +165,7 @@ def measure(directory: Path, works: Sequence[Workload], options: argparse.Namesp
     with side_by_side(directory, MEMBERS, options.baseline) as clusters:
         loads: dict[Workload, Loads] = {work: {name: [] for name in clusters} for work in works}
         for cluster in clusters.values():
-            cluster.leader().post("/v3/lease/grant", {"ID": LEASE, "TTL": 3600})
+            cluster.leader().post("/v3/lease/grant", {"ID": LEASE, "TTL": TTL})
             run_load(cluster, Workload("put", 64, 64), 1, directory)  # warms up, and creates the key
         for number in range(options.rounds):
             for place, work in enumerate(works):
@@ -152,19 +180,17 @@ def markdown(measured: dict[Workload, Loads]) -> Iterator[str]:
     """Yield the lines of a table."""
     other, _ = next(iter(measured.values()))
     columns = [f"{other} /s", "raftkv /s", "ratio", "(rounds)", f"{other} p50, ms", "raftkv p50, ms"]
-    columns += [f"{other} CPU, µs", "raftkv CPU, µs", "h2load"]
+    columns += [f"{other} CPU, µs", "raftkv CPU, µs", "generator"]
     yield f"| call, in flight | {' | '.join(columns)} |"
     yield f"| --- |{' ---: |' * len(columns)}"
     for work, loads in measured.items():
-        ratios = [ours.rate / theirs.rate for theirs, ours in zip(*loads.values(), strict=True)]
-        medians = [Load(*map(median, zip(*rounds, strict=True))) for rounds in loads.values()]
+        *pair, ratios = median_round(zip(*loads.values(), strict=True), lambda load: load.rate)
         cells = [
-            *(f"{load.rate:,.0f}" for load in medians),
-            f"**{median(ratios):.2f}**",
-            f"{min(ratios):.2f}-{max(ratios):.2f}",
-            *(f"{load.p50:.2f}" for load in medians),
-            *(f"{load.cpu:.0f}" for load in medians),
-            f"{100 * max(load.generator for load in medians):.0f} %",
+            *(f"{load.rate:,.0f}" for load in pair),
+            *ratios,
+            *(f"{load.p50:.2f}" for load in pair),
+            *(f"{load.cpu:.0f}" for load in pair),
+            f"{100 * max(load.generator for load in pair):.0f} %",
         ]
         yield f"| {work.name} | {' | '.join(cells)} |"
 

@@ -17,12 +17,12 @@ import tempfile
 import time
 import urllib.error
 import urllib.request
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from importlib.metadata import version
 from pathlib import Path
 from statistics import median
-from typing import Any, Literal, NamedTuple, NoReturn
+from typing import Any, Literal, NamedTuple, NoReturn, TypeVar
 from urllib.parse import urlsplit
 
 from raftkv.errors import RaftKvError
@@ -36,6 +36,7 @@ HOST = "127.0.0.1"
 START_SECONDS = 120.0
 POLL_SECONDS = 0.01
 
+T = TypeVar("T")
 System = Literal["raftkv", "etcd"]
 
 
@@ -88,7 +89,7 @@ class Member:
         """Start the process, without waiting until it is ready."""
         self.directory.mkdir(parents=True, exist_ok=True)
         level = "error" if self.system == "etcd" else "info"
-        command = [*self._program(), *self.config.flags(cluster), "--log-level", level, *flags]
+        command = [*self.program(), *self.config.flags(cluster), "--log-level", level, *flags]
         name = f"{self.system} {self.name}"
         self._process = MemberChild(name, command, self.log, environment(self._checkout), own_group=True)
 
@@ -176,7 +177,8 @@ class Member:
     def _pauses(self) -> Path:
         return self.directory / "pauses"
 
-    def _program(self) -> list[str]:
+    def program(self) -> list[str]:
+        """Return the command line without the member's flags."""
         if self.system == "etcd":
             return [str(ETCD)]
         return [sys.executable, str(self._checkout / WATCHED), str(self._pauses), "serve"]
@@ -321,14 +323,31 @@ def side_by_side(directory: Path, size: int, baseline: Path | None) -> Iterator[
         yield {name: theirs, "raftkv": ours}
 
 
-def add_comparison_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the options that compare.py and rpc.py share."""
+def median_round(
+    rounds: Iterable[tuple[T, T]], figure: Callable[[Any], float] = float
+) -> tuple[T, T, list[str]]:
+    """Return the round with the median ratio of raftkv's figure to the other's; of two, the lower one.
+
+    A round is the other system's result and raftkv's. The third item holds two cells for a table: that
+    round's ratio, and the range over all rounds.
+    """
+    ordered = sorted(rounds, key=lambda pair: figure(pair[1]) / figure(pair[0]))
+    ratios = [figure(ours) / figure(theirs) for theirs, ours in ordered]
+    middle = (len(ordered) - 1) // 2
+    return *ordered[middle], [f"**{ratios[middle]:.2f}**", f"{ratios[0]:.2f}-{ratios[-1]:.2f}"]
+
+
+def add_comparison_arguments(
+    parser: argparse.ArgumentParser, rounds: int = 3, *, has_workloads: bool = True
+) -> None:
+    """Add the options that compare.py, rpc.py and start.py share."""
     add = parser.add_argument
-    add("--rounds", type=_positive, default=3, metavar="K", help="default: 3")
-    add("--seconds", type=_positive, default=5, metavar="S", help="duration of each run (default: 5)")
-    add("--only", action="append", metavar="TEXT", help="only workloads with TEXT in their name; repeatable")
+    add("--rounds", type=_positive, default=rounds, metavar="K", help="default: %(default)s")
     add("--baseline", type=_checkout, metavar="DIR", help="compare with another checkout of raftkv, not etcd")
-    add("--json", type=Path, metavar="FILE", help="write all results to this file")
+    if has_workloads:
+        add("--seconds", type=_positive, default=5, metavar="S", help="duration of each run (default: 5)")
+        add("--only", action="append", metavar="TEXT", help="only workloads named with TEXT; repeatable")
+        add("--json", type=Path, metavar="FILE", help="write all results to this file")
 
 
 def selected(options: argparse.Namespace, workloads: Sequence[Any]) -> list[Any]:

@@ -1,7 +1,7 @@
 """Overhead of TLS and of authentication: the same puts on clusters with either one and with neither.
 
 All clusters have three members and run side by side. wrk loads all members over persistent connections, one
-cluster at a time; the result is the median of the per-round ratios. CPU time is that of the members. New
+cluster at a time; a ratio and its figures come from the median round. CPU time is that of the members. New
 connections are opened sequentially, for one read each. With authentication, requests carry the token of a
 user whose role permits them.
 """
@@ -11,11 +11,10 @@ import time
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from statistics import median
 from typing import NamedTuple
 
 import generator
-from systems import cpu_seconds, new_parser, run
+from systems import cpu_seconds, median_round, new_parser, run
 
 from raftkv.client import SyncClient
 from raftkv.lab.cluster import LocalCluster, free_ports
@@ -101,17 +100,16 @@ def connect(protected: ProtectedCluster) -> float:
     return (time.perf_counter() - begin) / NEW_CONNECTIONS * 1000
 
 
-def row(name: str, rounds: Sequence[Sequence[float]]) -> dict[str, object]:
-    """Return the unprotected cluster's median, and the median ratio to it of each other cluster."""
-    ratios = {
-        protection: round(median(values[place] / values[0] for values in rounds), 2)
-        for place, protection in enumerate(PROTECTIONS)
-        if place
-    }
-    return {"what": name, PROTECTIONS[0]: round(median(values[0] for values in rounds), 2), **ratios}
+def row(name: str, rounds: Sequence[Sequence[float]]) -> list[str]:
+    """Return, for each protection, both figures and their ratio from the round with the median ratio."""
+    cells = [name]
+    for place in range(1, len(PROTECTIONS)):
+        plain, protected, ratios = median_round((values[0], values[place]) for values in rounds)
+        cells += [f"{plain:,.2f}", f"{protected:,.2f}", ratios[0]]
+    return cells
 
 
-def measure(directory: Path, rounds: int, seconds: int) -> list[dict[str, object]]:
+def measure(directory: Path, rounds: int, seconds: int) -> list[list[str]]:
     rows = []
     with ExitStack() as stack:
         clusters = []
@@ -133,10 +131,10 @@ def measure(directory: Path, rounds: int, seconds: int) -> list[dict[str, object
 
 
 def main(directory: Path, options: argparse.Namespace) -> None:
-    print(f"| | {PROTECTIONS[0]} | {' | '.join(f'{name}, ratio' for name in PROTECTIONS[1:])} |")
-    print("|---|---|---|---|")
-    for one in measure(directory, options.rounds, options.seconds):
-        print(f"| {' | '.join(map(str, one.values()))} |")
+    print(f"| | {' | '.join(f'{PROTECTIONS[0]} | {name} | ratio' for name in PROTECTIONS[1:])} |")
+    print(f"| --- |{' ---: |' * 3 * len(PROTECTIONS[1:])}")
+    for cells in measure(directory, options.rounds, options.seconds):
+        print(f"| {' | '.join(cells)} |")
 
 
 if __name__ == "__main__":

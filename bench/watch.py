@@ -5,8 +5,8 @@
 
 The first form alternates between new raftkv and etcd clusters for K rounds. N streams on one member watch all
 keys over the JSON gateway, while another process sends it R puts per second. The report gives total events
-per second, the lag from sending a put to reading its event (p50, p99), and the ratios of the medians. A round
-is valid only if every watcher got exactly one event per put.
+per second and the lag from sending a put to reading its event (p50, p99), for the round with the median ratio
+of events. A round is valid only if every watcher got exactly one event per put.
 
 The second form measures one raftkv member's memory before and with N idle watches: 100 per stream, as
 multiplexing clients create them, and one per stream, as plain HTTP clients do.
@@ -15,7 +15,6 @@ multiplexing clients create them, and one per stream, as plain HTTP clients do.
 import argparse
 import json
 import signal
-import statistics
 import subprocess
 import sys
 import time
@@ -25,7 +24,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from loads import background_load, load_keys
-from systems import BenchError, Member, System, new_parser, run, running
+from systems import BenchError, Member, System, median_round, new_parser, run, running
 
 WATCHERS = Path(__file__).with_name("watchers.py")
 KEYS = 1000
@@ -108,15 +107,14 @@ def fan_out(system: System, directory: Path, arguments: argparse.Namespace) -> R
 
 def measure(directory: Path, arguments: argparse.Namespace) -> dict[str, Any]:
     rounds = [fan_out(system, directory, arguments) for _ in range(arguments.rounds) for system in SYSTEMS]
-    medians = {
-        system: {
-            name: statistics.median(getattr(r, name) for r in rounds if r.system == system)
-            for name in ("events_per_second", "p50", "p99", "put_p99")
-        }
-        for system in SYSTEMS
+    pairs = zip(rounds[1::2], rounds[::2], strict=True)
+    theirs, ours, _ = median_round(pairs, lambda one: one.events_per_second)
+    ratios = {name: getattr(ours, name) / getattr(theirs, name) for name in Round._fields[2:]}
+    return {
+        "rounds": [r._asdict() for r in rounds],
+        "median": [ours._asdict(), theirs._asdict()],
+        "ratios": ratios,
     }
-    ratios = {name: medians["raftkv"][name] / medians["etcd"][name] for name in medians["raftkv"]}
-    return {"rounds": [r._asdict() for r in rounds], "medians": medians, "ratios": ratios}
 
 
 def measure_idle(directory: Path, watchers: int) -> dict[str, Any]:
@@ -138,13 +136,13 @@ def idle_bytes(directory: Path, watchers: int, each: int) -> float:
 def print_rounds(result: dict[str, Any], arguments: argparse.Namespace) -> None:
     print(f"{arguments.watchers} watchers, {arguments.rate:g} puts/s, {arguments.members} members\n")
     print(f"{'':10}{'puts':>8}{'events/s':>12}{'lag p50 ms':>12}{'lag p99 ms':>12}{'put p99 ms':>12}")
-    for row in result["rounds"]:
+    for row in result["median"]:
         print(
             f"{row['system']:10}{row['puts']:>8}{row['events_per_second']:>12.0f}"
             f"{row['p50']:>12.2f}{row['p99']:>12.2f}{row['put_p99']:>12.2f}"
         )
     for name, ratio in result["ratios"].items():
-        print(f"ratio of the medians, raftkv to etcd, {name}: {ratio:.2f}")
+        print(f"ratio of raftkv to etcd, {name}: {ratio:.2f}")
 
 
 def parse_arguments() -> argparse.Namespace:
