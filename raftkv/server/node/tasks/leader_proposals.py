@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Any
 
 from raftkv.errors import NoSpace, NotLeader, RaftKvError
-from raftkv.raft import NO_NODE, Consensus, Role
+from raftkv.raft import NO_NODE, Consensus
 from raftkv.server.node.observer import StepObserver
 from raftkv.server.node.proposals import Waiters
 from raftkv.server.node.tasks.lessor import LeaderCommand
@@ -19,6 +19,7 @@ class LeaderProposals:
         self, core: Consensus, wal: Wal, waiters: Waiters, wake: Callable[[], None], observer: StepObserver
     ) -> None:
         self._core = core
+        self._member_id = core.status().node_id
         self._wal = wal
         self._waiters = waiters
         self._wake = wake
@@ -26,10 +27,9 @@ class LeaderProposals:
 
     def leader_term(self) -> int:
         """Return the current term if this member is the leader. Raises NotLeader."""
-        status = self._core.status()
-        if status.role is not Role.LEADER:
-            raise NotLeader(status.leader)
-        return status.term
+        if self._core.leader != self._member_id:
+            raise NotLeader(self._core.leader)
+        return self._core.current_term
 
     def propose(self, request: LeaderCommand) -> None:
         """Append a command without waiting for its result.
