@@ -112,13 +112,15 @@ class StreamRoute(NamedTuple):
 class DuplexRoute(NamedTuple):
     """A bidirectional call: ``call`` turns a stream of requests into a stream of responses.
 
-    If each request has exactly one response, ``once`` serves a stream that consists of a single request.
+    If each request has exactly one response, ``once`` serves a stream that consists of a single request,
+    and ``batched`` turns a stream of lists of requests into a stream of tuples of responses.
     """
 
     request: type
     call: Callable[[AsyncIterator[Any]], AsyncGenerator[Any, None]]
     counts: CallCounts = CallCounts()
     once: Unary[Any] | None = None
+    batched: Callable[[AsyncIterator[list[Any]]], AsyncGenerator[tuple[Any, ...], None]] | None = None
 
 
 AnyRoute: TypeAlias = Route[Any] | StreamRoute | DuplexRoute
@@ -160,7 +162,10 @@ class Routes:
             "/v3/lease/timetolive": Route(LeaseTimeToLiveRequest, lease.time_to_live),
             "/v3/lease/leases": Route(LeaseLeasesRequest, lease.leases),
             "/v3/lease/keepalive": DuplexRoute(
-                LeaseKeepAliveRequest, lease.keep_alive, once=lease.keep_alive_once
+                LeaseKeepAliveRequest,
+                lease.keep_alive,
+                once=lease.keep_alive_once,
+                batched=lease.keep_alive_batches,
             ),
             "/v3/cluster/member/list": Route(MemberListRequest, cluster.member_list),
             "/v3/cluster/member/add": Route(MemberAddRequest, cluster.member_add),

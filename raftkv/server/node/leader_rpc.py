@@ -244,6 +244,8 @@ class LeaderRpc:
             ttl = await self._renewals.renew(leader, request.lease, min(attempt_seconds, deadline - now()))
             if ttl is not None:
                 return ttl
+        elif isinstance(request, KeepAliveBatch):
+            return await self._send_renewals(leader, request.leases, min(attempt_seconds, deadline - now()))
         return await self._send(leader, request, min(attempt_seconds, deadline - now()))
 
     async def _send(self, leader: int, request: RpcRequest, seconds: float) -> Any:

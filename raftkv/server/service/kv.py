@@ -91,12 +91,18 @@ class KvService:
         validate.check_range(request)
         if not request.serializable:
             await self._node.read_barrier()
+        if not request.range_end:
+            return self.read_key(request)
         self._authorize_read(request)
-        if request.range_end:
-            with self._store.open_range(request) as scan:
-                response = await self._read_in_slices(scan)
-        else:
-            response = self._store.range(request)
+        with self._store.open_range(request) as scan:
+            response = await self._read_in_slices(scan)
+        fill_header(response.header, self._node)
+        return response
+
+    def read_key(self, request: RangeRequest) -> RangeResponse:
+        """Read one key from this member's store. A linearizable read must have passed its barrier."""
+        self._authorize_read(request)
+        response = self._store.range(request)
         fill_header(response.header, self._node)
         return response
 

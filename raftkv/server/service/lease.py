@@ -6,6 +6,7 @@ forward keep-alives and time-to-live requests to it.
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from itertools import repeat, takewhile
 
 from raftkv.errors import PermissionDenied, TooManyLeases
 from raftkv.schema.lease import (
@@ -22,7 +23,7 @@ from raftkv.schema.lease import (
     LeaseTimeToLiveResponse,
 )
 from raftkv.server.auth.principal import current_principal
-from raftkv.server.node.leader_rpc import KeepAlive, TimeToLive
+from raftkv.server.node.leader_rpc import KeepAlive, KeepAliveBatch, TimeToLive
 from raftkv.server.node.node import Node
 from raftkv.server.service.checks import authorize, check_learner
 from raftkv.server.service.header import current_header, fill_header
@@ -105,6 +106,28 @@ class LeaseService:
             await self._renewals.check(request.ID)
         seconds = await self._node.forward_to_leader_with_retry(KeepAlive(request.ID))
         return LeaseKeepAliveResponse(header, request.ID, seconds)
+
+    async def keep_alive_batches(
+        self, batches: AsyncIterator[list[LeaseKeepAliveRequest]]
+    ) -> AsyncGenerator[tuple[LeaseKeepAliveResponse, ...], None]:
+        """Like ``keep_alive``, for requests that arrived together: they share a confirmation of leadership.
+
+        This is an optimization. From the first lease that has to wait for a log entry, the rest of a batch
+        is renewed one by one. So is every batch whose permissions have to be checked.
+        """
+        node = self._node
+        async for requests in batches:
+            renewed: tuple[LeaseKeepAliveResponse, ...] = ()
+            if len(requests) > 1 and not node.machine.auth.enabled and not node.is_learner:
+                header, leases = current_header(node), [request.ID for request in requests]
+                ttls = await node.forward_to_leader_with_retry(KeepAliveBatch(leases))
+                known = takewhile(lambda ttl: ttl is not None, ttls)
+                renewed = tuple(map(LeaseKeepAliveResponse, repeat(header), leases, known))
+                yield renewed
+            for request in requests[len(renewed) :]:
+                check_learner(node, request)
+                authorize(node, request)
+                yield (await self.keep_alive_once(request),)
 
     async def time_to_live(self, request: LeaseTimeToLiveRequest) -> LeaseTimeToLiveResponse:
         """Return a lease's remaining seconds and, on request, its attached keys."""

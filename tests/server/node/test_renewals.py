@@ -109,6 +109,17 @@ async def test_older_leader_gets_the_renewals_one_by_one():
     assert await asyncio.gather(*tasks) == [70, 80]
 
 
+@pytest.mark.parametrize(("response", "ttls"), [([70, 0], [70, 0]), (NotCapable("unknown"), [None, None])])
+@on_virtual_time
+async def test_batch_of_one_stream_is_forwarded_as_it_is(response, ttls):
+    follower = Follower()
+    task = asyncio.create_task(follower.rpc.call_with_retry(KeepAliveBatch([7, 8]), 1.0))
+    await asyncio.sleep(0)
+    assert follower.sent == [(2, KeepAliveBatch([7, 8]))]
+    await follower.respond(0, response)
+    assert await task == ttls
+
+
 @pytest.mark.parametrize("error", [NotLeader(3), PeerUnavailable("reset")])
 @on_virtual_time
 async def test_failed_batch_is_retried_at_the_new_leader_without_cancelled_callers(error):

@@ -10,7 +10,7 @@ from raftkv.errors import BadTransferee, NotLeader, RaftKvError, StorageError
 from raftkv.raft import NO_NODE, ChangeKind, Configuration, Role, Status
 from raftkv.server.auth.tokens import SimpleTokens
 from raftkv.server.config import Config
-from raftkv.server.node.leader_rpc import KeepAlive, RpcRequest, TimeToLive
+from raftkv.server.node.leader_rpc import KeepAlive, KeepAliveBatch, RpcRequest, TimeToLive
 from raftkv.server.node.membership import CHANGE_OF
 from raftkv.server.node.snapshots.snapshotter import Backup
 from raftkv.server.node.tasks.lessor import Lessor
@@ -117,6 +117,8 @@ class FakeNode:
         match question:
             case KeepAlive(lease):
                 return await self.expiry.keep_alive(lease)
+            case KeepAliveBatch(leases):
+                return await self.expiry.keep_alive_batch(leases)
             case TimeToLive(lease):
                 return await self.expiry.time_to_live(lease)
         raise AssertionError(f"unexpected leader request {question}")

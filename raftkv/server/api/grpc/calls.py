@@ -4,7 +4,7 @@ Error codes and texts follow grpc-go, in the version that etcd 3.5.30 is built w
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator
 from contextlib import aclosing
 from functools import partial
 from itertools import chain
@@ -19,10 +19,11 @@ from raftkv.server.api.call_metrics import PATHS, VERSION_HEADER, Call, is_overl
 from raftkv.server.api.call_options import CallOptions, address_of, check_deadline, options_of
 from raftkv.server.api.grpc import replies
 from raftkv.server.api.grpc.headers import Headers, PreparedCall
+from raftkv.server.api.grpc.key_reads import KeyReads
 from raftkv.server.api.grpc.message_reader import ENCODINGS, Compressed, MessageReader, decompress, prefix
-from raftkv.server.api.grpc.receivers import DiscardReceiver, StreamCall, UnaryCall
+from raftkv.server.api.grpc.receivers import Start, StreamCall, UnaryCall, start_task
 from raftkv.server.api.grpc.sender import Sender
-from raftkv.server.api.grpc.stream import Receiver, StartCall, Stream
+from raftkv.server.api.grpc.stream import DiscardReceiver, Receiver, StartCall, Stream
 from raftkv.server.api.grpc.watch_messages import WatchMessages
 from raftkv.server.api.http import streams
 from raftkv.server.api.http.body import Budgets, RequestDecoder
@@ -45,6 +46,7 @@ from raftkv.server.api.status import (
 )
 from raftkv.server.auth.principal import acting_as
 from raftkv.server.node.node import Node
+from raftkv.server.node.renewals import MAX_BATCH_LEASES
 from raftkv.server.runtime.scheduler import Scheduler
 from raftkv.server.service import health
 from raftkv.server.service.checks import MESSAGE_OVERHEAD_BYTES, NEEDS_NO_TOKEN
@@ -66,6 +68,7 @@ METADATA: Final = {
     "client-api-version": VERSION_HEADER,
 }
 UNMARSHAL: Final = "failed to unmarshal the received message:"
+RANGE: Final = "/etcdserverpb.KV/Range"
 HEALTH: Final = "grpc.health.v1.Health"
 CONTENT_TYPE: Final = "application/grpc"
 
@@ -100,6 +103,9 @@ class GrpcCalls:
         self.methods[f"/{HEALTH}/Watch"] = StreamRoute(
             HealthCheckRequest, health.watch, counts[HEALTH, "Watch"]
         )
+        ranges = self.methods[RANGE]
+        assert isinstance(ranges, Route)
+        self._key_reads = KeyReads(node, routes, ranges, self._plain(ranges))
         self._services = {path.split("/")[1] for path in self.methods}
 
     def begin(self, headers: Headers, name: str | None = None) -> StartCall:
@@ -123,7 +129,8 @@ class GrpcCalls:
         reader = partial(MessageReader, limit=self._limit, encoding=encoding)
         if isinstance(route, Route):
             held = partial(reader, budget=self._budgets.calls)
-            return PreparedCall(partial(UnaryCall, held, partial(self._unary, route)), options)
+            start = self._key_reads.start if route is self.methods[RANGE] else self._plain(route)
+            return PreparedCall(partial(UnaryCall, held, start), options)
         held = partial(reader, budget=self._budgets.streams)
         return PreparedCall(partial(StreamCall, held, partial(self._stream, route)), options)
 
@@ -136,6 +143,9 @@ class GrpcCalls:
         return Status(UNIMPLEMENTED_CODE, 501, f"unknown method {name} for service {service}")
 
     # ---------------------------------------------------------------- unary calls
+
+    def _plain(self, route: Route[Any]) -> Start:
+        return partial(start_task, partial(self._unary, route))
 
     async def _unary(
         self, route: Route[Any], options: CallOptions, stream: Stream, data: bytes | RaftKvError
@@ -201,15 +211,19 @@ class GrpcCalls:
                 scope = streams.stream_scope(
                     self._node, options.seconds, stream.transport, needs_leader=options.needs_leader
                 )
-                responses = (
-                    route.call(requests)
-                    if isinstance(route, DuplexRoute)
-                    else self._responses(route, requests)
-                )
+                if isinstance(route, StreamRoute):
+                    responses = self._responses(route, requests)
+                elif route.batched is not None:
+                    responses = route.batched(_batches(requests, reader))
+                else:
+                    responses = route.call(requests)
                 with acting_as(caller):
                     async with aclosing(requests), scope, aclosing(responses):
                         async for response in responses:
-                            await sender.send(self._messages(response))
+                            if type(response) is tuple:  # a batch, which has had to wait
+                                await sender.send(([protobuf.encode(one)] for one in response), yields=False)
+                            else:
+                                await sender.send(self._messages(response))
             except (RaftKvError, TimeoutError) as error:
                 if is_overloaded(error):
                     reader.close()
@@ -251,6 +265,19 @@ class GrpcCalls:
         if isinstance(response, list):
             return self._watch.messages(response)
         return ([protobuf.encode(response)],)
+
+
+async def _batches(requests: AsyncIterator[Any], reader: MessageReader) -> AsyncGenerator[list[Any], None]:
+    """Group the requests that have already arrived. Those before an invalid one are still yielded."""
+    async for first in requests:
+        batch = [first]
+        try:
+            while reader.has_next and len(batch) < MAX_BATCH_LEASES:
+                batch.append(await anext(requests))
+        except RaftKvError:
+            yield batch
+            raise
+        yield batch
 
 
 async def _in_pieces(response: Any, scheduler: Scheduler) -> tuple[int, Iterator[bytes]]:

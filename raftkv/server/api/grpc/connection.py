@@ -242,7 +242,8 @@ class Http2Connection(asyncio.Protocol):
     def _on_headers(self, flags: int, stream_id: int, payload: bytes) -> None:
         if not stream_id % 2:
             raise Http2Error(ErrorCode.PROTOCOL_ERROR, f"client stream id {stream_id} is not odd")
-        payload = frames.without_padding(payload, flags)
+        if flags & Flag.PADDED:
+            payload = frames.without_padding(payload)
         if flags & Flag.PRIORITY:
             payload = payload[5:]
         self._add_header_fragment(flags, stream_id, payload)
@@ -319,11 +320,11 @@ class Http2Connection(asyncio.Protocol):
             raise Http2Error(
                 ErrorCode.FLOW_CONTROL_ERROR, f"stream {stream_id} exceeded its flow-control window"
             )
-        data = frames.without_padding(payload, flags)
-        if len(data) < size:
-            stream.consumed(size - len(data))
-        if data:
-            stream.receiver.data_received(data)
+        if flags & Flag.PADDED:
+            payload = frames.without_padding(payload)
+            stream.consumed(size - len(payload))
+        if payload:
+            stream.receiver.data_received(payload)
         if flags & Flag.END_STREAM:
             self._end_input(stream)
 

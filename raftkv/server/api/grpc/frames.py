@@ -170,10 +170,8 @@ def read_number(payload: bytes, what: str) -> int:
     return number
 
 
-def without_padding(payload: bytes, flags: int) -> bytes:
-    """Return the payload of a DATA or HEADERS frame without its padding (§6.1). Raises Http2Error."""
-    if not flags & Flag.PADDED:
-        return payload
+def without_padding(payload: bytes) -> bytes:
+    """Return the payload of a padded DATA or HEADERS frame without its padding (§6.1). Raises Http2Error."""
     if not payload or payload[0] >= len(payload):
         raise Http2Error(ErrorCode.PROTOCOL_ERROR, "padding is longer than the payload")
     return payload[1 : len(payload) - payload[0]]

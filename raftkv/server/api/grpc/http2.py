@@ -22,8 +22,7 @@ from raftkv.errors import TooManyRequests
 from raftkv.server.api.grpc import frames
 from raftkv.server.api.grpc.frames import ErrorCode
 from raftkv.server.api.grpc.headers import Headers
-from raftkv.server.api.grpc.receivers import DiscardReceiver
-from raftkv.server.api.grpc.stream import Receiver, StartCall, Stream
+from raftkv.server.api.grpc.stream import DiscardReceiver, Receiver, StartCall, Stream
 from raftkv.server.api.http import replies
 from raftkv.server.api.http.body import FREE_BYTES, BodyBudget
 from raftkv.server.api.http.streams import ClientGone

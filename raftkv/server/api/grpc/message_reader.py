@@ -184,6 +184,11 @@ class MessageReader:
         return None
 
     @property
+    def has_next(self) -> bool:
+        """Whether ``next`` would return a message."""
+        return bool(self._queue)
+
+    @property
     def is_over(self) -> bool:
         """Whether the client has ended the stream."""
         return self._is_over

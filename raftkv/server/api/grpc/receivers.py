@@ -1,9 +1,9 @@
-"""The ``Receiver`` implementations for gRPC streams: unary calls, streaming calls and rejected streams."""
+"""The ``Receiver`` implementations for gRPC streams: unary calls and streaming calls."""
 
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from raftkv.errors import RaftKvError
 from raftkv.server.api.call_options import CallOptions
@@ -21,40 +21,35 @@ Answer = Callable[[CallOptions, Stream, T], Coroutine[Any, Any, None]]
 """Serves a call, given its input: a request, or the reader of a stream of them."""
 
 
-class DiscardReceiver:
-    """Receiver that discards everything on a rejected stream."""
+class Running(Protocol):
+    """A call in progress: usually its task."""
 
-    def data_received(self, data: bytes) -> None:
-        """See ``Receiver``."""
+    def cancel(self) -> object:
+        """Abandon the call."""
 
-    def ended(self) -> None:
-        """See ``Receiver``."""
 
-    def lost(self) -> None:
-        """See ``Receiver``."""
-
-    def interrupt(self, status: Status) -> None:
-        """See ``Receiver``."""
+Start = Callable[[CallOptions, Stream, bytes | RaftKvError], Running]
+"""Starts a unary call, given its request or the error in receiving it. It sends nothing before it returns."""
 
 
 class UnaryCall:
-    """Receiver for a unary call. It passes the request, or the error in receiving it, to ``answer``."""
+    """Receiver for a unary call. It passes the request, or the error in receiving it, to ``start``."""
 
-    __slots__ = ("_answer", "_make_reader", "_options", "_reader", "_stream", "_task")
+    __slots__ = ("_make_reader", "_options", "_reader", "_start", "_stream", "_task")
 
     def __init__(
         self,
         reader: Callable[[Stream], MessageReader],
-        answer: Answer[bytes | RaftKvError],
+        start: Start,
         options: CallOptions,
         stream: Stream,
     ) -> None:
         self._stream = stream
-        self._answer = answer
+        self._start = start
         self._options = options
         self._make_reader = reader
         self._reader: MessageReader | None = None
-        self._task: asyncio.Task[None] | None = None
+        self._task: Running | None = None
 
     def data_received(self, data: bytes) -> None:
         if self._task is not None:
@@ -96,9 +91,7 @@ class UnaryCall:
     def _begin(self, request: bytes | RaftKvError) -> None:
         if self._reader is not None:
             self._reader.release()
-        self._task = asyncio.get_running_loop().create_task(
-            _guarded(self._answer, self._options, self._stream, request)
-        )
+        self._task = self._start(self._options, self._stream, request)
 
 
 class StreamCall:
@@ -113,7 +106,7 @@ class StreamCall:
     ) -> None:
         self._stream = stream
         self._reader = reader(stream)
-        self._task = asyncio.get_running_loop().create_task(_guarded(answer, options, stream, self._reader))
+        self._task = start_task(answer, options, stream, self._reader)
         self._task.add_done_callback(lambda _: self._reader.release())
 
     def data_received(self, data: bytes) -> None:
@@ -134,6 +127,11 @@ def _fail(stream: Stream, status: Status) -> None:
     stream.end(replies.trailers(status) if stream.headers_sent else replies.trailers_only(status))
 
 
+def start_task(answer: Answer[T], options: CallOptions, stream: Stream, given: T) -> asyncio.Task[None]:
+    """Serve a call in a task of its own."""
+    return asyncio.get_running_loop().create_task(_guarded(answer, options, stream, given))
+
+
 async def _guarded(answer: Answer[T], options: CallOptions, stream: Stream, given: T) -> None:
     """Run a call, and reset its stream if the client stops reading or an internal error occurs."""
     try:
@@ -142,5 +140,10 @@ async def _guarded(answer: Answer[T], options: CallOptions, stream: Stream, give
     except ClientGone:
         stream.reset(ErrorCode.CANCEL)
     except Exception:  # noqa: BLE001 - as aiohttp's server: log it and serve the other calls
-        _log.exception("Error handling a gRPC call")
-        stream.reset(ErrorCode.INTERNAL_ERROR)
+        report_bug(stream)
+
+
+def report_bug(stream: Stream) -> None:
+    """Log the exception that is being handled, and reset its call's stream."""
+    _log.exception("Error handling a gRPC call")
+    stream.reset(ErrorCode.INTERNAL_ERROR)

@@ -22,8 +22,11 @@ class Sender:
         self._call = call
         self._write_seconds = write_seconds
 
-    async def send(self, messages: Iterable[list[bytes] | None]) -> None:
-        """Send messages, batching small ones. A None among them yields to the event loop."""
+    async def send(self, messages: Iterable[list[bytes] | None], *, yields: bool = True) -> None:
+        """Send messages, batching small ones. A None among them yields to the event loop.
+
+        A caller that suspends between two calls anyway can clear ``yields``.
+        """
         waiting: list[bytes] = []
         size = 0
         is_first = not self._stream.headers_sent
@@ -42,7 +45,7 @@ class Sender:
             await self._flush(waiting)
         # Sending never blocks for a fast reader, so yield to the event loop explicitly. The first response is
         # exempt: if it is the only one, it then shares a socket write with the trailers.
-        if not (is_first and self._stream.headers_sent):
+        if yields and not (is_first and self._stream.headers_sent):
             await asyncio.sleep(0)
 
     async def _flush(self, pieces: list[bytes]) -> None:

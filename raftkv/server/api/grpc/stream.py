@@ -34,6 +34,22 @@ class Receiver(Protocol):
         """End the stream now, with ``status`` if its protocol has one, because the connection is closing."""
 
 
+class DiscardReceiver:
+    """Receiver that discards everything on a stream that has been answered."""
+
+    def data_received(self, data: bytes) -> None:
+        """See ``Receiver``."""
+
+    def ended(self) -> None:
+        """See ``Receiver``."""
+
+    def lost(self) -> None:
+        """See ``Receiver``."""
+
+    def interrupt(self, status: Status) -> None:
+        """See ``Receiver``."""
+
+
 class StreamConnection(Protocol):
     """The part of ``Http2Connection`` that a stream uses."""
 
@@ -127,6 +143,7 @@ class Stream:
             return False
         connection.window -= size  # the stream's own window no longer matters
         connection.end(self, frames.response(self.id, headers, data, trailers))
+        self.receiver = DiscardReceiver()  # breaks a cycle, which would leave work for the collector
         return True
 
     def begin(self, headers: bytes) -> None:

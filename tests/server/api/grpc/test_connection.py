@@ -29,8 +29,7 @@ from raftkv.server.api.grpc.connection import Http2Connection, StreamQuota
 from raftkv.server.api.grpc.frames import ErrorCode, Flag, FrameType, Setting, frame
 from raftkv.server.api.grpc.headers import HEADER_BYTES_PER_CALL
 from raftkv.server.api.grpc.keepalive import MAX_STRIKES, Keepalive
-from raftkv.server.api.grpc.receivers import DiscardReceiver
-from raftkv.server.api.grpc.stream import StartCall, Stream
+from raftkv.server.api.grpc.stream import DiscardReceiver, StartCall, Stream
 from raftkv.server.api.limits import DEFAULT_KEEPALIVE
 from raftkv.server.config import Config
 from tests.examples import scaled

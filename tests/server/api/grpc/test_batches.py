@@ -1,0 +1,204 @@
+"""Reads and keepalives that arrive together share a read barrier, and still get their own responses."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import AsyncIterator
+
+import pytest
+from h2.events import DataReceived, ResponseReceived, StreamEnded, StreamReset, TrailersReceived
+
+from raftkv.errors import RequestTimedOut
+from raftkv.raft import NO_NODE
+from raftkv.schema import protobuf
+from raftkv.schema.kv import PutRequest, RangeRequest, RangeResponse
+from raftkv.schema.lease import LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse
+from raftkv.server.node.renewals import MAX_BATCH_LEASES
+from raftkv.server.service import KvService
+from raftkv.server.state.auth.store import MEMBER
+from tests.server.api.grpc import raw
+from tests.server.api.http.client import exchange
+from tests.server.service.fake_node import FakeNode
+from tests.server.state.auth.users import users
+
+KEY = RangeRequest(b"a")
+
+
+class Client:
+    """Sends calls in one write. ``status`` and ``data`` hold what each stream has received."""
+
+    def __init__(self, connection: raw.RawConnection) -> None:
+        self.h2, self.flush, self._events = connection.h2, connection.flush, connection.events()
+        self.status, self.data, self._ended = {}, defaultdict(bytes), set()
+
+    def add(self, method: str, data: bytes, *headers: tuple[str, str]) -> int:
+        number = self.h2.get_next_available_stream_id()
+        fields = dict(raw.HEADERS) | {":path": f"/etcdserverpb.{method}"} | dict(headers)
+        self.h2.send_headers(number, list(fields.items()))
+        self.h2.send_data(number, data, end_stream=True)
+        return number
+
+    async def read(self, *requests: RangeRequest, headers=()) -> list[int]:
+        numbers = [self.add("KV/Range", raw.framed(request), *headers) for request in requests]
+        await self.flush()
+        return numbers
+
+    async def results(self, numbers: list[int]) -> list[str]:
+        async with asyncio.timeout(raw.SECONDS):
+            while not self._ended.issuperset(numbers):
+                match event := await anext(self._events):
+                    case DataReceived():
+                        self.data[event.stream_id] += event.data
+                        self.h2.acknowledge_received_data(len(event.data), event.stream_id)
+                    case ResponseReceived() | TrailersReceived():
+                        self.status[event.stream_id] = dict(event.headers).get("grpc-status")
+                    case StreamEnded() | StreamReset():
+                        self._ended.add(event.stream_id)
+        return [self.status.get(number, "reset") for number in numbers]
+
+    async def sync(self) -> None:
+        """Wait until the member has processed everything sent so far."""
+        await self.results(await self.read(RangeRequest(b"a", serializable=True)))
+
+    def messages(self, cls: type, number: int) -> list:
+        data, found = self.data[number], []
+        while data:
+            end = 5 + int.from_bytes(data[1:5])
+            found.append(protobuf.decode(cls, data[5:end]))
+            data = data[end:]
+        return found
+
+    async def renew(self, *leases: int, tail: bytes = b"") -> tuple[str, list[tuple[int, int]]]:
+        data = b"".join(raw.framed(LeaseKeepAliveRequest(lease)) for lease in leases)
+        number = self.add("Lease/LeaseKeepAlive", data + tail)
+        await self.flush()
+        (status,) = await self.results([number])
+        return status, [(one.ID, one.TTL) for one in self.messages(LeaseKeepAliveResponse, number)]
+
+
+@pytest.fixture
+async def client(port: int) -> AsyncIterator[Client]:
+    async with raw.connected(port) as connection:
+        await connection.begin()
+        yield Client(connection)
+
+
+async def counted(port: int, code: str) -> int:
+    page = (await exchange(port, b"GET /metrics HTTP/1.0\r\n\r\n")).decode()
+    labels = f'grpc_code="{code}",grpc_type="unary",grpc_service="etcdserverpb.KV",grpc_method="Range"'
+    return int(page.partition(f"grpc_server_handled_total{{{labels}}} ")[2].split()[0])
+
+
+async def test_reads_share_a_barrier_and_have_their_own_results(client: Client, node: FakeNode, port) -> None:
+    await node.propose(PutRequest(b"a", b"1"))
+    await node.propose(PutRequest(b"large", b"x" * 200_000))
+    requests = [KEY, RangeRequest(b"large"), RangeRequest(b"none"), RangeRequest(b"a", revision=2)]
+    numbers = await client.read(RangeRequest(b"a", revision=99), RangeRequest(), *requests)
+    assert await client.results(numbers) == ["11", "3", "0", "0", "0", "0"]
+    assert node.barriers == 1
+    for number, request in zip(numbers[2:], requests, strict=True):
+        assert client.messages(RangeResponse, number) == [await KvService(node).range(request)]
+    assert [await counted(port, code) for code in ("OK", "OutOfRange", "InvalidArgument")] == [4, 1, 1]
+
+
+async def test_read_does_not_join_a_batch_that_waits_at_its_barrier(client: Client, node: FakeNode) -> None:
+    barriers = []
+    node.read_barrier = lambda: barriers.append(asyncio.Future()) or barriers[-1]
+    early = await client.read(KEY)
+    await client.sync()
+    late = await client.read(KEY)
+    await client.sync()
+    barriers[0].set_result(None)
+    await client.results(early)
+    await node.propose(PutRequest(b"a", b"1"))
+    barriers[1].set_result(None)
+    await client.results(late)
+    assert [client.messages(RangeResponse, number)[0].count for number in early + late] == [0, 1]
+
+
+async def test_failed_barrier_fails_every_read(client: Client, node: FakeNode) -> None:
+    node.fail_barrier = RequestTimedOut()
+    assert await client.results(await client.read(KEY, KEY)) == ["14", "14"]
+
+
+async def test_bug_in_one_read_resets_only_its_stream(client: Client, monkeypatch, caplog) -> None:
+    read_key = KvService.read_key
+    monkeypatch.setattr(KvService, "read_key", lambda kv, one: read_key(kv, one) if one == KEY else 1 / 0)
+    assert await client.results(await client.read(RangeRequest(b"b"), KEY)) == ["reset", "0"]
+    assert "ZeroDivisionError" in caplog.text
+
+
+async def test_batch_is_cancelled_with_its_last_read(client: Client, node: FakeNode, port: int) -> None:
+    node.hold.clear()
+    for number in await client.read(KEY, KEY):
+        await client.sync()
+        assert not node.cancelled.is_set()
+        client.h2.reset_stream(number)
+    await client.sync()
+    assert node.cancelled.is_set()
+    assert await counted(port, "Canceled") == 2
+
+
+async def test_read_is_served_after_a_batch_that_was_cancelled_before_it_began(client: Client) -> None:
+    client.h2.reset_stream(client.add("KV/Range", raw.framed(KEY)))
+    assert await client.results(await client.read(KEY)) == ["0"]
+
+
+async def test_only_reads_with_a_distant_deadline_are_batched(client: Client, node: FakeNode) -> None:
+    assert await client.results(await client.read(KEY, KEY, headers=[("grpc-timeout", "30S")])) == ["0"] * 2
+    assert node.barriers == 1
+    node.hold.clear()
+    assert await client.results(await client.read(KEY, headers=[("grpc-timeout", "1m")])) == ["4"]
+
+
+async def test_read_is_checked_as_on_the_plain_path(client: Client, node: FakeNode) -> None:
+    node.leader = NO_NODE
+    assert await client.results(await client.read(KEY, headers=[("hasleader", "true")])) == ["14"]
+    node.learners = (node.member_id,)
+    assert await client.results(await client.read(KEY)) != ["0"]
+    assert node.barriers == 0
+
+
+async def test_read_is_denied_if_auth_is_enabled_while_it_waits(client: Client, node: FakeNode) -> None:
+    passed = asyncio.Event()
+    node.read_barrier = passed.wait
+    numbers = await client.read(KEY)
+    await client.sync()
+    for request in users():
+        await node.propose(request, MEMBER)
+    passed.set()
+    assert await client.results(numbers) == ["3"]
+
+
+async def test_keepalives_share_a_barrier_and_keep_their_order(client: Client, node: FakeNode) -> None:
+    await node.propose(LeaseGrantRequest(60, 7))
+    await node.propose(LeaseGrantRequest(30, 9))
+    assert await client.renew(9, 8, 7) == ("0", [(9, 30), (8, 0), (7, 60)])
+    assert node.barriers == 1
+    assert await client.renew(*[7] * (MAX_BATCH_LEASES + 2)) == ("0", [(7, 60)] * (MAX_BATCH_LEASES + 2))
+    assert node.barriers == 3
+
+
+async def test_keepalives_are_not_answered_without_their_barrier(client: Client, node: FakeNode) -> None:
+    node.fail_barrier = RequestTimedOut()
+    assert await client.renew(7, 8) == ("14", [])
+
+
+async def test_keepalives_after_one_that_must_wait_are_renewed_again(client: Client, node: FakeNode) -> None:
+    async def stale(leases):
+        return [1, None, 3]
+
+    node.expiry.keep_alive_batch = stale
+    assert await client.renew(7, 8, 9) == ("0", [(7, 1), (8, 0), (9, 0)])
+
+
+async def test_keepalives_before_a_malformed_one_are_answered(client: Client) -> None:
+    assert await client.renew(7, 8, tail=b"\0\0\0\0\1\x08") == ("13", [(7, 0), (8, 0)])
+
+
+async def test_batched_keepalives_need_a_user_and_a_voter(client: Client, node: FakeNode) -> None:
+    node.learners = (node.member_id,)
+    assert (await client.renew(7, 8))[1] == []
+    node.learners = ()
+    for request in users():
+        await node.propose(request, MEMBER)
+    assert await client.renew(7, 8) == ("3", [])
