@@ -36,6 +36,7 @@ SENT_IS_DURABLE = (
         "restart_recovers",
     ),
     "sent before durable",
+    "reported before durable",
     "recovered log",
 )
 LOG_MATCHING = _rules(

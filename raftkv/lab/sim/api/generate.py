@@ -49,6 +49,10 @@ DENSE_REQUESTS, DENSE_CLIENTS, DENSE_BEAT_SECONDS = 500, 6, 0.2
 COMPACTION_RACES = 8
 """The number of times that a dense run compacts the revisions which long reads are using."""
 
+VOLLEY_VERBS = ("keepalive", "keepalive", "keepalive", "ttl", "grant", "revoke", "range", "put", "txn")
+VOLLEYS, VOLLEY_REQUESTS, FIRST_VOLLEY_CLIENT = 12, 5, 160
+"""A *volley* is several requests of one kind that reach a member together, so that it may batch them."""
+
 ROOT_VERBS = ("alarm", "compact", "hash", "hashkv", "defragment", "backup", *AUTH_WEIGHTS)
 
 AUTH_SHARE, ALARM_SHARE = 0.4, 0.3
@@ -260,6 +264,7 @@ def generate_operations(
         words = requests.request()
         found.append(slot._replace(words=(*words, *requests.user(words[0]))))
     end = max((slot.at for slot in slots), default=1.0)
+    found += _volleys(random, requests, end, nodes)
     kinds = [_watch_session] * random.randint(2, 4)
     if name == SESSIONS:
         kinds += [_watch_session, _crowded_stream, _observer, *[_lease_holder, _contender, _contender] * 3]
@@ -294,6 +299,7 @@ def generate_dense_operations(random: Random, end: float, nodes: int) -> tuple[O
         words = requests.request()
         if words[0] != "compact" or at >= first_compaction:
             found.append(Operation(at, client, via, (*words, *requests.user(words[0]))))
+    found += _volleys(random, requests, end - 1, nodes)
     kinds = [_watch_session, _busy_stream, random.choice((_busy_stream, _watch_session))]
     kinds += [] if auth else [_lapsing_waiter]
     for number in range(1, nodes + 1):  # whichever member installs a snapshot, it has a synced watcher
@@ -301,6 +307,14 @@ def generate_dense_operations(random: Random, end: float, nodes: int) -> tuple[O
         found.append(Operation(1.0, SETUP_CLIENT, f"n{number}", words))
     found += _sessions(random, requests, kinds, end - 1, nodes)
     return tuple(sorted(found, key=lambda operation: operation.at))
+
+
+def _volleys(random: Random, requests: RequestGenerator, end: float, nodes: int) -> Iterator[Operation]:
+    for _ in range(VOLLEYS):
+        at, via = round(random.uniform(1, end), 3), f"n{random.randint(1, nodes)}"
+        verb = random.choice(VOLLEY_VERBS)
+        for number in range(FIRST_VOLLEY_CLIENT, FIRST_VOLLEY_CLIENT + VOLLEY_REQUESTS):
+            yield Operation(at, f"c{number}", via, (*requests.request(verb), *requests.user(verb)))
 
 
 def _compaction_race(random: Random, requests: RequestGenerator, at: float, via: str) -> Iterator[Operation]:
@@ -339,7 +353,7 @@ def _sessions(
 
 def _setup(requests: RequestGenerator) -> Iterator[Words]:
     """Yield the requests that give even a run with few requests some leases, users and permissions."""
-    lines = ["grant ID=1 TTL=600", "grant ID=2 TTL=600"]
+    lines = ["grant ID=1 TTL=600", "grant ID=2 TTL=500"]
     if requests.auth:
         lines += ["auth-enable", *(f"user-add name={user} password=p1" for user in USERS), "auth-enable"]
         lines += ["role-add name=r1", "role-add name=r2", "user-grant user=root role=root"]

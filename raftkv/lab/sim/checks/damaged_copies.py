@@ -16,7 +16,7 @@ from raftkv.lab.sim.world.limits import default_sizes
 from raftkv.lab.sim.world.members import LOG, SNAPSHOTS, Member
 from raftkv.lab.sim.world.world import describe_error
 from raftkv.server.node.snapshots.restore import load_newest
-from raftkv.server.storage.recovery import read_log
+from raftkv.server.storage.recovery import RecoveredLog, read_log
 from raftkv.server.storage.replay import Replay
 from raftkv.server.storage.snapshots import SnapshotDirectory, snapshot_name
 
@@ -39,7 +39,7 @@ def check_damaged_copies(members: Sequence[Member], seed: int) -> str | None:
     disk = member.disk.power_loss(Outcome.ALL)
     try:
         with default_sizes():
-            replay = _complete(_replay(disk))
+            replay = read_wal(disk)
             problem = _damage_snapshots(disk, replay, random) or _damage_wal(disk, replay, random)
     except Exception as error:  # noqa: BLE001 - any other error of recovery is a bug in the store
         problem = f"fails with {describe_error(error)}"
@@ -59,7 +59,7 @@ def _damage_wal(disk: SimDisk, intact: Replay, random: Random) -> str | None:
             copy, "wal", random.choice(DAMAGE_KINDS), random, random.choice(("", newest[0], *newest, ""))
         )
         try:
-            found = _complete(_replay(copy))
+            found = read_wal(copy)
         except (StorageCorrupt, FormatTooNew):
             continue
         if _content(found) != _content(intact):
@@ -99,9 +99,9 @@ def _content(replay: Replay) -> tuple[object, ...]:
     return replay.boot, replay.hard_state, replay.snapshots, replay.last_index, entries
 
 
-async def _replay(disk: SimDisk) -> Replay:
-    async with AsyncExitStack() as files:
-        return (await read_log(disk, LOG, files, sync=False)).replay
+def read_wal(disk: SimDisk, into: RecoveredLog | None = None) -> Replay:
+    """Run recovery on a copied disk. For ``into`` and the errors, see ``read_log``."""
+    return _complete(read_log(disk, LOG, AsyncExitStack(), into=into, sync=False)).replay
 
 
 def _complete(work: Coroutine[Any, Any, T]) -> T:

@@ -1,68 +1,93 @@
-"""Check that no message claims more than its sender has on disk (thesis §3.8).
+"""Checks that a member claims no more than it has on disk (thesis §3.8).
 
-The invariants compare a core's messages with what the core believes to be durable. This check compares them
-with the WAL at the moment they are sent, so it also catches a node that releases a message too early. It also
-reports to the invariant observer any vote that was saved ahead of writes waiting for disk space, because the
-core only learns later that the vote is durable.
+The invariants compare a core's messages with what the core was told is durable. The checks here compare both
+with the WAL, and with what a restart would read after a power loss at that instant. So they need no crash to
+catch a write that was skipped, altered or reported early. They also report to the invariant observer any vote
+that was saved ahead of writes waiting for disk space, because the core only learns later that it is durable.
 """
 
-from collections.abc import Callable
+from collections import Counter
+from contextlib import suppress
 
-from raftkv.lab.invariants.ledger import vote_in
+from raftkv.errors import StorageCorrupt
+from raftkv.lab.invariants.ledger import Persisted, Step, vote_in
+from raftkv.lab.sim.checks.damaged_copies import read_wal
+from raftkv.lab.sim.world.disk import Inode, SimDisk
 from raftkv.lab.sim.world.events import Listener
+from raftkv.lab.sim.world.limits import default_sizes
+from raftkv.lab.sim.world.members import LOG, Member
 from raftkv.lab.sim.world.world import World
-from raftkv.raft import Message
-from raftkv.raft.messages import (
-    AppendEntriesReply,
-    PreVoteReply,
-    RequestPreVote,
-    RequestVote,
-    RequestVoteReply,
-)
-from raftkv.raft.types import NO_NODE
-from raftkv.server.storage.wal import Wal
+from raftkv.raft import NO_NODE, Message
+from raftkv.raft.messages import AppendEntriesReply, PreVoteReply, RequestPreVote
+from raftkv.server.storage.recovery import RecoveredLog
+from raftkv.server.storage.replay import Replay
 from raftkv.text.values import plain
 
 CHECK = "sent before durable"
+WRITTEN = "reported before durable"
+
+APPENDS_PER_READ = 64
+"""Of the batches that only append entries, every so many are read back. All other batches are."""
 
 PRE_VOTE_MESSAGES = (RequestPreVote, PreVoteReply)
 """Pre-vote messages carry a term that nobody has entered yet, so they promise nothing (thesis §9.6)."""
 
 
 class DurabilityCheck(Listener):
-    """Compares every outgoing message of a run with its sender's WAL."""
+    """Compares the outgoing messages and the completed Writes of a run with their member's disk."""
 
     def __init__(self, world: World) -> None:
-        self._world = world
-        self._checks: dict[type, Callable[[Message, Wal], str | None]] = {
-            RequestVote: self._vote,
-            RequestVoteReply: self._vote,
-            AppendEntriesReply: _acknowledgement,
-        }
+        self._world, self._ledger = world, world.observer.ledger
+        self._batches: Counter[int] = Counter()  # by member
         world.subscribe(self)
 
     def sent(self, message: Message) -> None:
         """Fail the run if the message's term, vote or acknowledged index is not in the sender's WAL."""
-        node, kind = self._world.members[message.source].node, type(message)
-        if node is None or kind in PRE_VOTE_MESSAGES:
+        member = self._world.members[message.source]
+        if member.node is None or type(message) in PRE_VOTE_MESSAGES:
             return
-        term, found = node.wal.hard_state.term, None
-        if term < message.term:
-            found = f"term {term}"
-        elif term == message.term and (check := self._checks.get(kind)) is not None:
-            found = check(message, node.wal)
-        if found is not None:
-            self._world.fail(CHECK, f"n{message.source} sent {plain(message)} while its disk held {found}")
+        wal, candidate, found = member.node.wal, vote_in(message), ""
+        term, vote, _ = wal.hard_state if candidate == NO_NODE else _after_power_loss(member).hard_state
+        if term != message.term:
+            found = f"term {term}" if term < message.term else ""
+        elif candidate not in (NO_NODE, vote):
+            found = f"a vote for n{vote}" if vote else "no vote"
+        elif candidate != NO_NODE:
+            self._ledger.votes.setdefault((message.source, term), candidate)
+        elif type(message) is AppendEntriesReply and message.success and wal.last_index < message.index:
+            found = f"entries up to {wal.last_index}"
+        if found:
+            self._world.fail(CHECK, f"{member.name} sent {plain(message)} while its disk held {found}")
 
-    def _vote(self, message: Message, wal: Wal) -> str | None:
-        if (candidate := vote_in(message)) == NO_NODE:
-            return None
-        if wal.hard_state.vote != candidate:
-            return f"a vote for n{wal.hard_state.vote}"
-        self._world.observer.ledger.votes.setdefault((message.source, message.term), candidate)
-        return None
+    def stepped(self, step: Step) -> None:
+        """Fail the run if a restart would not read the Writes that a core is told are durable."""
+        if type(step.event) is not Persisted:
+            return
+        member, record = self._world.members[step.node_id], self._ledger.members[step.node_id]
+        done = [write for write in record.pending if write.number <= step.event.number]
+        ballots = [state[:2] for state in (record.hard_state, *(one.hard_state for one in done)) if state]
+        self._batches[member.number] += 1
+        only_appends = len(set(ballots)) == 1 and not any(one.truncate_from or one.snapshot for one in done)
+        if only_appends and self._batches[member.number] % APPENDS_PER_READ:
+            return
+        found, expected = _after_power_loss(member), record.disk_after(len(done), self._ledger.committed)
+        ahead = [one.hard_state[:2] for one in record.pending if one.hard_state and one not in done]
+        if (ballot := found.hard_state[:2]) not in (ballots[-1], *ahead):
+            problem = f"(term, vote) {ballots[-1]} is durable, but a restart would read {ballot}"
+        elif found.last_index != len(expected) or not all(map(expected.holds, found.entries)):
+            problem = f"entries up to {len(expected)} are durable, but a restart would read another log"
+        else:
+            return
+        self._world.fail(WRITTEN, f"{member.name} told its core that {problem}")
 
 
-def _acknowledgement(message: Message, wal: Wal) -> str | None:
-    assert isinstance(message, AppendEntriesReply), f"wrong handler for {plain(message)}"
-    return f"entries up to {wal.last_index}" if message.success and wal.last_index < message.index else None
+def _after_power_loss(member: Member) -> Replay:
+    """Run recovery on the synced bytes of the newest used segment, whose checkpoint sums up the others."""
+    names, disk, log = member.disk.durable_names, SimDisk(), RecoveredLog()
+    for path in sorted((one for one in names if one.startswith(LOG) and one.endswith(".wal")), reverse=True):
+        if any(names[path].durable[:8]):
+            disk.names[path] = Inode(names[path].durable)
+            break
+    with suppress(StorageCorrupt), default_sizes():  # it misses the earlier segments
+        read_wal(disk, log)
+    return log.replay

@@ -61,6 +61,9 @@ class Health(Listener):
         if why in ("lost", "held"):  # the other reasons show in the state of the link or of its target
             self._links[message.source, message.target] = self._world.loop.now
 
+    def released(self, message: Message, addressee: object) -> None:
+        self._disturb(message.target, 0.0)
+
     def call_held(self, link: Link, seconds: float) -> None:
         for number in link:
             self._disturb(number, seconds)

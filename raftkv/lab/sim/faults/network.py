@@ -136,7 +136,7 @@ def _select(selections: list[Selection], selection: Selection) -> Callable[[], N
     return end
 
 
-@fault_kind("release", _LINK, check=_parse_release, disturbs_all=True)
+@fault_kind("release", _LINK, check=_parse_release)
 def _release(driver: Driver, fault: Fault) -> Effect:
     """Deliver held messages. Those for a stopped member stay held."""
     world = driver.world

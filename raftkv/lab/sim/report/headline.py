@@ -4,6 +4,7 @@ import re
 
 SENTENCES = {
     "sent before durable": "A member sent a message before the state that it promises was on its disk.",
+    "reported before durable": "A member took state for durable that a restart would not have recovered.",
     "liveness of members": "A member did not start after the faults had ended.",
     "liveness of elections": "The members of a healthy quorum have no leader.",
     "liveness of followers": "A leader was elected, but a healthy member does not follow it.",

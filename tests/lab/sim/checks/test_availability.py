@@ -5,6 +5,7 @@ import pytest
 from raftkv.lab.mutants.catalogue import BY_ID
 from raftkv.lab.mutants.mutant import Patch
 from raftkv.lab.sim.checks.health import Health
+from raftkv.lab.sim.faults.driver import KINDS
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import Fault, parse_scenario
 from raftkv.raft.core import Raft
@@ -117,7 +118,18 @@ def test_short_cut_between_two_updates_counts(cluster: SimCluster):
     assert quorums_since(health, now) == [(1, 3), (2, 3)]
 
 
-def test_fault_that_disturbs_all_does_so_while_it_lasts(cluster: SimCluster):
+def test_released_message_disturbs_only_its_receiver(cluster: SimCluster):
+    cluster.play("duplicate *>* for 0.5", "transfer n1")
+    cluster.run(1)
+    health, now = Health(cluster.world), cluster.loop.now
+    health.update()
+    cluster.run(0.1)
+    cluster.play("release *>n3")
+    assert quorums_since(health, now) == [(1, 2)]
+
+
+def test_fault_that_disturbs_all_does_so_while_it_lasts(cluster: SimCluster, monkeypatch):
+    monkeypatch.setitem(KINDS, "release", KINDS["release"]._replace(disturbs_all=True))
     health, now = Health(cluster.world), cluster.loop.now
     cluster.world.events.injected(Fault(now, "release", (), 2.0))
     assert quorums_since(health, now + 1) == []

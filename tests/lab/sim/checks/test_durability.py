@@ -6,12 +6,15 @@ import pytest
 
 from raftkv.lab.mutants.catalogue import mutant_named
 from raftkv.lab.mutants.mutant import installed
-from raftkv.lab.sim.checks.durability import CHECK, DurabilityCheck
+from raftkv.lab.sim.checks.durability import CHECK, WRITTEN, DurabilityCheck
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import parse_scenario
 from raftkv.raft import Message
 from raftkv.raft.messages import AppendEntriesReply, Heartbeat, RequestPreVote, RequestVote, RequestVoteReply
 from raftkv.server.node.writer import Writer
+from raftkv.server.storage import wal
+from raftkv.server.storage.wal import Wal
+from tests.lab.mutation import mutate
 from tests.lab.sim.cluster import SimCluster
 
 
@@ -50,6 +53,27 @@ def test_a_node_that_sends_before_it_saves_is_caught() -> None:
     assert run_scenario(scenario).passed
     with installed(mutant_named("B9")):
         assert run_scenario(scenario).check == CHECK
+
+
+def test_vote_that_the_wal_only_remembers_is_caught(cluster: SimCluster, monkeypatch) -> None:
+    """The member learns of a term from a candidate with an old log, and then votes in that term."""
+    mutate(monkeypatch, Wal, "save", "[:2] == self.hard_state[:2]", ".term == self.hard_state.term")
+    DurabilityCheck(cluster.world)
+    node = cluster.member(1).node
+    cluster.play("isolate n1 both")
+    for candidate, last, failed in ((2, 0, []), (3, 99, [CHECK, WRITTEN])):
+        node.receive(RequestVote(candidate, 1, 100, last, last, transfer=True))
+        cluster.run(0.1)
+        assert [one.check for one in cluster.world.failures] == failed
+
+
+def test_entry_that_is_altered_on_its_way_to_the_disk_is_caught_without_a_restart(monkeypatch) -> None:
+    scenario = parse_scenario(
+        "# raftkv scenario 1\nat 1 transfer n2\nat 2 transfer n3\nheal at 3 with n1 n2 n3"
+    )
+    altered = "encode_entries([one._replace(data=b'x') for one in write.entries],"
+    mutate(monkeypatch, wal, "combine_writes", "encode_entries(write.entries,", altered)
+    assert run_scenario(scenario, safety_only=True).check == WRITTEN
 
 
 def test_vote_saved_ahead_of_entries_on_a_full_disk_counts(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -12,6 +12,7 @@ from raftkv.lab.sim.scenario import parse_scenario
 from raftkv.server.node.loop import ReadyLoop
 from raftkv.server.node.proposals import Waiters
 from raftkv.server.node.read_index import ReadBarrier
+from raftkv.server.node.renewals import RenewalBatcher
 from raftkv.server.node.snapshots.store import SnapshotStore
 from raftkv.server.node.tasks.lessor import Lessor
 from raftkv.server.service.kv import KvService
@@ -50,6 +51,11 @@ WATCH = script(
 GRANT = ("workload lease", "at 1 c1 via n1 grant 1 2")
 LEASE = script(*GRANT, "at 2 c1 via n2 keepalive 1", end=9)
 BATCH = script(*GRANT, *[f"at 2 c{n} via n{n % 3 + 1} keepalive 1" for n in range(1, 10)])
+TWO_LEASES = script(
+    "workload api",
+    *[f"at 1 c1 via n1 grant ID={n} TTL={10 * n}" for n in (1, 2, 3)],
+    *[f"at 2 c{m}{n} via n{m} keepalive ID={n}" for m in (1, 2, 3) for n in (1, 2, 3)],
+)
 ELECTION = script(*GRANT, "at 2 transfer n3", "at 2.1 transfer n2", end=6)
 REFUSED = script(
     *GRANT,
@@ -110,6 +116,7 @@ BUGS = [
     ("watch events", WATCH, Watches, "_deliver", "< watcher.next_revision", "<= watcher.next_revision"),
     ("watch progress", WATCH, WatchStream, "_tick", "watches.delivered", "watches.delivered + 1"),
     ("lease renewal", LEASE, Lessor, "keep_alive", "return granted", "return granted + 1"),
+    ("lease renewal", TWO_LEASES, RenewalBatcher, "_run", ", results, strict", ", results[::-1], strict"),
     ("read round", LEASE, Lessor, "keep_alive", "await self._confirm_leadership()", "self._leader_term()"),
     ("read round", BATCH, Lessor, "keep_alive_batch", "await self._confirm_leadership()", "pass"),
     ("lease expiry", LEASE, Lessor, "_start", "now() + seconds", "now() + seconds - 1"),

@@ -10,8 +10,10 @@ from typing import Any
 from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
 from raftkv.lab.sim.checks.steps.reads import Arrival, ReadCheck
+from raftkv.lab.sim.world.world import World
 from raftkv.raft import Entry, Role, Snapshot
 from raftkv.schema.maintenance import AlarmType
+from raftkv.server.node.leader_rpc import KeepAlive, TimeToLive
 from raftkv.server.state.commands import ExpireLease, decode_command
 
 EXPIRY = "lease expiry"
@@ -41,12 +43,20 @@ class _Timer:
     expired: bool = False
 
 
+class _Answers(list[tuple[object, object]]):
+    """Each request that a lessor of the run has answered, with the answer."""
+
+    def __init__(self, _world: World) -> None:
+        super().__init__()
+
+
 @step_check
 class LeaseCheck(StepCheck):
     """Keeps its own timers while one incarnation leads, and compares the lessor's decisions with them."""
 
     def start(self) -> None:
         self._reads, self._machine, lessor = self.other(ReadCheck), self.node.machine, self.node.lessor
+        self._answers = self.world.get(_Answers)
         self._grace = self.node.config.election_timeout / 1000
         self._term = 0  # in which the timers were started
         self._timers: dict[int, _Timer] = {}
@@ -58,6 +68,7 @@ class LeaseCheck(StepCheck):
         intercept(lessor, "keep_alive", self._keep_alive)
         intercept(lessor, "keep_alive_batch", self._keep_alive_batch)
         intercept(lessor, "time_to_live", self._time_to_live)
+        intercept(self.node, "forward_to_leader_with_retry", self._forward)
 
     def _leading_term(self) -> int:
         status = self.node.status()
@@ -150,6 +161,7 @@ class LeaseCheck(StepCheck):
         return self._reads.arrival(), self._leading_term()
 
     def _check_renewal(self, lease: int, seconds: int, arrival: Arrival, term: int) -> None:
+        self._answers.append((KeepAlive(lease), seconds))
         self._check_leader(term, f"answered a keepalive of lease {lease}")
         self._reads.check(arrival, f"a keepalive of lease {lease}")
         granted, timer = self._machine.leases.granted(lease) or 0, self._timers.get(lease)
@@ -165,8 +177,18 @@ class LeaseCheck(StepCheck):
     async def _time_to_live(self, time_to_live: Callable[[int], Awaitable[Any]], lease: int) -> Any:
         arrival, term = self._reads.arrival(), self._leading_term()
         answer = await time_to_live(lease)
+        self._answers.append((TimeToLive(lease), answer))
         self._check_leader(term, f"reported the remaining time of lease {lease}")
         self._reads.check(arrival, f"the remaining time of lease {lease}")
+        return answer
+
+    async def _forward(self, forward: Callable[[Any], Awaitable[Any]], request: Any) -> Any:
+        """Check that retries, batches and the wire return a leader's fresh answer to this very request."""
+        first = len(self._answers)
+        answer = await forward(request)
+        given = [one for asked, one in self._answers[first:] if repr(asked) == repr(request)]
+        if (tuple(answer) if isinstance(answer, list) else answer) not in given:
+            self.fail(RENEWAL, f"returned {answer} for {request}, but leaders have answered {given}")
         return answer
 
     def _check_leader(self, term: int, did: str) -> None:
