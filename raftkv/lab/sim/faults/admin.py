@@ -1,13 +1,8 @@
-"""An operator's routine work: transfers, snapshots, backups, and membership changes at the leader."""
+"""An operator's routine work: leadership transfers, snapshots and backups."""
 
-import asyncio
 from functools import partial
 
 from raftkv.errors import (
-    ChangeRefused,
-    LeaderMoving,
-    NotLeader,
-    RaftKvError,
     SnapshotDamaged,
 )
 from raftkv.lab.sim.faults.driver import (
@@ -22,23 +17,15 @@ from raftkv.lab.sim.scenario import (
     Fault,
     member_number,
 )
-from raftkv.lab.sim.world.members import Member, peer_url
+from raftkv.lab.sim.world.members import Member
 from raftkv.lab.sim.world.world import World
-from raftkv.raft import ChangeKind, Part
+from raftkv.raft import Part
 from raftkv.server.node.node import Node
-from raftkv.server.state.membership import MemberInfo
 from raftkv.server.storage.snapshot_format import SnapshotDecoder
 
 CHECK = "snapshot content"
 
 FORMATS = ("raftkv", "etcd")
-
-
-CHANGE_SECONDS = 3.0
-"""Seconds for which the simulated operator retries a membership change."""
-
-RETRY_SECONDS = 0.05
-"""Seconds between retries."""
 
 
 @fault_kind("transfer", MEMBER, part=Part.TRANSFER)
@@ -92,48 +79,3 @@ async def _save(world: World, member: Member, node: Node, kind: str) -> None:
             world.fail(CHECK, f"{member.name} wrote a corrupt backup: {error}")
         if decoder.meta is not None and decoder.meta.snapshot.index < applied:
             world.fail(CHECK, f"{member.name} wrote a backup that lacks the applied entry {applied}")
-
-
-@fault_kind("add", MEMBER, part=Part.MEMBERSHIP, adds=lambda words: words[0])
-def _add(driver: Driver, fault: Fault) -> Effect:
-    """Start a new member with an empty disk, and add it as a learner or directly as a voter."""
-    if (number := member_number(fault.words[0])) in driver.world.members:
-        return False
-    driver.world.start(driver.world.add_member(number))
-    return _change(driver, ChangeKind.ADD_VOTER if "voter" in fault.words else ChangeKind.ADD_LEARNER, number)
-
-
-@fault_kind("promote", MEMBER, part=Part.MEMBERSHIP, strangers_from=0)
-@fault_kind("remove", MEMBER, part=Part.MEMBERSHIP, strangers_from=0)
-def _promote_or_remove(driver: Driver, fault: Fault) -> Effect:
-    kind = ChangeKind.PROMOTE if fault.kind == "promote" else ChangeKind.REMOVE
-    return _change(driver, kind, member_number(fault.words[0]))
-
-
-def _change(driver: Driver, kind: ChangeKind, number: int) -> Effect:
-    task = driver.world.loop.create_task(_request_change(driver, kind, number))
-    driver.pending_changes.append(lambda: [] if task.done() else [(kind, number)])
-    return lambda: task.done() and task.result()
-
-
-async def _request_change(driver: Driver, kind: ChangeKind, number: int) -> bool:
-    """Ask the leader for a change while it refuses, unless no majority could be healed after it."""
-    info = MemberInfo(number, "", (peer_url(number),), (), is_learner=kind is ChangeKind.ADD_LEARNER)
-    world, until = driver.world, driver.world.loop.now + CHANGE_SECONDS
-
-    def may_retry() -> bool:
-        return world.loop.now < until and world.healed_at is None
-
-    while may_retry() and driver.may_change(kind, number):
-        for member in [member for member in world.members.values() if is_leader(member)]:
-            if member.node is None or not may_retry():
-                continue
-            try:
-                await world.call_in(member, member.node.change_members(kind, info))
-            except (ChangeRefused, NotLeader, LeaderMoving):
-                continue
-            except RaftKvError:
-                return False  # the change is invalid or its outcome unknown, so do not retry
-            return True
-        await asyncio.sleep(RETRY_SECONDS)
-    return False

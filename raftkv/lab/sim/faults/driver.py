@@ -146,8 +146,8 @@ class Driver:
     def __init__(self, world: World) -> None:
         self.world = world
         self.fault_seconds = self.safety_seconds = 0.0
-        self.pending_changes: list[Callable[[], Iterable[tuple[ChangeKind, int]]]] = []
-        """Functions that return the membership changes that are requested, and may still take effect."""
+        self.pending_changes: dict[object, tuple[ChangeKind, int]] = {}
+        """By request: the changes of the voters that are not committed, and may still take effect."""
         self._active: dict[object, None] = {}
         self._active_since = 0.0
         self._counting = True
@@ -168,7 +168,7 @@ class Driver:
             world.marks[f"drawn {name}"] += 1
         for role in ROLES:
             if fault.kind != WHEN and role in members_in(fault.words):
-                if (member := self.leader() if role == "leader" else self._follower()) is None:
+                if (member := self.leader() if role == "leader" else self.follower()) is None:
                     return
                 fault = with_members(fault, {role: member.name})
         world.note(f"{fault.kind} {fault.words} {fault.seconds}")
@@ -233,7 +233,7 @@ class Driver:
         terms = [(m.node.term, m.number) for m in self.world.members.values() if m.node and is_leader(m)]
         return self.world.members[max(terms)[1]] if terms else None
 
-    def _follower(self) -> Member | None:
+    def follower(self) -> Member | None:
         """Return a random running voter that is not the leader, if there is one."""
         leader, voters = self.leader(), self.world.voters()
         found = [m for m in self.world.members.values() if m.node and m is not leader and m.number in voters]
@@ -244,8 +244,7 @@ class Driver:
 
         A request may be queued in a paused member and be appended when that member resumes.
         """
-        changes = [change for source in self.pending_changes for change in source()]
-        return [self._voters_after(*change) for change in changes if change[0] is not ChangeKind.ADD_LEARNER]
+        return [self._voters_after(*change) for change in self.pending_changes.values()]
 
     def _voters_after(self, kind: ChangeKind, number: int) -> tuple[int, ...]:
         others = tuple(one for one in self.world.voters() if one != number)

@@ -3,11 +3,14 @@
 An unsafe request must be refused, a refused one must change nothing, and the reason for a refusal must be
 true. Each request puts a tag in the client URLs of its change, which no check of raftkv reads, so that its
 log entry can be recognized.
+
+The faults ``add``, ``promote`` and ``remove`` are *forced* requests. They go to the leader and skip
+``--strict-reconfig-check``, which would refuse most changes during other faults.
 """
 
-from collections.abc import Callable, Coroutine
-from contextlib import suppress
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, cast
 
 from raftkv import errors
@@ -71,9 +74,9 @@ class _Request:
     change: MemberChangeKind
     target: MemberInfo
     first_list: int
+    is_forced: bool
     refusal: errors.RaftKvError | None = None
     idle_refusals: int = 0
-    entries: list[int] = field(default_factory=list)
 
 
 @per_run
@@ -81,75 +84,68 @@ class Operator:
     """Sends and checks the operator requests of one run, and checks every committed configuration entry."""
 
     def __init__(self, driver: Driver) -> None:
-        self._world = driver.world
-        self._may_change = driver.may_change
-        driver.pending_changes.append(lambda: self.pending)
+        self._world, self._may_change, self._pending = driver.world, driver.may_change, driver.pending_changes
         self._requests: dict[tuple[str, ...], _Request] = {}  # by tag
-        self._undecided: list[_Request] = []
         self._lists: list[MemberList] = []  # after each committed configuration entry
         self._list_at: dict[int, MemberList] = {}
 
-    @property
-    def pending(self) -> list[tuple[ChangeKind, int]]:
-        """The requested changes of the voters that may still take effect."""
-        return [(one.kind, one.target.id) for one in self._undecided if not one.entries]
-
-    def inject(self, fault: Fault) -> bool:
-        """Send the request of a scenario line, unless its member is down. Return whether it was sent."""
-        member = self._world.members.get(member_number(fault.words[0]))
-        if member is None or (node := member.node) is None:
-            return False
-        if fault.kind == "member":
-            return self._request_change(member, node, fault.words)
-        if fault.kind == "move-leader":
-            self._run(member, lambda: self._move_leader(member, node, member_number(fault.words[1])))
-        else:
-            self._run(member, lambda: self._compact_future(member, node))
-        return True
-
-    def _run(self, member: Member, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        self._world.run_in(member, work, "operator")
-
     # ---------------------------------------------------------------- membership
 
-    def _request_change(self, member: Member, node: Node, words: tuple[str, ...]) -> bool:
-        (kind, change), number = CHANGES[words[1]], member_number(words[2])
+    def request_change(self, member: Member, words: Sequence[str], *, is_forced: bool = False) -> Effect:
+        """Send ``CHANGE TARGET [URL_OWNER]`` to a member. A forced change counts only if it succeeds."""
+        (kind, change), number = CHANGES[words[0]], member_number(words[1])
         self.check_log()
         changes_voters = kind not in (ChangeKind.ADD_LEARNER, ChangeKind.UPDATE)
-        if changes_voters and (len(self.pending) >= MAX_PENDING or not self._may_change(kind, number)):
-            return False
+        is_crowded = len(self._pending) >= MAX_PENDING and not is_forced
         if change is MemberChangeKind.ADD and number not in self._world.members:
             self._world.start(self._world.add_member(number))
+        if changes_voters and (is_crowded or not self._may_change(kind, number)):
+            return False
         has_url = change in (MemberChangeKind.ADD, MemberChangeKind.UPDATE)
         urls = (peer_url(member_number(words[-1])),) if has_url else ()
         tag = (f"request {len(self._requests)}",)
         target = MemberInfo(number, "", urls, tag, is_learner=kind is ChangeKind.ADD_LEARNER)
-        text = f"'{' '.join(words[1:])}' at {member.name}"
-        request = self._requests[tag] = _Request(text, member, kind, change, target, len(self._lists) - 1)
+        text, first = f"'{' '.join(words)}' at {member.name}", len(self._lists) - 1
+        request = self._requests[tag] = _Request(text, member, kind, change, target, first, is_forced)
         if changes_voters:
-            self._undecided.append(request)
-        self._run(member, lambda: self._change(request, node))
-        return True
+            self._pending[request] = kind, number
+        task = self._world.loop.create_task(self._change(request))
+        return not is_forced or (lambda: task.done() and task.result())
 
-    async def _change(self, request: _Request, node: Node) -> None:
-        async def change_members(kind: ChangeKind, member: MemberInfo) -> list[MemberInfo]:
-            self._check_quorum(request, node)
-            if request in self._undecided and not self._may_change(kind, request.target.id):
-                raise errors.UnhealthyCluster("the simulator could not heal a majority after this change")
-            tagged = member._replace(id=request.target.id, client_urls=request.target.client_urls)
-            try:
-                return await node.change_members(kind, tagged)
-            except errors.ChangeRefused as error:
-                self._check_in_progress(request, error)
-                raise
-
-        service = ClusterService(cast("Node", _Intercepted(node, change_members)), lambda: 0.0)
+    async def _change(self, request: _Request) -> bool:
+        """Call the member's Cluster service, check the result, and return whether it succeeded."""
+        if (node := request.member.node) is None:
+            self._pending.pop(request, None)
+            return False
+        config = replace(node.config, strict_reconfig_check=not request.is_forced)
+        front = _Intercepted(node, config=config, change_members=partial(self._pass_on, request, node))
         try:
-            members = await _call(service, request)
+            work = _call(ClusterService(cast("Node", front), lambda: 0.0), request)
+            self._accepted(request, await self._world.call_in(request.member, work))
         except (errors.RequestError, errors.ProposalDropped) as error:
-            self._refused(request, error, node.config.max_learners)
+            self._refused(request, error, config.max_learners)
+        except errors.RaftKvError:
+            if request.is_forced:  # it is in its leader's log or lost; another may still be on its way there
+                self._pending.pop(request, None)
         else:
-            self._accepted(request, members)
+            return True
+        return False
+
+    async def _pass_on(self, request: _Request, node: Node, kind: ChangeKind, member: MemberInfo) -> Any:
+        """Stand in for ``Node.change_members``, which the service retries after ChangeRefused."""
+        if not request.is_forced:
+            self._check_quorum(request, node)
+        is_unplanned = request in self._pending and not self._may_change(kind, request.target.id)
+        if is_unplanned or (request.is_forced and self._world.healed_at is not None):
+            raise errors.UnhealthyCluster("the simulator could not heal a majority after this change")
+        tagged = member._replace(id=request.target.id, client_urls=request.target.client_urls)
+        try:
+            return await node.change_members(kind, tagged)
+        except errors.ChangeRefused as error:
+            if request.is_forced:
+                raise errors.ChangeRefused(str(error)) from None  # so that it also waits for a learner
+            self._check_in_progress(request, error)
+            raise
 
     def _check_quorum(self, request: _Request, node: Node) -> None:
         """Check a change that the service passes on: the voters that its member reaches must be a quorum."""
@@ -162,7 +158,7 @@ class Operator:
             left, size = len(reached) - 1, len(voters) - 1
         else:
             return
-        if 2 * left <= size and node.config.strict_reconfig_check:
+        if 2 * left <= size:
             self._world.fail(
                 UNSAFE,
                 f"{request.member.name} passed on {request.text} to the leader, although it would reach only "
@@ -187,7 +183,7 @@ class Operator:
         self._world.hit(REFUSED)
         self.check_log()
         request.refusal = error
-        self._decided(request)
+        self._pending.pop(request, None)
         if entries := self._entries_of(request):
             self._changed_although_refused(request, entries[0].index)
         lists = self._lists[max(request.first_list, 0) :]
@@ -211,10 +207,6 @@ class Operator:
             if listed != expected:
                 detail = f"{request.text} returned the members {listed}; at index {index} they are {expected}"
                 self._world.fail("wrong answer", f"{name}: {detail}")
-
-    def _decided(self, request: _Request) -> None:
-        with suppress(ValueError):
-            self._undecided.remove(request)
 
     def _entries_of(self, request: _Request) -> list[Entry]:
         """Return the entries of a request in any member's log, committed or not."""
@@ -249,7 +241,7 @@ class Operator:
     def _check_entry(self, entry: Entry, change: MemberChange, before: MemberList) -> None:
         world, target = self._world, change.member
         if (request := self._request_of(change)) is not None:
-            request.entries.append(entry.index)
+            self._pending.pop(request, None)
             if request.refusal is not None:
                 self._changed_although_refused(request, entry.index)
         leader = world.observer.ledger.leaders.get(entry.term, 0)
@@ -274,7 +266,8 @@ class Operator:
 
     # ---------------------------------------------------------------- other requests
 
-    async def _move_leader(self, member: Member, node: Node, target: int) -> None:
+    async def move_leader(self, member: Member, node: Node, target: int) -> None:
+        """Request a transfer, which only a leader may accept, and only to a voter."""
         before, what = node.status(), f"the transfer of its leadership to n{target}"
         objection = ""
         if before.role is not Role.LEADER:
@@ -297,7 +290,8 @@ class Operator:
         if objection:
             self._world.fail(UNSAFE, f"{member.name} accepted {what}, although {objection}")
 
-    async def _compact_future(self, member: Member, node: Node) -> None:
+    async def compact_future(self, member: Member, node: Node) -> None:
+        """Request the compaction of a future revision, which must be refused."""
         what = f"the compaction of the future revision {FUTURE_REVISION}"
         try:
             await KvService(node).compact(CompactionRequest(revision=FUTURE_REVISION))
@@ -310,11 +304,11 @@ class Operator:
 
 
 class _Intercepted:
-    """A node whose ``change_members`` is replaced."""
+    """A node with some attributes replaced."""
 
-    def __init__(self, node: Node, change_members: Callable[..., Any]) -> None:
+    def __init__(self, node: Node, **replaced: object) -> None:
         self._node = node
-        self.change_members = change_members
+        vars(self).update(replaced)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._node, name)
@@ -355,4 +349,28 @@ def _check_member_words(words: tuple[str, ...]) -> None:
 @fault_kind("move-leader", MEMBER, MEMBER, part=Part.TRANSFER, strangers_from=1)
 @fault_kind("compact-future", MEMBER)
 def _request(driver: Driver, fault: Fault) -> Effect:
-    return driver.get(Operator).inject(fault)
+    operator, member = driver.get(Operator), driver.world.members.get(member_number(fault.words[0]))
+    if member is None or member.node is None:
+        return False
+    if fault.kind == "member":
+        return operator.request_change(member, fault.words[1:])
+    work = partial(operator.compact_future, member, member.node)
+    if fault.kind == "move-leader":
+        work = partial(operator.move_leader, member, member.node, member_number(fault.words[1]))
+    driver.world.run_in(member, work, "operator")
+    return True
+
+
+@fault_kind("add", MEMBER, part=Part.MEMBERSHIP, adds=lambda words: words[0])
+@fault_kind("promote", MEMBER, part=Part.MEMBERSHIP, strangers_from=0)
+@fault_kind("remove", MEMBER, part=Part.MEMBERSHIP, strangers_from=0)
+def _forced_change(driver: Driver, fault: Fault) -> Effect:
+    """Ask the leader, or else a member that waits for one. ``add`` adds a learner, or else a ``voter``."""
+    world, change, target = driver.world, fault.kind, fault.words[0]
+    if change == "add":
+        if member_number(target) in world.members:
+            return False
+        world.start(world.add_member(member_number(target)))
+        change = "add-voter" if "voter" in fault.words else "add-learner"
+    via = driver.leader() or driver.follower()
+    return via is not None and driver.get(Operator).request_change(via, (change, target), is_forced=True)
