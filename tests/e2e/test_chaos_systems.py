@@ -11,7 +11,7 @@ import pytest
 
 from raftkv.client import Client, OutcomeUnknown
 from raftkv.lab.chaos.clients.traffic import Traffic
-from raftkv.lab.chaos.interface import Effect, Fault
+from raftkv.lab.chaos.interface import ChaosFault, Effect
 from raftkv.lab.chaos.nemesis import targets
 from raftkv.lab.chaos.nemesis.catalogue import kinds_for
 from raftkv.lab.chaos.nemesis.disk_and_clock import FailingDisk, FullDisk, SlowDisk
@@ -19,7 +19,7 @@ from raftkv.lab.chaos.nemesis.maintenance import Compact, Snapshot, Transfer
 from raftkv.lab.chaos.nemesis.members import Learner, Replace
 from raftkv.lab.chaos.nemesis.partitions import Partition, leader_alone
 from raftkv.lab.chaos.nemesis.processes import Kill, Pause, RollingRestart
-from raftkv.lab.chaos.nemesis.schedule import Schedule
+from raftkv.lab.chaos.nemesis.schedule import FaultSchedule
 from raftkv.lab.chaos.nemesis.torn import TornKill
 from raftkv.lab.chaos.systems.etcd.build import make_system
 from raftkv.lab.chaos.systems.etcd.cluster import Cluster
@@ -78,7 +78,7 @@ async def put(cluster: Cluster, key: str) -> int:
         return (await client.put(key, key)).revision
 
 
-async def happened(cluster: Cluster, fault: Fault, seed: int = 1) -> dict[str, float]:
+async def happened(cluster: Cluster, fault: ChaosFault, seed: int = 1) -> dict[str, float]:
     """Inject a fault briefly and return its effects."""
     async with asyncio.timeout(SECONDS):
         await fault.begin(cluster, Random(seed))
@@ -177,7 +177,7 @@ async def test_crashed_nodes_are_reported_and_a_schedule_ends_with_all_nodes_up(
     assert await cluster.kill(["n3"]) == 0, "killing a crashed node must not hide the crash"
     assert [name for name, _ in cluster.crashes] == ["n2", "n3"]
     cluster.crashes.clear()
-    schedule = Schedule(cluster, kinds_for("kill,partition", cluster), Traffic(cluster.clock), 5)
+    schedule = FaultSchedule(cluster, kinds_for("kill,partition", cluster), Traffic(cluster.clock), 5)
     await cluster.heal()
     await schedule.run(6)
     assert schedule.records

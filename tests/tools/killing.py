@@ -22,7 +22,7 @@ from raftkv.lab.chaos.checks.verdict import violation
 from raftkv.lab.chaos.interface import Capability, Effect
 from raftkv.lab.chaos.nemesis import targets
 from raftkv.lab.chaos.nemesis.catalogue import KINDS, Kind, Lane
-from raftkv.lab.chaos.nemesis.schedule import Schedule
+from raftkv.lab.chaos.nemesis.schedule import FaultSchedule
 from raftkv.lab.chaos.options import RunOptions, run_facts
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report.run_dir import make_run_directory
@@ -133,7 +133,7 @@ TIMED = [
 ]
 
 
-class Rounds(Schedule):
+class Rounds(FaultSchedule):
     """Each kind of fault once in each round, in random order. The cluster usually recovers in between."""
 
     rounds = 1

@@ -18,14 +18,14 @@ from raftkv.classroom.project.stages import SAFETY, STAGES, ClusterStage, RuleSt
 from raftkv.classroom.project.trial import NotLinearizable, Trial
 from raftkv.lab.chaos.checks.coverage import Thresholds, measure
 from raftkv.lab.chaos.checks.verdict import verdict_of
-from raftkv.lab.chaos.errors import ChaosError, Violation
+from raftkv.lab.chaos.errors import ChaosError, ChaosViolation
 from raftkv.lab.chaos.options import TIMEOUT_SECONDS, RunOptions
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report.report import JUNIT, PAGE
 from raftkv.lab.chaos.report.run_dir import make_run_directory
-from raftkv.lab.chaos.systems.maelstrom.clients import Clients
+from raftkv.lab.chaos.systems.maelstrom.clients import NodeClients
 from raftkv.lab.chaos.systems.maelstrom.history import LIN_KV
-from raftkv.lab.chaos.systems.maelstrom.network import Network
+from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.node import parse_command
 from raftkv.lab.chaos.systems.maelstrom.run import new_record, record_run, watched
 from raftkv.lab.checkers.linearizability.models import CasRegister
@@ -173,10 +173,10 @@ class Grader:
         is_watched = stage.nodes > 1 and await self.program() and self._probe and self._probe.result()
         options = RunOptions("", stage.nodes, LIN_KV, f"stage {result.stage}, {stage.title}", 0.0, seed, out)
         record = new_record(options, command, ["raftkv", *self._submission.repeat(result.stage)])
-        network = Network(
+        network = MessageNetwork(
             self._program.command, stage.nodes, out, self._program.watchdog, seed=seed, timeout=timeout
         )
-        clients = Clients(network, LIN_KV, seed)
+        clients = NodeClients(network, LIN_KV, seed)
         observer = Observer(self._program.dialect, network) if is_watched else None
 
         def decide() -> None:
@@ -210,8 +210,8 @@ async def _play(stage: ClusterStage, trial: Trial) -> None:
                 await stage.script(trial)
     except TimeoutError:
         if not (observer and observer.broken):
-            raise Violation("progress", f"the stage did not finish within {limit:g} s") from None
-    except Violation as error:
+            raise ChaosViolation("progress", f"the stage did not finish within {limit:g} s") from None
+    except ChaosViolation as error:
         since = trial.network.clock() - trial.network.timeout
         share = sum(end - max(begin, since) for begin, end in stalls if end > since) / trial.network.timeout
         if error.check == "progress" and share > MAX_STALLED_SHARE:
@@ -222,7 +222,7 @@ async def _play(stage: ClusterStage, trial: Trial) -> None:
         trial.network.tap = None
         stall_watch.cancel()
     if observer and observer.broken:
-        raise Violation(SAFETY, _explain(observer.broken, observer))
+        raise ChaosViolation(SAFETY, _explain(observer.broken, observer))
 
 
 async def _note_stalls(stalls: list[tuple[float, float]], clock: Callable[[], float]) -> None:

@@ -19,7 +19,7 @@ from raftkv.classroom.project.dialect import (
 )
 from raftkv.classroom.project.rules import Broken
 from raftkv.classroom.project.wire import Wire
-from raftkv.lab.chaos.systems.maelstrom.network import Network
+from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.protocol import Message
 
 
@@ -34,7 +34,7 @@ class Moment(Enum):
 class Observer:
     """The observer of a network. ``broken`` is the first violation, and ``logs`` are as last shown."""
 
-    def __init__(self, dialect: Dialect, network: Network) -> None:
+    def __init__(self, dialect: Dialect, network: MessageNetwork) -> None:
         self.wire = Wire(dialect, len(network.nodes))
         self.logs: dict[str, Log] = dict.fromkeys(network.nodes, ())
         self.broken: Broken | None = None

@@ -33,7 +33,7 @@ from raftkv.classroom.project.dialect import (
 from raftkv.classroom.project.rules import Broken, Rule
 from raftkv.classroom.project.wire import Wire
 from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.errors import Violation
+from raftkv.lab.chaos.errors import ChaosViolation
 from raftkv.lab.chaos.systems.maelstrom import node as process
 from raftkv.lab.chaos.systems.maelstrom.protocol import (
     DEFINITE_ERRORS,
@@ -109,7 +109,7 @@ class Peers:
         self._entries: dict[Place, Entry] = {}
         self._changed = asyncio.Event()
         self._failure: Exception | None = None
-        self._node: process.Node | None = None
+        self._node: process.NodeProcess | None = None
         self._nudging: asyncio.TimerHandle | None = None
         self._last_sent: Sent | None = None
         self._pings: list[int] = []
@@ -156,7 +156,7 @@ class Peers:
 
     async def _boot(self) -> None:
         self._may_disregard, self._dying, self._kills_at = True, False, ""
-        node = self._node = process.Node(self.name, self._stderr, self._receive, self._fail)
+        node = self._node = process.NodeProcess(self.name, self._stderr, self._receive, self._fail)
         await node.start(self.program.command, self._directory, self.program.watchdog)
         call = self.call({"type": "init", "node_id": self.name, "node_ids": self.nodes})
         if not await self.wait(lambda: call.reply is not None, self.program.timeout):
@@ -166,7 +166,7 @@ class Peers:
 
     def _fail(self, text: str) -> None:
         if not self._dying:
-            self._failure = self._failure or Violation("protocol", text)
+            self._failure = self._failure or ChaosViolation("protocol", text)
             self._changed.set()
 
     # ---------------------------------------------------------------- messages
@@ -203,7 +203,7 @@ class Peers:
         if isinstance(sent.rpc, Reply) and self._nudging is None:
             self._nudge(self._node, None, NUDGE_SECONDS)
 
-    def _nudge(self, node: process.Node, last: Sent | None, seconds: float) -> None:
+    def _nudge(self, node: process.NodeProcess, last: Sent | None, seconds: float) -> None:
         """Follow a burst of replies with stale requests, until the node answers one.
 
         A node that calls select() on a buffered stdin sees the rest of a burst only when more input arrives.

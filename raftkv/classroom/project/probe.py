@@ -32,10 +32,10 @@ from raftkv.classroom.project.rules import Broken, Rule
 from raftkv.classroom.project.situations import Script, Situation
 from raftkv.classroom.project.trial import FIRST_WORKER, Trial
 from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.errors import Violation
+from raftkv.lab.chaos.errors import ChaosViolation
 from raftkv.lab.chaos.report.run_dir import make_run_directory
-from raftkv.lab.chaos.systems.maelstrom.clients import Clients
-from raftkv.lab.chaos.systems.maelstrom.network import Network
+from raftkv.lab.chaos.systems.maelstrom.clients import NodeClients
+from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.protocol import Message, excerpt
 
 VALUES = range(7_100_001, 7_100_013)
@@ -74,8 +74,10 @@ async def learn_dialect(program: Program, out: Path) -> bool:
 
 async def _watch(program: Program, out: Path) -> tuple[list[Sent], bool]:
     """Return the messages of a cluster without faults, and whether it served its clients."""
-    network = Network(program.command, 3, out, program.watchdog, seed=program.seed, timeout=program.timeout)
-    trial = Trial(Clients(network, "lin-kv", program.seed), [], program.seed)
+    network = MessageNetwork(
+        program.command, 3, out, program.watchdog, seed=program.seed, timeout=program.timeout
+    )
+    trial = Trial(NodeClients(network, "lin-kv", program.seed), [], program.seed)
     seen: list[Sent] = []
 
     def tap(sender: str, message: Message) -> bool:
@@ -105,7 +107,7 @@ async def _watch(program: Program, out: Path) -> tuple[list[Sent], bool]:
     network.tap = tap
     try:
         await network.run(work())
-    except Violation as error:
+    except ChaosViolation as error:
         if not seen:
             raise Undocumented(f"it sent its peers nothing: {str(error).splitlines()[0]}") from None
         return seen, False
@@ -241,12 +243,12 @@ async def _sample_successes(peers: Peers) -> None:
     log = peers.make_log(1, 1, 1, 1, 1)
     first = Append(peers.new_term(), EMPTY, log)
     if not (await _sample(peers, first, first.last) or await _sample(peers, first, first.last)):
-        raise Violation("progress", f"{peers.name} refused the first entries")
+        raise ChaosViolation("progress", f"{peers.name} refused the first entries")
     with suppress(Broken):  # the reply to this shows whether a field is the last new entry or the last entry
         await _sample(peers, Append(peers.new_term(), end_of(log[:2])), first.last)
     request = peers.campaigns[await peers.campaign()]["n2"]
     if missing := [name for name in FIELDS[REQUEST_VOTE] if name not in request.body]:
-        raise Violation("protocol", f'its request_vote has no "{missing[0]}"')
+        raise ChaosViolation("protocol", f'its request_vote has no "{missing[0]}"')
     # If the node does not read the field as it writes it, the voter rules will show that.
     assert isinstance(request.rpc, RequestVote)
     if abs(shift := request.rpc.last.index - len(log)) == 1:

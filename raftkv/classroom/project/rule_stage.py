@@ -11,7 +11,7 @@ from raftkv.classroom.project.peers import Interrupted, Program, Suspected, play
 from raftkv.classroom.project.rules import Broken
 from raftkv.classroom.project.situations import Situation
 from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.errors import Violation
+from raftkv.lab.chaos.errors import ChaosViolation
 from raftkv.lab.chaos.systems.maelstrom.node import Log
 
 REPORT = "report.txt"
@@ -47,7 +47,7 @@ async def play(situation: Situation, program: Program, path: Path) -> Outcome:
                 peers.is_last_attempt = attempt >= MAX_ATTEMPTS - STRIKES
                 await peers.start()
                 await situation.script(peers)
-        except (Broken, Violation, Interrupted) as raised:
+        except (Broken, ChaosViolation, Interrupted) as raised:
             error = raised
         finally:
             stderr.close()

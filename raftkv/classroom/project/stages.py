@@ -9,7 +9,7 @@ from raftkv.classroom.project import situations
 from raftkv.classroom.project.observer import Moment
 from raftkv.classroom.project.situations import Situation
 from raftkv.classroom.project.trial import Trial
-from raftkv.lab.chaos.errors import Violation
+from raftkv.lab.chaos.errors import ChaosViolation
 from raftkv.lab.chaos.systems.maelstrom.network import Conditions, Copies
 from raftkv.lab.chaos.systems.maelstrom.protocol import KEY_DOES_NOT_EXIST, PRECONDITION_FAILED
 from raftkv.lab.checkers.history import Outcome
@@ -48,7 +48,7 @@ async def _one_node(trial: Trial) -> None:
         call = await trial.insist(request, nodes)
         trial.check()
         if code is not None and call.code != code:
-            raise Violation(SAFETY, f"expected error {code}: {call}")
+            raise ChaosViolation(SAFETY, f"expected error {code}: {call}")
     await trial.serve(nodes, 15)
 
 
@@ -64,7 +64,7 @@ async def _replication(trial: Trial) -> None:
     with trial.split(*([node] for node in nodes)):
         for call in await trial.probe([(node, trial.write(key)) for node in nodes]):
             if call.outcome is Outcome.OK:
-                raise Violation(
+                raise ChaosViolation(
                     SAFETY, f"{call.node} acknowledged a write that no other node can have: {call}"
                 )
 

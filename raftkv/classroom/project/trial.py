@@ -10,8 +10,8 @@ from random import Random
 from raftkv.classroom.project.observer import Moment, Observer
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.interface import FaultRecord
-from raftkv.lab.chaos.systems.maelstrom.clients import PAUSE_SECONDS, Clients
-from raftkv.lab.chaos.systems.maelstrom.history import Call
+from raftkv.lab.chaos.systems.maelstrom.clients import PAUSE_SECONDS, NodeClients
+from raftkv.lab.chaos.systems.maelstrom.history import NodeCall
 from raftkv.lab.chaos.systems.maelstrom.network import RECENT_MESSAGES, Conditions
 from raftkv.lab.chaos.systems.maelstrom.protocol import Body, Message
 from raftkv.lab.checkers.history import Outcome
@@ -41,7 +41,7 @@ class Trial:
     """
 
     def __init__(
-        self, clients: Clients, faults: list[FaultRecord], seed: int, observer: Observer | None = None
+        self, clients: NodeClients, faults: list[FaultRecord], seed: int, observer: Observer | None = None
     ) -> None:
         self.clients = clients
         self.network = clients.network
@@ -87,10 +87,10 @@ class Trial:
         if self.clients.check().verdict.validity is Validity.INVALID:
             raise NotLinearizable
 
-    async def insist(self, request: Body, nodes: Sequence[str], worker: int = FIRST_WORKER) -> Call:
-        """Send a request to the nodes in turn until it is acknowledged. Raises ``Violation`` on timeout."""
+    async def insist(self, request: Body, nodes: Sequence[str], worker: int = FIRST_WORKER) -> NodeCall:
+        """Try the nodes in turn until one acknowledges a request. Raises ``ChaosViolation`` on timeout."""
         deadline, turns = self.network.clock() + self.network.timeout, cycle(nodes)
-        attempts: list[Call] = []
+        attempts: list[NodeCall] = []
         while self.network.clock() < deadline or not attempts:
             attempts.append(await self.clients.call(worker, next(turns), request))
             if attempts[-1].outcome is not Outcome.OK:
@@ -99,7 +99,7 @@ class Trial:
                 return done[0]
         raise self.clients.stalled(request["type"], self.situation, attempts)
 
-    async def probe(self, requests: Sequence[tuple[str, Body]], seconds: float = 0.5) -> list[Call]:
+    async def probe(self, requests: Sequence[tuple[str, Body]], seconds: float = 0.5) -> list[NodeCall]:
         """Send requests to nodes that need not serve them, and give them a moment to do so anyway."""
         first = FIRST_WORKER + 1
         calls = (self.clients.call(n, *request, seconds) for n, request in enumerate(requests, first))

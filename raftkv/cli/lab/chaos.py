@@ -179,7 +179,7 @@ def _matrix(arguments: argparse.Namespace) -> int:
     return EXITS[worst]
 
 
-def _print_cell(result: matrix.Result) -> None:
+def _print_cell(result: matrix.CellResult) -> None:
     record = result.record
     print_stderr(
         f"{result.options.workload} under {result.options.faults}: "

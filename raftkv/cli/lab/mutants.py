@@ -41,7 +41,7 @@ def run(arguments: argparse.Namespace, seconds: float, shrink_seconds: float) ->
     in_place = report.is_of_first_release(before) and not arguments.table
     names = _names(arguments, seeds if in_place else BY_ID)
     searches = [
-        search.Search(name, seconds, arguments.most, shrink_seconds, seeds.get(name)) for name in names
+        search.MutantSearch(name, seconds, arguments.most, shrink_seconds, seeds.get(name)) for name in names
     ]
     if table and not in_place:
         _update_page(Path(table), [])  # fail now if the page cannot be written

@@ -106,7 +106,8 @@ def _collect(
             if not sys.stderr.isatty() and time.perf_counter() - reported >= REPORT_SECONDS:
                 reported = time.perf_counter()
                 done = f"{totals.seeds} of {whole}" if whole else totals.seeds
-                print_stderr(f"{done} seeds in {reported - begun:.0f} s, {len(totals.failed)} failed")
+                unit = "seed" if (whole or totals.seeds) == 1 else "seeds"
+                print_stderr(f"{done} {unit} in {reported - begun:.0f} s, {len(totals.failed)} failed")
     finally:
         totals.elapsed = time.perf_counter() - begun
 

@@ -41,7 +41,8 @@ def print_summary(totals: Totals, job: Job, *, verbose: bool) -> None:
     """Print a campaign's verdict and what it covered."""
     size = "" if job.profile in CAMPAIGNS and not job.nodes else f" with {job.plan(0).nodes} nodes"
     failed = len(totals.failed)
-    print(f"{totals.seeds} seeds of {job.profile}{size}: {totals.seeds - failed} passed, {failed} failed")
+    seeds = _count(totals.seeds, "seed")
+    print(f"{seeds} of {job.profile}{size}: {totals.seeds - failed} passed, {failed} failed")
     if verbose:
         _print_details(totals)
     elif totals.operations and not failed:

@@ -1,4 +1,4 @@
-"""The exceptions of a run. Only ``Violation`` is a finding about the system under test."""
+"""The exceptions of a run. Only ``ChaosViolation`` is a finding about the system under test."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -19,7 +19,7 @@ class FaultFailed(RaftKvError):
     """A stopped node answered, or traffic crossed a cut link. The text says which, and what to change."""
 
 
-class Violation(RaftKvError):
+class ChaosViolation(RaftKvError):
     """The system failed the check named ``check``, in a way that no history shows."""
 
     def __init__(self, check: str, text: str) -> None:

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos.nemesis.catalogue import kinds_for
-from raftkv.lab.chaos.nemesis.schedule import Schedule
+from raftkv.lab.chaos.nemesis.schedule import FaultSchedule
 from raftkv.lab.chaos.options import RunOptions, is_custom, run_facts
 from raftkv.lab.chaos.record import Record
 from raftkv.lab.chaos.report.run_dir import make_run_directory
@@ -46,7 +46,9 @@ async def execute(options: RunOptions, on_progress: Callable[[Progress], None]) 
     _validate(options, subject)
     parts = subject.build(options)
     kinds = kinds_for(options.faults, parts.system)
-    schedule = Schedule(parts.system, kinds, parts.clients.traffic, options.seed, options.nemesis_interval)
+    schedule = FaultSchedule(
+        parts.system, kinds, parts.clients.traffic, options.seed, options.nemesis_interval
+    )
     facts = {"clients": parts.clients.count, "kinds": [[kind.name, kind.group] for kind in kinds]}
     run = Run(parts, Record(run_facts(options) | facts))
     make_run_directory(options.out)

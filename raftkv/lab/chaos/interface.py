@@ -107,11 +107,11 @@ class System(ABC):
         return {}
 
     async def guard(self, work: Coroutine[Any, Any, None]) -> None:
-        """Run ``work``. A system may interrupt it with a ``Violation``."""
+        """Run ``work``. A system may interrupt it with a ``ChaosViolation``."""
         await work
 
     async def heal(self) -> None:
-        """Wait until the system has recovered from all faults. Raises ``Violation`` if it does not."""
+        """Wait until the system has recovered from all faults. Raises ``ChaosViolation`` if it does not."""
         return
 
     async def leader(self) -> str:
@@ -191,7 +191,7 @@ Begun = tuple[tuple[str, ...], str]
 """A fault's target nodes, and its description."""
 
 
-class Fault(Protocol):
+class ChaosFault(Protocol):
     """One fault, which ``end`` undoes."""
 
     async def begin(self, system: Any, random: Random) -> Begun:

@@ -28,7 +28,7 @@ class Cell(NamedTuple):
     faults: str
 
 
-class Result(NamedTuple):
+class CellResult(NamedTuple):
     """The options and record of one run."""
 
     options: RunOptions
@@ -56,12 +56,12 @@ def cells(workloads: str, faults: str, system: str) -> list[Cell]:
 
 
 async def run_all(
-    runs: Iterable[RunOptions], on_progress: Callable[[Progress], None], done: Callable[[Result], None]
-) -> list[Result]:
+    runs: Iterable[RunOptions], on_progress: Callable[[Progress], None], done: Callable[[CellResult], None]
+) -> list[CellResult]:
     """Execute the runs in sequence, calling ``done`` after each."""
     results = []
     for options in runs:
-        result = Result(options, await execute(options, on_progress))
+        result = CellResult(options, await execute(options, on_progress))
         results.append(result)
         done(result)
         await asyncio.sleep(0)
@@ -74,12 +74,12 @@ def worst(verdicts: Iterable[RunVerdict]) -> RunVerdict:
     return next((verdict for verdict in WORST_FIRST if verdict in found), RunVerdict.INCONCLUSIVE)
 
 
-def rows(results: Sequence[Result]) -> list[tuple[str, ...]]:
+def rows(results: Sequence[CellResult]) -> list[tuple[str, ...]]:
     """Return the rows of the table."""
     return [_row(one) for one in results]
 
 
-def _row(result: Result) -> tuple[str, ...]:
+def _row(result: CellResult) -> tuple[str, ...]:
     record, figures = result.record, result.record.figures
     found = [check_title(one.model) for one in record.findings if one.verdict.reason]
     why = ", ".join(found) or record.error or "; ".join(record.reasons)
@@ -95,7 +95,7 @@ def _row(result: Result) -> tuple[str, ...]:
     )
 
 
-def as_markdown(results: Sequence[Result]) -> str:
+def as_markdown(results: Sequence[CellResult]) -> str:
     """Return the table in Markdown."""
     lines = [HEADER, tuple("---" for _ in HEADER), *rows(results)]
     return "".join(f"| {' | '.join(cell.replace('|', '/') for cell in line)} |\n" for line in lines)

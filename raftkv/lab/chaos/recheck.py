@@ -21,7 +21,7 @@ from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
 from raftkv.lab.checkers.registry import MODELS, examine_file
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.kv_checks import OTHERS, durability, writes_of
-from raftkv.lab.workloads.port import Finding, Truth
+from raftkv.lab.workloads.port import ChangeHistory, Finding
 from raftkv.lab.workloads.register import misplaced
 from raftkv.text.files import LineReader
 from raftkv.text.values import plain
@@ -91,7 +91,7 @@ def _histories(directory: RunDirectory) -> dict[str, Path]:
     return files
 
 
-def _check_against_change_log(changes: Truth, model: str, file: Path) -> Verdict | None:
+def _check_against_change_log(changes: ChangeHistory, model: str, file: Path) -> Verdict | None:
     """Return a verdict if the change log lacks an acknowledged write, and None otherwise."""
     if model == MvccKv.name:
         history = [one for one in read_history(file, model).operations if one.input[1] != OTHERS]

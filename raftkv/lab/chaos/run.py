@@ -12,7 +12,7 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS, Thresholds
 from raftkv.lab.chaos.checks.verdict import judge, violation
 from raftkv.lab.chaos.clients.traffic import Traffic
-from raftkv.lab.chaos.errors import ChaosError, Violation
+from raftkv.lab.chaos.errors import ChaosError, ChaosViolation
 from raftkv.lab.chaos.interface import FaultRecord, System
 from raftkv.lab.chaos.record import Record, RunVerdict, Sample
 from raftkv.lab.chaos.report.report import write_reports
@@ -25,7 +25,7 @@ CRASHES = "crashes"
 POLL_SECONDS = 0.1
 
 
-class Clients(Protocol):
+class RunClients(Protocol):
     """All ``count`` clients of a run."""
 
     count: int
@@ -40,7 +40,7 @@ class Clients(Protocol):
         ...
 
     async def finish(self) -> None:
-        """Run the final operations on the healed system. May raise ``Violation``."""
+        """Run the final operations on the healed system. May raise ``ChaosViolation``."""
         ...
 
     def conclude(self, record: Record) -> None:
@@ -71,7 +71,7 @@ class Nemesis(Protocol):
     active: list[str]
 
     async def run(self, seconds: float) -> None:
-        """Inject faults for ``seconds``, end them, and heal the system. Raises ``Violation``."""
+        """Inject faults for ``seconds``, end them, and heal the system. Raises ``ChaosViolation``."""
         ...
 
 
@@ -79,7 +79,7 @@ class Components(NamedTuple):
     """The parts of a run that depend on the system. ``files`` returns extra files for the run directory."""
 
     system: System
-    clients: Clients
+    clients: RunClients
     checks: Sequence[Check] = ()
     facts: Mapping[str, Any] = {}
     files: Callable[[Record], dict[str, str]] = lambda record: {}
@@ -132,7 +132,7 @@ class Run:
 
         try:
             await self._system.guard(start_and_work())
-        except Violation as error:
+        except ChaosViolation as error:
             self.record.findings.append(violation(error.check, error.check, str(error)))
         except BaseException as error:
             interrupted = isinstance(error, asyncio.CancelledError)
@@ -183,7 +183,7 @@ class Run:
         """Wait until the system has recovered. A failure to recover is a finding, and the run continues."""
         try:
             await faults
-        except Violation as error:
+        except ChaosViolation as error:
             if not self._lost_a_node():
                 self.record.findings.append(violation(error.check, "liveness", str(error)))
 

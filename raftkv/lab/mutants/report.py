@@ -65,7 +65,8 @@ def line(found: SearchResult) -> str:
     """Return a one-line summary of a search."""
     outcome = f"{found.tier:5} seed {found.seed}: {found.check}" if found.check else "nothing failed"
     shrunk = f"; {found.lines} lines after {found.shrink_seconds:.0f} s" if found.lines else ""
-    return f"{found.mutant:4} {found.seeds:5} seeds {found.seconds:6.1f} s  {outcome}{shrunk}"
+    unit = "seed " if found.seeds == 1 else "seeds"
+    return f"{found.mutant:4} {found.seeds:5} {unit} {found.seconds:6.1f} s  {outcome}{shrunk}"
 
 
 def page(results: Iterable[SearchResult], before: str = "") -> str:

@@ -26,7 +26,7 @@ BUDGET_SECONDS = 60.0
 MAX_SHRINK_RUNS = 5000
 
 
-class Search(NamedTuple):
+class MutantSearch(NamedTuple):
     """The parameters of one search.
 
     No seed starts after ``seconds`` of CPU time, or after ``max_seeds`` seeds. ``shrink_seconds`` is the time
@@ -66,7 +66,7 @@ class SearchResult:
         return mutant_named(self.mutant).expects_check(self.check)
 
 
-def search(params: Search) -> SearchResult:
+def search(params: MutantSearch) -> SearchResult:
     """Install the mutant and run the default campaign until a check fails. Can run in a worker process."""
     with installed(mutant_named(params.mutant)):
         if params.known_seed is not None and (found := _first_failure(params, params.known_seed, 1)).check:
@@ -78,7 +78,7 @@ def search(params: Search) -> SearchResult:
     return found
 
 
-def _first_failure(params: Search, first: int, max_seeds: int | None) -> SearchResult:
+def _first_failure(params: MutantSearch, first: int, max_seeds: int | None) -> SearchResult:
     found, begun = SearchResult(params.mutant, first), time.process_time()
     totals = Totals()
     seeds = islice(steered(count(first), totals.hits), max_seeds)
@@ -102,7 +102,7 @@ def _lines_after_shrinking(seed: int, limits: Limits) -> int:
 
 
 def run(
-    searches: Iterable[Search], executor: Executor, in_flight: int
+    searches: Iterable[MutantSearch], executor: Executor, in_flight: int
 ) -> Generator[SearchResult, None, None]:
     """Yield the results of the searches in order, with at most ``in_flight`` of them submitted."""
     pending: deque[Future[SearchResult]] = deque()

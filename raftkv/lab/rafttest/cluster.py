@@ -166,7 +166,7 @@ class SimulatedDisk:
             self.snapshot = snapshot
 
 
-class Member:
+class CoreMember:
     """One member: its disk, its core while it is running, and the state of its host."""
 
     def __init__(self, node_id: int, disk: SimulatedDisk) -> None:
@@ -199,10 +199,10 @@ class Member:
         return self.running.status()
 
 
-class Members(dict[int, Member]):
+class Members(dict[int, CoreMember]):
     """The members by id."""
 
-    def __missing__(self, node: int) -> Member:
+    def __missing__(self, node: int) -> CoreMember:
         raise Impossible(f"there is no {name(node)}")
 
 
@@ -279,7 +279,9 @@ class CoreCluster:
         self.paused: set[int] = set()
         self._limits: dict[str, int] = {}
         for node in self.voters:
-            self.members[node] = Member(node, SimulatedDisk(HardState(1, 0, 1), figure_log([1], self.voters)))
+            self.members[node] = CoreMember(
+                node, SimulatedDisk(HardState(1, 0, 1), figure_log([1], self.voters))
+            )
         self._last_context = 0
         self._is_batching = False
         for node in self.voters:
@@ -300,7 +302,7 @@ class CoreCluster:
         """Start a new member with an empty disk. A membership change must add it to the cluster."""
         if node in self.members:
             raise Impossible(f"{name(node)} already exists")
-        self.members[node] = Member(node, SimulatedDisk(HardState(), []))
+        self.members[node] = CoreMember(node, SimulatedDisk(HardState(), []))
         self.restart(node)
 
     def _adopt_disk(self, node: int) -> None:
@@ -675,7 +677,7 @@ class CoreCluster:
         written = [message for ready in effects if ready.write for message in ready.write.after]
         return any(isinstance(message, RequestVote | RequestPreVote) for message in (*sent, *written))
 
-    def _stop_removed(self, member: Member) -> None:
+    def _stop_removed(self, member: CoreMember) -> None:
         """Permanently stop a member that has received a RemovedNotice."""
         committed = self.observer.ledger.configurations[-1][1]
         assert member.node_id in committed.removed, f"{name(member.node_id)} is not removed"
@@ -684,7 +686,7 @@ class CoreCluster:
         if self.narrate:
             self.narrate(f"{name(member.node_id)} was removed and stops")
 
-    def _drain(self, member: Member) -> list[Ready]:
+    def _drain(self, member: CoreMember) -> list[Ready]:
         effects: list[Ready] = []
         while (ready := member.running.ready()) is not None:
             effects.append(ready)
@@ -701,7 +703,7 @@ class CoreCluster:
             member.configuration = ready.configuration or member.configuration
         return effects
 
-    def _narrate_effects(self, member: Member, ready: Ready, narrate: Narrate) -> None:
+    def _narrate_effects(self, member: CoreMember, ready: Ready, narrate: Narrate) -> None:
         node = member.node_id
         if ready.configuration not in (None, member.configuration) and member.configuration:
             narrate(f"{name(node)} goes by {describe_configuration(ready.configuration)}")

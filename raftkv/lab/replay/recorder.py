@@ -103,7 +103,7 @@ class Recorder:
         return list(self._ring)
 
 
-class Records(Protocol):
+class CoreRecords(Protocol):
     """A destination for records: a ring buffer (``Recorder``) or a file (``RecordFile``)."""
 
     def add(
@@ -180,7 +180,7 @@ class RecordedCore(CoreWrapper):
     def __init__(
         self,
         make: CoreMaker,
-        recorder: Records,
+        recorder: CoreRecords,
         node_id: int,
         entries: Sequence[Entry],
         hard_state: HardState,

@@ -96,7 +96,7 @@ class SimPort:
         return self._world.watch(self.member, request)
 
 
-class Clients:
+class SimClients:
     """The clients of one run. ``probes`` is the workload of those that check that healed members serve."""
 
     def __init__(self, world: World) -> None:

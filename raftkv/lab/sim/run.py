@@ -24,7 +24,7 @@ from raftkv.lab.sim.checks.reference import Reference
 from raftkv.lab.sim.checks.steps.base import StepChecks
 from raftkv.lab.sim.checks.steps.duties import check_records
 from raftkv.lab.sim.checks.steps.recovery import Disks
-from raftkv.lab.sim.clients import PROBES, Clients, lease_slack_seconds
+from raftkv.lab.sim.clients import PROBES, SimClients, lease_slack_seconds
 from raftkv.lab.sim.faults import healing
 from raftkv.lab.sim.faults.driver import Driver, check_fault
 from raftkv.lab.sim.faults.operator_requests import Operator
@@ -34,7 +34,7 @@ from raftkv.lab.sim.world.endless import interrupting_endless_loops
 from raftkv.lab.sim.world.loop import OWNER, Deadlock, Livelock, SimLoop
 from raftkv.lab.sim.world.members import CoreFactory, Member
 from raftkv.lab.sim.world.world import CheckFailed, World, describe_error
-from raftkv.lab.workloads.port import Finding, Truth
+from raftkv.lab.workloads.port import ChangeHistory, Finding
 from raftkv.raft import Part, Role, make_core
 from raftkv.text.values import plain
 
@@ -155,7 +155,7 @@ class _Run:
     def __init__(self, world: World, make: CoreFactory, on_world: Callable[[World], object]) -> None:
         self.world, self.loop, self.scenario = world, world.loop, (scenario := world.scenario)
         on_world(world)
-        self.clients, self.driver = Clients(world), Driver(world)
+        self.clients, self.driver = SimClients(world), Driver(world)
         self.workload = self.clients.workload
         for fault in scenario.faults:
             try:
@@ -453,13 +453,10 @@ class _Run:
     def _first_anomaly(self) -> CheckFailed | None:
         """Return the first anomaly in the clients' histories, or None."""
         truth = self._timed("replay", lambda: self.reference.at().truth)
-        for finding in self._timed("answers", lambda: self._findings(truth)):
-            if (found := final.anomaly_of(finding)) is not None:
-                check, seen = found
-                return CheckFailed(check, *seen)
-        return None
+        findings = self._timed("answers", lambda: self._findings(truth))
+        return next(filter(None, map(final.anomaly_of, findings)), None)
 
-    def _findings(self, truth: Truth) -> list[Finding]:
+    def _findings(self, truth: ChangeHistory) -> list[Finding]:
         """Check the clients' histories. Without a majority, a history may be too empty for a verdict."""
         known = truth._replace(slack=lease_slack_seconds(self.scenario))
         found = self.workload.check(known)

@@ -10,11 +10,7 @@ from raftkv.errors import ConfigError
 from raftkv.lab.sim.api.generate import API_WORKLOADS
 from raftkv.lab.sim.faults.driver import check_fault
 from raftkv.lab.sim.faults.triggers import strangers_in
-from raftkv.lab.sim.scenario import (
-    Scenario,
-    member_number,
-    parse_scenario,
-)
+from raftkv.lab.sim.scenario import Scenario, member_number, parse_scenario
 from raftkv.lab.sim.world.limits import LIMITS
 from raftkv.lab.sim.world.members import SWITCHES
 from raftkv.lab.sim.world.world import OPTIONS

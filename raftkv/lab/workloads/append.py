@@ -28,7 +28,7 @@ from raftkv.lab.workloads.messages import (
     txn,
     unchanged,
 )
-from raftkv.lab.workloads.port import Finding, Port, Truth, Words
+from raftkv.lab.workloads.port import ChangeHistory, Finding, OperationWords, Port
 from raftkv.lab.workloads.record import BaseWorkload, Recorder, read_first, unknown_operation
 
 PREFIX = "a"
@@ -83,7 +83,7 @@ class AppendClient(Recorder):
         super().__init__(number)
         self._snapshot = snapshot
 
-    async def perform(self, words: Words, port: Port) -> Hashable:
+    async def perform(self, words: OperationWords, port: Port) -> Hashable:
         items = _items(words)
         keys = list(dict.fromkeys(key for _, key, _ in items))
         read = txn([], [get(key) for key in keys])
@@ -98,7 +98,7 @@ class AppendClient(Recorder):
         return done if outcome is Outcome.OK else outcome
 
 
-def _items(words: Words) -> Items:
+def _items(words: OperationWords) -> Items:
     verb, *texts = words
     if verb != "txn" or not texts:
         raise unknown_operation(words)
@@ -136,7 +136,7 @@ class AppendWorkload(BaseWorkload[AppendClient]):
         """Create the workload with random parameters."""
         return cls(clients, lists=random.choice((2, 4, 8)), max_txn_items=random.choice((2, 4)))
 
-    def draw(self, random: Random, number: int) -> Words:
+    def draw(self, random: Random, number: int) -> OperationWords:
         reads_only = random.random() < 0.3
         items = []
         for _ in range(random.randint(1, self._max_txn_items)):
@@ -157,26 +157,26 @@ class AppendWorkload(BaseWorkload[AppendClient]):
         self._appends[name] = self._appends.get(name, 0) + 1
         return name
 
-    def draw_read(self, random: Random, number: int) -> Words | None:
+    def draw_read(self, random: Random, number: int) -> OperationWords | None:
         return ("txn", *(f"r:{name}" for name in random.choices(self._names, k=self._max_txn_items)))
 
     async def prepare(self, port: Port) -> None:
         """Delete all lists."""
         await clear(port, PREFIX)
 
-    def last_words(self, number: int) -> Sequence[Words]:
+    def last_words(self, number: int) -> Sequence[OperationWords]:
         """Read every list that was used, several per transaction."""
         appended = [one for session in self.sessions for one in session.history]
         keys = dict.fromkeys(item[1] for one in appended for item in one.input[1])
         mine = list(keys)[number % self.clients :: self.clients]
         return [("txn", *(f"r:{key}" for key in mine[at : at + 8])) for at in range(0, len(mine), 8)]
 
-    def check(self, truth: Truth | None) -> list[Finding]:
+    def check(self, truth: ChangeHistory | None) -> list[Finding]:
         history = self.operations()
         check = check_list_append if self._model == LIST_APPEND else check_rw_register
         return [Finding(self._model, check(history, self.consistency), len(history))]
 
-    def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
+    def histories(self, truth: ChangeHistory | None = None) -> dict[str, Sequence[str]]:
         return {
             self._model: list(write_records(self.operations(), self._model, consistency=self.consistency))
         }

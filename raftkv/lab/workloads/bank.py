@@ -26,7 +26,7 @@ from raftkv.lab.workloads.messages import (
     txn,
     unchanged,
 )
-from raftkv.lab.workloads.port import Finding, Port, Truth, Words
+from raftkv.lab.workloads.port import ChangeHistory, Finding, OperationWords, Port
 from raftkv.lab.workloads.record import BaseWorkload, Recorder, read_first, unknown_operation
 from raftkv.schema.kv import RangeResponse
 
@@ -44,7 +44,7 @@ NAMES = tuple(f"{PREFIX}{number}" for number in range(1, ACCOUNTS + 1))
 class BankClient(Recorder):
     """One client of the bank."""
 
-    async def perform(self, words: Words, port: Port) -> Hashable:
+    async def perform(self, words: OperationWords, port: Port) -> Hashable:
         match words:
             case ("transfer", source, target, amount) if source != target and amount.isdecimal():
                 return await self._transfer(source, target, int(amount), port)
@@ -92,13 +92,13 @@ class BankWorkload(BaseWorkload[BankClient]):
         """Create the workload with a random number of accounts; fewer accounts mean more contention."""
         return BankWorkload(clients, accounts=random.choice((2, 3, ACCOUNTS)))
 
-    def draw(self, random: Random, number: int) -> Words:
+    def draw(self, random: Random, number: int) -> OperationWords:
         if random.random() < 0.4:
             return ("read",) if random.random() < 0.5 else ("audit",)
         source, target = random.sample(self._names, 2)
         return ("transfer", source, target, str(random.randint(1, BALANCE // 2)))
 
-    def draw_read(self, random: Random, number: int) -> Words | None:
+    def draw_read(self, random: Random, number: int) -> OperationWords | None:
         return ("read",) if random.random() < 0.5 else ("audit",)
 
     async def prepare(self, port: Port) -> None:
@@ -106,14 +106,14 @@ class BankWorkload(BaseWorkload[BankClient]):
         compares = [absent(name) for name in NAMES]
         await port.call(txn(compares, [put(name, str(BALANCE)) for name in NAMES]))
 
-    def last_words(self, number: int) -> Sequence[Words]:
+    def last_words(self, number: int) -> Sequence[OperationWords]:
         return [("read",)]
 
-    def check(self, truth: Truth | None) -> list[Finding]:
+    def check(self, truth: ChangeHistory | None) -> list[Finding]:
         history = self.operations()
         verdict = check_bank(history, total=TOTAL, accounts=NAMES)
         return [Finding(BANK, verdict, len(history))]
 
-    def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
+    def histories(self, truth: ChangeHistory | None = None) -> dict[str, Sequence[str]]:
         lines = write_records(self.operations(), BANK, total=TOTAL, accounts=list(NAMES))
         return {BANK: list(lines)}

@@ -20,7 +20,7 @@ from raftkv.lab.workloads.messages import (
     put,
     unchanged,
 )
-from raftkv.lab.workloads.port import Finding, Port, Truth, Words
+from raftkv.lab.workloads.port import ChangeHistory, Finding, OperationWords, Port
 from raftkv.lab.workloads.record import BaseWorkload, Recorder, read_first, unknown_operation
 from raftkv.schema.kv import KeyValue
 
@@ -30,7 +30,7 @@ KEY = "n"
 class CounterClient(Recorder):
     """One client of the counter."""
 
-    async def perform(self, words: Words, port: Port) -> Hashable:
+    async def perform(self, words: OperationWords, port: Port) -> Hashable:
         match words:
             case ("add", number) if number.isdecimal():
                 kv = found_in(await read_first(port, get(KEY)), KEY)
@@ -61,24 +61,24 @@ class CounterWorkload(BaseWorkload[CounterClient]):
         """Create the workload with a random share of reads."""
         return CounterWorkload(clients, reads=random.choice((0.2, 0.5, 0.8)))
 
-    def draw(self, random: Random, number: int) -> Words:
+    def draw(self, random: Random, number: int) -> OperationWords:
         if random.random() < self._reads:
             return ("read",)
         return ("add", str(random.randint(1, 9)))
 
-    def draw_read(self, random: Random, number: int) -> Words | None:
+    def draw_read(self, random: Random, number: int) -> OperationWords | None:
         return ("read",)
 
     async def prepare(self, port: Port) -> None:
         """Reset the counter to 0."""
         await clear(port, KEY)
 
-    def last_words(self, number: int) -> Sequence[Words]:
+    def last_words(self, number: int) -> Sequence[OperationWords]:
         return [("read",)]
 
-    def check(self, truth: Truth | None) -> list[Finding]:
+    def check(self, truth: ChangeHistory | None) -> list[Finding]:
         history = self.operations()
         return [Finding(COUNTER, check_counter(history), len(history))]
 
-    def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
+    def histories(self, truth: ChangeHistory | None = None) -> dict[str, Sequence[str]]:
         return {COUNTER: list(write_records(self.operations(), COUNTER))}

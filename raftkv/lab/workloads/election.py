@@ -23,10 +23,10 @@ from raftkv.lab.checkers.formats.runs_jsonl import write_elections
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.workloads.messages import clear, expect_type, revision_of, token_of
 from raftkv.lab.workloads.port import (
+    ChangeHistory,
     Finding,
+    OperationWords,
     Port,
-    Truth,
-    Words,
     WrongAnswer,
     left_nothing,
     outcome_of,
@@ -65,7 +65,7 @@ class ElectionClient(Recorder):
         super().__init__(number)
         self._leads: LeaderKey | None = None
 
-    async def perform(self, words: Words, port: Port) -> Hashable:
+    async def perform(self, words: OperationWords, port: Port) -> Hashable:
         match words:
             case ("campaign", value, ttl):
                 return await self._campaign(value.encode(), int(ttl), port)
@@ -210,7 +210,7 @@ class ElectionWorkload(BaseWorkload[ElectionClient]):
         """Create the workload with random parameters."""
         return ElectionWorkload(clients, seconds=random.choice((0.2, 1.0, 2.0)))
 
-    def draw(self, random: Random, number: int) -> Words:
+    def draw(self, random: Random, number: int) -> OperationWords:
         self._generated += 1
         value, left = f"c{number}.{self._generated}", self._left.get(number, 0)
         if number % 3 == 2 or (left == 0 and random.random() < 0.3):
@@ -225,22 +225,22 @@ class ElectionWorkload(BaseWorkload[ElectionClient]):
             return ("resign",) if random.random() < 0.8 else ("keep",)
         return ("keep",) if random.random() < 0.25 else ("proclaim", value)
 
-    def draw_read(self, random: Random, number: int) -> Words | None:
+    def draw_read(self, random: Random, number: int) -> OperationWords | None:
         return ("leader",)
 
     async def prepare(self, port: Port) -> None:
         """Delete all candidates."""
         await clear(port, NAME.decode())
 
-    def last_words(self, number: int) -> Sequence[Words]:
+    def last_words(self, number: int) -> Sequence[OperationWords]:
         return [("resign",)]
 
-    def check(self, truth: Truth | None) -> list[Finding]:
+    def check(self, truth: ChangeHistory | None) -> list[Finding]:
         run = self._run(truth)
         return [Finding(self.name, check_elections(run), len(run.operations))]
 
-    def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
+    def histories(self, truth: ChangeHistory | None = None) -> dict[str, Sequence[str]]:
         return {self.name: list(write_elections(self._run(truth)))}
 
-    def _run(self, truth: Truth | None) -> ElectionRun:
+    def _run(self, truth: ChangeHistory | None) -> ElectionRun:
         return ElectionRun(self.operations(), truth.changes if truth is not None else None)

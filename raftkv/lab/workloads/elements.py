@@ -28,7 +28,7 @@ from raftkv.lab.workloads.messages import (
     txn,
     unchanged,
 )
-from raftkv.lab.workloads.port import Finding, Port, Truth, Words
+from raftkv.lab.workloads.port import ChangeHistory, Finding, OperationWords, Port
 from raftkv.lab.workloads.record import BaseWorkload, Recorder, read_first, unknown_operation
 from raftkv.schema.kv import KeyValue, PutResponse, RangeResponse
 
@@ -42,7 +42,7 @@ MAX_SHARED_ELEMENTS = 200
 class SetClient(Recorder):
     """One client of the set."""
 
-    async def perform(self, words: Words, port: Port) -> Hashable:
+    async def perform(self, words: OperationWords, port: Port) -> Hashable:
         match words:
             case ("add", element) if element.isdecimal():
                 self.invoke(("add", int(element)))
@@ -82,7 +82,7 @@ class SetWorkload(BaseWorkload[SetClient]):
         """Create the workload with random parameters."""
         return SetWorkload(clients, shared=random.random() < 0.5)
 
-    def draw(self, random: Random, number: int) -> Words:
+    def draw(self, random: Random, number: int) -> OperationWords:
         """Generate an operation. Reads are rare, because each returns the whole set."""
         if random.random() < 0.04:
             return ("read",)
@@ -94,12 +94,12 @@ class SetWorkload(BaseWorkload[SetClient]):
         """Delete all elements."""
         await clear(port, "s")
 
-    def last_words(self, number: int) -> Sequence[Words]:
+    def last_words(self, number: int) -> Sequence[OperationWords]:
         return [("read",)]
 
-    def check(self, truth: Truth | None) -> list[Finding]:
+    def check(self, truth: ChangeHistory | None) -> list[Finding]:
         history = self.operations()
         return [Finding(SET, check_set(history), len(history))]
 
-    def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
+    def histories(self, truth: ChangeHistory | None = None) -> dict[str, Sequence[str]]:
         return {SET: list(write_records(self.operations(), SET))}

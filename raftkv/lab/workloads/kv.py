@@ -28,7 +28,7 @@ from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.linearizability.mvcc_kv import Kv, MvccKv
 from raftkv.lab.workloads.kv_checks import PastRead, judge, with_others
 from raftkv.lab.workloads.messages import clear, found_in, get, put, revision_of, txn, unchanged
-from raftkv.lab.workloads.port import Finding, Port, Truth, Words, WrongAnswer
+from raftkv.lab.workloads.port import ChangeHistory, Finding, OperationWords, Port, WrongAnswer
 from raftkv.lab.workloads.record import (
     BaseWorkload,
     Compactions,
@@ -75,7 +75,7 @@ class Session(Recorder):
         self._revisions = deque([1], maxlen=REMEMBERED)
         self.past: list[PastRead] = []
 
-    async def perform(self, words: Words, port: Port) -> Hashable:
+    async def perform(self, words: OperationWords, port: Port) -> Hashable:
         if words[0] == "compact":
             return await self._compactions.compact(port, self._revision)  # it must not change any response
         if words[0] == "past":  # kept apart from the history, because the model has only the current state
@@ -93,7 +93,7 @@ class Session(Recorder):
         self._learn(request, output)
         return output
 
-    def _request(self, words: Words) -> Request:
+    def _request(self, words: OperationWords) -> Request:
         match words:
             case ("get" | "delete", _):
                 return words
@@ -168,7 +168,7 @@ class KvWorkload(BaseWorkload[Session]):
         size, style, keys = random.choice(SIZES), random.choice(STYLES), key_names(random.randint(1, KEYS))
         return KvWorkload(clients, keys=keys, style=style, size=size, compactions=compactions)
 
-    def draw(self, random: Random, number: int) -> Words:
+    def draw(self, random: Random, number: int) -> OperationWords:
         value = f"c{number}.{self._generated}{self._size}"
         self._generated += 1
         key, chance = random.choice(self._keys), random.random()
@@ -190,7 +190,7 @@ class KvWorkload(BaseWorkload[Session]):
             return ("scan" if random.random() < 0.5 else "list", *self._keys)
         return ("compact",)
 
-    def draw_read(self, random: Random, number: int) -> Words | None:
+    def draw_read(self, random: Random, number: int) -> OperationWords | None:
         return ("get", random.choice(self._keys)) if random.random() < 0.9 else ("list", *self._keys)
 
     async def prepare(self, port: Port) -> None:
@@ -198,7 +198,7 @@ class KvWorkload(BaseWorkload[Session]):
         await clear(port, self._probe)
         self._initial_revision = await clear(port, PREFIX)
 
-    def last_words(self, number: int) -> Sequence[Words]:
+    def last_words(self, number: int) -> Sequence[OperationWords]:
         seen = (key for session in self.sessions for key in session.seen if key.startswith(PREFIX))
         keys = dict.fromkeys((*self._keys, *seen))
         return [("put", self._probe, f"p{number}"), ("scan", *keys, self._probe)]
@@ -207,13 +207,13 @@ class KvWorkload(BaseWorkload[Session]):
         own = bool(self._prefix) and key.startswith(self._prefix)
         return self._alone or own or key == self._probe
 
-    def check(self, truth: Truth | None) -> list[Finding]:
+    def check(self, truth: ChangeHistory | None) -> list[Finding]:
         history = self.operations()
         past = [one for session in self.sessions for one in session.past]
         verdict = judge(history, past, truth, self._owns, self._initial_revision)
         return [Finding(MvccKv.name, verdict, len(history))]
 
-    def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
+    def histories(self, truth: ChangeHistory | None = None) -> dict[str, Sequence[str]]:
         history = with_others(self.operations(), truth, self._owns, self._initial_revision)
         return {MvccKv.name: list(write_history(history, MvccKv(self._initial_revision)))}
 

@@ -16,7 +16,7 @@ from raftkv.lab.checkers.linearizability.mvcc_kv import (
 from raftkv.lab.checkers.linearizability.patch import Write, patch_history, puts_of
 from raftkv.lab.checkers.linearizability.timeline import NEVER
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
-from raftkv.lab.workloads.port import Truth
+from raftkv.lab.workloads.port import ChangeHistory
 from raftkv.text.values import plain
 
 MAX_CHECK_STEPS = 2_000_000
@@ -41,7 +41,7 @@ class PastRead(NamedTuple):
 def judge(
     history: Sequence[Operation],
     past: Sequence[PastRead],
-    truth: Truth | None,
+    truth: ChangeHistory | None,
     owns: Owns,
     initial_revision: int = 1,
 ) -> Verdict:
@@ -66,7 +66,7 @@ def judge(
 
 
 def with_others(
-    history: Sequence[Operation], truth: Truth | None, owns: Owns, initial_revision: int = 1
+    history: Sequence[Operation], truth: ChangeHistory | None, owns: Owns, initial_revision: int = 1
 ) -> list[Operation]:
     """Add a placeholder operation, as long as the run, for each revision of another workload."""
     if truth is None:
@@ -89,7 +89,7 @@ def text(data: bytes) -> str:
     return data.decode("utf-8", "backslashreplace")
 
 
-def writes_of(truth: Truth, owns: Owns) -> dict[int, set[Write]]:
+def writes_of(truth: ChangeHistory, owns: Owns) -> dict[int, set[Write]]:
     """Return the writes to owned keys, by revision."""
     writes: dict[int, set[Write]] = {}
     for change in truth.changes:
@@ -165,7 +165,7 @@ def _reported_writes(operation: Operation) -> set[Write]:
     return puts | {(one[1], None) for one, gone in pairs if one[0] == "delete" and gone}
 
 
-def past_reads(found: Iterable[PastRead], truth: Truth) -> Anomaly | None:
+def past_reads(found: Iterable[PastRead], truth: ChangeHistory) -> Anomaly | None:
     """Return the first read at an older revision that contradicts the change log, or None."""
     values: dict[str, list[tuple[int, str | None]]] = {}
     for change in truth.changes:

@@ -24,7 +24,7 @@ from raftkv.lab.checkers.etcd.lease import LeaseRun, check_leases
 from raftkv.lab.checkers.formats.runs_jsonl import write_leases
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.workloads.messages import clear, expect_type, found_in, get, put, revision_of
-from raftkv.lab.workloads.port import Finding, Port, Truth, Words, no_lease
+from raftkv.lab.workloads.port import ChangeHistory, Finding, OperationWords, Port, no_lease
 from raftkv.lab.workloads.record import (
     MAX_CLIENTS,
     BaseWorkload,
@@ -70,7 +70,7 @@ class LeaseClient(Recorder):
         super().__init__(number)
         self.rested_at: float | None = None
 
-    async def perform(self, words: Words, port: Port) -> Hashable:
+    async def perform(self, words: OperationWords, port: Port) -> Hashable:
         if words[0] == "rest":
             self.rested_at = port.now() if self.rested_at is None else self.rested_at
             await port.sleep(float(words[1]))
@@ -88,7 +88,7 @@ NOT_FOUND: dict[str, tuple[int, ...]] = {"revoke": (0,), "put": (0,)}
 """The output that stands for "requested lease not found", by operation."""
 
 
-def _request(words: Words) -> Request:
+def _request(words: OperationWords) -> Request:
     match words:
         case ("grant", lease, ttl):
             return ("grant", int(lease), int(ttl))
@@ -160,7 +160,7 @@ class LeaseWorkload(BaseWorkload[LeaseClient]):
         keys = random.choice((2, 6)) * max(1, clients // CLIENTS_PER_KEY_SET)
         return LeaseWorkload(clients, keys=keys, keep_probability=random.choice((0.8, 0.9, 0.98)))
 
-    def draw(self, random: Random, number: int) -> Words:
+    def draw(self, random: Random, number: int) -> OperationWords:
         self._generated += 1
         lease, key, chance = self._held.get(number), random.choice(self._keys), random.random()
         if lease is None or chance > self._keep_probability:
@@ -181,14 +181,14 @@ class LeaseWorkload(BaseWorkload[LeaseClient]):
         del self._held[number]
         return ("revoke", str(lease))
 
-    def draw_read(self, random: Random, number: int) -> Words | None:
+    def draw_read(self, random: Random, number: int) -> OperationWords | None:
         return ("get", random.choice(self._keys))
 
     async def prepare(self, port: Port) -> None:
         """Delete the workload's keys."""
         await clear(port, PREFIX)
 
-    def last_words(self, number: int) -> Sequence[Words]:
+    def last_words(self, number: int) -> Sequence[OperationWords]:
         """Wait until every lease must have expired, then read the keys and the leases."""
         if not self.is_first(number):
             return []
@@ -197,7 +197,7 @@ class LeaseWorkload(BaseWorkload[LeaseClient]):
         rests = int((max(ttls, default=MAX_TTL_SECONDS) + GRACE_SECONDS) / REST_SECONDS) + 1
         leases = self._granted()
         asked = leases[:: len(leases) // MAX_FINAL_QUERIES + 1]
-        reads: list[Words] = [("get", key) for key in self._used()]
+        reads: list[OperationWords] = [("get", key) for key in self._used()]
         reads += [("ttl", str(lease)) for lease in asked]
         return [*[("rest", f"{REST_SECONDS:g}")] * rests, *reads]
 
@@ -212,7 +212,7 @@ class LeaseWorkload(BaseWorkload[LeaseClient]):
         keys = (one.input[1] for one in self.operations() if one.input[0] in ("put", "get", "delete"))
         return [key.decode() for key in dict.fromkeys(keys)]
 
-    def _run(self, truth: Truth | None) -> LeaseRun:
+    def _run(self, truth: ChangeHistory | None) -> LeaseRun:
         rested = [one.rested_at for one in self.sessions if one.rested_at is not None]
         return LeaseRun(
             self.operations(),
@@ -222,9 +222,9 @@ class LeaseWorkload(BaseWorkload[LeaseClient]):
             truth.slack if truth is not None else 0.0,
         )
 
-    def check(self, truth: Truth | None) -> list[Finding]:
+    def check(self, truth: ChangeHistory | None) -> list[Finding]:
         run = self._run(truth)
         return [Finding(self.name, check_leases(run), len(run.operations))]
 
-    def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
+    def histories(self, truth: ChangeHistory | None = None) -> dict[str, Sequence[str]]:
         return {self.name: list(write_leases(self._run(truth)))}

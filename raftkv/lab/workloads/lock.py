@@ -35,7 +35,7 @@ from raftkv.lab.workloads.messages import (
     token_of,
     txn,
 )
-from raftkv.lab.workloads.port import Finding, Port, Truth, Words, left_nothing
+from raftkv.lab.workloads.port import ChangeHistory, Finding, OperationWords, Port, left_nothing
 from raftkv.lab.workloads.record import BaseWorkload, Recorder, unknown_operation
 from raftkv.schema.lease import (
     LeaseGrantRequest,
@@ -72,7 +72,7 @@ class LockClient(Recorder):
         self._lock = name.encode()
         self._held: Held | None = None
 
-    async def perform(self, words: Words, port: Port) -> Hashable:
+    async def perform(self, words: OperationWords, port: Port) -> Hashable:
         match words:
             case ("acquire", ttl):
                 return await self._acquire(int(ttl), port)
@@ -164,7 +164,7 @@ class LockWorkload(BaseWorkload[LockClient]):
             clients, name=name, max_pause_seconds=random.choice((0.01, 0.1, MAX_TTL_SECONDS + 1.0))
         )
 
-    def draw(self, random: Random, number: int) -> Words:
+    def draw(self, random: Random, number: int) -> OperationWords:
         """Generate an operation. A client acquires, updates a few times, then releases or abandons."""
         self._generated += 1
         left = self._left.get(number, 0)
@@ -184,18 +184,18 @@ class LockWorkload(BaseWorkload[LockClient]):
         """Delete the lock's keys."""
         await clear(port, self.name)
 
-    def last_words(self, number: int) -> Sequence[Words]:
+    def last_words(self, number: int) -> Sequence[OperationWords]:
         return [("release",)]
 
-    def _run(self, truth: Truth | None) -> LockRun:
+    def _run(self, truth: ChangeHistory | None) -> LockRun:
         changes = truth.changes if truth is not None else ()
         tokens = {one.key: one.create_revision or one.revision for one in changes if one.value is not None}
         operations = [one for operation in self.operations() for one in _with_token(operation, tokens)]
         return LockRun(operations, self.name == FENCED, None if truth is None else changes)
 
-    def check(self, truth: Truth | None) -> list[Finding]:
+    def check(self, truth: ChangeHistory | None) -> list[Finding]:
         run = self._run(truth)
         return [Finding(FENCED, check_locks(run), len(run.operations))]
 
-    def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
+    def histories(self, truth: ChangeHistory | None = None) -> dict[str, Sequence[str]]:
         return {FENCED: list(write_locks(self._run(truth)))}

@@ -17,7 +17,7 @@ from raftkv.lab.workloads.elements import SetWorkload
 from raftkv.lab.workloads.kv import KvWorkload
 from raftkv.lab.workloads.lease import LeaseWorkload
 from raftkv.lab.workloads.lock import LockWorkload
-from raftkv.lab.workloads.port import ChaosWorkload, Client, Finding, Port, Truth, Words
+from raftkv.lab.workloads.port import ChangeHistory, ChaosWorkload, Client, Finding, OperationWords, Port
 from raftkv.lab.workloads.record import NO_CHANGE_LOG, Compactions
 from raftkv.lab.workloads.register import RegisterWorkload
 from raftkv.lab.workloads.watch import WatchWorkload
@@ -36,16 +36,16 @@ class MixedClient:
         self._clients: dict[str, Client] = {}
         self._last: Client | None = None
 
-    async def run(self, words: Words, port: Port) -> Outcome:
+    async def run(self, words: OperationWords, port: Port) -> Outcome:
         return await self._client(words).run(words[1:], port)
 
-    def give_up(self, words: Words, begun: float) -> None:
+    def give_up(self, words: OperationWords, begun: float) -> None:
         self._client(words).give_up(words[1:], begun)
 
     def answer(self) -> object:
         return self._last.answer() if self._last is not None else None
 
-    def _client(self, words: Words) -> Client:
+    def _client(self, words: OperationWords) -> Client:
         name = words[0]
         if name not in self._clients:
             self._clients[name] = self._make(name)
@@ -91,15 +91,15 @@ class MixedWorkload:
             return (TURNS[number % len(TURNS)],)
         return TURNS[number % self.clients :: self.clients]
 
-    def draw(self, random: Random, number: int) -> Words:
+    def draw(self, random: Random, number: int) -> OperationWords:
         name = random.choice(self._turns(number))
         return (name, *self._parts[name].draw(random, number))
 
-    def draw_read(self, random: Random, number: int) -> Words | None:
+    def draw_read(self, random: Random, number: int) -> OperationWords | None:
         name = random.choice(self._turns(number))
         return (words := self._parts[name].draw_read(random, number)) and (name, *words)
 
-    def draw_edge(self, random: Random, number: int) -> Words | None:
+    def draw_edge(self, random: Random, number: int) -> OperationWords | None:
         name = random.choice(self._turns(number))
         return (words := self._parts[name].draw_edge(random, number)) and (name, *words)
 
@@ -107,18 +107,18 @@ class MixedWorkload:
         for part in self._parts.values():
             await part.prepare(port)
 
-    def last_words(self, number: int) -> Sequence[Words]:
+    def last_words(self, number: int) -> Sequence[OperationWords]:
         names = [name for name, numbers in self._used.items() if number in numbers]
         return [(name, *words) for name in names for words in self._parts[name].last_words(number)]
 
-    def check(self, truth: Truth | None) -> list[Finding]:
+    def check(self, truth: ChangeHistory | None) -> list[Finding]:
         """Check each part. Without a change log, the verdict on the kv part is unknown."""
         found = [finding for name in self._used for finding in self._parts[name].check(truth)]
         if truth is not None:
             return found
         return [one._replace(verdict=NO_CHANGE_LOG) if one.model == MvccKv.name else one for one in found]
 
-    def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
+    def histories(self, truth: ChangeHistory | None = None) -> dict[str, Sequence[str]]:
         found: dict[str, Sequence[str]] = {}
         for name in self._used:
             found |= self._parts[name].histories(truth)

@@ -9,6 +9,7 @@ from random import Random
 from typing import Any, NamedTuple, Protocol
 
 from raftkv import errors
+from raftkv._moved import renamed
 from raftkv.client import errors as outcome
 from raftkv.client.retry import Effect, effect_of
 from raftkv.errors import RaftKvError
@@ -17,9 +18,9 @@ from raftkv.lab.checkers.verdict import Verdict
 from raftkv.schema.election import LeaderRequest, LeaderResponse
 from raftkv.schema.watch import WatchCreateRequest, WatchResponse
 
-__all__ = ["Change", "Client", "Finding", "Port", "Truth", "Words", "Workload"]
+__all__ = ["Change", "ChangeHistory", "Client", "Finding", "OperationWords", "Port", "Workload"]
 
-Words = tuple[str, ...]
+OperationWords = tuple[str, ...]
 """One operation for a client, as the words that a scenario file has for it."""
 
 
@@ -54,7 +55,7 @@ class Port(Protocol):
         ...
 
 
-class Truth(NamedTuple):
+class ChangeHistory(NamedTuple):
     """The reference for the checks: the system's complete change log, in revision order.
 
     In the simulator it comes from the committed log. In a chaos run it comes from watchers on every member,
@@ -70,14 +71,14 @@ class Truth(NamedTuple):
 class Client(Protocol):
     """One client of a workload. It runs one operation at a time and records its history."""
 
-    async def run(self, words: Words, port: Port) -> Outcome:
+    async def run(self, words: OperationWords, port: Port) -> Outcome:
         """Run one operation. Errors from the port become its outcome.
 
         Raises ``WrongAnswer`` for a response that does not fit its request.
         """
         ...
 
-    def give_up(self, words: Words, begun: float) -> None:
+    def give_up(self, words: OperationWords, begun: float) -> None:
         """Record that the harness cancelled ``run`` for ``words``, which was called at ``begun``."""
         ...
 
@@ -106,7 +107,7 @@ class Workload(Protocol):
         """Create a client. Clients are numbered from 0."""
         ...
 
-    def draw(self, random: Random, number: int) -> Words:
+    def draw(self, random: Random, number: int) -> OperationWords:
         """Generate the next operation for client ``number``."""
         ...
 
@@ -114,15 +115,15 @@ class Workload(Protocol):
         """Set up the initial state, such as accounts, before the clients start. It may be called again."""
         ...
 
-    def last_words(self, number: int) -> Sequence[Words]:
+    def last_words(self, number: int) -> Sequence[OperationWords]:
         """Return a client's operations for after the faults end. Each is retried until it succeeds."""
         ...
 
-    def check(self, truth: Truth | None) -> list[Finding]:
+    def check(self, truth: ChangeHistory | None) -> list[Finding]:
         """Check the clients' histories. Without ``truth``, only the responses are used."""
         ...
 
-    def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
+    def histories(self, truth: ChangeHistory | None = None) -> dict[str, Sequence[str]]:
         """Return each history, by model name, as lines that ``raftkv history check`` reads.
 
         Some models need ``truth``: watches are compared with it, and it supplies the writes of other
@@ -134,11 +135,11 @@ class Workload(Protocol):
 class ChaosWorkload(Workload, Protocol):
     """A workload with the extra operations that chaos runs use. Both methods return None if it has none."""
 
-    def draw_read(self, random: Random, number: int) -> Words | None:
+    def draw_read(self, random: Random, number: int) -> OperationWords | None:
         """Generate an operation that changes nothing."""
         ...
 
-    def draw_edge(self, random: Random, number: int) -> Words | None:
+    def draw_edge(self, random: Random, number: int) -> OperationWords | None:
         """Generate an operation with values that programs get wrong: empty, zero or repeated."""
         ...
 
@@ -173,3 +174,6 @@ def no_lease(error: RaftKvError) -> bool:
 def outcome_of(error: RaftKvError) -> Outcome:
     """Return the outcome of a request that ended with this error."""
     return Outcome.FAIL if is_definite(error) else Outcome.UNKNOWN
+
+
+__getattr__ = renamed(__name__)

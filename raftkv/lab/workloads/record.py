@@ -10,7 +10,7 @@ from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.checkers.formats.reader import is_null_read
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.verdict import Validity, Verdict
-from raftkv.lab.workloads.port import NotSent, Port, Words, is_definite, outcome_of
+from raftkv.lab.workloads.port import NotSent, OperationWords, Port, is_definite, outcome_of
 from raftkv.schema.kv import CompactionRequest
 from raftkv.text.values import plain
 
@@ -61,7 +61,7 @@ class Recorder(ABC):
         self._last_output: object = None
 
     @abstractmethod
-    async def perform(self, words: Words, port: Port) -> Hashable:
+    async def perform(self, words: OperationWords, port: Port) -> Hashable:
         """Run an operation, and return its output or else its ``Outcome``. It may raise the port's errors.
 
         The operation enters the history only if this calls ``invoke``, before the request that decides it.
@@ -80,7 +80,7 @@ class Recorder(ABC):
         self._sent, self._is_definite = request, definite
         self._begun = self._begun if begun is None else begun
 
-    async def run(self, words: Words, port: Port) -> Outcome:
+    async def run(self, words: OperationWords, port: Port) -> Outcome:
         """Perform an operation and record it. A ``perform`` may use this for an operation within another."""
         self._begun, self._sent, self._is_definite, self._last_output = port.now(), None, is_definite, None
         try:
@@ -100,7 +100,7 @@ class Recorder(ABC):
             else self.record(self._sent, self._begun, port.now(), output, outcome)
         )
 
-    def give_up(self, words: Words, begun: float) -> None:
+    def give_up(self, words: OperationWords, begun: float) -> None:
         """Record a cancelled operation as indeterminate, unless its deciding request was never sent."""
         if self._sent is not None:
             self.record(self._sent, begun, None, None, Outcome.UNKNOWN)
@@ -132,7 +132,7 @@ async def read_first(port: Port, message: Any) -> Any:
         raise NotSent(f"the write was not sent: {error}") from error
 
 
-def unknown_operation(words: Words) -> ConfigError:
+def unknown_operation(words: OperationWords) -> ConfigError:
     """Return the error for words that a client does not understand."""
     return ConfigError(f"unknown operation {' '.join(words)!r}")
 
@@ -153,10 +153,10 @@ class BaseWorkload(Generic[R]):
         self.sessions.append(session)
         return session
 
-    def draw_read(self, random: Random, number: int) -> Words | None:
+    def draw_read(self, random: Random, number: int) -> OperationWords | None:
         return None
 
-    def draw_edge(self, random: Random, number: int) -> Words | None:
+    def draw_edge(self, random: Random, number: int) -> OperationWords | None:
         return None
 
     def is_first(self, number: int) -> bool:

@@ -24,7 +24,7 @@ from raftkv.lab.checkers.linearizability.timeline import NEVER
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.kv_checks import MAX_CHECK_STEPS, text
 from raftkv.lab.workloads.messages import absent, clear, get, has_value, put, txn
-from raftkv.lab.workloads.port import Finding, Port, Truth, Words, WrongAnswer
+from raftkv.lab.workloads.port import ChangeHistory, Finding, OperationWords, Port, WrongAnswer
 from raftkv.lab.workloads.record import BaseWorkload, Recorder, Request, unknown_operation
 from raftkv.schema.kv import PutResponse, RangeResponse, TxnResponse
 from raftkv.text.values import plain
@@ -50,12 +50,12 @@ class RegisterClient(Recorder):
         super().__init__(number)
         self.seen: Seen = {}
 
-    async def perform(self, words: Words, port: Port) -> Hashable:
+    async def perform(self, words: OperationWords, port: Port) -> Hashable:
         self.invoke(request := self._request(words))
         output: Hashable = self._read(request, await port.call(_message(request)))
         return output
 
-    def _request(self, words: Words) -> Request:
+    def _request(self, words: OperationWords) -> Request:
         match words:
             case ("read", _) | ("write", _, _):
                 return words
@@ -112,7 +112,7 @@ class RegisterWorkload(BaseWorkload[RegisterClient]):
         """Create the workload with a random number of registers."""
         return RegisterWorkload(clients, registers=random.choice((1, 3, 5)))
 
-    def draw(self, random: Random, number: int) -> Words:
+    def draw(self, random: Random, number: int) -> OperationWords:
         register = self._register(random)
         value, chance = f"c{number}.{self._generated}", random.random()
         self._generated += 1
@@ -120,10 +120,10 @@ class RegisterWorkload(BaseWorkload[RegisterClient]):
             return ("read", register)
         return ("write", register, value) if chance < 0.6 else ("cas", register, value)
 
-    def draw_read(self, random: Random, number: int) -> Words | None:
+    def draw_read(self, random: Random, number: int) -> OperationWords | None:
         return ("read", self._register(random))
 
-    def draw_edge(self, random: Random, number: int) -> Words | None:
+    def draw_edge(self, random: Random, number: int) -> OperationWords | None:
         """Use a register of its own, with few operations, because repeated values need a longer search."""
         self._edges += 1
         register = f"{PREFIX}-{self._edges // EDGE_ROUND}"
@@ -138,27 +138,27 @@ class RegisterWorkload(BaseWorkload[RegisterClient]):
         """Delete all registers."""
         await clear(port, PREFIX)
 
-    def last_words(self, number: int) -> Sequence[Words]:
+    def last_words(self, number: int) -> Sequence[OperationWords]:
         """Read the most recently used registers."""
         seen = dict.fromkeys(register for session in self.sessions for register in session.seen)
         return [("read", register) for register in list(seen)[-self._registers :]]
 
-    def check(self, truth: Truth | None) -> list[Finding]:
+    def check(self, truth: ChangeHistory | None) -> list[Finding]:
         history = self._history(truth)
         verdict = _verdict(history, truth)
         if verdict.validity is Validity.VALID and truth is not None and (found := misplaced(history, truth)):
             verdict = Verdict(Validity.INVALID, verdict.steps, found.text, anomalies=(found,))
         return [Finding(CasRegister.name, verdict, len(history))]
 
-    def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
+    def histories(self, truth: ChangeHistory | None = None) -> dict[str, Sequence[str]]:
         return {CasRegister.name: list(write_history(self._history(truth), CasRegister()))}
 
-    def _history(self, truth: Truth | None) -> list[Operation]:
+    def _history(self, truth: ChangeHistory | None) -> list[Operation]:
         history = self.operations()
         return history if truth is None else settled(history, truth)
 
 
-def _verdict(history: Sequence[Operation], truth: Truth | None) -> Verdict:
+def _verdict(history: Sequence[Operation], truth: ChangeHistory | None) -> Verdict:
     """Check a history, first trying the change log's order, which needs no search."""
     if truth is not None:
         verdict = check(narrowed(history, truth), CasRegister(), max_steps=MAX_CHECK_STEPS)
@@ -167,7 +167,7 @@ def _verdict(history: Sequence[Operation], truth: Truth | None) -> Verdict:
     return check(history, CasRegister(), max_steps=MAX_CHECK_STEPS)
 
 
-def narrowed(history: Sequence[Operation], truth: Truth) -> list[Operation]:
+def narrowed(history: Sequence[Operation], truth: ChangeHistory) -> list[Operation]:
     """Shrink each operation's interval to what the change log's order allows, and sort the operations.
 
     A linearization of the result is also one of the original. If the order contradicts the times, the history
@@ -221,7 +221,7 @@ def _in_places(operations: Sequence[tuple[int, Operation]]) -> Iterator[tuple[in
         yield place, operation._replace(call=call, returned=returned)
 
 
-def settled(history: Sequence[Operation], truth: Truth) -> list[Operation]:
+def settled(history: Sequence[Operation], truth: ChangeHistory) -> list[Operation]:
     """Resolve indeterminate writes: one took effect if and only if its value is in the change log.
 
     An operation whose value another one also writes stays indeterminate.
@@ -238,7 +238,7 @@ def settled(history: Sequence[Operation], truth: Truth) -> list[Operation]:
     return found
 
 
-def misplaced(history: Sequence[Operation], truth: Truth) -> Anomaly | None:
+def misplaced(history: Sequence[Operation], truth: ChangeHistory) -> Anomaly | None:
     """Return the first write that was acknowledged but never made, or failed but was made, or None."""
     written, writers = _written(truth), _writers(history)
     for operation in history:
@@ -264,5 +264,5 @@ def _writers(history: Sequence[Operation]) -> Counter[tuple[Any, Any]]:
     return Counter((one.input[1], one.input[-1]) for one in history if one.input[0] != "read")
 
 
-def _written(truth: Truth) -> set[tuple[str, str]]:
+def _written(truth: ChangeHistory) -> set[tuple[str, str]]:
     return {(text(one.key), text(one.value)) for one in truth.changes if one.value is not None}

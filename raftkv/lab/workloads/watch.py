@@ -24,7 +24,15 @@ from raftkv.lab.checkers.etcd.watch import WatchEvent, WatchReply, WatchRun, Wat
 from raftkv.lab.checkers.formats.runs_jsonl import write_watches
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.workloads.messages import answers_of, clear, end_of, put, revision_of, txn
-from raftkv.lab.workloads.port import Finding, Port, Truth, Words, WrongAnswer, is_definite, outcome_of
+from raftkv.lab.workloads.port import (
+    ChangeHistory,
+    Finding,
+    OperationWords,
+    Port,
+    WrongAnswer,
+    is_definite,
+    outcome_of,
+)
 from raftkv.lab.workloads.record import (
     MAX_CLIENTS,
     NO_CHANGE_LOG,
@@ -195,7 +203,7 @@ class WatchClient(Recorder):
         self._revisions = deque([1], maxlen=REMEMBERED)
         self._last: dict[str, WatchRecord] = {}
 
-    async def perform(self, words: Words, port: Port) -> Hashable:
+    async def perform(self, words: OperationWords, port: Port) -> Hashable:
         match words:
             case ("change", *items) if items:
                 return await self._change(items, port)
@@ -342,7 +350,7 @@ class WatchWorkload(BaseWorkload[WatchClient]):
         seconds, keys = random.choice((0.3, 1.0, 3.0)), random.choice((1, 4, 8))
         return WatchWorkload(clients, keys=keys, seconds=seconds, compactions=compactions)
 
-    def draw(self, random: Random, number: int) -> Words:
+    def draw(self, random: Random, number: int) -> OperationWords:
         chance = random.random()
         if chance < 0.02:
             return ("compact",)
@@ -359,7 +367,7 @@ class WatchWorkload(BaseWorkload[WatchClient]):
             self._generated += 1
         return items
 
-    def _draw_watch(self, random: Random) -> Words:
+    def _draw_watch(self, random: Random) -> OperationWords:
         watched = f"{PREFIX}*" if random.random() < 0.5 else random.choice(self._keys)
         begin = random.choice(("now", "first", "past", "future", "resume", "resume", "resume"))
         flags = [flag for flag in ("prev", "progress", "fragment") if random.random() < 0.5]
@@ -370,30 +378,30 @@ class WatchWorkload(BaseWorkload[WatchClient]):
         seconds = round(random.uniform(0.05, self._seconds), 3)
         return ("watch", watched, begin, f"{seconds:g}", *flags)
 
-    def draw_read(self, random: Random, number: int) -> Words | None:
+    def draw_read(self, random: Random, number: int) -> OperationWords | None:
         return self._draw_watch(random)
 
     async def prepare(self, port: Port) -> None:
         """Delete the workload's keys."""
         await clear(port, PREFIX)
 
-    def last_words(self, number: int) -> Sequence[Words]:
+    def last_words(self, number: int) -> Sequence[OperationWords]:
         """Catch up on every range that the client watched."""
         watched = [one for session in self.sessions if session.number == number for one in session.watched()]
         return [("catch-up", one) for one in watched or [f"{PREFIX}*"]]
 
-    def _run(self, truth: Truth) -> WatchRun:
+    def _run(self, truth: ChangeHistory) -> WatchRun:
         streams = [record.stream() for session in self.sessions for record in session.watches]
         compacted = max(truth.compacted, self._compactions.asked)
         last = truth.changes[-1].revision if truth.changes else 0
         return WatchRun(streams, truth.changes, last, compacted)
 
-    def check(self, truth: Truth | None) -> list[Finding]:
+    def check(self, truth: ChangeHistory | None) -> list[Finding]:
         streams = sum(len(session.watches) for session in self.sessions)
         if truth is None:
             return [Finding(self.name, NO_CHANGE_LOG, streams)]
         return [Finding(self.name, check_watches(self._run(truth)), streams)]
 
-    def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
+    def histories(self, truth: ChangeHistory | None = None) -> dict[str, Sequence[str]]:
         """Return the watch history. It cannot be checked without the change log, so it is then omitted."""
         return {} if truth is None else {self.name: list(write_watches(self._run(truth)))}

@@ -7,7 +7,7 @@ import pytest
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos.checks.coverage import Thresholds
 from raftkv.lab.chaos.checks.verdict import judge, violation
-from raftkv.lab.chaos.matrix import HEADER, Result, as_markdown, cells, rows, worst
+from raftkv.lab.chaos.matrix import HEADER, CellResult, as_markdown, cells, rows, worst
 from raftkv.lab.chaos.options import RunOptions
 from raftkv.lab.chaos.record import RunVerdict
 from raftkv.lab.workloads import NAMES
@@ -52,8 +52,8 @@ def test_each_run_has_a_row() -> None:
     record.findings.append(violation("crashes", "crash", "n1 ended | by itself\nlast words"))
     judge(record, Thresholds((), 4.0))
     options = RunOptions("raftkv", 3, "register", "kill", 4.0, 7, Path("run"))
-    [row] = rows([Result(options, record)])
+    [row] = rows([CellResult(options, record)])
     assert row[:3] == ("register", "kill", "failed")
     assert row[-1] == "crashes"
-    table = as_markdown([Result(options, record)])
+    table = as_markdown([CellResult(options, record)])
     assert all(line.count("|") == len(HEADER) + 1 for line in table.splitlines())

@@ -7,7 +7,7 @@ import pytest
 from raftkv.errors import NoSpace, StorageError
 from raftkv.lab.faults.disk import DiskEffects, FaultyDisk
 from raftkv.lab.faults.spec import DiskFault
-from raftkv.lab.sim.world.disk import Outcome, SimDisk
+from raftkv.lab.sim.world.disk import PowerLoss, SimDisk
 from tests.lab.faults.conftest import Run
 
 
@@ -131,7 +131,7 @@ def test_requested_number_of_syncs_fails_and_each_file_stays_failed(run: Run) ->
         assert disk.fault == DiskFault()
         # After a failed sync, the data may survive or be lost, and both must be possible.
         assert bytes(behind.content("d/1")) == b"lost"
-        assert bytes(behind.power_loss(Outcome.NOTHING).content("d/1")) == b""
+        assert bytes(behind.power_loss(PowerLoss.NOTHING).content("d/1")) == b""
 
     run(scenario())
 

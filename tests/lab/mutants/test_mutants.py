@@ -15,7 +15,7 @@ from raftkv.errors import ConfigError
 from raftkv.lab.mutants import report
 from raftkv.lab.mutants.catalogue import BY_ID, mutant_named, report_order
 from raftkv.lab.mutants.mutant import Mutant, Patch, bug, edit, insert, installed
-from raftkv.lab.mutants.search import Search, SearchResult, search
+from raftkv.lab.mutants.search import MutantSearch, SearchResult, search
 from raftkv.lab.sim.run import Result
 from raftkv.lab.sim.search.campaign import InlineExecutor, Job, run_seeds
 from raftkv.raft.core import Raft
@@ -56,7 +56,7 @@ def first_failure(name: str, profile: str) -> Result:
 
 @pytest.mark.parametrize("name", ["E2", "E11", "L9", "L10", "L11", "B4"])
 def test_default_campaign_catches_an_easy_mutant_with_an_expected_check(name: str) -> None:
-    found = search(Search(name, max_seeds=MAX_SEEDS))
+    found = search(MutantSearch(name, max_seeds=MAX_SEEDS))
     assert found.check, f"{name} was not found in {found.seeds} seeds"
     assert found.is_expected_check, f"{name} was found by {found.check}: {found.detail}"
 
@@ -78,7 +78,7 @@ def test_beyond_profile_catches_the_mutant_as_wrong_data(name: str) -> None:
 
 def test_search_is_deterministic() -> None:
     """This makes the seeds in the table reproducible."""
-    first, second = (search(Search("E11", max_seeds=MAX_SEEDS)) for _ in range(2))
+    first, second = (search(MutantSearch("E11", max_seeds=MAX_SEEDS)) for _ in range(2))
     assert (first.seed, first.check, first.detail) == (second.seed, second.check, second.detail)
 
 
@@ -111,7 +111,7 @@ def _found(seeds: int, check: str, seconds: float = 1.0, mutant: str = "E1") -> 
 
 def test_search_ends_at_its_budget(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(BY_ID, "X1", Mutant("X1", "no bug at all", lambda patch: None))
-    for params in (Search("X1", seconds=0.0), Search("X1", max_seeds=1)):
+    for params in (MutantSearch("X1", seconds=0.0), MutantSearch("X1", max_seeds=1)):
         found = search(params)
         assert (found.seeds, found.check, found.tier) == (1, "", "")
 
@@ -149,7 +149,7 @@ def test_page_has_every_mutant_and_new_results_change_only_their_rows() -> None:
 
 
 def test_failure_is_shrunk_and_timed_separately() -> None:
-    found = search(Search("L9", max_seeds=MAX_SEEDS, shrink_seconds=60.0))
+    found = search(MutantSearch("L9", max_seeds=MAX_SEEDS, shrink_seconds=60.0))
     assert found.check and 0 < found.lines <= 25 and found.shrink_seconds > 0
     assert f"; {found.lines} lines after" in report.line(found)
 

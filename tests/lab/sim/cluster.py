@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from raftkv.lab.sim.clients import Clients
+from raftkv.lab.sim.clients import SimClients
 from raftkv.lab.sim.faults.driver import Driver
 from raftkv.lab.sim.scenario import Operation, Scenario, parse_scenario
 from raftkv.lab.sim.search.generate import generate_scenario, profile_named
@@ -26,7 +26,7 @@ class SimCluster:
         self.loop = SimLoop()
         asyncio.set_event_loop(self.loop)
         self.world = World(scenario or Scenario(), self.loop)
-        self.clients, self.driver = Clients(self.world), Driver(self.world)
+        self.clients, self.driver = SimClients(self.world), Driver(self.world)
         self.workload = self.clients.workload
         for member in list(self.world.members.values()):
             self.world.start(member)

@@ -48,13 +48,13 @@ def test_a_campaign_that_passes_prints_a_summary(capsys: pytest.CaptureFixture[s
     assert main(["sim", "run", "--profile", "calm", "--seeds", "3"]) == 0
     output, errors = capsys.readouterr()
     verdict, done, gaps = output.splitlines()
-    assert verdict == "1 seeds of calm with 3 nodes: 1 passed, 0 failed"
+    assert verdict == "1 seed of calm with 3 nodes: 1 passed, 0 failed"
     assert "0 faults took effect" in done and gaps.startswith(
         f"Not tried: {len(FAULTS)} of {len(FAULTS)} kinds"
     )
     plan, *progress = errors.splitlines()
     assert plan == "Testing raftkv in 1 simulated cluster without faults. This takes about 2 s."
-    assert all(line.startswith("1 of 1 seeds in ") for line in progress), "no bar without a terminal"
+    assert all(line.startswith("1 of 1 seed in ") for line in progress), "no bar without a terminal"
 
 
 def test_verbose_summary_has_plain_names_effects_and_checks_in_force(
@@ -86,7 +86,7 @@ def test_failing_seed_ends_the_campaign_and_suggested_commands_work(
     output = capsys.readouterr().out
     assert output.startswith("seed 5 failed: Member n")
     assert output.splitlines()[1].startswith(f"  check: {CHECK}, at ")
-    assert "1 seeds of calm with 3 nodes: 0 passed, 1 failed" in output
+    assert "1 seed of calm with 3 nodes: 0 passed, 1 failed" in output
     commands = re.findall(r"^  (\w+) it: raftkv (.*)$", output, re.M)
     assert [name for name, _ in commands] == ["replay", "shrink"]
     monkeypatch.chdir(tmp_path)
@@ -141,7 +141,7 @@ def test_interrupted_campaign_prints_its_summary(
         assert (summary["seeds"], summary["operations"], summary["faults"]) == (1, 7, {"crash": 3})
         assert "torn tail cut" not in str(summary["never_hit"])
     else:
-        assert output.startswith("1 seeds of default: 1 passed, 0 failed\n")
+        assert output.startswith("1 seed of default: 1 passed, 0 failed\n")
         assert " 3 faults took effect" in output
         assert "Not tried: " in output
 

@@ -10,7 +10,7 @@ import pytest
 from raftkv.errors import ConfigError
 from raftkv.lab.sim import run
 from raftkv.lab.sim.checks import final as checks
-from raftkv.lab.sim.checks.reference import Replay
+from raftkv.lab.sim.checks.reference import LogReplay
 from raftkv.lab.sim.clients import SimPort
 from raftkv.lab.sim.faults.driver import Driver
 from raftkv.lab.sim.run import Result, run_scenario
@@ -148,7 +148,7 @@ def test_a_stale_read_fails_linearizability(monkeypatch: pytest.MonkeyPatch) -> 
 
 
 def test_acknowledged_write_missing_from_the_log_fails_durability(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Replay, "_apply", lambda self, entry: None)
+    monkeypatch.setattr(LogReplay, "_apply", lambda self, entry: None)
     history_only = run_scenario(CALM)
     assert failed(history_only, "durability")
 

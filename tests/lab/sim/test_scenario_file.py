@@ -100,5 +100,5 @@ def test_error_names_the_file_the_line_and_the_cause(line, cause, tmp_path, caps
 def test_a_history_that_is_not_linearizable_is_reported_in_words():
     read = Operation(3, 1.0, 2.0, ("get", "k1"), (7, None))
     verdict = Verdict(Validity.INVALID, 9, "no order fits", placed=(read,), refused=(read,))
-    _, seen = anomaly_of(Finding(MvccKv.name, verdict, 1))
-    assert seen.text == "invalid: no order fits; cannot be linearized: c3: get k1 -> [7, nothing] (ok)"
+    seen = anomaly_of(Finding(MvccKv.name, verdict, 1))
+    assert seen.detail == "invalid: no order fits; cannot be linearized: c3: get k1 -> [7, nothing] (ok)"

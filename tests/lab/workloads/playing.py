@@ -8,11 +8,11 @@ from typing import Any
 
 from raftkv.lab.checkers import Validity
 from raftkv.lab.checkers.history import Outcome
-from raftkv.lab.sim.checks.reference import Replay
+from raftkv.lab.sim.checks.reference import LogReplay
 from raftkv.lab.sim.clients import SimPort
 from raftkv.lab.sim.scenario import Scenario
 from raftkv.lab.workloads import make
-from raftkv.lab.workloads.port import Finding, Port, Truth, Words, Workload, WrongAnswer
+from raftkv.lab.workloads.port import ChangeHistory, Finding, OperationWords, Port, Workload, WrongAnswer
 from raftkv.schema.election import LeaderRequest, LeaderResponse
 from raftkv.schema.watch import WatchCreateRequest, WatchResponse
 from tests.lab.sim.cluster import SimCluster
@@ -47,7 +47,11 @@ class Played:
     """
 
     def __init__(
-        self, workload: Workload, truth: Truth, outcomes: list[tuple[int, Words, Outcome]], odd: list[str]
+        self,
+        workload: Workload,
+        truth: ChangeHistory,
+        outcomes: list[tuple[int, OperationWords, Outcome]],
+        odd: list[str],
     ) -> None:
         self.workload = workload
         self.truth = truth
@@ -85,11 +89,11 @@ def play(
         stage.leader()
         if isinstance(workload, str):
             workload = make(workload, clients=clients, random=Random(f"{seed}:make"))
-        outcomes: list[tuple[int, Words, Outcome]] = []
+        outcomes: list[tuple[int, OperationWords, Outcome]] = []
         work = _Play(stage, workload, outcomes, bend, timeout)
         stage.loop.run_until_complete(work.all(seed, clients, words, last=last))
         ledger = stage.world.observer.ledger
-        replay = Replay(ledger.committed)
+        replay = LogReplay(ledger.committed)
         replay.run()
         return Played(workload, replay.truth, outcomes, work.odd)
     finally:
@@ -101,7 +105,7 @@ class _Play:
         self,
         stage: SimCluster,
         workload: Workload,
-        outcomes: list[tuple[int, Words, Outcome]],
+        outcomes: list[tuple[int, OperationWords, Outcome]],
         bend: Callable[[Port], Port],
         timeout: float,
     ) -> None:
@@ -138,7 +142,7 @@ class _Play:
                     while attempts and not await self._do(number, made[number], one, ports[number]):
                         attempts -= 1
 
-    async def _do(self, number: int, client: Any, words: Words, port: Port) -> bool:
+    async def _do(self, number: int, client: Any, words: OperationWords, port: Port) -> bool:
         begun = port.now()
         try:
             async with asyncio.timeout(self._timeout + 10.0):

@@ -6,7 +6,7 @@ from raftkv.lab.checkers import Operation, Outcome, Validity
 from raftkv.lab.checkers.history import Change
 from raftkv.lab.checkers.linearizability.check import check
 from raftkv.lab.checkers.linearizability.models import CasRegister
-from raftkv.lab.workloads.port import Truth
+from raftkv.lab.workloads.port import ChangeHistory
 from raftkv.lab.workloads.register import RegisterWorkload, narrowed
 
 CLIENTS = 64
@@ -25,8 +25,8 @@ class World:
             for client in random.sample(range(CLIENTS), CLIENTS):
                 self._do(client, random.random(), float(batch))
 
-    def truth(self) -> Truth:
-        return Truth(self.changes)
+    def truth(self) -> ChangeHistory:
+        return ChangeHistory(self.changes)
 
     def _do(self, client: int, chance: float, at: float) -> None:
         name, value = f"c{client}.{at:g}", self._value
@@ -94,8 +94,8 @@ def test_stale_read_is_still_refused() -> None:
         Operation(2, 4.0, 5.0, ("read", "r1"), "a", Outcome.OK),
     ]
     changes = [Change(2, b"r1", b"a", 2, 1, 0), Change(3, b"r1", b"b", 2, 2, 0)]
-    assert narrowed(history, Truth(changes)) == history
-    (finding,) = workload_of(history).check(Truth(changes))
+    assert narrowed(history, ChangeHistory(changes)) == history
+    (finding,) = workload_of(history).check(ChangeHistory(changes))
     assert finding.verdict.validity is Validity.INVALID
 
 
@@ -110,6 +110,6 @@ def test_a_repeated_value_neither_convicts_a_failed_write_nor_hides_a_stale_read
         changes = [
             Change(at + 2, b"r1", value.encode(), 2, at + 1, 0) for at, (_, value) in enumerate(steps[:3])
         ]
-        return workload_of(history).check(Truth(changes))[0].verdict.validity
+        return workload_of(history).check(ChangeHistory(changes))[0].verdict.validity
 
     assert (verdict("0"), verdict("")) == (Validity.VALID, Validity.INVALID)

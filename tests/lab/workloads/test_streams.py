@@ -11,7 +11,7 @@ from raftkv.client.errors import OutcomeUnknown
 from raftkv.errors import NoLeader, RaftKvError
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.workloads.election import ElectionClient
-from raftkv.lab.workloads.port import NotSent, Words
+from raftkv.lab.workloads.port import NotSent, OperationWords
 from raftkv.lab.workloads.record import Compactions
 from raftkv.lab.workloads.watch import WatchClient
 from raftkv.schema.election import LeaderRequest, LeaderResponse
@@ -109,7 +109,7 @@ async def test_catch_up_resumes_after_a_broken_stream() -> None:
             return WatchResponse(HEADER)
 
     client = WatchClient(0, Compactions())
-    words: Words = ("catch-up", "w1")
+    words: OperationWords = ("catch-up", "w1")
     assert await client.run(words, Written([CREATED], ends=LOST)) is Outcome.UNKNOWN
     assert not client.watches[0].timed_out
     assert await client.run(words, Written([CREATED, WatchResponse(HEADER)], ends=LOST)) is Outcome.OK

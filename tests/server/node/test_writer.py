@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from raftkv.errors import StorageError
-from raftkv.lab.sim.world.disk import DiskCrashed, Outcome, SimDisk
+from raftkv.lab.sim.world.disk import DiskCrashed, PowerLoss, SimDisk
 from raftkv.raft import HardState, Message, Write
 from raftkv.raft.messages import (
     AppendEntries,
@@ -78,7 +78,7 @@ class Member:
 
     async def after_power_loss(self) -> Recovered:
         """Return the state that recovery would find after a power loss now, given enough disk space."""
-        disk = self.disk.power_loss(Outcome.NOTHING)
+        disk = self.disk.power_loss(PowerLoss.NOTHING)
         disk.capacity = None
         wal, recovered = await Wal.open(disk, DIRECTORY, segment_bytes=SEGMENT)
         await wal.close()
@@ -320,7 +320,7 @@ async def test_later_batch_does_not_undo_a_vote_that_was_written_ahead() -> None
         member.disk.capacity = None
         disks: list[SimDisk] = []
         for _ in range(200):
-            disks.append(member.disk.power_loss(Outcome.NOTHING))
+            disks.append(member.disk.power_loss(PowerLoss.NOTHING))
             disks[-1].capacity = None
             await turns(1)
         assert registering.done()
@@ -345,7 +345,7 @@ async def test_crash_at_any_io_call_on_a_full_disk_keeps_every_acknowledgement()
             ended = not disk.fenced
         except (DiskCrashed, StorageError):
             assert disk.fenced
-        for outcome in Outcome:
+        for outcome in PowerLoss:
             await check_promises(disk.power_loss(outcome, crash_at), sent)
     assert crash_at > 60
     assert waited

@@ -14,16 +14,16 @@ import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator
 
-from raftkv.lab.sim.world.disk import READ_CALLS, WRITE_CALLS, Outcome
+from raftkv.lab.sim.world.disk import READ_CALLS, WRITE_CALLS, PowerLoss
 from tests.server.storage.crashes import Table, check_power_losses, crash_points
 from tests.server.storage.damage import RELEASED_STEPS, STEPS, check_everywhere, flip
 
 OUTCOMES = {
-    Outcome.NOTHING: "nothing",
-    Outcome.ALL: "all",
-    Outcome.PREFIX: "prefix",
-    Outcome.TORN: "torn",
-    Outcome.SECTORS: "subset",
+    PowerLoss.NOTHING: "nothing",
+    PowerLoss.ALL: "all",
+    PowerLoss.PREFIX: "prefix",
+    PowerLoss.TORN: "torn",
+    PowerLoss.SECTORS: "subset",
 }
 FINDINGS = ("as acknowledged", "one step more", "no log yet", "with a torn tail")
 RESULTS = ("refused", "cut", "harmless")

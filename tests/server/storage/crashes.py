@@ -6,15 +6,15 @@ from itertools import count
 from typing import NamedTuple
 
 from raftkv.errors import StorageError
-from raftkv.lab.sim.world.disk import DiskCrashed, Outcome, SimDisk
+from raftkv.lab.sim.world.disk import DiskCrashed, PowerLoss, SimDisk
 from raftkv.server.storage.wal import Recovered, Wal
 from tests.server.storage.logs import DIRECTORY, SEGMENT, Run, abandon, held
 
 
-def outcomes(seeds: int) -> list[tuple[Outcome, int]]:
+def outcomes(seeds: int) -> list[tuple[PowerLoss, int]]:
     """Return every power-loss outcome, with ``seeds`` samples of the random ones."""
-    sure = [(outcome, 0) for outcome in (Outcome.NOTHING, Outcome.ALL)]
-    chance = (Outcome.PREFIX, Outcome.TORN, Outcome.SECTORS)
+    sure = [(outcome, 0) for outcome in (PowerLoss.NOTHING, PowerLoss.ALL)]
+    chance = (PowerLoss.PREFIX, PowerLoss.TORN, PowerLoss.SECTORS)
     return sure + [(outcome, seed) for outcome in chance for seed in range(seeds)]
 
 
@@ -78,7 +78,7 @@ class Table(NamedTuple):
     """The crash points by kind of I/O call, the cases by kind and outcome, and what each case found."""
 
     points: Counter[str]
-    cases: Counter[tuple[str, Outcome]]
+    cases: Counter[tuple[str, PowerLoss]]
     findings: Counter[tuple[str, str]]
 
 
@@ -112,7 +112,7 @@ def finding(recovered: Recovered | None, run: Run) -> str:
     return "as acknowledged" if held(recovered) == run.acknowledged else "one step more"
 
 
-async def crash_while_recovering(disk: SimDisk, run: Run, outcome: Outcome, seed: int) -> None:
+async def crash_while_recovering(disk: SimDisk, run: Run, outcome: PowerLoss, seed: int) -> None:
     crash_at = 0
     ended = False
     while not ended:
@@ -127,5 +127,5 @@ async def crash_while_recovering(disk: SimDisk, run: Run, outcome: Outcome, seed
             assert again.fenced, "only the crash may make it fail"
         ended = len(again.steps) < crash_at
         again.crash()
-        for second in (Outcome.NOTHING, Outcome.ALL, Outcome.SECTORS):
+        for second in (PowerLoss.NOTHING, PowerLoss.ALL, PowerLoss.SECTORS):
             await recover(again.power_loss(second, crash_at), seen)

@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack
 from typing import NamedTuple
 
 from raftkv.errors import StorageCorrupt, StorageError
-from raftkv.lab.sim.world.disk import Outcome, SimDisk
+from raftkv.lab.sim.world.disk import PowerLoss, SimDisk
 from raftkv.server.storage.records import BATCH_HEADER_BYTES, Batch, RecordType
 from raftkv.server.storage.recovery import RecoveredLog, read_log
 from raftkv.server.storage.segments import Segment
@@ -145,13 +145,13 @@ async def regions_of(log: Killed) -> dict[str, list[str]]:
             offset += length
 
     async with AsyncExitStack() as stack:
-        await read_log(log.disk.power_loss(Outcome.ALL), DIRECTORY, stack, into=RecoveredLog(note))
+        await read_log(log.disk.power_loss(PowerLoss.ALL), DIRECTORY, stack, into=RecoveredLog(note))
     return regions
 
 
 async def _check_place(log: Killed, path: str, offset: int, damage: Damage, wanted: str) -> bool:
     """Check that corruption at an offset has the result ``wanted``. Return False if no byte changed."""
-    disk = log.disk.power_loss(Outcome.ALL)
+    disk = log.disk.power_loss(PowerLoss.ALL)
     intact = bytes(disk.content(path))
     damage(disk.content(path), offset)
     if disk.content(path) == intact:

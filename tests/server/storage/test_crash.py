@@ -4,7 +4,7 @@ from itertools import cycle
 
 import pytest
 
-from raftkv.lab.sim.world.disk import READ_CALLS, WRITE_CALLS, DiskCrashed, Outcome, SimDisk
+from raftkv.lab.sim.world.disk import READ_CALLS, WRITE_CALLS, DiskCrashed, PowerLoss, SimDisk
 from raftkv.server.storage.wal import Wal
 from tests.server.storage.crashes import (
     OUTCOMES,
@@ -31,7 +31,7 @@ from tests.server.storage.logs import (
 async def test_power_loss_at_any_io_call_recovers_what_was_acknowledged() -> None:
     table = await check_power_losses(crash_points())
     assert set(table.points) == {*WRITE_CALLS, *READ_CALLS}, "every kind of I/O call is hit"
-    assert set(table.cases) == {(kind, outcome) for kind in WRITE_CALLS + READ_CALLS for outcome in Outcome}
+    assert set(table.cases) == {(kind, outcome) for kind in WRITE_CALLS + READ_CALLS for outcome in PowerLoss}
     assert table.points.total() > 300
     assert table.findings["sync", "with a torn tail"] > 20
     assert table.findings["sync", "one step more"] > 20, "durable without being acknowledged"
@@ -58,7 +58,7 @@ async def test_data_of_a_killed_process_is_durable_after_open(long: bool) -> Non
             continue
         assert first.torn is None
         later = Run(held(first), held(first), first.boot)
-        await recover(after.power_loss(Outcome.NOTHING), later)
+        await recover(after.power_loss(PowerLoss.NOTHING), later)
 
 
 async def test_second_crash_during_recovery_changes_nothing(long: bool) -> None:
@@ -70,7 +70,7 @@ async def test_second_crash_during_recovery_changes_nothing(long: bool) -> None:
 
 async def test_recovered_wal_accepts_new_saves(long: bool) -> None:
     async for disk, _ in crash_points(stride=3 if long else 11):
-        after = disk.power_loss(Outcome.SECTORS, len(disk.steps))
+        after = disk.power_loss(PowerLoss.SECTORS, len(disk.steps))
         if not await Wal.exists(after, DIRECTORY):
             continue
         wal, recovered = await Wal.open(after, DIRECTORY, segment_bytes=SEGMENT)
@@ -95,4 +95,4 @@ async def test_open_fsyncs_a_full_segment_that_it_does_not_write_to() -> None:
     after = disk.kill()
     recovered = await reopen(after)
     assert len(recovered.entries) == 3
-    assert (await reopen(after.power_loss(Outcome.NOTHING))).entries == recovered.entries
+    assert (await reopen(after.power_loss(PowerLoss.NOTHING))).entries == recovered.entries

@@ -5,7 +5,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftkv.errors import FormatTooNew, StorageCorrupt, StorageError
-from raftkv.lab.sim.world.disk import DiskCrashed, Outcome, SimDisk
+from raftkv.lab.sim.world.disk import DiskCrashed, PowerLoss, SimDisk
 from raftkv.raft.ready import Write
 from raftkv.raft.types import Entry, HardState
 from raftkv.server.storage import wal as wal_module
@@ -76,7 +76,7 @@ async def test_after_a_clean_shutdown_a_corrupt_last_batch_is_refused() -> None:
     end = log._segment.offset
     await log.close()
     for offset in range(start, end):
-        again = disk.power_loss(Outcome.ALL)
+        again = disk.power_loss(PowerLoss.ALL)
         flip(again.content(FIRST), offset)
         with pytest.raises(StorageCorrupt) as refused:
             await reopen(again)
@@ -86,7 +86,7 @@ async def test_after_a_clean_shutdown_a_corrupt_last_batch_is_refused() -> None:
 @pytest.mark.parametrize("number", [1, 2, 3])
 async def test_a_missing_segment_is_refused(number: int) -> None:
     log = await killed_log()
-    disk = log.disk.power_loss(Outcome.ALL)
+    disk = log.disk.power_loss(PowerLoss.ALL)
     await disk.remove(f"{DIRECTORY}/{segment_name(number)}")
     with pytest.raises(StorageCorrupt, match="the segment is missing"):
         await reopen(disk, SMALL_SEGMENT)
@@ -95,7 +95,7 @@ async def test_a_missing_segment_is_refused(number: int) -> None:
 @pytest.mark.parametrize("number", [1, 2, 3])
 async def test_an_emptied_segment_is_refused(number: int) -> None:
     log = await killed_log()
-    disk = log.disk.power_loss(Outcome.ALL)
+    disk = log.disk.power_loss(PowerLoss.ALL)
     content = disk.content(f"{DIRECTORY}/{segment_name(number)}")
     content[:] = bytes(len(content))
     with pytest.raises(StorageCorrupt):
@@ -106,7 +106,7 @@ async def test_an_emptied_segment_is_refused(number: int) -> None:
 async def test_all_zero_segment_shorter_than_a_header_is_refused(size: int) -> None:
     """It cannot be an unused segment, because those are preallocated to their full size."""
     log = await killed_log()
-    disk = log.disk.power_loss(Outcome.ALL)
+    disk = log.disk.power_loss(PowerLoss.ALL)
     disk.content(log.last_path)[:] = bytes(size)
     with pytest.raises(StorageCorrupt, match=f"offset {size}: the file ends where its header should be"):
         await reopen(disk, SMALL_SEGMENT)
@@ -117,7 +117,7 @@ async def test_missing_segment_not_covered_by_a_snapshot_is_refused(
     number: int,
 ) -> None:
     log = await killed_log(MARKED_STEPS)
-    disk = log.disk.power_loss(Outcome.ALL)
+    disk = log.disk.power_loss(PowerLoss.ALL)
     assert f"{DIRECTORY}/{segment_name(3)}" not in disk.names
     await disk.remove(f"{DIRECTORY}/{segment_name(number)}")
     with pytest.raises(StorageCorrupt, match=f"{segment_name(number)}: .*the segment is missing"):
@@ -138,7 +138,7 @@ async def test_a_segment_without_its_checkpoint_is_refused(monkeypatch: pytest.M
 
 async def test_missing_segment_covered_by_a_snapshot_is_accepted() -> None:
     log = await killed_log(MARKED_STEPS[:-2])
-    disk = log.disk.power_loss(Outcome.ALL)
+    disk = log.disk.power_loss(PowerLoss.ALL)
     for number in (1, 2, 3):
         await disk.remove(f"{DIRECTORY}/{segment_name(number)}")
     recovered = await reopen(disk, SMALL_SEGMENT)
@@ -148,7 +148,7 @@ async def test_missing_segment_covered_by_a_snapshot_is_accepted() -> None:
 
 async def test_a_segment_under_the_name_of_another_is_refused() -> None:
     log = await killed_log()
-    disk = log.disk.power_loss(Outcome.ALL)
+    disk = log.disk.power_loss(PowerLoss.ALL)
     disk.content(f"{DIRECTORY}/{segment_name(2)}")[:] = disk.content(f"{DIRECTORY}/{segment_name(3)}")
     with pytest.raises(StorageCorrupt, match="its header says segment 3"):
         await reopen(disk, SMALL_SEGMENT)
@@ -156,7 +156,7 @@ async def test_a_segment_under_the_name_of_another_is_refused() -> None:
 
 async def test_a_segment_of_another_log_is_refused() -> None:
     log = await killed_log()
-    disk = log.disk.power_loss(Outcome.ALL)
+    disk = log.disk.power_loss(PowerLoss.ALL)
     other = SimDisk(seed=1)
     foreign = await create(other, SMALL_SEGMENT)
     await foreign.save([append(2, 12)])
@@ -176,7 +176,7 @@ async def test_a_log_without_any_good_batch_is_refused() -> None:
     disk.content(FIRST)[100:start] = b"x" * (start - 100)
     disk.settle()
     with pytest.raises(StorageCorrupt):
-        await reopen(disk.power_loss(Outcome.ALL))
+        await reopen(disk.power_loss(PowerLoss.ALL))
 
 
 async def test_erasing_a_torn_segment_is_durable_before_the_next_save() -> None:
@@ -184,7 +184,7 @@ async def test_erasing_a_torn_segment_is_durable_before_the_next_save() -> None:
     disk, _ = await killed_after(append(2))
     disk.content(f"{DIRECTORY}/{segment_name(2)}")[512:700] = b"x" * 188
     disk.settle()
-    again = disk.power_loss(Outcome.ALL)
+    again = disk.power_loss(PowerLoss.ALL)
     log, recovered = await Wal.open(again, DIRECTORY, segment_bytes=SEGMENT)
     assert recovered.torn == (segment_name(2), 0, 700)
     again.crash_at = len(again.steps) + 2
@@ -192,7 +192,7 @@ async def test_erasing_a_torn_segment_is_durable_before_the_next_save() -> None:
         await log.save([append(3, 1, size=400)])
     await abandon(log)
     for seed in range(20):
-        after = await reopen(again.power_loss(Outcome.TORN, seed))
+        after = await reopen(again.power_loss(PowerLoss.TORN, seed))
         assert len(after.entries) in (2, 3)
 
 
@@ -211,7 +211,7 @@ async def test_every_prefix_of_the_last_batch_is_a_torn_tail() -> None:
     disk, start = await killed_after(append(2, 4, size=200))
     full = bytes(disk.content(FIRST)).rstrip(b"\0")
     for cut in range(start, len(full)):
-        torn = disk.power_loss(Outcome.ALL)
+        torn = disk.power_loss(PowerLoss.ALL)
         torn.content(FIRST)[cut:] = bytes(SEGMENT - cut)
         recovered = await reopen(torn)
         assert len(recovered.entries) == 1
@@ -228,7 +228,7 @@ async def test_truncated_file_is_refused_unless_only_unused_space_is_lost(
     refused = harmless = 0
     for path, end in log.ends.items():
         for size in range(len(log.disk.content(path))):
-            disk = log.disk.power_loss(Outcome.ALL)
+            disk = log.disk.power_loss(PowerLoss.ALL)
             del disk.content(path)[size:]
             disk.settle()
             try:
@@ -248,9 +248,9 @@ async def test_value_that_looks_like_a_batch_does_not_make_a_torn_tail_corrupt()
     forged, _ = encode_batch(b"guessed!", BatchHeader(99, 7, 1 << 40, HardState(9, 9, 9)), b"")
     disk, start = await killed_after(Write(0, None, 0, (Entry(1, 2, 0, forged * 8),), ()))
     disk.content(FIRST)[start : start + 64] = bytes(64)
-    assert (await reopen(disk.power_loss(Outcome.ALL))).torn is None, "the durable content is whole"
+    assert (await reopen(disk.power_loss(PowerLoss.ALL))).torn is None, "the durable content is whole"
     disk.settle()
-    recovered = await reopen(disk.power_loss(Outcome.ALL))
+    recovered = await reopen(disk.power_loss(PowerLoss.ALL))
     assert recovered.torn is not None
     assert len(recovered.entries) == 1
 
@@ -266,7 +266,7 @@ async def test_value_that_holds_an_old_batch_of_the_same_log_proves_nothing() ->
     await abandon(log)
     disk.content(FIRST)[start : start + 64] = bytes(64)
     disk.settle()
-    recovered = await reopen(disk.power_loss(Outcome.ALL))
+    recovered = await reopen(disk.power_loss(PowerLoss.ALL))
     assert recovered.torn is not None
     assert len(recovered.entries) == 1
 
@@ -277,7 +277,7 @@ async def test_stale_bytes_in_the_spare_segment_are_erased_and_reported() -> Non
     other, _ = await killed_after(append(2, 3))
     disk.content(spare)[64:] = other.content(FIRST)[64:]
     disk.settle()
-    recovered = await reopen(disk.power_loss(Outcome.ALL))
+    recovered = await reopen(disk.power_loss(PowerLoss.ALL))
     assert recovered.torn is not None
     assert recovered.torn.segment == segment_name(2)
     assert len(recovered.entries) == 2
@@ -287,7 +287,7 @@ async def test_newer_format_version_is_refused_with_both_versions() -> None:
     disk, _ = await killed_after(append(2))
     _forge_version(disk, 2)
     with pytest.raises(FormatTooNew, match=r"version 2; this raftkv reads up to version 1"):
-        await reopen(disk.power_loss(Outcome.ALL))
+        await reopen(disk.power_loss(PowerLoss.ALL))
 
 
 def _forge_version(disk: SimDisk, version: int) -> None:
@@ -311,13 +311,13 @@ async def test_any_corruption_gives_an_earlier_state_or_a_storage_error(
     patches: list[tuple[int, bytes]], number: int
 ) -> None:
     disk, _ = await killed_after(append(2, 4, size=200))
-    known = held(await reopen(disk.power_loss(Outcome.ALL))).entries
+    known = held(await reopen(disk.power_loss(PowerLoss.ALL))).entries
     content = disk.content(f"{DIRECTORY}/{segment_name(number)}")
     for offset, data in patches:
         content[offset : offset + len(data)] = data[: SEGMENT - offset]
     disk.settle()
     try:
-        recovered = await reopen(disk.power_loss(Outcome.ALL))
+        recovered = await reopen(disk.power_loss(PowerLoss.ALL))
     except StorageError:
         return
     assert tuple(recovered.entries) == known[: len(recovered.entries)]
@@ -326,7 +326,7 @@ async def test_any_corruption_gives_an_earlier_state_or_a_storage_error(
 
 async def test_a_refused_log_is_left_unlocked_and_unchanged() -> None:
     log = await killed_log()
-    disk = log.disk.power_loss(Outcome.ALL)
+    disk = log.disk.power_loss(PowerLoss.ALL)
     flip(disk.content(FIRST), 300)
     before = {name: bytes(inode.live) for name, inode in disk.names.items()}
     for _ in range(2):

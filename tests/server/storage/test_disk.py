@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from raftkv.errors import DataDirInUse, NoSpace, StorageError
-from raftkv.lab.sim.world.disk import Outcome, SimDisk
+from raftkv.lab.sim.world.disk import PowerLoss, SimDisk
 from raftkv.server.storage import disk as disk_module
 from raftkv.server.storage.disk import (
     FAST_SYNC_SECONDS,
@@ -286,16 +286,16 @@ async def test_simulated_fsync_covers_only_data_written_before_it_started() -> N
     await asyncio.sleep(0)
     await file.write(5, b"later", sync=False)
     await syncing
-    assert bytes(disk.power_loss(Outcome.NOTHING).content("dir/file")) == b"first"
+    assert bytes(disk.power_loss(PowerLoss.NOTHING).content("dir/file")) == b"first"
     await file.sync()
-    assert bytes(disk.power_loss(Outcome.NOTHING).content("dir/file")) == b"firstlater"
+    assert bytes(disk.power_loss(PowerLoss.NOTHING).content("dir/file")) == b"firstlater"
     syncing = asyncio.create_task(disk.sync_directory("dir"))
     await asyncio.sleep(0)
     await disk.create("dir/other")
     await syncing
-    assert list(disk.power_loss(Outcome.NOTHING).names) == ["dir/file"]
+    assert list(disk.power_loss(PowerLoss.NOTHING).names) == ["dir/file"]
     await disk.sync_directory("dir")
-    assert list(disk.power_loss(Outcome.NOTHING).names) == ["dir/file", "dir/other"]
+    assert list(disk.power_loss(PowerLoss.NOTHING).names) == ["dir/file", "dir/other"]
 
 
 class Stopwatch:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftkv.lab.sim.world.disk import WRITE_CALLS, Outcome, SimDisk
+from raftkv.lab.sim.world.disk import WRITE_CALLS, PowerLoss, SimDisk
 from raftkv.server.storage.inspection import MAX_REREADS, Inspection, inspect
 from raftkv.server.storage.records import Snapshots
 from raftkv.server.storage.segments import segment_name
@@ -36,7 +36,7 @@ async def look(disk: SimDisk, *, written: bool = False, records: bool = False) -
 async def marked_disk(disk: SimDisk) -> SimDisk:
     """Put a log on ``disk``."""
     log = await killed_log(MARKED_STEPS)
-    after = log.disk.power_loss(Outcome.ALL)
+    after = log.disk.power_loss(PowerLoss.ALL)
     disk.names, disk.durable_names = after.names, after.durable_names
     return disk
 
@@ -66,7 +66,7 @@ async def test_missing_snapshot_file_is_reported_and_the_log_is_still_read() -> 
 
 async def test_batches_before_the_corruption_are_returned() -> None:
     log = await killed_log(MARKED_STEPS)
-    disk = log.disk.power_loss(Outcome.ALL)
+    disk = log.disk.power_loss(PowerLoss.ALL)
     first, second = list(log.ends)[:2]
     flip(disk.content(second), 90)
     found = await look(disk)

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from raftkv.errors import StorageError
-from raftkv.lab.sim.world.disk import Outcome, SimDisk
+from raftkv.lab.sim.world.disk import PowerLoss, SimDisk
 from raftkv.raft.ready import Write
 from raftkv.server.storage import recovery, segments, wal
 from raftkv.server.storage.delta import Delta
@@ -51,7 +51,7 @@ async def check_failing_sync() -> None:
     except StorageError:
         pass
     disk.crash()
-    after = disk.power_loss(Outcome.NOTHING)
+    after = disk.power_loss(PowerLoss.NOTHING)
     try:
         assert held(await reopen(after)) == model, "an acknowledged save is gone"
     except StorageError as error:

@@ -6,7 +6,7 @@ from itertools import count
 import pytest
 
 from raftkv.errors import StorageError
-from raftkv.lab.sim.world.disk import Effect, Failure, Outcome, SimDisk
+from raftkv.lab.sim.world.disk import FailedEffect, Failure, PowerLoss, SimDisk
 from raftkv.server.storage.wal import Wal
 from tests.server.storage.logs import DIRECTORY, SEGMENT, abandon, append, create, reopen
 
@@ -28,12 +28,14 @@ async def torn(saves: int) -> SimDisk:
     ((offset, data),) = inode.pending
     assert (offset == 0) == (saves == SAVES["first of a segment"])
     inode.pending = [(offset, data[:300])]
-    return disk.power_loss(Outcome.ALL)
+    return disk.power_loss(PowerLoss.ALL)
 
 
-@pytest.mark.parametrize("effect", Effect)
+@pytest.mark.parametrize("effect", FailedEffect)
 @pytest.mark.parametrize("place", SAVES)
-async def test_error_while_a_torn_tail_is_erased_leaves_the_log_intact(place: str, effect: Effect) -> None:
+async def test_error_while_a_torn_tail_is_erased_leaves_the_log_intact(
+    place: str, effect: FailedEffect
+) -> None:
     """After a failed fsync, zeros that replace a torn write stay readable but never reach the disk."""
     before = await torn(SAVES[place])
     for step in count(1):
@@ -49,7 +51,7 @@ async def test_error_while_a_torn_tail_is_erased_leaves_the_log_intact(place: st
         disk = disk.kill()
         wal, recovered = await Wal.open(disk, DIRECTORY, segment_bytes=SEGMENT)
         assert len(recovered.entries) == SAVES[place]
-        assert (await reopen(disk.power_loss(Outcome.NOTHING))).entries == recovered.entries
+        assert (await reopen(disk.power_loss(PowerLoss.NOTHING))).entries == recovered.entries
         await wal.close()
     assert step > 15
 
@@ -63,7 +65,7 @@ async def test_torn_tail_whose_erasure_failed_does_not_outlive_its_segment(kept:
 
     def fail_erasure(call: str, at: str) -> Failure | None:
         is_erasure = call == "sync" and any(not any(data) for _, data in disk.names[path].pending)
-        return Failure(StorageError("input/output error"), Effect.NONE) if is_erasure else None
+        return Failure(StorageError("input/output error"), FailedEffect.NONE) if is_erasure else None
 
     disk.intercept = fail_erasure
     with pytest.raises(StorageError, match="input/output error"):
@@ -85,6 +87,6 @@ async def test_torn_tail_whose_erasure_failed_does_not_outlive_its_segment(kept:
     (inode,) = [inode for inode in disk.names.values() if inode.pending]
     ((offset, data),) = inode.pending
     inode.pending = [(offset, data[:kept])]
-    disk = disk.power_loss(Outcome.ALL)
+    disk = disk.power_loss(PowerLoss.ALL)
     assert (await reopen(disk)).entries == recovered.entries
     assert (await reopen(disk)).torn is None

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftkv.lab.sim.world.disk import Outcome, SimDisk
+from raftkv.lab.sim.world.disk import PowerLoss, SimDisk
 from raftkv.raft.types import HardState
 from raftkv.server.storage.disk import Disk
 from raftkv.server.storage.segments import parse_segment_name
@@ -233,5 +233,5 @@ async def test_a_removed_segment_does_not_come_back_after_a_power_loss() -> None
     await wal.register_snapshots([ref(60)])
     await wal.release(60)
     await abandon(wal)
-    after = disk.power_loss(Outcome.NOTHING)
+    after = disk.power_loss(PowerLoss.NOTHING)
     assert await numbers(after) == await numbers(disk)

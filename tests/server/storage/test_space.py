@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 from raftkv.errors import NoSpace, StorageError
-from raftkv.lab.sim.world.disk import READ_CALLS, WRITE_CALLS, Outcome, SimDisk
+from raftkv.lab.sim.world.disk import READ_CALLS, WRITE_CALLS, PowerLoss, SimDisk
 from raftkv.server.storage import wal as wal_module
 from raftkv.server.storage.wal import Wal
 from tests.server.storage.crashes import recover
@@ -67,7 +67,7 @@ async def test_full_disk_is_detected_a_segment_before_entries_are_refused() -> N
 
 async def reopen_somewhere(disk: SimDisk) -> Model:
     """Open a copy of the WAL on a disk with unlimited space."""
-    copy = disk.power_loss(Outcome.NOTHING)
+    copy = disk.power_loss(PowerLoss.NOTHING)
     copy.capacity = None
     return held(await reopen(copy))
 
@@ -173,7 +173,7 @@ async def test_enospc_in_reserved_space_makes_the_wal_unusable(action: str) -> N
         await wal.save([append(2)])
     assert not isinstance(ended.value, NoSpace)
     await abandon(wal)
-    assert held(await reopen(disk.power_loss(Outcome.SECTORS))) == FIRST_MODEL
+    assert held(await reopen(disk.power_loss(PowerLoss.SECTORS))) == FIRST_MODEL
 
 
 async def test_crashes_at_every_io_call_of_a_full_disk_lose_nothing() -> None:
@@ -200,7 +200,7 @@ async def test_crashes_at_every_io_call_of_a_full_disk_lose_nothing() -> None:
             assert disk.fenced
         disk.crash()
         await abandon(wal)
-        for outcome in Outcome:
+        for outcome in PowerLoss:
             after = disk.power_loss(outcome, crash_at)
             after.capacity = None
             if wal is not None or await Wal.exists(after, DIRECTORY):
@@ -226,7 +226,7 @@ async def test_enospc_at_any_io_call_loses_nothing() -> None:
         kinds[disk.steps[step - 1].rpartition(" ")[0] if reached else "none", outcome] += 1
         disk.crash()
         await abandon(run.wal)
-        for after in (Outcome.NOTHING, Outcome.ALL):
+        for after in (PowerLoss.NOTHING, PowerLoss.ALL):
             await recover(disk.power_loss(after), run)
     assert {kind for kind, _ in kinds} == {*WRITE_CALLS, *READ_CALLS, "none"}, "every kind of I/O call is hit"
     assert kinds["preallocate", "went on"] > 5, "the next segment is made a little later"

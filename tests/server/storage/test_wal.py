@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftkv.errors import DataDirInUse, StorageError
-from raftkv.lab.sim.world.disk import DiskCrashed, Outcome, SimDisk, SimFile
+from raftkv.lab.sim.world.disk import DiskCrashed, PowerLoss, SimDisk, SimFile
 from raftkv.raft.ready import Write
 from raftkv.raft.types import Entry, HardState
 from raftkv.server.storage.disk import Disk
@@ -206,7 +206,7 @@ async def test_io_error_stops_further_saves_and_keeps_acknowledged_ones(action: 
             await wal.save([append(3)])
     await wal.close()
     expected = FIRST_MODEL.after([append(2)])
-    assert held(await reopen(disk.power_loss(Outcome.NOTHING))) == expected
+    assert held(await reopen(disk.power_loss(PowerLoss.NOTHING))) == expected
 
 
 @pytest.mark.parametrize("saves", range(1, 10))
@@ -228,7 +228,7 @@ async def test_data_recovered_after_a_failed_fsync_is_made_durable(saves: int) -
     disk = disk.kill()
     recovered = held(await reopen(disk))
     assert len(recovered.entries) == 1 + saves, "the page cache outlives the process"
-    assert held(await reopen(disk.power_loss(Outcome.NOTHING))) == recovered
+    assert held(await reopen(disk.power_loss(PowerLoss.NOTHING))) == recovered
 
 
 async def test_segment_length_is_made_durable_after_a_failed_fsync() -> None:
@@ -247,7 +247,7 @@ async def test_segment_length_is_made_durable_after_a_failed_fsync() -> None:
     assert recovered.entries[-1].index == 4
     await wal.save([append(5, size=20_000)])
     await wal.close()
-    assert held(await reopen(disk.power_loss(Outcome.NOTHING))).entries[-1].index == 5
+    assert held(await reopen(disk.power_loss(PowerLoss.NOTHING))).entries[-1].index == 5
 
 
 @pytest.mark.parametrize("action", ["create", "preallocate", "sync", "rename", "sync directory"])
@@ -265,7 +265,7 @@ async def test_error_while_creating_the_next_segment_stops_the_wal(action: str) 
                     action, StorageError("input/output error"), "" if action != "sync" else "draft"
                 )
     await wal.close()
-    assert len((await reopen(disk.power_loss(Outcome.NOTHING))).entries) == index - 1
+    assert len((await reopen(disk.power_loss(PowerLoss.NOTHING))).entries) == index - 1
 
 
 @pytest.mark.parametrize(("action", "during"), [("create", "open"), ("write", "open"), ("read", "open")])
@@ -343,11 +343,11 @@ WRITES = st.one_of(
 @given(
     saves=st.lists(st.lists(WRITES, min_size=1, max_size=3), min_size=1, max_size=12),
     crash_at=st.integers(14, 80),
-    outcome=st.sampled_from(list(Outcome)),
+    outcome=st.sampled_from(list(PowerLoss)),
     seed=st.integers(0, 9),
 )
 async def test_crash_recovers_the_acknowledged_saves_and_at_most_one_more(
-    saves: list[list[tuple[str, int, int]]], crash_at: int, outcome: Outcome, seed: int
+    saves: list[list[tuple[str, int, int]]], crash_at: int, outcome: PowerLoss, seed: int
 ) -> None:
     disk = SimDisk()
     wal = await create(disk, SMALL_SEGMENT)

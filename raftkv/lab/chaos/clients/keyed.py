@@ -22,7 +22,7 @@ from raftkv.lab.chaos.clients.traffic import (
     backoff,
     together,
 )
-from raftkv.lab.chaos.errors import Violation
+from raftkv.lab.chaos.errors import ChaosViolation
 from raftkv.lab.chaos.interface import System
 from raftkv.lab.chaos.options import RunOptions
 from raftkv.lab.chaos.record import Record
@@ -86,7 +86,7 @@ class Plan(NamedTuple):
 
 
 class KeyedClients(ABC, Generic[C]):
-    """The ``Clients`` of a run, numbered from 1, and their ``calls``. Each client stays with one node."""
+    """The ``RunClients`` of a run, numbered from 1, and their ``calls``. Each client stays with one node."""
 
     def __init__(self, system: System, plan: Plan) -> None:
         self.system = system
@@ -127,7 +127,9 @@ class KeyedClients(ABC, Generic[C]):
                 deadline = self.system.clock() + FINAL_SECONDS
                 while not _succeeded(call := await self.call(worker + 1, node, read(key))):
                     if self.system.clock() > deadline:
-                        raise Violation(FINAL_OPERATIONS, f"a read failed for {FINAL_SECONDS:g} s: {call}")
+                        raise ChaosViolation(
+                            FINAL_OPERATIONS, f"a read failed for {FINAL_SECONDS:g} s: {call}"
+                        )
                     node = next(turns)
                     await asyncio.sleep(BACKOFF_SECONDS)
 

@@ -23,7 +23,15 @@ from raftkv.lab.chaos.record import ClientOperation, Record
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.mixed import TURNS
-from raftkv.lab.workloads.port import ChaosWorkload, Client, Finding, Port, Truth, Words, WrongAnswer
+from raftkv.lab.workloads.port import (
+    ChangeHistory,
+    ChaosWorkload,
+    Client,
+    Finding,
+    OperationWords,
+    Port,
+    WrongAnswer,
+)
 from raftkv.lab.workloads.record import MAX_CLIENTS
 from raftkv.text.values import plain
 
@@ -62,7 +70,7 @@ PortFactory = Callable[[str, float], AbstractAsyncContextManager[CountingPort]]
 
 
 class Workers:
-    """The ``Clients`` of a system with etcd's API.
+    """The ``RunClients`` of a system with etcd's API.
 
     ``operations`` records what they did, ``anomalies`` the responses that did not match their requests, and
     ``unserved`` the final operations that never succeeded. ``change_log`` returns the reference for the
@@ -82,7 +90,7 @@ class Workers:
         self.operations: list[ClientOperation] = []
         self.anomalies: list[str] = []
         self.unserved: list[str] = []
-        self.change_log: Callable[[Record], Truth | None] = lambda record: None
+        self.change_log: Callable[[Record], ChangeHistory | None] = lambda record: None
         self.system = system
         self.workload = workload
         self.make_port = make_port
@@ -172,7 +180,7 @@ class _Worker:
                     failures = 0 if outcome is Outcome.OK else failures + 1
                 await asyncio.sleep(random.uniform(0.0, MAX_THINK_SECONDS) + backoff(failures))
 
-    def _draw(self, random: Random, node: str) -> Words | None:
+    def _draw(self, random: Random, node: str) -> OperationWords | None:
         """Return the next operation, or None if only reads are allowed now and the workload has none."""
         workload = self._workers.workload
         may_write = self._workers.traffic.may_write(node)
@@ -197,7 +205,7 @@ class _Worker:
                     attempts += 1
                     await asyncio.sleep(BACKOFF_SECONDS)
 
-    async def _do(self, words: Words, node: str, port: CountingPort) -> Outcome:
+    async def _do(self, words: OperationWords, node: str, port: CountingPort) -> Outcome:
         """Run one operation, and record it unless it sent no request (an unlock without a lock, say)."""
         port.failure, port.requests, begun, error = "", 0, port.now(), ""
         try:
@@ -220,7 +228,7 @@ class _Worker:
             self._record(words, node, begun, outcome, error)
         return outcome
 
-    def _record(self, words: Words, node: str, begun: float, outcome: Outcome, error: str) -> None:
+    def _record(self, words: OperationWords, node: str, begun: float, outcome: Outcome, error: str) -> None:
         ended = None if outcome is Outcome.UNKNOWN else self._workers.clock()
         answer = self._client.answer() if outcome is Outcome.OK else None
         result = "" if answer is None else plain(answer)[:MAX_ANSWER_CHARS]

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from raftkv.errors import ConfigError
-from raftkv.lab.chaos.interface import Capability, Fault, System
+from raftkv.lab.chaos.interface import Capability, ChaosFault, System
 from raftkv.lab.chaos.nemesis import links, maintenance, members, partitions, targets
 from raftkv.lab.chaos.nemesis.disk_and_clock import FailingDisk, FullDisk, SlowDisk, WrongClock
 from raftkv.lab.chaos.nemesis.links import Degraded, FlappingLinks
@@ -42,7 +42,7 @@ class Kind(NamedTuple):
     group: str
     needs: Capability
     lane: Lane
-    make: Callable[[], Fault]
+    make: Callable[[], ChaosFault]
     outage: bool = False
     impairs: bool = True
     min_seconds: float = 0.0
@@ -70,7 +70,7 @@ The request timeout is 7 s, as in etcd.
 def _group(group: str, needs: Capability, lane: Lane, **defaults: Any) -> Callable[..., Kind]:
     """Return the constructor of a group's kinds. It takes a name, a fault class, and its arguments."""
 
-    def kind(name: str, make: Callable[..., Fault], *arguments: Any, **options: Any) -> Kind:
+    def kind(name: str, make: Callable[..., ChaosFault], *arguments: Any, **options: Any) -> Kind:
         return Kind(name, group, needs, lane, partial(make, *arguments))._replace(**defaults | options)
 
     return kind

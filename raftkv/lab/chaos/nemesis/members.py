@@ -14,7 +14,7 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.errors import ChaosError, NotApplicable
 from raftkv.lab.chaos.interface import Begun, Effect
 from raftkv.lab.chaos.nemesis.targets import claim, release
-from raftkv.lab.chaos.systems.etcd.cluster import Cluster, Node
+from raftkv.lab.chaos.systems.etcd.cluster import Cluster, EtcdNode
 
 STEP_SECONDS = 60.0
 JOIN_SECONDS = 10.0
@@ -52,7 +52,7 @@ class _Change(ABC):
     async def _change(self) -> None:
         """Perform the change."""
 
-    async def _remove(self, node: Node) -> None:
+    async def _remove(self, node: EtcdNode) -> None:
         """Remove a member and, once that is confirmed, kill its process and wipe its data."""
         node.down = True  # it exits when it learns of its removal
 
@@ -67,7 +67,7 @@ class _Change(ABC):
         await self._system.forget(node.name)
         self._done += 1
 
-    async def _add(self, *, learner: bool) -> Node:
+    async def _add(self, *, learner: bool) -> EtcdNode:
         """Add an empty member, start it, and wait until it responds."""
         cluster = self._system
         node = cluster.create_node(joining=True)
@@ -93,7 +93,7 @@ class _Change(ABC):
         self._done += 1
         return node
 
-    async def _promote(self, node: Node) -> None:
+    async def _promote(self, node: EtcdNode) -> None:
         async def promoted() -> bool:
             url = await self._url(without=node)
             members = await self._system.api.members(url)
@@ -105,7 +105,7 @@ class _Change(ABC):
         await self._until(promoted, f"{node.name} votes")
         self._done += 1
 
-    async def _url(self, without: Node) -> str:
+    async def _url(self, without: EtcdNode) -> str:
         """Return the leader's URL, or another member's if the leader is the node being changed."""
         leader = await self._system.leader()
         others = [name for name in self._system.nodes if name != without.name]

@@ -56,7 +56,7 @@ FAILOVER_WRITES = 10
 """Writes that a system which ``recovers_unseen`` has to acknowledge to count as having a new leader."""
 
 
-class Schedule:
+class FaultSchedule:
     """The faults of one run. ``records`` lists the finished faults, and ``active`` names the current ones.
 
     With an ``interval``, faults come one at a time, and they and the pauses between them last that many
@@ -93,7 +93,7 @@ class Schedule:
     async def run(self, seconds: float) -> None:
         """Inject faults for ``seconds``, end them, and wait until the system has recovered.
 
-        Raises ``Violation`` if it does not recover. If cancelled, it heals nothing.
+        Raises ``ChaosViolation`` if it does not recover. If cancelled, it heals nothing.
         """
         self._begun = self._clock()
         end = self._begun + seconds

@@ -24,7 +24,7 @@ RESOURCE_ERRORS = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 Serve = Callable[[socket.socket, int], Coroutine[Any, Any, None]]
 
 
-class Listener:
+class ProxyListener:
     """A listener that refuses connections until ``open``. Raises OSError if the port is in use.
 
     ``serve`` receives each connection and its source port, and returns when the connection has closed.

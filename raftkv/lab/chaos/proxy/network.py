@@ -17,7 +17,7 @@ UNKNOWN = ""
 Owner = Callable[[int], str]
 
 
-class Hold:
+class LinkHold:
     """A group of links that one fault affects, with their counters from before the fault."""
 
     def __init__(self, links: Sequence[Link]) -> None:
@@ -106,17 +106,17 @@ class Network:
 
     # ---------------------------------------------------------------- faults
 
-    def hold(self, ways: Iterable[Way]) -> Hold:
+    def hold(self, ways: Iterable[Way]) -> LinkHold:
         """Block these directions until ``release``. New connections hang."""
         # A node that has just started can connect before its process is known. It has to connect again.
         self._reset(lambda one: one.source == UNKNOWN and bool(self._owner(one.port)))
-        hold = Hold(self._with_unidentified(ways))
+        hold = LinkHold(self._with_unidentified(ways))
         for link in hold.links:
             link.hold(hold)
         self._regulate()
         return hold
 
-    def release(self, hold: Hold, *, reset: bool) -> None:
+    def release(self, hold: LinkHold, *, reset: bool) -> None:
         """End a hold and deliver the held bytes, or with ``reset``, reset their connections instead."""
         if reset:
             links = {(link.source, link.target): link for link in hold.links}
@@ -125,13 +125,13 @@ class Network:
             link.release(hold)
         self._regulate()
 
-    def unidentified(self, ways: Iterable[Way]) -> Hold:
+    def unidentified(self, ways: Iterable[Way]) -> LinkHold:
         """Return the links with unidentified peers that may be among ``ways``, and that no hold blocks."""
         ends = [(source, target) for source, target in ways if CLIENTS not in (source, target)]
         found = dict.fromkeys(
             way for source, target in ends for way in ((UNKNOWN, target), (source, UNKNOWN))
         )
-        return Hold([self.link(*way) for way in found if not self.link(*way).is_held])
+        return LinkHold([self.link(*way) for way in found if not self.link(*way).is_held])
 
     def sent_by(self, node: str) -> int:
         """Return the number of chunks that a node has sent through the proxies."""
@@ -142,14 +142,14 @@ class Network:
         links = (link for way, link in self._links.items() if (CLIENTS in way) == by_clients)
         return total(links) != Counters()
 
-    def degrade(self, ways: Iterable[Way], impairment: Impairment) -> Hold:
+    def degrade(self, ways: Iterable[Way], impairment: Impairment) -> LinkHold:
         """Impair these directions until ``restore``."""
         links = self._with_unidentified(ways)
         for link in links:
             link.add(impairment)
-        return Hold(links)
+        return LinkHold(links)
 
-    def restore(self, hold: Hold, impairment: Impairment) -> None:
+    def restore(self, hold: LinkHold, impairment: Impairment) -> None:
         """Remove an impairment."""
         for link in hold.links:
             link.remove(impairment)
@@ -194,7 +194,7 @@ def total(links: Iterable[Link]) -> Counters:
     )
 
 
-def since(hold: Hold) -> Counters:
+def since(hold: LinkHold) -> Counters:
     """Return how much the counters of a hold's links have grown since it began."""
     now = total(hold.links)
     return Counters(

@@ -7,7 +7,7 @@ from typing import Protocol, cast
 
 from raftkv.lab.chaos.proxy.connection import Connection
 from raftkv.lab.chaos.proxy.link import Link
-from raftkv.lab.chaos.proxy.listener import Listener
+from raftkv.lab.chaos.proxy.listener import ProxyListener
 
 MAX_CONNECTIONS = 4096
 """Connections per proxy, including hung ones. Further connections are reset."""
@@ -58,12 +58,12 @@ class Proxy:
         self._address = (host, port)
         self._source = source
         self._announced = announced
-        self._listener: Listener | None = None
+        self._listener: ProxyListener | None = None
         self._probe_task: asyncio.Task[None] | None = None
 
     def open(self, at: int) -> None:
         """Start listening on port ``at``. Raises OSError if it is in use."""
-        self._listener = Listener(at, self._serve)
+        self._listener = ProxyListener(at, self._serve)
         self.regulate()
 
     async def close(self) -> None:

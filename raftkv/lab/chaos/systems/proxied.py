@@ -10,7 +10,7 @@ from pathlib import Path
 from random import Random
 from typing import Generic, TypeVar
 
-from raftkv.lab.chaos.errors import ChaosError, FaultFailed, Violation, as_chaos_error
+from raftkv.lab.chaos.errors import ChaosError, ChaosViolation, FaultFailed, as_chaos_error
 from raftkv.lab.chaos.interface import Capability, Effect, NodeState, System, Undo
 from raftkv.lab.chaos.proxy.link import Impairment, Way
 from raftkv.lab.chaos.proxy.network import CLIENTS, Network, since
@@ -188,7 +188,7 @@ class LocalSystem(ProxiedSystem, Generic[N]):
         while not _agree(states := await self.poll()):
             if self.clock() > deadline:
                 ill = "; ".join(f"{state.name}: {state.role or 'no response'}" for state in states)
-                raise Violation(
+                raise ChaosViolation(
                     HEALING, f"the cluster has not recovered {HEAL_SECONDS:g} s after the faults: {ill}"
                 )
             await asyncio.sleep(POLL_SECONDS)

@@ -63,7 +63,7 @@ def check_elections(run: ElectionRun) -> Verdict:
     for one in run.operations:
         by_name.setdefault(one.input[1], []).append(one)
     queues = None if run.changes is None else queues_of(run.changes)
-    facts = None if run.changes is None else ChangeIndex(run.changes)
+    facts = None if run.changes is None else ElectionIndex(run.changes)
     times = RevisionTimes(_with_revisions(run.operations))
     for name, operations in by_name.items():
         check = _Check(operations, findings)
@@ -213,7 +213,7 @@ def _higher(one: Observation, other: Observation) -> Observation:
     return one if one.floor >= other.floor else other
 
 
-class ChangeIndex:
+class ElectionIndex:
     """Indexes of the change log, shared by all elections of a run."""
 
     def __init__(self, changes: Sequence[Change]) -> None:
@@ -229,7 +229,7 @@ class Values:
     """Checks that the values which clients read in one election were proclaimed by its leaders."""
 
     def __init__(
-        self, operations: Sequence[Operation], facts: ChangeIndex | None, findings: Findings
+        self, operations: Sequence[Operation], facts: ElectionIndex | None, findings: Findings
     ) -> None:
         self._findings = findings
         self._operations = operations
@@ -270,7 +270,7 @@ class Values:
             elif _succeeded(one, "observe"):
                 yield from ((one, leader) for leader in output_of(one))
 
-    def _true(self, read: Operation, leader: _Leader, facts: ChangeIndex) -> None:
+    def _true(self, read: Operation, leader: _Leader, facts: ElectionIndex) -> None:
         key, token, revision, value = leader
         fact = facts.by_revision_and_key.get((revision, key))
         if fact is None or fact.value != value or fact.create_revision not in (0, token):
@@ -303,7 +303,7 @@ class Values:
         if newest is not None and output_of(newest)[0] > leader[2]:
             self._findings.add("stale", f"{describe(read)} after {describe(newest)}", newest, read)
 
-    def _kept(self, facts: ChangeIndex) -> None:
+    def _kept(self, facts: ElectionIndex) -> None:
         """Find acknowledged campaigns and proclamations that the change log lacks."""
         for token, campaign in self._known.items():
             fact = facts.by_key_and_value.get((output_of(campaign)[0], _value(campaign)))

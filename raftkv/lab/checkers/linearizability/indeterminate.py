@@ -14,7 +14,7 @@ Evidence = dict[int, dict[Hashable, Kv]]
 """Revision of a gap -> the keys that a response showed with that mod_revision, and their state."""
 
 
-class Step(NamedTuple):
+class ModelStep(NamedTuple):
     """An operation's effect on one key: conditions on its mod_revision, then requests and their results.
 
     The key's mod_revision must equal each of ``equal`` and differ from ``unequal``. Results are compared only
@@ -41,7 +41,7 @@ def writes_of(requests: Iterable[Request]) -> list[Hashable]:
     return [request[1] for request in requests if request[0] != "get"]
 
 
-def steps_on(key: Hashable, operation: Operation) -> list[Step]:
+def steps_on(key: Hashable, operation: Operation) -> list[ModelStep]:
     """Return the possible effects of an operation on a key.
 
     That is one step, except for an indeterminate txn, which has one for each branch that writes the key.
@@ -51,7 +51,7 @@ def steps_on(key: Hashable, operation: Operation) -> list[Step]:
         succeeded = operation.input[0] != "txn" or operation.output[1][0]  # type: ignore[index]
         return [_step(key, operation, done, succeeded=succeeded)]
     if operation.input[0] != "txn":
-        return [Step(((operation.input, None),), answered=False)]
+        return [ModelStep(((operation.input, None),), answered=False)]
     branches = ((True, operation.input[2]), (False, operation.input[3]))
     return [
         _step(key, operation, [(request, None) for request in branch if request[1] == key], succeeded=taken)
@@ -60,19 +60,21 @@ def steps_on(key: Hashable, operation: Operation) -> list[Step]:
     ]
 
 
-def _step(key: Hashable, operation: Operation, done: list[tuple[Request, Any]], *, succeeded: bool) -> Step:
+def _step(
+    key: Hashable, operation: Operation, done: list[tuple[Request, Any]], *, succeeded: bool
+) -> ModelStep:
     answered = operation.outcome is Outcome.OK
     if operation.input[0] != "txn":
-        return Step(tuple(done), answered)
+        return ModelStep(tuple(done), answered)
     compares = operation.input[1]
     mods = tuple(mod for compared, mod in compares if compared == key)
     if succeeded:
-        return Step(tuple(done), answered, mods)
+        return ModelStep(tuple(done), answered, mods)
     # With several compares, it is unknown which one failed.
-    return Step(tuple(done), answered, (), mods[0] if len(compares) == len(mods) == 1 else None)
+    return ModelStep(tuple(done), answered, (), mods[0] if len(compares) == len(mods) == 1 else None)
 
 
-def take(step: Step, state: State, revision: int) -> tuple[State, ...]:
+def take(step: ModelStep, state: State, revision: int) -> tuple[State, ...]:
     """Return the key's state after a step at a revision, or () if the step contradicts the state."""
     mod = 0 if state is None else state[2]
     if mod == step.unequal or any(mod != wanted for wanted in step.equal):
@@ -214,9 +216,9 @@ class _KeySteps:
 
     def __init__(self) -> None:
         self._kinds: set[int] = set()
-        self._always: list[tuple[float, Step]] = []
+        self._always: list[tuple[float, ModelStep]] = []
         """Unconditional steps, each with its operation's call time."""
-        self._guarded: dict[int, list[tuple[float, Step]]] = {}
+        self._guarded: dict[int, list[tuple[float, ModelStep]]] = {}
         """Conditional steps, by the mod_revision that the key must have."""
 
     def add(self, key: Hashable, filler: Filler) -> None:

@@ -10,7 +10,7 @@ from raftkv.lab.checkers.elle.check import CycleAnomaly
 from raftkv.lab.checkers.elle.transactions import describe_transaction
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.picture.svg import BLUE, RED, box, figure, shortened, tag, text, width_of
-from raftkv.lab.checkers.picture.timeline import Timeline, end_of, label
+from raftkv.lab.checkers.picture.timeline import PictureTimeline, end_of, label
 from raftkv.lab.checkers.report import Report
 from raftkv.lab.checkers.verdict import Anomaly, Validity
 
@@ -78,7 +78,7 @@ def evidence(report: Report) -> str:
     if verdict.validity is not Validity.INVALID:
         shown = report.history[:MAX_BARS]
         title = f"Operations ({len(shown):,} of {len(report.history):,})"
-        return text("h2", title) + Timeline(shown, {}, ()).draw(title) if shown else ""
+        return text("h2", title) + PictureTimeline(shown, {}, ()).draw(title) if shown else ""
     if verdict.anomalies:
         return "".join(part for one in verdict.anomalies for part in _anomaly(one, report.history))
     return "".join(_dead_end(report))
@@ -121,7 +121,7 @@ def _close_up(
     order: dict[Operation, int],
     wrong: Sequence[Operation],
     earlier: Sequence[Operation],
-) -> Timeline:
+) -> PictureTimeline:
     """Return as much of the order's end as fits the width, with the unordered operations of that period."""
     placed, until = list(order), min(map(end_of, wrong), default=-inf)
     unordered = [one for one in history if one not in order and one not in wrong]
@@ -130,7 +130,9 @@ def _close_up(
         shown = [*placed[-count:], *wrong]
         since = min((one.call for one in shown), default=inf)
         others = [one for one in unordered if since <= one.call <= until and one.outcome is not Outcome.FAIL]
-        timeline = Timeline([*shown, *earlier, *next_read, *others[: count // 2]], order, wrong, earlier)
+        timeline = PictureTimeline(
+            [*shown, *earlier, *next_read, *others[: count // 2]], order, wrong, earlier
+        )
         if timeline.width <= CLOSE_UP_WIDTH:
             break
     return timeline
@@ -142,7 +144,7 @@ def _context(history: Sequence[Operation], order: dict[Operation, int], wrong: S
         return ""
     nearest = sorted(history, key=lambda one: abs(one.call - wrong[0].call))[:MAX_BARS]
     title = f"The surrounding operations ({len(nearest):,} of {len(history):,})"
-    return tag("details", text("summary", title), Timeline(nearest, order, wrong).draw(title))
+    return tag("details", text("summary", title), PictureTimeline(nearest, order, wrong).draw(title))
 
 
 def _anomaly(anomaly: Anomaly, history: Sequence[Operation]) -> Iterator[str]:
@@ -153,7 +155,7 @@ def _anomaly(anomaly: Anomaly, history: Sequence[Operation]) -> Iterator[str]:
     else:
         yield text("h2", anomaly.name)
         if named := anomaly.operations[:MAX_BARS]:
-            yield Timeline(named, {}, named).draw(f"The operations of the anomaly {anomaly.name}")
+            yield PictureTimeline(named, {}, named).draw(f"The operations of the anomaly {anomaly.name}")
         yield text("pre", shortened(anomaly.text, MAX_TEXT_CHARS))
     yield _context(history, {}, anomaly.operations)
 

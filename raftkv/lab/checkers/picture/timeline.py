@@ -46,7 +46,7 @@ def end_of(operation: Operation) -> float:
     return inf if operation.outcome is Outcome.UNKNOWN or operation.returned is None else operation.returned
 
 
-class Timeline:
+class PictureTimeline:
     """The layout of some operations. ``order`` numbers those in a valid order, and ``wrong`` are red.
 
     ``earlier`` are amber: they are not in the order, but must come before the wrong ones.

@@ -17,7 +17,7 @@ from raftkv.lab.sim.api.record import Mismatch
 from raftkv.lab.sim.api.sessions import CONTENDER
 from raftkv.lab.sim.difference import difference
 from raftkv.lab.sim.world.members import CLUSTER_ID
-from raftkv.lab.sim.world.services import Call, password_hash
+from raftkv.lab.sim.world.services import ApiCall, password_hash
 from raftkv.schema import auth
 from raftkv.schema.kv import CompactionRequest, RangeRequest, ResponseHeader, TxnRequest
 from raftkv.schema.lease import (
@@ -53,7 +53,7 @@ PROPOSAL_OVERHEAD_BYTES = 20
 """A request within this many bytes of ``--max-request-bytes`` may be refused as too large."""
 
 
-def mismatch(call: Call, expected: str, check: str = RESPONSE) -> Mismatch:
+def mismatch(call: ApiCall, expected: str, check: str = RESPONSE) -> Mismatch:
     """Describe a call whose result is wrong."""
     user = f" as {call.user}" if call.user else ""
     return Mismatch(
@@ -64,7 +64,7 @@ def mismatch(call: Call, expected: str, check: str = RESPONSE) -> Mismatch:
     )
 
 
-def _differs(call: Call, expected: Any, where: str) -> Mismatch:
+def _differs(call: ApiCall, expected: Any, where: str) -> Mismatch:
     found = difference(_observed(call), expected, "response")
     whole = mismatch(call, f"{where} the model answers {_text(expected)}")
     return Mismatch(RESPONSE, f"{found}: {whole}" if found else str(whole), call.ended)
@@ -76,7 +76,7 @@ def _text(result: Any) -> str:
     return f"the error {result.__name__}" if isinstance(result, type) else plain(result)
 
 
-def _observed(call: Call) -> Any:
+def _observed(call: ApiCall) -> Any:
     """Return a call's result in the model's form: an error's class, or a response with a bare header."""
     result = call.result
     if isinstance(result, errors.RaftKvError):
@@ -98,7 +98,7 @@ def _is_serializable(request: Any) -> bool:
     return isinstance(request, RangeRequest) and request.serializable
 
 
-def _check_on_arrival(state: State, call: Call, config: Config) -> None:
+def _check_on_arrival(state: State, call: ApiCall, config: Config) -> None:
     """Raise the error with which a member rejects a request immediately, in its own state."""
     request = call.request
     if isinstance(request, StatusRequest):
@@ -116,7 +116,7 @@ def _check_on_arrival(state: State, call: Call, config: Config) -> None:
         raise errors.TooManyLeases
 
 
-def _exceeds_a_limit(call: Call, config: Config) -> bool:
+def _exceeds_a_limit(call: ApiCall, config: Config) -> bool:
     """Return whether a call was refused by a size limit that the scenario made small."""
     if isinstance(call.result, errors.QuotaExceeded):
         return config.quota_backend_bytes > 0 and adds_data(call.request)
@@ -134,7 +134,7 @@ def _has_empty_range(request: Any) -> bool:
 class CallCheck:
     """Checks all calls of a run. The methods raise Mismatch."""
 
-    def __init__(self, history: History, calls: list[Call]) -> None:
+    def __init__(self, history: History, calls: list[ApiCall]) -> None:
         self._history = history
         self._calls = [call for call in calls if call.user != CONTENDER]
         self._chosen_ids = {one.request.ID for one in calls if isinstance(one.request, LeaseGrantRequest)}
@@ -169,7 +169,7 @@ class CallCheck:
             logged = replace(logged, ID=0)
         return repr(logged), user
 
-    def _key_of(self, call: Call, config: Config) -> tuple[str, str]:
+    def _key_of(self, call: ApiCall, config: Config) -> tuple[str, str]:
         """Return the key of the entry that a call must produce."""
         request = call.request
         match request:
@@ -181,7 +181,7 @@ class CallCheck:
                 request = replace(request, password="", hashedPassword=password_hash(request.password))
         return self._key(request, call.user)
 
-    def _check(self, call: Call, config: Config) -> None:
+    def _check(self, call: ApiCall, config: Config) -> None:
         observed = _observed(call)
         if not isinstance(observed, type) and not isinstance(
             call.request, DefragmentRequest | SnapshotRequest
@@ -207,7 +207,7 @@ class CallCheck:
 
     # ---------------------------------------------------------------- reads and writes
 
-    def _check_read(self, call: Call, observed: Any) -> None:
+    def _check_read(self, call: ApiCall, observed: Any) -> None:
         low = call.before if _is_serializable(call.request) else max(call.floor, call.before)
         states = self._history.between(low, call.after)
         if any(outcome(state.read, call.request, call.user) == observed for state in states):
@@ -227,7 +227,7 @@ class CallCheck:
         expected = outcome(state.read, call.request, call.user)
         raise _differs(call, expected, f"at revision {state.store.revision}")
 
-    def _check_write(self, call: Call, observed: Any, config: Config) -> None:
+    def _check_write(self, call: ApiCall, observed: Any, config: Config) -> None:
         writes = self._unclaimed.get(self._key_of(call, config), [])
         candidates = [write for write in writes if call.floor < write.index <= call.ceiling]
         if not _has_empty_range(call.request):
@@ -245,7 +245,7 @@ class CallCheck:
         write = candidates[0]
         raise _differs(call, write.result, f"for entry {write.index}")
 
-    def _refusals(self, call: Call) -> list[Any]:
+    def _refusals(self, call: ApiCall) -> list[Any]:
         """Return the errors with which a member may refuse to propose a write, after a read barrier."""
         states = self._history.between(max(call.floor, call.before), call.after)
         oldest = self._history.states[call.before].auth.revision
@@ -258,7 +258,7 @@ class CallCheck:
 
     # ---------------------------------------------------------------- lease queries
 
-    def _check_lease_query(self, call: Call, observed: Any, config: Config) -> None:
+    def _check_lease_query(self, call: ApiCall, observed: Any, config: Config) -> None:
         """Check a query that combines the leader's state with the member's own, each read at its own time."""
         local = self._history.between(call.before, call.ceiling)
         denials = [outcome(_authorize_lease_query, state, call) for state in local]
@@ -281,7 +281,7 @@ class CallCheck:
         else:
             self._check_ttl(call, observed, config)
 
-    def _check_ttl(self, call: Call, observed: Any, config: Config) -> None:
+    def _check_ttl(self, call: ApiCall, observed: Any, config: Config) -> None:
         lease, states = call.request.ID, self._history.between(call.floor, call.ceiling)
         ttls = [state.leases[lease].ttl if lease in state.leases else 0 for state in states]
         is_query = isinstance(call.request, LeaseTimeToLiveRequest)
@@ -300,7 +300,7 @@ class CallCheck:
                 raise mismatch(call, f"the model has the keys {plain(keys[0])}")
 
 
-def _authorize_lease_query(state: State, call: Call) -> None:
+def _authorize_lease_query(state: State, call: ApiCall) -> None:
     request = call.request
     if isinstance(request, LeaseKeepAliveRequest):
         state.auth.check_user(call.user)

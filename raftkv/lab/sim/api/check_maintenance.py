@@ -11,7 +11,7 @@ from raftkv import errors
 from raftkv.lab.sim.api.content import content_of, problem_in
 from raftkv.lab.sim.api.model import History, State
 from raftkv.lab.sim.difference import difference
-from raftkv.lab.sim.world.services import Call
+from raftkv.lab.sim.world.services import ApiCall
 from raftkv.schema.kv import KeyValue
 from raftkv.schema.maintenance import (
     DefragmentRequest,
@@ -29,7 +29,7 @@ from raftkv.text.values import plain
 MAINTENANCE = (StatusRequest, HashRequest, HashKVRequest, DefragmentRequest, SnapshotRequest)
 
 
-def problem_with(call: Call, observed: Any, history: History) -> str | None:
+def problem_with(call: ApiCall, observed: Any, history: History) -> str | None:
     """Describe what is wrong with a response or error class, or return None.
 
     These requests are served from the member's state on arrival.
@@ -78,7 +78,7 @@ def _hash_kv(state: State, revision: int) -> Any:
     return store.revision, store.compact_revision, crc32(b"".join([b"raftkv", *packed]))
 
 
-def _problem_with_backup(call: Call, stream: bytes, history: History) -> str | None:
+def _problem_with_backup(call: ApiCall, stream: bytes, history: History) -> str | None:
     size = len(stream) - sha256().digest_size
     if size % SECTOR_BYTES or sha256(stream[:size]).digest() != stream[size:]:
         return "the backup does not end with the checksum of its sectors"

@@ -3,10 +3,10 @@
 from raftkv.errors import RaftKvError, SessionExpired
 from raftkv.lab.sim.api.check_calls import mismatch
 from raftkv.lab.sim.api.model import History
-from raftkv.lab.sim.api.record import Mismatch, Record, StreamRecord
+from raftkv.lab.sim.api.record import ApiRecord, Mismatch, StreamRecord
 from raftkv.lab.sim.api.sessions import ELECTION
 from raftkv.lab.sim.api.store_model import State, select
-from raftkv.lab.sim.world.services import Call
+from raftkv.lab.sim.world.services import ApiCall
 from raftkv.schema.election import CampaignRequest
 from raftkv.schema.kv import KeyValue
 from raftkv.schema.lease import LeaseGrantRequest, LeaseKeepAliveRequest
@@ -26,9 +26,9 @@ STUCK_SECONDS = 12.0
 """Age in seconds from which a lock request can no longer be waiting for its own proposal."""
 
 
-def check_early_expiry(history: History, record: Record, slack: float) -> None:
+def check_early_expiry(history: History, record: ApiRecord, slack: float) -> None:
     """Check that no lease expired within its TTL of an acknowledged grant or keepalive."""
-    renewals: dict[int, list[Call]] = {}
+    renewals: dict[int, list[ApiCall]] = {}
     for call in record.calls:
         is_renewal = isinstance(call.request, LeaseGrantRequest | LeaseKeepAliveRequest)
         if (
@@ -54,7 +54,7 @@ def check_early_expiry(history: History, record: Record, slack: float) -> None:
                     )
 
 
-def check_late_expiry(history: History, record: Record) -> None:
+def check_late_expiry(history: History, record: ApiRecord) -> None:
     """Check that a healthy leader has expired every lease that is not kept alive."""
     configs = [call.config for call in record.calls if call.config is not None]
     blocked = [index for index, state in enumerate(history.states) if state.has_alarm(AlarmType.CORRUPT)]
@@ -83,7 +83,7 @@ def _owner(state: State, name: bytes) -> KeyValue | None:
     return min(select(state, name + b"/", name + b"0"), key=lambda kv: kv.create_revision, default=None)
 
 
-def check_contenders(history: History, record: Record) -> None:
+def check_contenders(history: History, record: ApiRecord) -> None:
     """Check that a lock or a leadership goes to the oldest contender, which is not left waiting."""
     for call in record.calls:
         if not isinstance(call.request, LockRequest | CampaignRequest):
@@ -98,7 +98,7 @@ def check_contenders(history: History, record: Record) -> None:
             _check_winner(history, call, key)
 
 
-def _check_winner(history: History, call: Call, key: bytes) -> None:
+def _check_winner(history: History, call: ApiCall, key: bytes) -> None:
     name = call.request.name
     if isinstance(call.request, LockRequest):
         owner = _owner(history.revisions.get(call.result.header.revision, {}), name)
@@ -113,7 +113,7 @@ def _check_winner(history: History, call: Call, key: bytes) -> None:
             raise mismatch(call, f"the leader was still {plain(owner)}", QUEUE)
 
 
-def _check_waiting(history: History, record: Record, call: Call, key: bytes) -> None:
+def _check_waiting(history: History, record: ApiRecord, call: ApiCall, key: bytes) -> None:
     index = record.settled_index(call.member, call.begun + STUCK_SECONDS)
     if index is not None:
         owners = [
@@ -126,7 +126,7 @@ def _check_waiting(history: History, record: Record, call: Call, key: bytes) -> 
             )
 
 
-def check_observer(history: History, record: Record, stream: StreamRecord) -> None:
+def check_observer(history: History, record: ApiRecord, stream: StreamRecord) -> None:
     """Check that an observer sees real leaders in order, and finally the current one."""
     subject, seen = f"the observer c{stream.client} on n{stream.member}", (0, 0)
     for response, at, _ in stream.received:

@@ -7,10 +7,10 @@ from dataclasses import replace
 from math import inf
 
 from raftkv.lab.sim.api.model import READ, History, State
-from raftkv.lab.sim.api.record import Mismatch, Received, StreamRecord
+from raftkv.lab.sim.api.record import Mismatch, StreamRecord, StreamReply
 from raftkv.lab.sim.api.store_model import inside
 from raftkv.lab.sim.difference import difference
-from raftkv.lab.sim.world.services import Call
+from raftkv.lab.sim.world.services import ApiCall
 from raftkv.schema.kv import KeyValue
 from raftkv.schema.watch import Event, EventType, FilterType, WatchCreateRequest, WatchResponse
 from raftkv.text.values import plain
@@ -92,7 +92,7 @@ class WatchFollower:
 class _Watch(WatchFollower):
     """A created watch. ``compacted`` is the newest compact revision that its member may have had."""
 
-    def __init__(self, call: Call, created: int, history: History) -> None:
+    def __init__(self, call: ApiCall, created: int, history: History) -> None:
         super().__init__(call.request.create_request, created, history.events)
         self.call = call
         self.compacted = 0
@@ -104,7 +104,7 @@ class _Watch(WatchFollower):
         return expected.prev_kv if self.request.prev_kv and not is_gone else None
 
 
-class WatchCheck:
+class StreamCheck:
     """Follows the responses of one stream. The methods raise Mismatch."""
 
     def __init__(self, history: History, stream: StreamRecord) -> None:
@@ -143,7 +143,7 @@ class WatchCheck:
     def _may_read(self, state: State, request: WatchCreateRequest) -> bool:
         return state.auth.allows(self._user, READ, request.key or b"\0", request.range_end)
 
-    def _check(self, received: Received) -> None:
+    def _check(self, received: StreamReply) -> None:
         response: WatchResponse
         response, self._at, self._ceiling = received
         revision = response.header.revision if response.header else -1

@@ -14,7 +14,7 @@ from typing import Any
 from raftkv.lab.sim.api.model import outcome, validate
 from raftkv.lab.sim.api.text import REQUESTS, parse_request, specs_of
 from raftkv.lab.sim.scenario import Operation
-from raftkv.lab.workloads.port import Words
+from raftkv.lab.workloads.port import OperationWords
 from raftkv.schema.base import FieldSpec, Kind
 from raftkv.schema.kv import Compare, CompareTarget, PutRequest, RequestOp
 
@@ -93,7 +93,7 @@ COMPARED = dict(
 SETUP_CLIENT, FIRST_SESSION_CLIENT = "c200", 201
 FIRST_RACE_CLIENT = 150
 
-Steps = Iterator[tuple[float, Words]]
+Steps = Iterator[tuple[float, OperationWords]]
 Session = Callable[[Random, "RequestGenerator", float], Steps]
 
 
@@ -113,7 +113,7 @@ class RequestGenerator:
         self._verbs = list(weights)
         self._cumulative = list(accumulate(one * random.choice((0.2, 1, 1, 2)) for one in weights.values()))
 
-    def request(self, verb: str = "") -> Words:
+    def request(self, verb: str = "") -> OperationWords:
         """Draw a unary request, or one with the given verb."""
         verb = verb or self._random.choices(self._verbs, cum_weights=self._cumulative)[0]
         if verb == "fill":
@@ -135,7 +135,7 @@ class RequestGenerator:
             if verb != "txn" or self._random.random() < INVALID_TXN_SHARE or _is_valid(words):
                 return words
 
-    def _fill(self) -> Words:
+    def _fill(self) -> OperationWords:
         """Draw a txn of many puts, some with reads and deletions between them."""
         random = self._random
         lease, share = random.choice((0, 1, 2, 3)), random.choice((0, 0.4))
@@ -149,12 +149,12 @@ class RequestGenerator:
                 operations.append(f"request_delete_range{{ key=b{random.randrange(12)} range_end=%00 }}")
         return ("txn", *" ".join(f"success{{ {one} }}" for one in operations).split())
 
-    def wide_watch(self) -> Words:
+    def wide_watch(self) -> OperationWords:
         """Draw a watch of most keys."""
         keys = self._random.choice((("key=a", "range_end=z"), ("key=a", "range_end=%00"), ("range_end=%00",)))
         return ("watch", *keys, *self._fields(REQUESTS["watch"], 0, ["key", "range_end"]))
 
-    def user(self, verb: str = "") -> Words:
+    def user(self, verb: str = "") -> OperationWords:
         """Draw the word that names a request's user; none for an anonymous request."""
         if not self.auth or self._is_odd():
             return ()
@@ -248,7 +248,7 @@ class RequestGenerator:
         )
 
 
-def _is_valid(words: Words) -> bool:
+def _is_valid(words: OperationWords) -> bool:
     return outcome(validate, parse_request(words, 1), sys.maxsize) is None
 
 
@@ -351,7 +351,7 @@ def _sessions(
             yield Operation(round(at, 3), f"c{number}", via, words)
 
 
-def _setup(requests: RequestGenerator) -> Iterator[Words]:
+def _setup(requests: RequestGenerator) -> Iterator[OperationWords]:
     """Yield the requests that give even a run with few requests some leases, users and permissions."""
     lines = ["grant ID=1 TTL=600", "grant ID=2 TTL=500"]
     if requests.auth:

@@ -12,7 +12,7 @@ from typing import Any
 
 from raftkv import errors
 from raftkv.lab.sim.api.auth_model import AuthModel, require
-from raftkv.lab.sim.api.store_model import Model, compares, inside
+from raftkv.lab.sim.api.store_model import StoreModel, compares, inside
 from raftkv.raft import Entry, EntryKind
 from raftkv.schema import auth
 from raftkv.schema.auth import PermissionType
@@ -146,7 +146,7 @@ class State:
     """The replicated state after one log entry. ``alarms`` holds (kind, member) pairs."""
 
     def __init__(self) -> None:
-        self.store = Model()
+        self.store = StoreModel()
         self.auth = AuthModel()
         self.leases: dict[int, Lease] = {}
         self.alarms: frozenset[tuple[int, int]] = frozenset()

@@ -14,7 +14,7 @@ from raftkv.lab.sim.scenario import SAFETY_END
 from raftkv.lab.sim.world.events import on
 from raftkv.lab.sim.world.members import Member, Startup
 from raftkv.lab.sim.world.probe import Probe
-from raftkv.lab.sim.world.services import Call, Duplex
+from raftkv.lab.sim.world.services import ApiCall, Duplex
 from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads.port import is_definite
 from raftkv.raft import Role
@@ -45,7 +45,7 @@ class Mismatch(Exception):
         self.at = at
 
 
-class Received(NamedTuple):
+class StreamReply(NamedTuple):
     """A response on a stream, with the time and the commit index at which the client read it."""
 
     response: Any
@@ -61,8 +61,8 @@ class StreamRecord:
     member: int
     opened: float
     duplex: Duplex | None = None
-    sent: list[Call] = field(default_factory=list)
-    received: list[Received] = field(default_factory=list)
+    sent: list[ApiCall] = field(default_factory=list)
+    received: list[StreamReply] = field(default_factory=list)
     stalled_until: float = 0.0
     is_open: bool = True
 
@@ -76,7 +76,7 @@ def _leaked_pins(member: Member) -> str:
     return f"has had {pins} pins on its store, with {synced} synced watchers" if pins != bool(synced) else ""
 
 
-class Record:
+class ApiRecord:
     """Sends the clients' requests and records them.
 
     ``revision`` is the highest one in any response. ``healthy_since`` is the time since which, after healing,
@@ -85,7 +85,7 @@ class Record:
 
     def __init__(self, world: World) -> None:
         self.world = world
-        self.calls: list[Call] = []
+        self.calls: list[ApiCall] = []
         self.watch_streams: list[StreamRecord] = []
         self.observers: list[StreamRecord] = []
         self.restored: list[Content] = []
@@ -128,12 +128,12 @@ class Record:
         """The highest index that any member has committed."""
         return len(self.world.observer.ledger.committed)
 
-    def begin(self, request: Any, user: str, client: int, member: Member) -> Call:
+    def begin(self, request: Any, user: str, client: int, member: Member) -> ApiCall:
         """Create the record of a request that is about to be sent."""
         applied = [one.node.applied_index for one in self.world.members.values() if one.node is not None]
-        return Call(request, user, client, member.number, self.now, max(applied, default=0))
+        return ApiCall(request, user, client, member.number, self.now, max(applied, default=0))
 
-    def end(self, call: Call, result: Any) -> None:
+    def end(self, call: ApiCall, result: Any) -> None:
         """Record a call's response or error."""
         call.ended, call.ceiling = self.now, self.committed
         if not isinstance(result, RaftKvError):
@@ -142,7 +142,7 @@ class Record:
         elif is_definite(result):
             call.result = result
 
-    async def call(self, request: Any, user: str, client: int, member: Member) -> Call:
+    async def call(self, request: Any, user: str, client: int, member: Member) -> ApiCall:
         """Send a unary request and wait for its end."""
         call = self.begin(request, user, client, member)
         self.calls.append(call)

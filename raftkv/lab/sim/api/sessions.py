@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from raftkv.errors import ElectionNotLeader, LeaseNotFound, RaftKvError, SessionExpired
-from raftkv.lab.sim.api.record import Received, Record, StreamRecord
+from raftkv.lab.sim.api.record import ApiRecord, StreamRecord, StreamReply
 from raftkv.lab.sim.world.members import Member
 from raftkv.lab.sim.world.services import Duplex, Streamed
 from raftkv.lab.sim.world.world import describe_error
@@ -42,7 +42,7 @@ ATTEMPTS = 10
 class Sessions:
     """The sessions of one client. It has at most one watch session for each member."""
 
-    def __init__(self, record: Record, client: int) -> None:
+    def __init__(self, record: ApiRecord, client: int) -> None:
         self._record = record
         self._world = record.world
         self._client = client
@@ -127,7 +127,7 @@ class Sessions:
         with suppress(RaftKvError):
             async with self._world.watch(member, request) as responses:
                 async for response in responses:
-                    stream.received.append(Received(response, record.now, record.committed))
+                    stream.received.append(StreamReply(response, record.now, record.committed))
                     if stream.stalled_until > record.now:
                         await asyncio.sleep(stream.stalled_until - record.now)
         stream.is_open = False

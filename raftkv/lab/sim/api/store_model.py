@@ -100,7 +100,7 @@ def _compare_one(kv: KeyValue, compare: Compare) -> bool:
 
 
 @dataclass
-class Change:
+class KeyChange:
     """One put or deletion of a key."""
 
     revision: int
@@ -113,14 +113,14 @@ class Change:
         return self.kv is None
 
 
-class Model:
+class StoreModel:
     """All states by revision, the compact revision, and the list of changes."""
 
     def __init__(self) -> None:
         self.states: dict[int, State] = {1: {}}
         self.revision = 1
         self.compact_revision = -1
-        self.changes: list[Change] = []
+        self.changes: list[KeyChange] = []
         self.leases: set[int] = set()
 
     @property
@@ -188,10 +188,10 @@ class Model:
 class _Attempt:
     """A write in progress on a copy of the state, which is discarded if any operation fails."""
 
-    def __init__(self, model: Model) -> None:
+    def __init__(self, model: StoreModel) -> None:
         self.model = model
         self.state = dict(model.now)
-        self.changes: list[Change] = []
+        self.changes: list[KeyChange] = []
         self.read_error: errors.RequestError | None = None
 
     @property
@@ -222,7 +222,7 @@ class _Attempt:
             if request.ignore_lease:
                 after.lease = before.lease
         self.state[request.key] = after
-        self.changes.append(Change(self.next, request.key, after))
+        self.changes.append(KeyChange(self.next, request.key, after))
         header = ResponseHeader(revision=self.next)
         return PutResponse(header, before if request.prev_kv else None)
 
@@ -235,7 +235,7 @@ class _Attempt:
     def delete(self, victims: list[KeyValue]) -> None:
         for kv in victims:
             del self.state[kv.key]
-            self.changes.append(Change(self.next, kv.key, None))
+            self.changes.append(KeyChange(self.next, kv.key, None))
 
     def txn(self, request: TxnRequest, *, outermost: bool) -> TxnResponse:
         """Run a txn. Compares see the state before the outermost txn, operations the state so far."""

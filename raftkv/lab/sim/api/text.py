@@ -13,7 +13,7 @@ from typing import Any
 from urllib.parse import unquote_to_bytes
 
 from raftkv.errors import ConfigError
-from raftkv.lab.workloads.port import Words
+from raftkv.lab.workloads.port import OperationWords
 from raftkv.schema import auth, kv, lease, maintenance, watch
 from raftkv.schema.base import FieldSpec, Kind, fields_of
 
@@ -69,7 +69,7 @@ def specs_of(cls: type) -> dict[str, FieldSpec]:
     return {spec.name: spec for spec in fields_of(cls)}
 
 
-def parse_request(words: Words, revision: int) -> Any:
+def parse_request(words: OperationWords, revision: int) -> Any:
     """Build the request that ``words`` describe; ``@`` stands for ``revision``. Raises ConfigError."""
     if words[0] not in REQUESTS:
         raise ConfigError(f"unknown operation {words[0]!r}; the requests are {', '.join(REQUESTS)}")
@@ -133,7 +133,7 @@ def _within(number: int, low: int, high: int) -> int:
     return number
 
 
-def simpler_requests(words: Words) -> Iterator[Words]:
+def simpler_requests(words: OperationWords) -> Iterator[OperationWords]:
     """Yield a request without one of its fields, for each field; a sub-message goes as a whole."""
     for start, word in enumerate(words):
         if start and word != "}":

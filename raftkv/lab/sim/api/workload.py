@@ -28,17 +28,17 @@ from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.verdict import Anomaly, one_of_each
 from raftkv.lab.sim.api import check_sessions
 from raftkv.lab.sim.api.check_calls import CallCheck
-from raftkv.lab.sim.api.check_watches import WatchCheck
+from raftkv.lab.sim.api.check_watches import StreamCheck
 from raftkv.lab.sim.api.content import content_of, problem_in
 from raftkv.lab.sim.api.generate import RequestGenerator
 from raftkv.lab.sim.api.model import History
-from raftkv.lab.sim.api.record import Mismatch, Record
+from raftkv.lab.sim.api.record import ApiRecord, Mismatch
 from raftkv.lab.sim.api.sessions import Sessions
 from raftkv.lab.sim.api.text import parse_request
 from raftkv.lab.sim.scenario import parse_seconds
 from raftkv.lab.sim.world.members import Member
 from raftkv.lab.sim.world.world import World
-from raftkv.lab.workloads.port import Finding, Port, Truth, Words
+from raftkv.lab.workloads.port import ChangeHistory, Finding, OperationWords, Port
 
 STREAM_VERBS = ("watch", "cancel", "progress")
 
@@ -46,13 +46,13 @@ STREAM_VERBS = ("watch", "cancel", "progress")
 class ApiClient:
     """One client. An error that the model can predict counts as a response."""
 
-    def __init__(self, record: Record, number: int) -> None:
+    def __init__(self, record: ApiRecord, number: int) -> None:
         self._record = record
         self._number = number
         self._sessions = Sessions(record, number)
         self._answer: object = None
 
-    async def run(self, words: Words, port: Any) -> Outcome:
+    async def run(self, words: OperationWords, port: Any) -> Outcome:
         """Implement the ``Client`` protocol; ``port`` is a ``SimPort``."""
         self._answer = None
         if self._run_session(words, port.member):
@@ -75,7 +75,7 @@ class ApiClient:
         self._answer = result.header and result.header.revision
         return Outcome.OK
 
-    def _run_session(self, words: Words, member: Member) -> bool:
+    def _run_session(self, words: OperationWords, member: Member) -> bool:
         """Run an operation that is not a single request; return False for any other."""
         sessions = self._sessions
         match words:
@@ -103,7 +103,7 @@ class ApiClient:
                 return False
         return True
 
-    def give_up(self, words: Words, begun: float) -> None:
+    def give_up(self, words: OperationWords, begun: float) -> None:
         """Do nothing: a call is recorded when it is sent, with an unknown outcome."""
 
     def answer(self) -> object:
@@ -116,27 +116,27 @@ class ApiWorkload:
 
     def __init__(self, name: str, world: World) -> None:
         self.name = name
-        self._record = Record(world)
+        self._record = ApiRecord(world)
         world.loop.call_world_at(0.0, self._record.sample)
 
     def client(self, number: int) -> ApiClient:
         return ApiClient(self._record, number)
 
-    def draw(self, random: Random, number: int) -> Words:
+    def draw(self, random: Random, number: int) -> OperationWords:
         """Draw one request. ``generate_operations`` draws a whole run."""
         return RequestGenerator(random, auth=False, alarms=False).request()
 
     async def prepare(self, port: Port) -> None:
         """Do nothing: the initial requests are part of the scenario."""
 
-    def last_words(self, number: int) -> Sequence[Words]:
+    def last_words(self, number: int) -> Sequence[OperationWords]:
         """Return a write and a read that go through the log and the read barrier, whatever the alarms."""
         return [
             ("put", "key=probe", f"value={number}", "as=root"),
             ("range", "key=%00", "range_end=%00", "as=root"),
         ]
 
-    def check(self, truth: Truth | None) -> list[Finding]:
+    def check(self, truth: ChangeHistory | None) -> list[Finding]:
         """Run the committed log through the model, and compare everything that was recorded with it."""
         anomalies = []
         try:
@@ -160,7 +160,7 @@ class ApiWorkload:
                 raise Mismatch("model content", text, content.at)
         for stream in record.watch_streams:
             busy_until = max(stream.stalled_until, stream.sent[-1].begun, record.slow_until)
-            WatchCheck(history, stream).run(record.settled_index(stream.member, busy_until))
+            StreamCheck(history, stream).run(record.settled_index(stream.member, busy_until))
         record.check_leaks()
         check_sessions.check_early_expiry(history, record, slack)
         check_sessions.check_late_expiry(history, record)
@@ -168,6 +168,6 @@ class ApiWorkload:
         for stream in record.observers:
             check_sessions.check_observer(history, record, stream)
 
-    def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
+    def histories(self, truth: ChangeHistory | None = None) -> dict[str, Sequence[str]]:
         """Return no history: it cannot be checked without the log."""
         return {}

@@ -18,7 +18,7 @@ from raftkv.lab.sim.checks.health import Health
 from raftkv.lab.sim.scenario import Fault, member_name
 from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.members import NOT_HEALED, Member
-from raftkv.lab.sim.world.services import Call
+from raftkv.lab.sim.world.services import ApiCall
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import NO_NODE, Message, Part, Role, Status
 from raftkv.raft.messages import PreVoteReply, TimeoutNow
@@ -145,7 +145,7 @@ class Availability(Listener):
     # ---------------------------------------------------------------- observing
 
     def serving(self, member: Member, request: Any, task: "asyncio.Task[Any]") -> None:
-        message = request.request if isinstance(request, Call) else request
+        message = request.request if isinstance(request, ApiCall) else request
         if type(message) in WAITS and (node := member.node) is not None:
             alone = not node.waiting and member.running is not None and len(member.running.requests) == 1
             alone = alone and node.status().log.last_index == node.applied_index

@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 from raftkv.errors import FormatTooNew, SnapshotDamaged, StorageCorrupt
 from raftkv.lab.sim.faults.damage import DAMAGE_KINDS, damage
-from raftkv.lab.sim.world.disk import Outcome, SimDisk
+from raftkv.lab.sim.world.disk import PowerLoss, SimDisk
 from raftkv.lab.sim.world.limits import default_sizes
 from raftkv.lab.sim.world.members import LOG, SNAPSHOTS, Member
 from raftkv.lab.sim.world.world import describe_error
@@ -36,7 +36,7 @@ def check_damaged_copies(members: Sequence[Member], seed: int) -> str | None:
     if not intact:
         return None
     member = random.choice(intact)
-    disk = member.disk.power_loss(Outcome.ALL)
+    disk = member.disk.power_loss(PowerLoss.ALL)
     try:
         with default_sizes():
             replay = read_wal(disk)

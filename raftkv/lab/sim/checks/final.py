@@ -8,7 +8,6 @@ member's state.
 from collections.abc import Iterable
 from contextlib import closing
 from math import isinf
-from typing import NamedTuple
 
 from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.linearizability.models import CasRegister
@@ -19,7 +18,7 @@ from raftkv.lab.sim.difference import difference
 from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.limits import default_sizes
 from raftkv.lab.sim.world.members import CLUSTER_ID, SNAPSHOTS
-from raftkv.lab.sim.world.world import World
+from raftkv.lab.sim.world.world import CheckFailed, World
 from raftkv.lab.workloads.port import Finding
 from raftkv.lab.workloads.record import operation_text
 from raftkv.raft import Snapshot
@@ -38,30 +37,21 @@ This allows for the tail retained for slow followers, plus one batch.
 """
 
 
-class Anomaly(NamedTuple):
-    """A description of an anomaly, and the simulated time in seconds at which a client observed it."""
-
-    text: str
-    at: float | None
-
-
 CHECK_NAMES = {MvccKv.name: "linearizability", CasRegister.name: "linearizability"}
 """The check name for each model whose verdicts do not name an anomaly."""
 
 
-def anomaly_of(finding: Finding) -> tuple[str, Anomaly] | None:
-    """Return the failed check's name and the anomaly, or None if the finding is valid."""
+def anomaly_of(finding: Finding) -> CheckFailed | None:
+    """Return the failure of a finding, at the time at which a client observed it, or None if it is valid."""
     model, verdict, _ = finding
     if verdict.validity is Validity.VALID:
         return None
     if verdict.anomalies:
         name, description, operations = verdict.anomalies[0]
-        return name, Anomaly(description, max(map(_ended, operations), default=None))
-    seen = max(map(_ended, verdict.refused), default=None)
+        return CheckFailed(name, description, max(map(_ended, operations), default=None))
     parts = [verdict.reason, *(f"cannot be linearized: {operation_text(one)}" for one in verdict.refused[:3])]
-    return CHECK_NAMES.get(model, model), Anomaly(
-        f"{verdict.validity.value}: {'; '.join(filter(None, parts))}", seen
-    )
+    text = f"{verdict.validity.value}: {'; '.join(filter(None, parts))}"
+    return CheckFailed(CHECK_NAMES.get(model, model), text, max(map(_ended, verdict.refused), default=None))
 
 
 def _ended(operation: Operation) -> float:

@@ -7,14 +7,14 @@ from raftkv.lab.sim.api.content import key_value
 from raftkv.lab.sim.difference import difference
 from raftkv.lab.sim.world.limits import default_sizes
 from raftkv.lab.sim.world.world import World
-from raftkv.lab.workloads.port import Change, Truth
+from raftkv.lab.workloads.port import Change, ChangeHistory
 from raftkv.raft import Entry, EntryKind, decode_configuration
 from raftkv.schema.watch import Event, EventType
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.mvcc.versions import Version
 
 
-class Replay:
+class LogReplay:
     """A state machine that applies committed entries again, and records the versions that they write."""
 
     def __init__(self, entries: PartialLog | list[Entry]) -> None:
@@ -24,13 +24,13 @@ class Replay:
         self._entries = entries
 
     @property
-    def truth(self) -> Truth:
+    def truth(self) -> ChangeHistory:
         """The change log of the entries applied so far."""
         changes = [
             Change(revision, key, value if number else None, created, number, lease)
             for revision, _, created, number, lease, key, value in self.versions
         ]
-        return Truth(changes, self.machine.store.compact_revision)
+        return ChangeHistory(changes, self.machine.store.compact_revision)
 
     def run(self, end: int | None = None) -> None:
         """Apply the entries up to ``end``, or all."""
@@ -61,13 +61,13 @@ class Reference:
     def __init__(self, world: World) -> None:
         self.events: list[Event] = []
         self._committed = world.observer.ledger.committed
-        self._replays: list[Replay] = []
+        self._replays: list[LogReplay] = []
 
-    def at(self, index: int | None = None) -> Replay:
+    def at(self, index: int | None = None) -> LogReplay:
         """Return a replay up to a committed entry, by default the last. It is valid until the next call."""
         usable = [replay for replay in self._replays if index is None or replay.index <= index]
         if not usable:
-            usable.append(Replay(self._committed))
+            usable.append(LogReplay(self._committed))
             self._replays += usable
         replay = max(usable, key=lambda replay: replay.index)
         replay.run(index)

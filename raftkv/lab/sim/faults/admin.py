@@ -2,21 +2,9 @@
 
 from functools import partial
 
-from raftkv.errors import (
-    SnapshotDamaged,
-)
-from raftkv.lab.sim.faults.driver import (
-    MEMBER,
-    Driver,
-    Effect,
-    fault_kind,
-    is_leader,
-    one_of,
-)
-from raftkv.lab.sim.scenario import (
-    Fault,
-    member_number,
-)
+from raftkv.errors import SnapshotDamaged
+from raftkv.lab.sim.faults.driver import MEMBER, Driver, Effect, fault_kind, is_leader, one_of
+from raftkv.lab.sim.scenario import Fault, member_number
 from raftkv.lab.sim.world.members import Member
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import Part

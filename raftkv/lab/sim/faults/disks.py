@@ -4,18 +4,8 @@ from math import inf
 
 from raftkv.errors import ConfigError, StorageError
 from raftkv.lab.sim.faults.damage import DAMAGE_KINDS, damage, rot
-from raftkv.lab.sim.faults.driver import (
-    FACTOR,
-    MEMBER,
-    Driver,
-    Effect,
-    fault_kind,
-    one_of,
-)
-from raftkv.lab.sim.scenario import (
-    SAFETY_END,
-    Fault,
-)
+from raftkv.lab.sim.faults.driver import FACTOR, MEMBER, Driver, Effect, fault_kind, one_of
+from raftkv.lab.sim.scenario import SAFETY_END, Fault
 from raftkv.lab.sim.world import io_faults
 from raftkv.lab.sim.world.io_faults import KILL
 from raftkv.lab.sim.world.members import LOG, SNAPSHOTS, Member

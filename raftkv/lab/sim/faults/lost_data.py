@@ -14,7 +14,7 @@ from functools import partial
 from raftkv.lab.invariants.ledger import DiskState
 from raftkv.lab.sim.faults.driver import MEMBER, Driver, Effect, fault_kind, per_run
 from raftkv.lab.sim.scenario import Fault
-from raftkv.lab.sim.world.disk import Outcome, SimDisk
+from raftkv.lab.sim.world.disk import PowerLoss, SimDisk
 from raftkv.lab.sim.world.events import on
 from raftkv.lab.sim.world.members import Member
 from raftkv.raft import EntryKind, Message, Part
@@ -76,7 +76,7 @@ class LostData:
         """Keep a copy of a member's disk, as a snapshot of its volume would."""
         record = self._ledger.members.get(member.number)
         if record is not None and not (member.corrupted or member.wiped):
-            self._copies[member.number] = member.disk.power_loss(Outcome.ALL), record.disk_state()
+            self._copies[member.number] = member.disk.power_loss(PowerLoss.ALL), record.disk_state()
 
     def roll_back(self, member: Member, further: Iterable[tuple[int, ...]]) -> bool:
         """Restore a stopped follower's disk from its last copy. ``further`` lists in-flight voter sets."""

@@ -4,14 +4,7 @@ from collections.abc import Callable, Sequence
 from random import Random
 
 from raftkv.errors import ConfigError
-from raftkv.lab.sim.faults.driver import (
-    MEMBER,
-    Argument,
-    Driver,
-    Effect,
-    fault_kind,
-    one_of,
-)
+from raftkv.lab.sim.faults.driver import MEMBER, Argument, Driver, Effect, fault_kind, one_of
 from raftkv.lab.sim.scenario import (
     Fault,
     Link,

@@ -17,14 +17,14 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.invariants.ledger import Received, Started, Step
 from raftkv.lab.invariants.rules import RuleViolated
 from raftkv.lab.rafttest.playback import Playback
-from raftkv.lab.sim.checks.reference import Replay
+from raftkv.lab.sim.checks.reference import LogReplay
 from raftkv.lab.sim.report.failure_trace import (
-    Call,
-    ClientOperation,
     FailureTrace,
-    History,
     Note,
+    ServedRequest,
+    StepTrace,
     TimedStep,
+    TracedOperation,
     describe_role,
 )
 from raftkv.lab.sim.report.headline import is_exception, is_wrong_step, one_line
@@ -103,7 +103,7 @@ def explain(scenario: Scenario, result: Result, make: CoreFactory = make_core) -
 def explain_schedule(commands: Sequence[str], result: Result, make: CoreFactory = make_core) -> list[str]:
     """Like ``explain``, for the commands of a failed core-only schedule. Times are command numbers."""
     now, errors = 1, []
-    history = History(lambda: now)
+    history = StepTrace(lambda: now)
 
     def play(playback: Playback) -> None:
         nonlocal now
@@ -137,7 +137,7 @@ def explain_schedule(commands: Sequence[str], result: Result, make: CoreFactory 
     return _lines(cause, history, "step {:g}")
 
 
-def _lines(cause: Cause, history: History, time_format: str) -> list[str]:
+def _lines(cause: Cause, history: StepTrace, time_format: str) -> list[str]:
     lines = [f"{cause.heading}, at {time_format.format(cause.at)}:", *(f"  {line}" for line in cause.lines)]
     notes = sorted(
         [*_related(history.notes, cause), *_history_of_entry(history, cause)], key=attrgetter("at")
@@ -321,7 +321,7 @@ def _describe_entry(entry: Entry) -> str:
 
 def _effective_entries(trace: FailureTrace) -> Iterator[Entry]:
     """Yield the committed commands that made a new revision."""
-    replay = Replay(committed := trace.world.observer.ledger.committed)
+    replay = LogReplay(committed := trace.world.observer.ledger.committed)
     for entry in committed[:]:
         revision = replay.machine.store.revision
         replay.run(entry.index)
@@ -376,21 +376,21 @@ def _wrong_answer(trace: FailureTrace, result: Result) -> Cause:
     return Cause("where the check noticed it (the cause may be earlier)", result.failed_at, lines, members)
 
 
-def _describe_operation(trace: FailureTrace, operation: ClientOperation) -> list[str]:
+def _describe_operation(trace: FailureTrace, operation: TracedOperation) -> list[str]:
     words = " ".join(operation.words)[:MAX_VALUE_CHARS]
     last = [line for call in trace.calls_of(operation)[-1:] for line in _describe_call(call)]
     return [f"{operation.client} ran '{words}' at {operation.via} from {operation.begun:.3f} s", *last]
 
 
-def _revision_of(call: Call) -> int:
+def _revision_of(call: ServedRequest) -> int:
     return int(getattr(getattr(call.response, "header", None), "revision", 0))
 
 
-def _newer(one: Call, other: Call) -> Call:
+def _newer(one: ServedRequest, other: ServedRequest) -> ServedRequest:
     return max(one, other, key=_revision_of)
 
 
-def _stale_read(calls: list[Call]) -> Cause | None:
+def _stale_read(calls: list[ServedRequest]) -> Cause | None:
     """Describe the first linearizable read that was older than a response given before it arrived."""
     answered = sorted((one for one in calls if _revision_of(one)), key=lambda one: one.ended or 0.0)
     newest = list(accumulate(answered, _newer))
@@ -409,7 +409,7 @@ def _stale_read(calls: list[Call]) -> Cause | None:
     return None
 
 
-def _describe_call(call: Call) -> list[str]:
+def _describe_call(call: ServedRequest) -> list[str]:
     if call.state is None:
         return []
     error = call.error
@@ -445,7 +445,7 @@ def _related(notes: Iterable[Note], cause: Cause) -> list[Note]:
     return sorted(latest, key=lambda note: (note.member in cause.members[:1], note.at))[-MAX_NOTES:]
 
 
-def _history_of_entry(history: History, cause: Cause) -> list[Note]:
+def _history_of_entry(history: StepTrace, cause: Cause) -> list[Note]:
     """Return notes on which leaders appended an entry at the index involved, and which committed it."""
     notes, index, is_committed = [], cause.entry, False
     for at, step, last_before, last_after in history.steps if index else ():

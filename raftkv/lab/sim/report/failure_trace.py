@@ -66,7 +66,7 @@ class TimedStep(NamedTuple):
     last_after: int
 
 
-class History(Listener):
+class StepTrace(Listener):
     """Records steps and events until ``stopped`` is set. Times are seconds, or the numbers of commands."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
@@ -131,7 +131,7 @@ def describe_role(state: Status) -> str:
 
 
 @dataclass(slots=True)
-class Call:
+class ServedRequest:
     """A request that reached a member, and the member's state when it answered."""
 
     begun: float
@@ -145,7 +145,7 @@ class Call:
 
 
 @dataclass(slots=True)
-class ClientOperation:
+class TracedOperation:
     """An operation of a workload's client."""
 
     begun: float
@@ -167,7 +167,7 @@ class Divergence(NamedTuple):
     difference: str
 
 
-class FailureTrace(History):
+class FailureTrace(StepTrace):
     """Records a run until its first failure.
 
     With ``closely``, it compares the members' states with the log: at those indexes, and every ``STRIDE``.
@@ -180,9 +180,9 @@ class FailureTrace(History):
         self.divergence: Divergence | None = None
         self._closely = closely
         self._compared: dict[int, int] = {}  # by member: the last index at which it was right
-        self.calls: list[Call] = []
-        self.operations: list[ClientOperation] = []
-        self._open: dict[int, ClientOperation] = {}  # by the id of the operation
+        self.calls: list[ServedRequest] = []
+        self.operations: list[TracedOperation] = []
+        self._open: dict[int, TracedOperation] = {}  # by the id of the operation
         self.errors: list[BaseException] = []
         self.states: dict[str, str] = {}
         """A description of each member at the failure."""
@@ -239,10 +239,10 @@ class FailureTrace(History):
         self.note("heal", "", f"all faults of {', '.join(member.name for member in members)} ended")
 
     def requested(self, operation: Operation, requests: list[Any]) -> None:
-        self.operations.append(ClientOperation(self.world.loop.now, *operation[1:], requests))
+        self.operations.append(TracedOperation(self.world.loop.now, *operation[1:], requests))
         self._open[id(operation)] = self.operations[-1]
 
-    def calls_of(self, operation: ClientOperation) -> list[Call]:
+    def calls_of(self, operation: TracedOperation) -> list[ServedRequest]:
         """Return those requests of an operation that reached a member."""
         sent = {id(request) for request in operation.requests}
         return [call for call in self.calls if id(call.message) in sent and call.begun >= operation.begun]
@@ -254,7 +254,7 @@ class FailureTrace(History):
     def serving(self, member: Member, request: Any, task: "asyncio.Task[Any]") -> None:
         world, node = self.world, member.node
         message = getattr(request, "request", request)  # the API workloads wrap their requests
-        call = Call(world.loop.now, member.name, message, len(world.observer.ledger.committed))
+        call = ServedRequest(world.loop.now, member.name, message, len(world.observer.ledger.committed))
         self.calls += [] if self.stopped else [call]
 
         def done(task: "asyncio.Task[Any]") -> None:

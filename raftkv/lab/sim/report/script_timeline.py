@@ -9,7 +9,7 @@ from raftkv.lab.invariants.ledger import Started, Step
 from raftkv.lab.invariants.rules import RuleViolated
 from raftkv.lab.rafttest.cluster import CoreCluster, CoreMaker, Link
 from raftkv.lab.rafttest.playback import Playback
-from raftkv.lab.sim.report.timeline import Timeline
+from raftkv.lab.sim.report.timeline import RunTimeline
 from raftkv.lab.sim.scenario import member_name
 from raftkv.raft import Entry, EntryKind, Message
 from raftkv.server.node.display import entry_row
@@ -23,7 +23,7 @@ MAX_LABEL_BYTES = 12
 """A longer command is labelled with its first character only."""
 
 
-class ScriptTimeline(Timeline):
+class ScriptTimeline(RunTimeline):
     """Records a test cluster as a timeline with chapters. ``now`` is its position on the time axis."""
 
     def __init__(self, group: CoreCluster) -> None:

@@ -95,14 +95,14 @@ def record_timeline(scenario: Scenario, make: CoreFactory = make_core) -> tuple[
     """Run a scenario and return its result and its ``raftkv.viewer`` document."""
     from raftkv.lab.sim.run import run_scenario
 
-    timeline = Timeline()
+    timeline = RunTimeline()
     result = run_scenario(scenario, make, timeline.follow)
     failure = None if result.passed else timeline.failure(result)
     title = f"raftkv simulation, seed {scenario.seed}"
     return result, timeline.drawn(title, _facts(scenario, result), result.simulated, failure)
 
 
-class Timeline(Listener):
+class RunTimeline(Listener):
     """Builds a ``raftkv.viewer`` document. ``row_of`` formats a log entry, and ``clock`` times the events."""
 
     def __init__(self, row_of: Callable[[Entry], list[Any]] = _ROW_OF) -> None:

@@ -25,7 +25,7 @@ from raftkv.lab.sim.search.core_tier import run_batch
 from raftkv.lab.sim.search.generate import generate_scenario
 from raftkv.lab.sim.search.patterns.timed import PARTITIONS
 from raftkv.lab.sim.search.state_tier import generate_state_scenario
-from raftkv.lab.sim.search.tiers import DEFAULT, Plan, Tier, plan_of
+from raftkv.lab.sim.search.tiers import DEFAULT, SeedPlan, Tier, plan_of
 from raftkv.lab.sim.world.world import describe_error
 from raftkv.platform.console import pip_install
 from raftkv.raft import Part
@@ -69,7 +69,7 @@ class Job(NamedTuple):
     core: str = ""
     mutant: str = ""
 
-    def plan(self, seed: int) -> Plan:
+    def plan(self, seed: int) -> SeedPlan:
         """Return the seed's tier, profile and number of members. Raises ConfigError."""
         return plan_of(seed, self.profile, self.nodes)
 

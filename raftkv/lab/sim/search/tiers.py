@@ -57,7 +57,7 @@ USUAL_SIZE = 3
 """The cluster size of a campaign with a single profile."""
 
 
-class Plan(NamedTuple):
+class SeedPlan(NamedTuple):
     """The tier of a seed, and the profile and cluster size of its whole-node scenario."""
 
     tier: Tier
@@ -76,7 +76,7 @@ def lightened(profile: Profile) -> Profile:
     )
 
 
-def plan_of(seed: int, campaign: str = DEFAULT, nodes: int = 0) -> Plan:
+def plan_of(seed: int, campaign: str = DEFAULT, nodes: int = 0) -> SeedPlan:
     """Return the plan of a seed. ``campaign`` is the value of ``--profile``. Raises ConfigError.
 
     ``nodes``, unless 0, overrides the cluster size. A seed of the core tier gets the profile of a light run,
@@ -86,17 +86,17 @@ def plan_of(seed: int, campaign: str = DEFAULT, nodes: int = 0) -> Plan:
         if campaign not in PROFILES:
             names = ", ".join(dict.fromkeys((*CAMPAIGNS, *PROFILES)))
             raise ConfigError(f"unknown profile {campaign!r}; use one of {names}")
-        return Plan(Tier.HEAVY, PROFILES[campaign], nodes or USUAL_SIZE)
+        return SeedPlan(Tier.HEAVY, PROFILES[campaign], nodes or USUAL_SIZE)
     if campaign == DEFAULT and (aimed := aim_of(seed)) is not None:
         (_, kinds, name, pause_seconds, options, clients), turn = aimed
         profile = replace(
             lightened(PROFILES[name]), pause_seconds=pause_seconds, options=options, clients=clients
         )
         profile = replace(profile, kinds=dict.fromkeys(filter(None, kinds.split(", ")), 1.0))
-        return Plan(Tier.LIGHT, profile, nodes or SIZES[Tier.HEAVY][turn % len(SIZES[Tier.HEAVY])])
+        return SeedPlan(Tier.LIGHT, profile, nodes or SIZES[Tier.HEAVY][turn % len(SIZES[Tier.HEAVY])])
     tier, turn = _tier_and_turn(seed) if campaign == DEFAULT else (Tier(campaign), seed)
     if tier is Tier.STATE:
-        return Plan(tier, PROFILES[API], nodes or SIZES[tier][turn % len(SIZES[tier])])
+        return SeedPlan(tier, PROFILES[API], nodes or SIZES[tier][turn % len(SIZES[tier])])
     lap, position = divmod(turn, len(ROTATION))
     profile, sizes = PROFILES[ROTATION[position]], SIZES.get(tier, (USUAL_SIZE,))
     size = nodes or sizes[(lap + position) % len(sizes)]
@@ -104,7 +104,7 @@ def plan_of(seed: int, campaign: str = DEFAULT, nodes: int = 0) -> Plan:
         profile = replace(
             profile, kinds={kind: odds for kind, odds in profile.kinds.items() if kind not in LINK_FAULTS}
         )
-    return Plan(tier, profile if tier is Tier.HEAVY else lightened(profile), size)
+    return SeedPlan(tier, profile if tier is Tier.HEAVY else lightened(profile), size)
 
 
 def _tier_and_turn(seed: int) -> tuple[Tier, int]:

@@ -36,7 +36,7 @@ class DiskCrashed(StorageError):
     """Raised by every I/O call after the simulated machine has crashed."""
 
 
-class Outcome(Enum):
+class PowerLoss(Enum):
     """The effect of a power loss on unsynced data."""
 
     NOTHING = "nothing is kept"
@@ -46,7 +46,7 @@ class Outcome(Enum):
     SECTORS = "any sectors and any names are kept"
 
 
-class Effect(Enum):
+class FailedEffect(Enum):
     """How much of a failed call takes effect."""
 
     NONE = "none"
@@ -58,7 +58,7 @@ class Failure(NamedTuple):
     """The failure of one call. Without an ``error``, the call never returns, because the member crashes."""
 
     error: StorageError | None
-    effect: Effect
+    effect: FailedEffect
 
 
 @dataclass(slots=True)
@@ -174,7 +174,7 @@ class SimDisk:
         ]
         return after
 
-    def power_loss(self, outcome: Outcome, seed: int = 0) -> "SimDisk":
+    def power_loss(self, outcome: PowerLoss, seed: int = 0) -> "SimDisk":
         """Return the disk after a power loss."""
         random = Random(f"{outcome.name} {seed}")
         after = SimDisk(random.getrandbits(32), self.capacity)
@@ -333,13 +333,13 @@ class SimDisk:
             await asyncio.Event().wait()
         self.failed_calls.add(action)
         self.failures += 1
-        if failure.effect is Effect.NONE or action in READ_CALLS:
+        if failure.effect is FailedEffect.NONE or action in READ_CALLS:
             _raise(failure)
         return failure
 
     def completed(self, count: int, failure: Failure | None) -> int:
         """Return how many of a call's ``count`` bytes, writes or names take effect."""
-        if failure is None or failure.effect is Effect.COMPLETE:
+        if failure is None or failure.effect is FailedEffect.COMPLETE:
             return count
         return self.random.randrange(count) if count else 0
 
@@ -450,29 +450,29 @@ def _copy_names(names: dict[str, Inode], copies: dict[int, Inode]) -> dict[str, 
     return {name: _copy_inode(inode, copies) for name, inode in names.items()}
 
 
-def _survivors(changes: list[NameChange], outcome: Outcome, random: Random) -> list[NameChange]:
+def _survivors(changes: list[NameChange], outcome: PowerLoss, random: Random) -> list[NameChange]:
     match outcome:
-        case Outcome.NOTHING:
+        case PowerLoss.NOTHING:
             return []
-        case Outcome.ALL:
+        case PowerLoss.ALL:
             return list(changes)
-        case Outcome.PREFIX | Outcome.TORN:
+        case PowerLoss.PREFIX | PowerLoss.TORN:
             return changes[: random.randint(0, len(changes))]
-        case Outcome.SECTORS:
+        case PowerLoss.SECTORS:
             return [change for change in changes if random.random() < 0.5]
 
 
-def _content_after(inode: Inode, outcome: Outcome, random: Random) -> bytearray:
+def _content_after(inode: Inode, outcome: PowerLoss, random: Random) -> bytearray:
     content = bytearray(inode.durable)
     sizes = [len(data) for _, data in inode.pending]
     left = {
-        Outcome.NOTHING: 0,
-        Outcome.PREFIX: sum(sizes[: random.randint(0, len(sizes))]),
-        Outcome.TORN: random.randint(0, sum(sizes)),
+        PowerLoss.NOTHING: 0,
+        PowerLoss.PREFIX: sum(sizes[: random.randint(0, len(sizes))]),
+        PowerLoss.TORN: random.randint(0, sum(sizes)),
     }.get(outcome, sum(sizes))
     for offset, data in inode.pending:
         kept, left = data[:left], max(0, left - len(data))
-        if outcome is Outcome.SECTORS:
+        if outcome is PowerLoss.SECTORS:
             _write_some_sectors(content, offset, data, random)
         elif kept:
             overwrite(content, offset, kept)

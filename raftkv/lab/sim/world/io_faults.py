@@ -16,7 +16,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from raftkv.errors import ConfigError, NoSpace, StorageError
-from raftkv.lab.sim.world.disk import READ_CALLS, WRITE_CALLS, Effect
+from raftkv.lab.sim.world.disk import READ_CALLS, WRITE_CALLS, FailedEffect
 
 RESTART_SECONDS = 0.25
 
@@ -42,7 +42,11 @@ ERRORS = {
         ("eio", StorageError, "Input/output error"),
         ("enospc", NoSpace, "No space left on device"),
     )
-    for suffix, effect in (("", Effect.NONE), ("-partial", Effect.PARTIAL), ("-after", Effect.COMPLETE))
+    for suffix, effect in (
+        ("", FailedEffect.NONE),
+        ("-partial", FailedEffect.PARTIAL),
+        ("-after", FailedEffect.COMPLETE),
+    )
 }
 """The ways in which a call can fail: the error's type and text, and how much of the call takes effect."""
 

@@ -50,7 +50,7 @@ from raftkv.server.state.mvcc.store import Store
 
 
 @dataclass(slots=True, eq=False)
-class Call:
+class ApiCall:
     """One request, its result, and the log indexes that bound the state which it may have seen.
 
     ``floor`` is the highest index that any member had applied when the request was sent, and ``ceiling`` the
@@ -79,7 +79,7 @@ class Duplex:
 
     kind: type
     user: str
-    calls: asyncio.Queue[Call] = field(default_factory=asyncio.Queue)
+    calls: asyncio.Queue[ApiCall] = field(default_factory=asyncio.Queue)
 
 
 Streamed = WatchCreateRequest | LeaderRequest | Duplex
@@ -161,11 +161,11 @@ class Services:
 
     async def serve(self, message: Any) -> Any:
         """Handle a unary request."""
-        if isinstance(message, Call):
+        if isinstance(message, ApiCall):
             return await self._serve_call(message)
         return await self._methods[type(message)](message)
 
-    async def _serve_call(self, call: Call) -> Any:
+    async def _serve_call(self, call: ApiCall) -> Any:
         """Handle a request as its user, and record the applied indexes between which it ran."""
         self._receive(call)
         try:
@@ -179,7 +179,7 @@ class Services:
     def _applied_index(self) -> int:
         return max(self._node.applied_index, self._node.machine.applied_index)
 
-    def _receive(self, call: Call) -> None:
+    def _receive(self, call: ApiCall) -> None:
         call.before, call.config = self._applied_index, self._node.config
 
     def _as_user(self, user: str) -> AbstractContextManager[None]:

@@ -30,7 +30,7 @@ from raftkv.errors import (
 from raftkv.lab.invariants.ledger import Step
 from raftkv.lab.invariants.rules import Observer, RuleViolated
 from raftkv.lab.sim.scenario import Scenario
-from raftkv.lab.sim.world.disk import WRITE_CALLS, Effect, Failure, Outcome, SimDisk
+from raftkv.lab.sim.world.disk import WRITE_CALLS, FailedEffect, Failure, PowerLoss, SimDisk
 from raftkv.lab.sim.world.endless import EndlessLoop
 from raftkv.lab.sim.world.events import Listener, subscribe
 from raftkv.lab.sim.world.io_faults import ERRORS, KILL, RESTART_SECONDS
@@ -61,7 +61,7 @@ from raftkv.trace import Event
 
 T = TypeVar("T")
 
-OUTCOMES = {name: Outcome[name.upper()] for name in ("nothing", "all", "prefix", "torn", "sectors")}
+OUTCOMES = {name: PowerLoss[name.upper()] for name in ("nothing", "all", "prefix", "torn", "sectors")}
 
 CORRUPTION_ERRORS = (StorageCorrupt, SnapshotDamaged, FormatTooNew, PeerProtocolError)
 """Errors that indicate corrupt data. They fail the run unless the member's disk was corrupted."""
@@ -334,7 +334,7 @@ class World:
         self.events.disk_struck(member)
         if outcome not in ERRORS:
             self.loop.call_world_at(self.loop.now, self._crash_and_restart, member, running, outcome)
-            return Failure(None, Effect.NONE)
+            return Failure(None, FailedEffect.NONE)
         running.is_supervised = True
         error, text, effect = ERRORS[outcome]
         # The WAL prepares segments in the background, and reports a failure only at the next write.

@@ -14,7 +14,7 @@ from raftkv.lab.chaos.clients.workers import CountingPort, Workers
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.workloads import make
 from raftkv.lab.workloads.mixed import TURNS
-from raftkv.lab.workloads.port import NotSent, Words
+from raftkv.lab.workloads.port import NotSent, OperationWords
 
 
 class DeadPort:
@@ -47,7 +47,7 @@ def workers_for(nodes, workload, make_port, clock, count):
     ],
 )
 async def test_operation_without_a_request_is_not_recorded(
-    monkeypatch: pytest.MonkeyPatch, workload: str, idle: list[Words], asks: Words
+    monkeypatch: pytest.MonkeyPatch, workload: str, idle: list[OperationWords], asks: OperationWords
 ) -> None:
     """Releasing a lock that is not held contacts no node, so it is no evidence of availability."""
     monkeypatch.setattr("raftkv.lab.chaos.clients.traffic.MAX_BACKOFF_SECONDS", 0.0)
@@ -84,7 +84,7 @@ async def test_clients_of_each_mixed_workload_are_spread_over_all_nodes(
     async def make_port(node: str, seconds: float) -> AsyncIterator[CountingPort]:
         yield cast("CountingPort", DeadPort(clock))
 
-    async def run(words: Words, port: CountingPort) -> Outcome:
+    async def run(words: OperationWords, port: CountingPort) -> Outcome:
         port.requests += 1
         return Outcome.FAIL
 

@@ -22,7 +22,7 @@ from raftkv.lab.chaos.nemesis.catalogue import (
     Lane,
     kinds_for,
 )
-from raftkv.lab.chaos.nemesis.schedule import MAX_OUTAGE_SECONDS, OVERTIME_SECONDS, Schedule
+from raftkv.lab.chaos.nemesis.schedule import MAX_OUTAGE_SECONDS, OVERTIME_SECONDS, FaultSchedule
 from raftkv.lab.sim.world.loop import SimLoop
 from raftkv.server.config import Config
 
@@ -131,10 +131,10 @@ def schedule(loop, seed, kinds=KINDS, fault=Stub, interval=0.0):
     system, times = NoNodes(), {}
     system.clock = loop.time
     kinds = [kind._replace(make=lambda kind=kind: fault(kind, times)) for kind in kinds]
-    return Schedule(system, kinds, Traffic(loop.time), seed, interval)
+    return FaultSchedule(system, kinds, Traffic(loop.time), seed, interval)
 
 
-def run(loop: SimLoop, made: Schedule, seconds: float) -> list[FaultRecord]:
+def run(loop: SimLoop, made: FaultSchedule, seconds: float) -> list[FaultRecord]:
     begun = loop.time()
     loop.run_until_complete(made.run(seconds))
     assert begun + seconds <= loop.time() + 0.01 < begun + seconds + OVERTIME_SECONDS

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import pytest
 
 from raftkv.errors import ConfigError, SnapshotDamaged, StorageCorrupt
-from raftkv.lab.sim.checks.reference import Replay
+from raftkv.lab.sim.checks.reference import LogReplay
 from raftkv.lab.sim.faults.damage import (
     DAMAGE_KINDS,
     MAX_ZEROED_SECTORS,
@@ -163,7 +163,7 @@ async def read(disk: SimDisk) -> Content:
     finally:
         await directory.close()
         await wal.close()
-    replay = Replay(list(restored.entries))
+    replay = LogReplay(list(restored.entries))
     replay.machine = restored.machine
     replay.run()
     state = recovered.hard_state

@@ -7,7 +7,7 @@ import pytest
 
 from raftkv.lab.invariants.ledger import Event, Received, Started, Step, Ticked
 from raftkv.lab.rafttest.cluster import LongestTimeouts
-from raftkv.lab.sim.report.timeline import Swimlane, Timeline, record_timeline, write_page
+from raftkv.lab.sim.report.timeline import RunTimeline, Swimlane, record_timeline, write_page
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import Scenario, parse_scenario
 from raftkv.lab.sim.search.generate import generate_scenario, profile_named
@@ -413,7 +413,7 @@ def test_stop_discards_pending_messages_and_events(member: Member) -> None:
     ],
 )
 def test_violation_is_located_in_a_log(detail: str, where: dict[str, int]) -> None:
-    timeline = Timeline()
+    timeline = RunTimeline()
     for name in ("n1", "n2"):
         timeline.crashed(int(name[1:]))
     assert timeline.locate("n1", detail) == where

@@ -11,7 +11,7 @@ from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Scenario, format_scenario, parse_scenario
 from raftkv.lab.sim.scenario_file import read_scenario
 from raftkv.lab.sim.search.patterns.disk_calls import ACTIVITIES, crash_points, io_errors
-from raftkv.lab.sim.world.disk import Effect, Failure, Outcome, SimDisk
+from raftkv.lab.sim.world.disk import FailedEffect, Failure, PowerLoss, SimDisk
 from raftkv.lab.sim.world.io_faults import CALLS, ERRORS, FILES, IoFaults, file_kind
 from raftkv.server.storage import recovery, snapshots, wal
 from tests.lab.sim.cluster import SimCluster
@@ -81,9 +81,12 @@ def test_every_kind_of_file_has_a_path() -> None:
 
 
 @pytest.mark.parametrize(
-    ("effect", "sizes"), [(Effect.NONE, [0]), (Effect.PARTIAL, range(100)), (Effect.COMPLETE, [100])]
+    ("effect", "sizes"),
+    [(FailedEffect.NONE, [0]), (FailedEffect.PARTIAL, range(100)), (FailedEffect.COMPLETE, [100])],
 )
-async def test_failed_write_has_none_some_or_all_of_its_effect(effect: Effect, sizes: list[int]) -> None:
+async def test_failed_write_has_none_some_or_all_of_its_effect(
+    effect: FailedEffect, sizes: list[int]
+) -> None:
     disk = SimDisk()
     file = await disk.create("d/f")
     disk.intercept = lambda call, path: Failure(NoSpace("full"), effect)
@@ -99,12 +102,12 @@ async def test_pages_that_a_failed_fsync_dropped_stay_readable_but_never_become_
     await disk.sync_directory("d")
     for offset in range(4):
         await file.write(offset, b"x", sync=False)
-    disk.intercept = lambda call, path: Failure(StorageError("EIO"), Effect.PARTIAL)
+    disk.intercept = lambda call, path: Failure(StorageError("EIO"), FailedEffect.PARTIAL)
     with pytest.raises(StorageError):
         await file.sync()
     disk = disk.kill()
     await (await disk.open("d/f")).sync()
-    assert disk.content("d/f") == b"xxxx" != disk.power_loss(Outcome.ALL).content("d/f")
+    assert disk.content("d/f") == b"xxxx" != disk.power_loss(PowerLoss.ALL).content("d/f")
 
 
 @pytest.mark.parametrize("fault", ["io-error n1 write segment 0 eio", "crash-at n1 sync segment 0 torn"])

@@ -10,7 +10,7 @@ from collections import Counter
 from typing import NamedTuple
 
 from raftkv.errors import StorageError
-from raftkv.lab.sim.world.disk import Outcome, SimDisk
+from raftkv.lab.sim.world.disk import PowerLoss, SimDisk
 from raftkv.schema.kv import CompactionRequest
 from raftkv.trace import SnapshotInstalled
 from tests.server.node.simulated import SimulatedCluster
@@ -18,12 +18,12 @@ from tests.server.node.snapshots.test_installer import cut_log
 from tests.server.node.snapshots.test_snapshotter import put_many
 
 OUTCOMES = [
-    (Outcome.NOTHING, 0),
-    (Outcome.ALL, 0),
-    (Outcome.PREFIX, 0),
-    (Outcome.PREFIX, 1),
-    (Outcome.SECTORS, 0),
-    (Outcome.SECTORS, 1),
+    (PowerLoss.NOTHING, 0),
+    (PowerLoss.ALL, 0),
+    (PowerLoss.PREFIX, 0),
+    (PowerLoss.PREFIX, 1),
+    (PowerLoss.SECTORS, 0),
+    (PowerLoss.SECTORS, 1),
 ]
 
 
@@ -31,7 +31,7 @@ class Case(NamedTuple):
     """A crash at I/O call ``step``, and how much of the unsynced data the disk keeps."""
 
     step: int
-    outcome: Outcome
+    outcome: PowerLoss
     seed: int
 
 

@@ -9,7 +9,7 @@ from collections import Counter
 from random import Random
 
 from raftkv.errors import PeerUnavailable, RaftKvError
-from raftkv.lab.sim.world.disk import Outcome
+from raftkv.lab.sim.world.disk import PowerLoss
 from raftkv.schema.kv import CompactionRequest, PutRequest
 from raftkv.server.node.transport import SnapshotChunk
 from raftkv.trace import SnapshotInstalled, SnapshotTaken
@@ -82,7 +82,7 @@ class Chaos:
         disk = self.cluster.disks[member]
         disk.crash()
         await self.cluster.crash(member)
-        outcome = self.random.choice(list(Outcome))
+        outcome = self.random.choice(list(PowerLoss))
         self.cluster.disks[member] = disk.power_loss(outcome, self.random.randrange(100))
 
     async def isolate(self) -> None:

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Iterator
 
 from raftkv.errors import NodeStopped, RaftKvError, StorageError
-from raftkv.lab.sim.world.disk import Outcome, SimDisk
+from raftkv.lab.sim.world.disk import PowerLoss, SimDisk
 from raftkv.raft.messages import TimeoutNow
 from raftkv.schema.kv import PutRequest
 from raftkv.server.node.node import Node
@@ -13,11 +13,11 @@ from tests.server.node.simulated import SimulatedCluster
 from tests.server.node.snapshots.test_snapshotter import values
 
 OUTCOMES = [
-    (Outcome.NOTHING, 0),
-    (Outcome.ALL, 0),
-    (Outcome.PREFIX, 0),
-    (Outcome.SECTORS, 0),
-    (Outcome.SECTORS, 1),
+    (PowerLoss.NOTHING, 0),
+    (PowerLoss.ALL, 0),
+    (PowerLoss.PREFIX, 0),
+    (PowerLoss.SECTORS, 0),
+    (PowerLoss.SECTORS, 1),
 ]
 ROUNDS = 5
 """Snapshots per run: enough for snapshot files and WAL segments to be deleted."""
@@ -56,7 +56,7 @@ class Run:
         node._wake.set()
         return node
 
-    async def recover(self, outcome: Outcome, seed: int) -> None:
+    async def recover(self, outcome: PowerLoss, seed: int) -> None:
         """Restart after a power loss. Raises AssertionError if an acknowledged write is missing."""
         after = Run(self.disk.power_loss(outcome, seed))
         try:

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invariant, rule
 
 from raftkv import errors
-from raftkv.lab.sim.api.store_model import Model
+from raftkv.lab.sim.api.store_model import StoreModel
 from raftkv.schema.kv import (
     CompactionRequest,
     Compare,
@@ -111,7 +111,7 @@ class StoreAgainstModel(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.model = Model()
+        self.model = StoreModel()
         self.leases = Leases()
         self.store = Store(self.leases)
 

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, cast
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.systems.etcd.ports import HttpPort
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
-from raftkv.lab.workloads.port import Change, Finding, Truth, WrongAnswer
+from raftkv.lab.workloads.port import Change, ChangeHistory, Finding, WrongAnswer
 from raftkv.schema.watch import Event, EventType, WatchCreateRequest, WatchResponse
 from raftkv.text.values import plain
 
@@ -111,13 +111,13 @@ def merge_observed(watchers: Mapping[str, Revisions]) -> list[ObservedRevision]:
     return [ObservedRevision(revision, changes, tuple(names)) for (revision, changes), names in ordered]
 
 
-def complete_change_log(observed: Sequence[ObservedRevision]) -> Truth | None:
+def complete_change_log(observed: Sequence[ObservedRevision]) -> ChangeHistory | None:
     """Return the complete change log, or None if a revision is missing or the nodes disagree on one."""
     revisions = [one.revision for one in observed]
     first = FIRST_REVISION + 1
     if revisions != list(range(first, first + len(revisions))):
         return None
-    return Truth([change for one in observed for change in one.changes])
+    return ChangeHistory([change for one in observed for change in one.changes])
 
 
 def skipped(watchers: Iterable[NodeWatcher]) -> list[str]:

@@ -29,7 +29,7 @@ NODE_FLAGS = (
 
 
 @dataclass(eq=False)
-class Node(LocalNode):
+class EtcdNode(LocalNode):
     """One member.
 
     ``member`` is its id, or 0 while unknown. ``cluster`` is its ``--initial-cluster``, which stays the same
@@ -48,7 +48,7 @@ class Node(LocalNode):
         return not self.joining and super().has_crashed
 
 
-class Cluster(LocalSystem[Node]):
+class Cluster(LocalSystem[EtcdNode]):
     """raftkv or etcd on this machine.
 
     ``flags`` are appended to each command line. ``setup`` sets the credentials for ``security`` in the
@@ -119,7 +119,7 @@ class Cluster(LocalSystem[Node]):
         """Return a client for a node's fault endpoint."""
         return self.api.fault_client(self.direct_url(name), self._fault_token)
 
-    def create_node(self, *, joining: bool = False) -> Node:
+    def create_node(self, *, joining: bool = False) -> EtcdNode:
         """Create a node with a new name and its proxies, without starting it."""
         assert self._watchdog is not None
         name = f"n{len(self._logs) + 1}"
@@ -135,9 +135,9 @@ class Cluster(LocalSystem[Node]):
         )
         self.network.add_clients_proxy(name, client_proxy, HOST, client)
         self.network.add_peers_proxy(name, peer_proxy, HOST, peer)
-        return self._add(Node(name, config.data, config=config, existing=joining, joining=joining))
+        return self._add(EtcdNode(name, config.data, config=config, existing=joining, joining=joining))
 
-    def _command(self, node: Node) -> tuple[Sequence[str], Mapping[str, str]]:
+    def _command(self, node: EtcdNode) -> tuple[Sequence[str], Mapping[str, str]]:
         assert self._watchdog is not None
         if node.joining or not node.cluster:
             node.cluster = tuple(other.config for other in self.by_name.values())
@@ -154,7 +154,7 @@ class Cluster(LocalSystem[Node]):
         token = {TOKEN_VARIABLE: self._fault_token} if self.has_fault_endpoint else {}
         return command, {**self._program.environment, **token}
 
-    async def _state(self, node: Node) -> NodeState:
+    async def _state(self, node: EtcdNode) -> NodeState:
         status = await _status(self.api, node.config.client_url) if node.state.up else None
         if status is None or status.header is None:
             return node.state

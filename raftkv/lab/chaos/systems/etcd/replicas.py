@@ -18,7 +18,7 @@ from raftkv.lab.chaos.systems.etcd.change_log import (
 from raftkv.lab.chaos.systems.etcd.cluster import EtcdSystem
 from raftkv.lab.chaos.systems.etcd.convergence import converge
 from raftkv.lab.checkers.verdict import Validity
-from raftkv.lab.workloads.port import Truth
+from raftkv.lab.workloads.port import ChangeHistory
 
 WATCHING = "watching"
 """Name of the check that every node eventually delivers all revisions to a watch on all keys."""
@@ -96,7 +96,7 @@ class Replicas:
         problems = [*(text for one in watchers for text in one.anomalies), *skipped(watchers)]
         record.findings.insert(0, agreement(observed, problems))
 
-    def change_log(self, record: Record) -> Truth | None:
+    def change_log(self, record: Record) -> ChangeHistory | None:
         """Return the change log if it has no gap up to the nodes' final revision. Otherwise note that."""
         truth = complete_change_log(self._observed())
         last = record.ends[0].revision if record.ends else 0

@@ -8,11 +8,11 @@ from contextlib import asynccontextmanager, suppress
 from raftkv.lab.chaos.checks.coverage import MIN_OPS
 from raftkv.lab.chaos.clients.generators import MAELSTROM_GENERATORS
 from raftkv.lab.chaos.clients.keyed import KeyedClients, Plan
-from raftkv.lab.chaos.errors import Violation
+from raftkv.lab.chaos.errors import ChaosViolation
 from raftkv.lab.chaos.interface import cancel_and_wait
 from raftkv.lab.chaos.record import Record
-from raftkv.lab.chaos.systems.maelstrom.history import ECHO, NO_CODE, Call, check_echo
-from raftkv.lab.chaos.systems.maelstrom.network import MAX_TRACED, Network
+from raftkv.lab.chaos.systems.maelstrom.history import ECHO, NO_CODE, NodeCall, check_echo
+from raftkv.lab.chaos.systems.maelstrom.network import MAX_TRACED, MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.protocol import Body, ProtocolError
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.verdict import Validity
@@ -30,23 +30,23 @@ PROBE_KEY = 999_999
 """The key with which the clients find out that the nodes are ready. It is not part of the history."""
 
 
-class Clients(KeyedClients[Call]):
+class NodeClients(KeyedClients[NodeCall]):
     """The clients of one run. Without a ``plan``, a script drives them, and every value is new and positive.
 
     ``min_ops`` requests of each kind have to be acknowledged after the last fault.
     """
 
-    def __init__(self, network: Network, workload: str, seed: int, plan: Plan | None = None) -> None:
+    def __init__(self, network: MessageNetwork, workload: str, seed: int, plan: Plan | None = None) -> None:
         super().__init__(network, plan or Plan(workload, MAELSTROM_GENERATORS[workload], seed))
         self.network = network
         self.workload = workload
         self.min_ops = MIN_OPS
         self._kinds = {ECHO: (ECHO,), "lin-kv": ("read", "write")}.get(workload, ("txn",))
 
-    async def call(self, worker: int, node: str, request: Body, seconds: float = REPLY_SECONDS) -> Call:
+    async def call(self, worker: int, node: str, request: Body, seconds: float = REPLY_SECONDS) -> NodeCall:
         """Send a request once, and wait up to ``seconds`` for its reply. ``worker`` is 1 or higher."""
         network, replied = self.network, asyncio.Event()
-        call = Call(self._process(worker), node, request, network.clock())
+        call = NodeCall(self._process(worker), node, request, network.clock())
         self.calls.append(call)
 
         def on_reply(reply: Body) -> None:
@@ -150,7 +150,8 @@ class Clients(KeyedClients[Call]):
     async def progress(self, needed: int, kinds: Sequence[str], situation: str) -> None:
         """Wait until ``needed`` new requests of each kind have been acknowledged.
 
-        Raises ``Violation`` if the network's timeout passes without one. So a slow machine only takes longer.
+        Raises ``ChaosViolation`` if the network's timeout passes without one. So a slow machine only takes
+        longer.
         """
         first, clock = len(self.calls), self.network.clock
         best, deadline = 0, clock() + self.network.timeout
@@ -165,11 +166,11 @@ class Clients(KeyedClients[Call]):
                 raise self.stalled(" or ".join(missing), situation, calls)
             await asyncio.sleep(POLL_SECONDS)
 
-    def stalled(self, what: str, situation: str, calls: Sequence[Call]) -> Violation:
+    def stalled(self, what: str, situation: str, calls: Sequence[NodeCall]) -> ChaosViolation:
         """Return the violation for a lack of progress, with the replies that each node gave instead."""
         lines = [f"no {what} was acknowledged for {self.network.timeout:g} s {situation}"]
         for node in self.network.nodes:
             replies = Counter(call.error or "ok" for call in calls if call.node == node)
             if replies:
                 lines.append(f"  {node}: " + ", ".join(f"{n} x {text}" for text, n in replies.most_common(3)))
-        return Violation("progress", "\n".join(lines))
+        return ChaosViolation("progress", "\n".join(lines))

@@ -7,8 +7,8 @@ from typing import Any
 
 from raftkv.lab.chaos.record import Record
 from raftkv.lab.chaos.report.wording import check_sentence, check_title, culprit, first_violation
-from raftkv.lab.chaos.systems.maelstrom.history import Call
-from raftkv.lab.chaos.systems.maelstrom.network import Network, Traced
+from raftkv.lab.chaos.systems.maelstrom.history import NodeCall
+from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork, Traced
 from raftkv.lab.chaos.systems.maelstrom.protocol import excerpt
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.workloads.record import client_name
@@ -26,7 +26,7 @@ INFERRED = "Roles, terms and logs are drawn as the nodes' messages show them."
 Step = dict[str, Any]
 
 
-def diagram(record: Record, network: Network, calls: Sequence[Call], stopped: float) -> Document:
+def diagram(record: Record, network: MessageNetwork, calls: Sequence[NodeCall], stopped: float) -> Document:
     """Return the diagram of a failed run: up to its first wrong answer, or else to the time ``stopped``."""
     finding = next(one for one in record.findings if one.verdict.validity is Validity.INVALID)
     moment, lane, lanes = stopped, None, network.nodes
@@ -83,7 +83,7 @@ def diagram(record: Record, network: Network, calls: Sequence[Call], stopped: fl
     }
 
 
-def _annotations(network: Network, begin: float, end: float) -> tuple[list[Step], list[Any]]:
+def _annotations(network: MessageNetwork, begin: float, end: float) -> tuple[list[Step], list[Any]]:
     """Return the annotations as steps, and the log entries that they list under ``entries``."""
     steps, entries = [], dict[tuple[Any, ...], int]()
     for one in network.annotations:
@@ -94,7 +94,7 @@ def _annotations(network: Network, begin: float, end: float) -> tuple[list[Step]
     return steps, list(entries)
 
 
-def _states(network: Network, begin: float, end: float) -> list[Step]:
+def _states(network: MessageNetwork, begin: float, end: float) -> list[Step]:
     """Return a step for each node's state at ``begin``, and for each later change."""
     initial = {name: (begin, name, state) for time, name, state in network.states if time <= begin}
     return [
@@ -124,7 +124,7 @@ def _message(one: Traced, lanes: Sequence[str], end: float) -> dict[str, Any]:
     return found | ({"lost": one.ended, "why": one.lost} if one.lost else {"arrived": one.ended})
 
 
-def _operation(call: Call, lanes: Sequence[str]) -> dict[str, Any]:
+def _operation(call: NodeCall, lanes: Sequence[str]) -> dict[str, Any]:
     return {
         "client": client_name(call.process),
         "lane": lanes.index(call.node),

@@ -22,7 +22,7 @@ NO_CODE = "error without a code"
 
 
 @dataclass(slots=True)
-class Call(calls.Call):
+class NodeCall(calls.Call):
     """A request of the client ``c<process>``. ``code`` is that of an error reply."""
 
     code: int | None = None

@@ -11,10 +11,10 @@ from random import Random
 from tempfile import mkdtemp
 from typing import Any, NamedTuple
 
-from raftkv.lab.chaos.errors import Violation, as_chaos_error
+from raftkv.lab.chaos.errors import ChaosViolation, as_chaos_error
 from raftkv.lab.chaos.interface import RUNNING, Capability, Effect, NodeState, System, Undo
 from raftkv.lab.chaos.proxy.link import Impairment, Way
-from raftkv.lab.chaos.systems.maelstrom.node import MAX_UNREAD_BYTES, Log, Node
+from raftkv.lab.chaos.systems.maelstrom.node import MAX_UNREAD_BYTES, Log, NodeProcess
 from raftkv.lab.chaos.systems.maelstrom.protocol import (
     MAX_EXCERPT_BYTES,
     SERVICES,
@@ -39,7 +39,7 @@ RECENT_MESSAGES = 40
 """Number of messages from which the leader is guessed."""
 
 MAX_COPIES, MAX_COPY_BYTES = 1000, 16 << 10
-"""``Network.copying`` keeps this many messages, the newest, and skips larger ones."""
+"""``MessageNetwork.copying`` keeps this many messages, the newest, and skips larger ones."""
 
 INIT_SECONDS = 1.0
 """Other nodes' messages wait this long for a node to answer ``init``, unless it sends one first."""
@@ -77,7 +77,7 @@ class Latency(NamedTuple):
     distribution: str = "constant"
 
 
-class Network(System):
+class MessageNetwork(System):
     """The nodes and the links between them. Clients always reach every running node.
 
     ``nodes`` is their names, or their number for n1, n2, ... Faults set ``cut`` and ``conditions``.
@@ -117,7 +117,7 @@ class Network(System):
         self.failure: dict[str, Any] = {}
         self.states: list[tuple[float, str, str]] = []
         self.cuts: list[tuple[float, frozenset[Way]]] = []
-        self.running: dict[str, Node] = {}
+        self.running: dict[str, NodeProcess] = {}
         self.stopped = 0.0
         self._command = command
         self._out = out
@@ -134,7 +134,7 @@ class Network(System):
         self._copies: Copies | None = None
         self._last_ids: dict[str, int] = {}
         self._waiting: dict[tuple[str, int], tuple[Body, Callable[[Body], None]]] = {}
-        self._violation: asyncio.Future[Violation] = asyncio.get_running_loop().create_future()
+        self._violation: asyncio.Future[ChaosViolation] = asyncio.get_running_loop().create_future()
 
     @property
     def nodes(self) -> list[str]:
@@ -159,7 +159,7 @@ class Network(System):
             await asyncio.to_thread(self._watchdog.close)  # noqa: TID251 - the harness is not simulated
 
     async def guard(self, work: Coroutine[Any, Any, None]) -> None:
-        """Run ``work``. Raises ``Violation`` as soon as a node misbehaves."""
+        """Run ``work``. Raises ``ChaosViolation`` as soon as a node misbehaves."""
         task = asyncio.create_task(work)
         try:
             await asyncio.wait((task, self._violation), return_when=asyncio.FIRST_COMPLETED)
@@ -171,7 +171,7 @@ class Network(System):
             await asyncio.gather(task, return_exceptions=True)
 
     async def run(self, work: Coroutine[Any, Any, None]) -> None:
-        """Start the nodes, run ``work``, and kill them. Raises ``Violation`` as soon as a node misbehaves."""
+        """Start the nodes, run ``work``, and kill them. Raises ``ChaosViolation`` once a node misbehaves."""
         try:
             await self.guard(self.setup())
             await self.guard(work)
@@ -197,7 +197,9 @@ class Network(System):
         for name in names:
             directory = self._data / name
             directory.mkdir(parents=True, exist_ok=True)
-            node = self.running[name] = Node(name, self._logs[name], partial(self._route, name), self._fail)
+            node = self.running[name] = NodeProcess(
+                name, self._logs[name], partial(self._route, name), self._fail
+            )
             await node.start(self._command, directory, self._watchdog)
         await asyncio.gather(*map(self._initialize, names))
 
@@ -274,7 +276,7 @@ class Network(System):
 
     def _fail(self, text: str) -> None:
         if not self._violation.done():
-            self._violation.set_result(Violation("protocol", text))
+            self._violation.set_result(ChaosViolation("protocol", text))
 
     # ---------------------------------------------------------------- faults of links
 

@@ -90,7 +90,7 @@ class Log:
                 self._file.write(self._tail[-over:])
 
 
-class Node(asyncio.SubprocessProtocol):
+class NodeProcess(asyncio.SubprocessProtocol):
     """A node from one start to its exit. It is paused and killed as a whole process tree.
 
     ``on_message`` gets each line of stdout and may raise ``ProtocolError``. ``on_error`` gets the description

@@ -15,10 +15,10 @@ from raftkv.lab.chaos.options import TIMEOUT_SECONDS, RunOptions, run_facts
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report.run_dir import DIAGRAM
 from raftkv.lab.chaos.run import Components, Run
-from raftkv.lab.chaos.systems.maelstrom.clients import Clients
+from raftkv.lab.chaos.systems.maelstrom.clients import NodeClients
 from raftkv.lab.chaos.systems.maelstrom.diagram import diagram
 from raftkv.lab.chaos.systems.maelstrom.history import ECHO
-from raftkv.lab.chaos.systems.maelstrom.network import Latency, Network
+from raftkv.lab.chaos.systems.maelstrom.network import Latency, MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.node import parse_command
 from raftkv.lab.cluster.watchdog import Watchdog
 from raftkv.viewer import render
@@ -36,17 +36,17 @@ def build(options: RunOptions) -> Components:
         choices = ", ".join(MAELSTROM_GENERATORS)
         raise ConfigError(f"--node has no workload {options.workload!r}; choose from: {choices}")
     nodes = options.node_names or options.nodes
-    network = Network(words, nodes, options.out, seed=options.seed, timeout=options.timeout)
+    network = MessageNetwork(words, nodes, options.out, seed=options.seed, timeout=options.timeout)
     network.latency = Latency(options.latency / 1000, options.latency_dist)
     if options.workload == ECHO:  # the nodes exchange no messages
         network.capabilities = frozenset({Capability.PROCESSES})
     plan = Plan.of(options, MAELSTROM_GENERATORS[options.workload], MIX)
-    clients = Clients(network, options.workload, options.seed, plan)
+    clients = NodeClients(network, options.workload, options.seed, plan)
     clients.min_ops = options.min_ops
     return _components(clients, options.node or "")
 
 
-def _components(clients: Clients, command: str) -> Components:
+def _components(clients: NodeClients, command: str) -> Components:
     network = clients.network
 
     def files(record: Record) -> dict[str, str]:
@@ -75,7 +75,11 @@ async def watched() -> AsyncIterator[Watchdog]:
 
 
 async def record_run(
-    work: Coroutine[Any, Any, None], clients: Clients, record: Record, out: Path, decide: Callable[[], None]
+    work: Coroutine[Any, Any, None],
+    clients: NodeClients,
+    record: Record,
+    out: Path,
+    decide: Callable[[], None],
 ) -> None:
     """Run a script on the nodes, check the history, and write ``out``. ``decide`` sets the verdict."""
     await Run(_components(clients, record.facts["node"]), record).run_into(out, work, decide)

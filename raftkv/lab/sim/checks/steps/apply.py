@@ -22,7 +22,7 @@ RESPONSE = "apply response"
 RESTORED = "restored state"
 
 
-class Outcome(NamedTuple):
+class EntrySummary(NamedTuple):
     """A cheap summary of an entry's result and of the state after it, which is equal on all members."""
 
     revision: int
@@ -38,7 +38,7 @@ class ApplyHistory:
     """The first observed outcome of each entry, and the entry that executed each request."""
 
     def __init__(self, _world: World) -> None:
-        self.outcomes: dict[int, tuple[Outcome, str]] = {}  # by index, with the member's name
+        self.outcomes: dict[int, tuple[EntrySummary, str]] = {}  # by index, with the member's name
         self.executed: dict[RequestId, Entry] = {}
         self.newest: dict[int, RequestId] = {}  # by member
 
@@ -85,7 +85,7 @@ class ApplyCheck(StepCheck):
 
     def _check_outcome(self, entry: Entry, result: Applied | None) -> None:
         machine, store = self._machine, self._machine.store
-        outcome = Outcome(
+        outcome = EntrySummary(
             store.revision,
             store.compact_revision,
             store.live_keys,
@@ -102,12 +102,12 @@ class ApplyCheck(StepCheck):
             if result is not None and entry.kind == EntryKind.COMMAND:
                 self._check_once(entry, result)
         elif known[0] != outcome:
-            differences = zip(Outcome._fields, outcome, known[0], strict=True)
+            differences = zip(EntrySummary._fields, outcome, known[0], strict=True)
             field, own, other = next(one for one in differences if one[1] != one[2])
             found = f"{field.replace('_', ' ')} {own!r} after entry {entry.index}"
             self.fail(AGREEMENT, f"has {found}, where {known[1]} had {other!r}")
 
-    def _check_effect(self, entry: Entry, outcome: Outcome) -> None:
+    def _check_effect(self, entry: Entry, outcome: EntrySummary) -> None:
         if (known := self._history.outcomes.get(entry.index - 1)) is None:
             return
         before = known[0]

@@ -6,6 +6,7 @@ from random import Random
 
 from raftkv.lab.sim.faults.network import links_between
 from raftkv.lab.sim.scenario import DEFAULT_WORKLOAD, SAFETY_END, Fault, Operation, Scenario
+from raftkv.lab.workloads.port import OperationWords
 
 NO_WRITES_SHARE = 0.35
 """The fraction of these scenarios in which no client writes from just before the fault on."""
@@ -16,7 +17,6 @@ FIRST_SECONDS = 5.5
 LAST_SECONDS = 8.0
 """No request starts this close to healing, so that its retries have ended by then."""
 
-Words = tuple[str, ...]
 
 DIRECTIONS = ("both", "both", "in", "out")
 
@@ -136,7 +136,7 @@ class _Burst:
         self._founders = [f"n{number}" for number in range(1, nodes + 1)]
         self._joiners = [f"n{number}" for number in range(nodes + 1, nodes + 3)]
 
-    def draw(self) -> Iterator[tuple[float, str, Words, float]]:
+    def draw(self) -> Iterator[tuple[float, str, OperationWords, float]]:
         """Yield the requests, and the partition that makes them unsafe, if any."""
         random, founders = self._random, self._founders
         joiner, what = random.choice(self._joiners), random.random()
@@ -170,12 +170,12 @@ class _Burst:
     def _anyone(self) -> str:
         return self._random.choice(self._founders + self._joiners)
 
-    def _any_change(self) -> Words:
+    def _any_change(self) -> OperationWords:
         random = self._random
         change = random.choice(("add-learner", "add-learner", "add-voter", "promote", "remove", "update"))
         target = random.choice((self._anyone(), random.choice(self._joiners)))
         takes_url = change == "update" or (change.startswith("add") and random.random() < 0.3)
         return (change, target, self._anyone()) if takes_url else (change, target)
 
-    def _member(self, delay: float, *words: str) -> tuple[float, str, Words, float]:
+    def _member(self, delay: float, *words: str) -> tuple[float, str, OperationWords, float]:
         return delay, "member", (self._random.choice(self._founders), *words), 0.0

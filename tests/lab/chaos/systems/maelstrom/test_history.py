@@ -3,7 +3,7 @@
 import pytest
 
 from raftkv.lab.chaos.clients.calls import check_registers
-from raftkv.lab.chaos.systems.maelstrom.history import Call
+from raftkv.lab.chaos.systems.maelstrom.history import NodeCall
 from raftkv.lab.chaos.systems.maelstrom.protocol import ProtocolError, check_reply, excerpt, parse
 from raftkv.lab.checkers import Validity
 
@@ -15,7 +15,7 @@ def history(*exchanges):
     """Return calls that follow one another. A reply is a body, an error code, or None."""
     calls = []
     for number, (request, reply) in enumerate(exchanges):
-        calls.append(Call(number, "n1", request, float(number)))
+        calls.append(NodeCall(number, "n1", request, float(number)))
         if reply is not None:
             calls[-1].complete(
                 {"type": "error", "code": reply} if type(reply) is int else reply, number + 0.5

@@ -11,11 +11,11 @@ import pytest
 
 from raftkv.classroom.project import starter
 from raftkv.cli.main import main
-from raftkv.lab.chaos.errors import Violation
+from raftkv.lab.chaos.errors import ChaosViolation
 from raftkv.lab.chaos.nemesis.catalogue import kinds_for
 from raftkv.lab.chaos.recheck import check_again
 from raftkv.lab.chaos.systems.maelstrom import node
-from raftkv.lab.chaos.systems.maelstrom.network import Conditions, Network
+from raftkv.lab.chaos.systems.maelstrom.network import Conditions, MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.run import watched
 from raftkv.lab.cluster.processes import command_line, wait_until
 from tests.classroom import raft_node
@@ -149,7 +149,7 @@ def test_bad_options_are_refused_before_anything_is_written(options, expected, t
 
 
 async def test_kill_is_only_injected_on_request(tmp_path):
-    three, one = (Network(["cat"], size, tmp_path, seed=0, timeout=1) for size in (3, 1))
+    three, one = (MessageNetwork(["cat"], size, tmp_path, seed=0, timeout=1) for size in (3, 1))
     assert {kind.group for kind in kinds_for("all", three)} == {"partition", "links", "pause"}
     assert {kind.group for kind in kinds_for("all,kill", one)} == {"pause", "kill"}
 
@@ -189,7 +189,7 @@ async def test_faults_apply_to_the_real_sender_and_never_duplicate_a_request(
             await replied.wait()
 
     async with watched() as watchdog:
-        network = Network(shlex.split(echo(RELAY)), 2, tmp_path, watchdog, seed=0, timeout=60)
+        network = MessageNetwork(shlex.split(echo(RELAY)), 2, tmp_path, watchdog, seed=0, timeout=60)
         await asyncio.wait_for(network.run(work()), 120)
     assert [one.lost for one in network.trace] == expected
 
@@ -198,8 +198,8 @@ async def test_an_error_in_reply_to_init_ends_the_run(tmp_path):
     reply = json.dumps({"src": "n1", "dest": "c0", "body": {"type": "error", "code": 13, "in_reply_to": 1}})
     async with watched() as watchdog:
         command = ["sh", "-c", f"read line; echo '{reply}'; cat"]
-        with pytest.raises(Violation, match="n1 answered init with an error"):
-            await Network(command, 1, tmp_path, watchdog, seed=0, timeout=60).run(asyncio.sleep(0))
+        with pytest.raises(ChaosViolation, match="n1 answered init with an error"):
+            await MessageNetwork(command, 1, tmp_path, watchdog, seed=0, timeout=60).run(asyncio.sleep(0))
 
 
 @pytest.mark.long

@@ -11,7 +11,7 @@ import pytest
 from raftkv.cli.lab.chaos_options import run_options
 from raftkv.cli.main import main
 from raftkv.cli.parser import build_parser
-from raftkv.lab.chaos.systems.maelstrom.network import Network
+from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.protocol import encode
 from tests.classroom import raft_node
 from tests.lab.chaos.systems.maelstrom import store_node
@@ -155,7 +155,7 @@ def test_bad_options_are_refused(line, expected, tmp_path, capsys):
 
 
 async def test_the_leader_is_recognised_although_its_followers_send_more(tmp_path):
-    network = Network(["cat"], 3, tmp_path, seed=0, timeout=1)
+    network = MessageNetwork(["cat"], 3, tmp_path, seed=0, timeout=1)
     network.running = {name: Mock() for name in network.nodes}
     for sender, dest in [("n2", "n1"), ("n2", "n3"), *[("n1", "n2"), ("n3", "n2")] * 5]:
         network._route(sender, encode(sender, dest, {}))
