@@ -164,7 +164,7 @@ class Routes:
             "/v3/lease/keepalive": DuplexRoute(
                 LeaseKeepAliveRequest,
                 lease.keep_alive,
-                once=lease.keep_alive_once,
+                once=lease.keep_alive_shared,
                 batched=lease.keep_alive_batches,
             ),
             "/v3/cluster/member/list": Route(MemberListRequest, cluster.member_list),

@@ -163,6 +163,11 @@ class Node:
         return self._core.status().role is Role.LEADER
 
     @property
+    def leader(self) -> int:
+        """The id of the leader that this member knows, or ``NO_NODE``."""
+        return self._core.leader
+
+    @property
     def has_leader(self) -> bool:
         """Whether this member knows a leader."""
         return self._core.leader != NO_NODE

@@ -1,10 +1,10 @@
-"""Batching of the lease renewals that a follower forwards to the leader.
+"""Batching of lease renewals: those that a follower forwards, and those of the leader's own clients.
 
-An RPC costs both members far more than a renewal does. So while one is in flight, further renewals are
-collected, and they leave together when it ends. A renewal never joins a batch that has left: the leader must
-confirm its leadership after the renewal arrived (see ``tasks.lessor``).
+An RPC, or a confirmation of leadership, costs far more than a renewal does. So while one is in flight,
+further renewals are collected, and they leave together when it ends. A renewal never joins a batch that has
+left: the leader must confirm its leadership after the renewal arrived (see ``tasks.lessor``).
 
-A batch is one attempt. Each renewal keeps its own deadline and retries in ``LeaderRpc``.
+A follower's batch is one attempt. Each renewal keeps its own deadline and retries in ``LeaderRpc``.
 """
 
 import asyncio

@@ -5,7 +5,7 @@ forward keep-alives and time-to-live requests to it.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Sequence
 from itertools import repeat, takewhile
 
 from raftkv.errors import PermissionDenied, TooManyLeases
@@ -25,6 +25,7 @@ from raftkv.schema.lease import (
 from raftkv.server.auth.principal import current_principal
 from raftkv.server.node.leader_rpc import KeepAlive, KeepAliveBatch, TimeToLive
 from raftkv.server.node.node import Node
+from raftkv.server.node.renewals import RenewalBatcher
 from raftkv.server.service.checks import authorize, check_learner
 from raftkv.server.service.header import current_header, fill_header
 from raftkv.server.state.auth.permissions import (
@@ -63,6 +64,7 @@ class LeaseService:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._renewals = RenewalCheck(node)
+        self._batcher = RenewalBatcher(lambda _, leases, __: self._renew_all(leases))
 
     async def grant(self, request: LeaseGrantRequest) -> LeaseGrantResponse:
         """Grant a lease. A TTL below the minimum is raised to it; an id is chosen if the request has none."""
@@ -107,28 +109,6 @@ class LeaseService:
         seconds = await self._node.forward_to_leader_with_retry(KeepAlive(request.ID))
         return LeaseKeepAliveResponse(header, request.ID, seconds)
 
-    async def keep_alive_batches(
-        self, batches: AsyncIterator[list[LeaseKeepAliveRequest]]
-    ) -> AsyncGenerator[tuple[LeaseKeepAliveResponse, ...], None]:
-        """Like ``keep_alive``, for requests that arrived together: they share a confirmation of leadership.
-
-        This is an optimization. From the first lease that has to wait for a log entry, the rest of a batch
-        is renewed one by one. So is every batch whose permissions have to be checked.
-        """
-        node = self._node
-        async for requests in batches:
-            renewed: tuple[LeaseKeepAliveResponse, ...] = ()
-            if len(requests) > 1 and not node.machine.auth.enabled and not node.is_learner:
-                header, leases = current_header(node), [request.ID for request in requests]
-                ttls = await node.forward_to_leader_with_retry(KeepAliveBatch(leases))
-                known = takewhile(lambda ttl: ttl is not None, ttls)
-                renewed = tuple(map(LeaseKeepAliveResponse, repeat(header), leases, known))
-                yield renewed
-            for request in requests[len(renewed) :]:
-                check_learner(node, request)
-                authorize(node, request)
-                yield (await self.keep_alive_once(request),)
-
     async def time_to_live(self, request: LeaseTimeToLiveRequest) -> LeaseTimeToLiveResponse:
         """Return a lease's remaining seconds and, on request, its attached keys."""
         left, granted = await self._node.forward_to_leader_with_retry(TimeToLive(request.ID))
@@ -159,6 +139,42 @@ class LeaseService:
             for key in keys[start : start + CHECK_SLICE_KEYS]:
                 check_read(ranges, bounds(key, b""))
             await asyncio.sleep(0)
+
+    # ---------------------------------------------------------------- batched keepalives (decision 019)
+
+    async def keep_alive_shared(self, request: LeaseKeepAliveRequest) -> LeaseKeepAliveResponse:
+        """Like ``keep_alive_once``, but the leader renews the leases of concurrent calls in one batch."""
+        node = self._node
+        if node.leader == node.member_id and not node.machine.auth.enabled:
+            header = current_header(node)
+            if (ttl := await self._batcher.renew(node.member_id, request.ID, 0.0)) is not None:
+                return LeaseKeepAliveResponse(header, request.ID, ttl)
+        return await self.keep_alive_once(request)
+
+    async def keep_alive_batches(
+        self, batches: AsyncIterator[list[LeaseKeepAliveRequest]]
+    ) -> AsyncGenerator[tuple[LeaseKeepAliveResponse, ...], None]:
+        """Like ``keep_alive``, for requests that arrived together: they share a confirmation of leadership.
+
+        From the first lease that has to wait for a log entry, the rest of a batch
+        is renewed one by one. So is every batch whose permissions have to be checked.
+        """
+        node = self._node
+        async for requests in batches:
+            renewed: tuple[LeaseKeepAliveResponse, ...] = ()
+            if len(requests) > 1 and not node.machine.auth.enabled and not node.is_learner:
+                header, leases = current_header(node), [request.ID for request in requests]
+                ttls = await self._renew_all(leases)
+                known = takewhile(lambda ttl: ttl is not None, ttls)
+                renewed = tuple(map(LeaseKeepAliveResponse, repeat(header), leases, known))
+                yield renewed
+            for request in requests[len(renewed) :]:
+                check_learner(node, request)
+                authorize(node, request)
+                yield (await self.keep_alive_shared(request),)
+
+    def _renew_all(self, leases: list[int]) -> Awaitable[list[int | None]]:
+        return self._node.forward_to_leader_with_retry(KeepAliveBatch(leases))
 
 
 class RenewalCheck:

@@ -180,3 +180,23 @@ async def test_many_leases_are_listed_in_slices(
         await asyncio.sleep(0)
     assert not asked.done()
     assert [status.ID for status in (await asked).leases] == list(range(1, 8))
+
+
+async def test_concurrent_keepalives_share_the_next_barrier(node: FakeNode) -> None:
+    await node.propose(LeaseGrantRequest(60, 7))
+    barriers, service = asyncio.Queue(), LeaseService(node)
+    node.expiry._read_barrier = lambda: barriers.put_nowait(passed := asyncio.Future()) or passed
+
+    def renew(lease):
+        return asyncio.create_task(service.keep_alive_shared(LeaseKeepAliveRequest(lease)))
+
+    early = renew(7)
+    first = await barriers.get()
+    late = [renew(8), renew(7)]
+    first.set_result(None)
+    assert (await early).TTL == 60
+    second = await barriers.get()
+    assert not any(task.done() for task in late)
+    second.set_result(None)
+    assert [(one.ID, one.TTL) for one in await asyncio.gather(*late)] == [(8, 0), (7, 60)]
+    assert barriers.empty()

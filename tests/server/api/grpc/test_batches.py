@@ -185,7 +185,7 @@ async def test_keepalives_are_not_answered_without_their_barrier(client: Client,
 
 async def test_keepalives_after_one_that_must_wait_are_renewed_again(client: Client, node: FakeNode) -> None:
     async def stale(leases):
-        return [1, None, 3]
+        return [1, None, 3] if len(leases) == 3 else [None]
 
     node.expiry.keep_alive_batch = stale
     assert await client.renew(7, 8, 9) == ("0", [(7, 1), (8, 0), (9, 0)])
