@@ -346,13 +346,18 @@ def add_comparison_arguments(
     add("--baseline", type=_checkout, metavar="DIR", help="compare with another checkout of raftkv, not etcd")
     if has_workloads:
         add("--seconds", type=_positive, default=5, metavar="S", help="duration of each run (default: 5)")
-        add("--only", action="append", metavar="TEXT", help="only workloads named with TEXT; repeatable")
+        add(
+            "--only",
+            action="append",
+            metavar="TEXT",
+            help="only workloads with TEXT in their name (^ and $ mark its ends); repeatable",
+        )
         add("--json", type=Path, metavar="FILE", help="write all results to this file")
 
 
 def selected(options: argparse.Namespace, workloads: Sequence[Any]) -> list[Any]:
     """Return the workloads whose name ``--only`` selects. Raises BenchError if there is none."""
-    found = [work for work in workloads if any(text in work.name for text in options.only or [""])]
+    found = [work for work in workloads if any(text in f"^{work.name}$" for text in options.only or [""])]
     if not found:
         raise BenchError("--only selects no workload")
     return found
