@@ -1,10 +1,9 @@
 """Names, keys and messages in etcd's buckets (etcd: ``server/storage/schema``). Numbers are big-endian."""
 
-from dataclasses import dataclass
 from struct import Struct
 
 from raftkv.schema.auth import Permission, UserAddOptions
-from raftkv.schema.base import Kind, bytes_, int64, message, repeated
+from raftkv.schema.base import Kind, bytes_, int64, message, message_class, repeated
 
 KEYS = b"key"
 """Maps ``REVISION``, followed by ``TOMBSTONE`` for a deletion, to a ``KeyValue``."""
@@ -32,7 +31,7 @@ SEPARATOR = b"_"
 TOMBSTONE = b"t"
 
 
-@dataclass(slots=True)
+@message_class
 class LeaseRecord:
     """A value of ``LEASES`` (leasepb.Lease). Its key is the id, in eight bytes."""
 
@@ -41,19 +40,19 @@ class LeaseRecord:
     RemainingTTL: int = int64(3)
 
 
-@dataclass(slots=True)
+@message_class
 class UserRecord:
     """A value of ``USERS`` (authpb.User). Its key is the name. ``password`` is a bcrypt hash."""
 
     name: bytes = bytes_(1)
     password: bytes = bytes_(2)
-    roles: list[bytes] = repeated(3, Kind.BYTES)  # noqa: RUF009
-    options: UserAddOptions | None = message(4, UserAddOptions)  # noqa: RUF009
+    roles: list[bytes] = repeated(3, Kind.BYTES)
+    options: UserAddOptions | None = message(4, UserAddOptions)
 
 
-@dataclass(slots=True)
+@message_class
 class RoleRecord:
     """A value of ``ROLES`` (authpb.Role). Its key is the name."""
 
     name: bytes = bytes_(1)
-    permissions: list[Permission] = repeated(2, Permission)  # noqa: RUF009
+    permissions: list[Permission] = repeated(2, Permission)
