@@ -7,6 +7,7 @@ forward keep-alives and time-to-live requests to it.
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Sequence
 from itertools import repeat, takewhile
+from typing import Any
 
 from raftkv.errors import PermissionDenied, TooManyLeases
 from raftkv.schema.lease import (
@@ -173,7 +174,8 @@ class LeaseService:
                 authorize(node, request)
                 yield (await self.keep_alive_shared(request),)
 
-    def _renew_all(self, leases: list[int]) -> Awaitable[list[int | None]]:
+    def _renew_all(self, leases: list[int]) -> Awaitable[Any]:
+        """Return what ``KeepAliveBatch`` does: a TTL, or None, for each lease."""
         return self._node.forward_to_leader_with_retry(KeepAliveBatch(leases))
 
 
