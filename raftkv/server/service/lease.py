@@ -157,8 +157,8 @@ class LeaseService:
     ) -> AsyncGenerator[tuple[LeaseKeepAliveResponse, ...], None]:
         """Like ``keep_alive``, for requests that arrived together: they share a confirmation of leadership.
 
-        From the first lease that has to wait for a log entry, the rest of a batch
-        is renewed one by one. So is every batch whose permissions have to be checked.
+        From the first lease that has to wait for a log entry, the rest of a batch is renewed one by one. So
+        is every batch whose permissions have to be checked.
         """
         node = self._node
         async for requests in batches:
