@@ -85,6 +85,12 @@ def pytest_collection_modifyitems(config, items):
             item.add_marker(pytest.mark.xdist_group(group))
 
 
+def pytest_collection_finish():
+    """Keep the collected tests out of garbage collection, where each full pass would visit them all."""
+    gc.collect()
+    gc.freeze()
+
+
 def suite_of(item):
     """Return a test's directory (two levels in ``lab`` and ``tools``), or its file if that is higher up."""
     parts = Path(os.path.relpath(item.path, TESTS)).parts

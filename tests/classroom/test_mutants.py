@@ -1,5 +1,7 @@
 """Every mutant of a right answer fails, or is listed as equivalent."""
 
+import pytest
+
 from tests.classroom.mutants import TARGETS, equivalent, mutants, search
 from tests.tools.mutation import mutants_of
 
@@ -15,6 +17,7 @@ def test_no_mutant_survives(long):
         assert target not in QUICK or outcome.located == outcome.killed
 
 
+@pytest.mark.long
 def test_each_listed_mutant_exists_and_has_a_reason(long):
     for target in (one for one in TARGETS if long or one.isdigit()):
         reasons = equivalent(target)

@@ -193,7 +193,7 @@ async def stop(task):
 
 
 @pytest.mark.e2e
-@pytest.mark.parametrize("system", ["raftkv", "etcd"])
+@pytest.mark.parametrize("system", ["raftkv", pytest.param("etcd", marks=pytest.mark.long)])
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 6))])
 async def test_recipes_recover_from_every_fault(system, seed, tmp_path, monkeypatch, caplog):
     monkeypatch.setattr(http, "CHECK_SECONDS", 0.5)

@@ -29,7 +29,7 @@ CLIENTS: dict[str, Callable[[], Path]] = {"3.5.1": lambda: PINNED, "3.4": instal
 LEFT_OUT = [(name, "3.4") for name in ("get", "formats of leases", "usage")]
 """Sessions that would add little if they also ran with the older client."""
 
-OLDER_BY_DEFAULT = ("formats", "watch", "auth")
+OLDER_BY_DEFAULT = ("formats", "watch")
 """The other sessions are repeated with the older client only under ``--long``."""
 
 

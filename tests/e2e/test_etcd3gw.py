@@ -187,6 +187,7 @@ def equal_contents(ports: list[int]) -> list[dict[str, Any]]:
     return latest[0][1]
 
 
+@pytest.mark.long
 @pytest.mark.e2e
 def test_no_acknowledged_write_is_lost_while_the_leader_is_killed(
     cluster: LocalCluster, long: bool, capsys: pytest.CaptureFixture[str]

@@ -13,6 +13,7 @@ GROWTH = Path(__file__).parents[2] / "bench" / "growth.py"
 KEYS = 300
 
 
+@pytest.mark.long
 @pytest.mark.e2e
 def test_the_benchmark_measures_both_systems_and_leaves_nothing_behind(tmp_path: Path) -> None:
     figures, directory = tmp_path / "figures.json", tmp_path / "disk"

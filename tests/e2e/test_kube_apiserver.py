@@ -329,6 +329,7 @@ def test_nothing_is_lost_or_repeated_when_the_leader_is_killed(kube):
     assert kube.store.look().leader not in (None, "", leader)
 
 
+@pytest.mark.long
 def test_backup_with_etcdctl_is_restored(kube, tmp_path):
     etcdctl, backup = require("etcd-client"), str(tmp_path / "snapshot.db")
     path = f"{kube.namespace()}/configmaps"

@@ -160,6 +160,7 @@ def keys(place: Place, *, serializable: bool = False) -> Any:
     return answer.body.get("kvs", [])
 
 
+@pytest.mark.long
 def test_a_cluster_grows_to_five_and_shrinks_to_three_under_load(cluster: Cluster) -> None:
     cluster.new("n1")
     with Writer(cluster) as writer:
@@ -257,6 +258,7 @@ def test_flags_that_do_not_describe_the_running_cluster_are_refused(cluster: Clu
     assert not (own.folder / "member" / "wal").exists()
 
 
+@pytest.mark.long
 def test_member_that_lost_its_data_directory_cannot_rejoin(cluster: Cluster) -> None:
     cluster.new("n1", "n2", "n3")
     cluster.processes["n3"].kill()

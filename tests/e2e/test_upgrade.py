@@ -54,6 +54,7 @@ KNOWN = {
     "0.1.0": Release(3, "raftkv.node.log_tail", "known here"),
     "0.2.0": Release(4, "raftkv.server.node.snapshots.retention", "needs a later version"),
 }
+*_, LATEST = RELEASES
 
 
 @pytest.fixture(scope="module", params=RELEASES)
@@ -200,6 +201,11 @@ def needing_a_snapshot(cluster, load, member):
     assert count_events(member, "SnapshotInstalled") > installed
 
 
+@pytest.mark.parametrize(
+    "release",
+    [pytest.param(one, marks=[] if one == LATEST else pytest.mark.long) for one in RELEASES],
+    indirect=True,
+)
 def test_a_rolling_upgrade_under_load_loses_no_acknowledged_write(tmp_path, release):
     with ExitStack() as stack:
         cluster = Cluster(tmp_path, release, stack)

@@ -48,7 +48,7 @@ def process_state():
     loggers = [logging.root, *logging.root.manager.loggerDict.values()]
     return (
         [signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)],
-        (gc.isenabled(), gc.get_threshold(), gc.get_freeze_count()),
+        (gc.isenabled(), gc.get_threshold()),
         {
             one.name: (one.level, [*one.handlers])
             for one in loggers
@@ -79,8 +79,7 @@ def test_plain_with_gives_a_blocking_client_and_separate_stores():
 
 
 def test_restart_from_a_snapshot_keeps_data_and_changes_nothing_global(tmp_path, caplog, capfd):
-    gc.unfreeze()  # objects that earlier tests froze could be freed meanwhile, which would change the count
-    before = process_state()
+    before, frozen = process_state(), gc.get_freeze_count()
     member = EmbeddedMember(tmp_path / "data", snapshot_count=5)
     with member, member.client() as client:
         revisions = [client.put("k", str(number)).revision for number in range(20)]
@@ -89,6 +88,7 @@ def test_restart_from_a_snapshot_keeps_data_and_changes_nothing_global(tmp_path,
     with member, member.client() as client:
         assert client.get("k").value == b"19"
         assert process_state() == before
+        assert gc.get_freeze_count() <= frozen  # reference counting still frees frozen objects
     assert capfd.readouterr() == ("", "")
     assert "peer address" not in caplog.text
 

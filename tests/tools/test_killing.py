@@ -6,6 +6,7 @@ from raftkv.lab.checkers import Validity
 from tests.tools.killing import SNAPSHOT_COUNT, run
 
 
+@pytest.mark.long
 @pytest.mark.e2e
 async def test_kills_during_snapshots_and_recovery_lose_nothing(tmp_path):
     record, missed = await run(tmp_path / "run", rounds=1, seed=7)

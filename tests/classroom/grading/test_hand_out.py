@@ -25,6 +25,7 @@ def test_twists_are_assigned_evenly_and_deterministically(tmp_path: Path) -> Non
     assert [row["twist"] for row in csv.DictReader(hand_out(late, "s").splitlines())][1:] == ["witness"] * 3
 
 
+@pytest.mark.long
 def test_a_class_is_graded_by_the_twists_in_its_roster(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -94,6 +94,7 @@ def test_questions_are_deterministic_and_hidden_from_students(tmp_path: Path) ->
     assert all(anna[0].text[:40] in unescape(FORMATS[form](one, single=False)) for form in ("html", "review"))
 
 
+@pytest.mark.long
 def test_a_failure_while_generating_questions_keeps_the_points(tmp_path: Path) -> None:
     first = "import raftkv\nif hasattr(raftkv, 'again'): {}\nraftkv.again = True\n"
     ways = {"leaves": "raise SystemExit", "stays": "\n    while True: pass"}

@@ -42,6 +42,7 @@ def test_every_watcher_sees_every_change_once_and_in_order(system: str, tmp_path
     assert found == [], done
 
 
+@pytest.mark.long
 def test_nothing_is_missed_while_leaders_are_killed(tmp_path: Path, long: bool) -> None:
     found, done = soak("raftkv", tmp_path, Size(3000, kills=5) if long else Size(100, kills=1))
     assert found == [], done

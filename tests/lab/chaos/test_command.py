@@ -20,7 +20,7 @@ GROUPS = "kill,partition"
 RUNS = [
     ("raftkv", "kv", GROUPS, "mvcc-kv"),
     # No compactions or kills: etcd 3.5.1 loses events and entries under them (docs/lab/results.md).
-    ("etcd", "register", "partition,pause", "cas-register"),
+    pytest.param("etcd", "register", "partition,pause", "cas-register", marks=pytest.mark.long),
 ]
 
 
@@ -162,7 +162,7 @@ def test_the_printed_command_repeats_the_run_every_time(urls, tmp_path, capsys, 
 
 
 @pytest.mark.e2e
-@pytest.mark.parametrize("pause", [[], ["--pause"]])
+@pytest.mark.parametrize("pause", [[], pytest.param(["--pause"], marks=pytest.mark.long)])
 def test_failover_time_is_measured(pause: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["chaos", "failover", "--runs", "1", "--systems", "raftkv", "--json", *pause]) == 0
     [measured] = json.loads(capsys.readouterr().out)

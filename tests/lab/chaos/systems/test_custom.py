@@ -170,6 +170,7 @@ def test_redis_replicas_serve_stale_reads(tmp_path, seed):
     assert 'class="wrong"' in (tmp_path / "out" / "report.html").read_text()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", SEEDS)
 def test_pysyncobj_serves_stale_reads(tmp_path, seed):
     words = [f"{EXAMPLES / 'pysyncobj_dict.py'}:PySyncObj", "--workload", "read-write", "--seed", seed]

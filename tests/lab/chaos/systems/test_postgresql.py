@@ -17,7 +17,13 @@ LEVELS = [
 
 
 @pytest.mark.parametrize("workload", ["append", pytest.param("rw-register", marks=pytest.mark.long)])
-@pytest.mark.parametrize("level", LEVELS, ids=lambda level: level[0])
+@pytest.mark.parametrize(
+    "level",
+    [
+        pytest.param(one, id=one[0], marks=[] if one[0] == "repeatable read" else pytest.mark.long)
+        for one in LEVELS
+    ],
+)
 def test_each_level_passes_its_claim_and_fails_the_next(level, workload, tmp_path, monkeypatch):
     require("postgresql")
     isolation, claim, stronger = level

@@ -93,6 +93,7 @@ def stale_configuration(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Snapshotter, "__init__", forgetful)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "mutant", [without_sync, named_early, log_cut_first, old_files_first, stale_configuration]
 )
