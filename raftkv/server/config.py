@@ -450,6 +450,10 @@ class Config:
             for url in urls:
                 clients.check_scheme(flag, url)
                 check_client_url(flag, url)
+        for url in self.listen_client_urls:
+            plain = url.replace("https:", "http:", 1)
+            if plain != url and plain in self.listen_client_urls and not url.endswith(":0"):
+                raise ConfigError(f"--listen-client-urls has both {url} and {plain}: give each its own port")
         for origin in self.cors:
             check_origin(origin)
 
@@ -532,7 +536,9 @@ def _parse_field(name: str, text: str) -> object:
         if (value := parse_switch(text)) is None:
             raise ConfigError(f"--{name.replace('_', '-')} {text!r}: use true or false")
         return value
-    return ETCD_SPELLINGS.get(name, {}).get(text.lower(), text)
+    if name in ETCD_SPELLINGS:
+        return ETCD_SPELLINGS[name].get(text.lower(), text.lower())
+    return text
 
 
 def _parse_number(name: str, text: str) -> int:

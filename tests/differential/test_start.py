@@ -55,6 +55,8 @@ VALUES = {
     "cors": ("*", "", "https://example.com", "example.com"),
     "host-whitelist": ("", "*"),
     "log-outputs": ("default", "stdout", "stderr,stdout"),
+    "log-level": ("INFO",),
+    "cipher-suites": ("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_RSA_WITH_3DES_EDE_CBC_SHA",),
     "logger": ("zap", "capnslog"),
     "initial-cluster-token": ("",),
     "force-new-cluster": ("true",),
@@ -115,7 +117,7 @@ def starts(program, directory, form, name, value):
 def typed(setting):
     """Return a setting with the type that it has in a configuration file."""
     name, text = setting
-    if name == "log-outputs":
+    if name in ("log-outputs", "cipher-suites"):
         return name, text.split(",")
     is_number = text.lstrip("-").isdigit() and name != "auto-compaction-retention"
     return name, json.loads(text) if is_number or ETCD_FLAGS[name].is_switch else text

@@ -110,6 +110,20 @@ def test_a_member_restored_as_kubernetes_documents_it(backup, tmp_path):
     assert "holds etcd's data" in refusal(place), "its WAL may have writes that its database lacks"
 
 
+@pytest.mark.parametrize("name", ["other disk", "n1/member/wal"])
+def test_a_member_restored_with_its_wal_in_a_given_directory(backup, tmp_path, name):
+    place, wal = Place.free(tmp_path, "n1"), tmp_path / name
+    restore(backup, place.folder, "--wal-dir", wal)
+    for expected, flags in ((b"saved", {"wal_dir": str(wal)}), (b"later", {})):
+        with running(RAFTKV, place, [place], **flags):
+            wait_healthy(place)
+            assert value_at(place, b"key") == [text(expected)]
+            assert put(place, b"key", b"later").status == 200
+    assert (wal / "raftkv" / SEGMENT).exists() is (name == "other disk")
+    (wal / "0000000000000001-0000000000000009.wal").touch()
+    assert "etcd has run in" in refusal(place)
+
+
 def test_restored_members_form_one_cluster(backup, tmp_path):
     one, two = places = [Place.free(tmp_path, name) for name in ("n1", "n2")]
     members = ",".join(f"{place.name}={place.peer_url}" for place in places)

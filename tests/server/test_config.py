@@ -48,6 +48,7 @@ def test_several_urls_of_a_name_are_joined() -> None:
         ({"listen_client_urls": "http://127.0.0.1:1/path"}, "--listen-client-urls"),
         ({"advertise_client_urls": "127.0.0.1:1"}, "--advertise-client-urls"),
         ({"listen_peer_urls": "http://:1"}, "--listen-peer-urls"),
+        ({"listen_client_urls": "https://a:1,http://a:1", "auto_tls": "true"}, "give each its own port"),
         ({"heartbeat_interval": "0"}, "--heartbeat-interval 0"),
         ({"heartbeat_interval": "soon"}, "--heartbeat-interval 'soon'"),
         ({"election_timeout": "400"}, "--election-timeout 400"),

@@ -48,6 +48,9 @@ SECTIONS = {
 }
 """The nested parts of the file, with the flag for each of their keys."""
 
+_FORMER_KEYS = ("ca-file", "peer-client-cert-auth")
+"""Keys from older sample files of etcd. They ask for client certificates, as ``trusted-ca-file`` does."""
+
 _TOP_LEVEL = {
     **{name: name for name in ALL_FLAGS if name not in ("config-file", "version")},
     "experimental-snapshot-catch-up-entries": "snapshot-catchup-entries",
@@ -171,12 +174,7 @@ def _settings(root: Any, warn: Warn) -> Iterator[tuple[str, Any, Any]]:
             if name in seen:
                 raise _BadLine(key, f"{name} appears twice; merge the two")
             seen.add(name)
-            for inner, inner_key, value in _entries(node, name):
-                if inner in SECTIONS[name]:
-                    yield SECTIONS[name][inner], inner_key, value
-                elif not _is_null(value):
-                    known = ", ".join(SECTIONS[name])
-                    raise _BadLine(inner_key, f"{name} has no key {inner_key.value!a}; it has {known}")
+            yield from _section(name, node, warn)
         elif name == "discovery-config" and isinstance(node, yaml.MappingNode):
             yield from (
                 (_TOP_LEVEL[name], k, v) for inner, k, v in _entries(node, name) if inner == "endpoints"
@@ -185,6 +183,19 @@ def _settings(root: Any, warn: Warn) -> Iterator[tuple[str, Any, Any]]:
             yield _TOP_LEVEL[name], key, node
         else:
             _unknown_key(name, key, node, warn)
+
+
+def _section(name: str, node: Any, warn: Warn) -> Iterator[tuple[str, Any, Any]]:
+    """Like ``_settings``, for a section. An unknown key is refused if ignoring it may cost security."""
+    entries = [entry for entry in _entries(node, name) if not _is_null(entry[2])]
+    has_ca = any(inner == "trusted-ca-file" and value.value for inner, _, value in entries)
+    for inner, key, value in entries:
+        if inner in SECTIONS[name]:
+            yield SECTIONS[name][inner], key, value
+        elif inner in _FORMER_KEYS and (has_ca or _scalar(inner, value).lower() in ("", "false")):
+            warn(f"line {key.start_mark.line + 1}: ignoring {key.value}, as etcd does")
+        else:
+            raise _BadLine(key, f"{name} has no key {key.value!a}; it has {', '.join(SECTIONS[name])}")
 
 
 def _entries(node: Any, where: str) -> Iterator[tuple[str, Any, Any]]:

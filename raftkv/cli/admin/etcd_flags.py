@@ -6,7 +6,7 @@ advice, only if going on would endanger data or security.
 
 import argparse
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -192,6 +192,8 @@ TUNING = {
 }
 """Flags whose default endangers nothing, with the values that etcd takes; see ``usable_config``."""
 
+DEFAULT_CLUSTER = "default=http://localhost:2380"
+
 FEATURE_GATES = {
     "InitialCorruptCheck": "experimental-initial-corrupt-check",
     "LeaseCheckpoint": "experimental-enable-lease-checkpoint",
@@ -308,9 +310,12 @@ def usable_config(fields: Mapping[str, str], warn: Warn) -> "Config":
     from raftkv.server.config import MAX_REQUEST_BYTES, Config
 
     fields = dict(fields)
+    if fields.get("initial_cluster") == DEFAULT_CLUSTER and fields.get("name", "default") != "default":
+        del fields["initial_cluster"]  # etcd cannot tell it from a flag that is not given
+    _drop_obsolete_suites(fields, warn)
     while True:
         try:
-            return Config.from_flags(fields)
+            return _with_listed_peer_urls(Config.from_flags(fields), warn)
         except ConfigError as error:
             name = str(error).removeprefix("--").partition(" ")[0]
             value = fields.pop(name.replace("-", "_"), None)
@@ -326,6 +331,45 @@ def usable_config(fields: Mapping[str, str], warn: Warn) -> "Config":
                 warn(f"{error}; using that")
             else:
                 warn(f"{error}; using the default")
+
+
+def _drop_obsolete_suites(fields: dict[str, str], warn: Warn) -> None:
+    """Remove Go's RC4 and 3DES suites from a list that has others too. No list at all would allow more."""
+    suites = fields.get("cipher_suites", "").split(",")
+    obsolete = [suite for suite in suites if "_WITH_RC4_" in suite or "_WITH_3DES_" in suite]
+    if obsolete and (others := [suite for suite in suites if suite and suite not in obsolete]):
+        warn(f"--cipher-suites: ignoring {', '.join(obsolete)}, which OpenSSL has dropped")
+        fields["cipher_suites"] = ",".join(others)
+
+
+def _with_listed_peer_urls(config: "Config", warn: Warn) -> "Config":
+    """Advertise the member's URLs in ``--initial-cluster`` if both flags resolve to the same addresses."""
+    from dataclasses import replace
+
+    listed, advertised = config.initial_cluster.get(config.name), config.initial_advertise_peer_urls
+    if listed is None or sorted(listed) == sorted(advertised) or not _is_same_place(listed, advertised):
+        return config
+    warn(f"advertising {','.join(listed)} from --initial-cluster, which resolves like {','.join(advertised)}")
+    return replace(config, initial_advertise_peer_urls=listed)
+
+
+def _is_same_place(some: Sequence[str], others: Sequence[str]) -> bool:
+    """Return whether each URL of either list shares scheme, port and an address with one of the other."""
+    import socket
+    from urllib.parse import urlsplit
+
+    sides = [[urlsplit(url) for url in urls] for urls in (some, others)]
+    ports = [sorted((url.scheme, url.port) for url in side) for side in sides]
+    if ports[0] != ports[1]:
+        return False
+    try:
+        left, right = (
+            [{(url.scheme, info[4]) for info in socket.getaddrinfo(url.hostname, url.port)} for url in side]
+            for side in sides
+        )
+    except (OSError, UnicodeError):
+        return False
+    return all(one & set().union(*right) for one in left) and all(one & set().union(*left) for one in right)
 
 
 def _apply_feature_gates(text: str, given: dict[str, str], warn: Warn) -> None:

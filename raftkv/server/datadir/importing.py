@@ -2,6 +2,7 @@
 
 The first start restores etcd's database into ``member/raftkv``, which from then on is the data directory.
 etcd's files are only read. Replacing ``member`` by another restore therefore replaces the imported data too.
+If etcdutl was given ``--wal-dir``, raftkv's WAL likewise goes into a subdirectory of that.
 """
 
 from hashlib import sha256
@@ -18,13 +19,13 @@ from raftkv.server.storage.disk import Disk
 from raftkv.server.storage.records import Metadata
 
 
-async def import_restored(path: str, disk: Disk) -> bool:
+async def import_restored(path: str, wal_dir: str, disk: Disk) -> bool:
     """Import the data of etcd that ``path`` holds, if it can be and is not yet; return whether it was now.
 
     Raises DataDirMismatch if etcd has run on its files since the import, and the errors of ``EtcdReader``.
     """
-    restored = read_restored(Path(path, MEMBER, "wal"))
     directory = DataDir(f"{path}/{IMPORTED}")
+    restored = read_restored(_etcds_wal(path, wal_dir, directory))
     if directory.is_begun() and restored is None:
         raise DataDirMismatch(
             f"etcd has run in {path} since raftkv imported its data into {directory.path}, so the two may "
@@ -43,6 +44,14 @@ async def import_restored(path: str, disk: Disk) -> bool:
         await write_new_cluster(disk, directory.draft, machine, restored.members, metadata, index=1, term=1)
         await directory.install_draft(disk)
     return True
+
+
+def _etcds_wal(path: str, wal_dir: str, imported: DataDir) -> Path:
+    """Return the directory of etcd's WAL. Without the flag, the link to raftkv's WAL leads there."""
+    usual = Path(path, MEMBER, "wal")
+    if any(usual.glob("*.wal")):
+        return usual
+    return Path(wal_dir) if wal_dir else Path(imported.wal).resolve().parent
 
 
 def _load(database: Path) -> Machine:

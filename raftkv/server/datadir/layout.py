@@ -28,7 +28,8 @@ DRAFT = "member.draft"
 OLD_MEMBER_PREFIX = "member.before-"
 CERTIFICATES = "fixtures"
 
-IMPORTED = f"{MEMBER}/raftkv"
+BESIDE_ETCD = "raftkv"
+IMPORTED = f"{MEMBER}/{BESIDE_ETCD}"
 """The data directory inside one that etcdutl restored; see ``importing.py``."""
 
 MOVING_WAL = "wal.moving"
@@ -44,6 +45,7 @@ OPERATOR_SUFFIXES = (
     *(".pem", ".crt", ".key", ".crl", ".csr", "token"),
     *(".env", ".conf", ".yaml", ".yml", ".toml", ".sh", ".service"),
     *(".log", ".out", ".err", ".pid", ".txt", ".md"),
+    *("config", "name", "member_id"),  # RKE2's and Bitnami's set-ups keep these beside etcd's data
 )
 """Certificates, settings, logs and notes. Such files beside a new member are not another program's data."""
 

@@ -9,7 +9,7 @@ from raftkv.server.config import Config, cluster_id
 from raftkv.server.datadir.bootstrap import bootstrap_members
 from raftkv.server.datadir.force import force_new_cluster
 from raftkv.server.datadir.layout import FORCE_GUARD, DataDir, create_force_guard
-from raftkv.server.datadir.wal_dir import place_wal, record_owner
+from raftkv.server.datadir.wal_dir import own_wal_dir, place_wal, record_owner
 from raftkv.server.node.transport import REJOIN
 from raftkv.server.peer.bootstrap import Tls, discover_ids, started_before
 from raftkv.server.state.membership import encode_bootstrap
@@ -40,11 +40,11 @@ async def prepare_directory(config: Config, emit: Emit) -> None:
         from raftkv.server.datadir.importing import import_restored
 
         async with _file_disk() as disk:
-            if await import_restored(path, disk):
+            if await import_restored(path, config.wal_dir, disk):
                 emit(FlagMismatch(f"imported what etcdutl restored into {DataDir(path).path}"))
-    if config.wal_dir:
+    if wal_dir := own_wal_dir(path, config.wal_dir):
         async with _file_disk() as disk:
-            await place_wal(DataDir(path), config.wal_dir, disk)
+            await place_wal(DataDir(path), wal_dir, disk)
     else:
         DataDir(path).check_owns_wal()
     DataDir(path).check_startable()

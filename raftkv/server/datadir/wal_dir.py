@@ -11,10 +11,20 @@ from pathlib import Path
 
 from raftkv.errors import ConfigError, DataDirMismatch
 from raftkv.platform import files
-from raftkv.server.datadir.layout import MOVING_WAL, DataDir, has_segments
+from raftkv.server.datadir.layout import BESIDE_ETCD, MEMBER, MOVING_WAL, DataDir, has_segments
 from raftkv.server.storage.disk import Disk
 from raftkv.server.storage.segments import parse_segment_name
 from raftkv.server.storage.wal import LOCK_NAME
+
+
+def own_wal_dir(path: str, wal_dir: str) -> str:
+    """Return the directory for raftkv's WAL, or "" for the usual one. ``wal_dir`` may have etcd's."""
+    if not wal_dir or DataDir(path).path == path:
+        return wal_dir
+    if _resolved(wal_dir) == _resolved(f"{path}/{MEMBER}/wal"):
+        return ""
+    beside = Path(wal_dir, BESIDE_ETCD)
+    return str(beside) if beside.is_dir() or DataDir.holds_etcd(wal_dir, wal_dir) else wal_dir
 
 
 async def place_wal(directory: DataDir, wal_dir: str, disk: Disk) -> None:

@@ -85,6 +85,22 @@ def test_tls_flags_at_the_top_level_are_honoured_although_etcd_ignores_them(read
     assert read("client-crl-file: r.pem\n")[0] == {"client-crl-file": "r.pem"}
 
 
+@pytest.mark.parametrize(
+    "keys",
+    [
+        "ca-file: ''\n  peer-client-cert-auth: false",
+        "ca-file: c\n  peer-client-cert-auth: true\n  trusted-ca-file: c",
+    ],
+)
+def test_keys_of_older_sample_files_get_a_warning_if_they_add_nothing(read, keys):
+    flags, warnings = read(f"name: a\npeer-transport-security:\n  {keys}\n")
+    assert flags.keys() <= {"name", "peer-trusted-ca-file"}
+    assert [warning.partition("ignoring ")[2] for warning in warnings] == [
+        "ca-file, as etcd does",
+        "peer-client-cert-auth, as etcd does",
+    ]
+
+
 def test_a_harmless_unknown_key_and_an_empty_file_get_a_warning(read):
     flags, (warning,) = read("name: a\nsnapshot_count: 5\n")
     assert flags == {"name": "a"}
@@ -98,6 +114,7 @@ def test_a_harmless_unknown_key_and_an_empty_file_get_a_warning(read):
         ("name: a\ndata_dir: /d\n", "line 2: unknown key 'data_dir'; did you mean data-dir?"),
         ("client-transport-securty:\n  cert-file: c\n", "did you mean client-transport-security?"),
         ("peer-transport-security:\n  ca-file: c\n", "line 2: peer-transport-security has no key 'ca-file'"),
+        ("peer-transport-security:\n  peer-client-cert-auth: true\n", "has no key 'peer-client-cert-auth'"),
         ("peer-transport-security: c\n", "must hold lines of the form"),
         (
             "peer-transport-security:\npeer-transport-security:\n",

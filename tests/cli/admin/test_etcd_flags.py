@@ -49,6 +49,39 @@ def test_the_table_has_every_flag_of_etcd_once_and_invents_none():
     assert sorted(listed) == sorted(DEFINED)
 
 
+@pytest.mark.parametrize(
+    ("advertised", "is_same"),
+    [
+        ("http://127.0.0.1:1", True),
+        ("http://LOCALHOST:1", True),
+        ("http://127.0.0.2:1", False),
+        ("http://localhost:2", False),
+    ],
+)
+def test_the_initial_cluster_may_name_a_member_by_another_name_for_its_address(advertised, is_same):
+    listed = "http://localhost:1"
+    config, notices = configured(
+        f"--initial-cluster default={listed} --initial-advertise-peer-urls {advertised}"
+    )
+    assert (config.initial_advertise_peer_urls, len(notices)) == (
+        (listed if is_same else advertised,),
+        is_same,
+    )
+
+
+def test_the_default_initial_cluster_follows_the_name_even_if_it_is_written_out():
+    config, _ = configured("--name a --initial-cluster default=http://localhost:2380 --log-level INFO")
+    assert (config.initial_cluster, config.log_level) == ({"a": ("http://localhost:2380",)}, "info")
+
+
+def test_obsolete_cipher_suites_are_dropped_unless_no_other_is_listed():
+    obsolete, good = "TLS_RSA_WITH_3DES_EDE_CBC_SHA,TLS_RSA_WITH_RC4_128_SHA", "TLS_RSA_WITH_AES_128_CBC_SHA"
+    config, notices = configured(f"--cipher-suites {obsolete},{good}")
+    assert (config.cipher_suites, len(notices)) == ((good,), 1)
+    with pytest.raises(ConfigError, match="is unknown"):
+        configured(f"--cipher-suites {obsolete},")
+
+
 def test_honoured_flags_are_fields_of_the_configuration():
     honoured = {flag.name for flag in ETCD_FLAGS.values() if flag.row.treatment is HONOURED}
     own = {flag.name for flag in FLAGS}

@@ -176,6 +176,6 @@ async def test_other_data_is_refused_and_left_untouched(tmp_path, name, message)
 
 async def test_a_fresh_volume_with_settings_and_leftovers_of_a_failed_start_is_used(tmp_path):
     (flags,) = plan(tmp_path, 1)
-    create(flags["data_dir"], "lost+found/#12", ".keep", "raftkv.log", "tls/ca.pem")
+    create(flags["data_dir"], "lost+found/#12", ".keep", "raftkv.log", "tls/ca.pem", "config", "name")
     create(flags["data_dir"], "member/wal/lock", "member/wal/0000000000000001.wal.draft")
     await run_cluster([flags])
