@@ -122,6 +122,9 @@ def test_a_member_restored_with_its_wal_in_a_given_directory(backup, tmp_path, n
     assert (wal / "raftkv" / SEGMENT).exists() is (name == "other disk")
     (wal / "0000000000000001-0000000000000009.wal").touch()
     assert "etcd has run in" in refusal(place)
+    if name == "other disk":
+        wal.rename(tmp_path / "unmounted")
+        assert "holds none" in refusal(place, wal_dir=str(wal))
 
 
 def test_restored_members_form_one_cluster(backup, tmp_path):

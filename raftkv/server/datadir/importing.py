@@ -25,8 +25,9 @@ async def import_restored(path: str, wal_dir: str, disk: Disk) -> bool:
     Raises DataDirMismatch if etcd has run on its files since the import, and the errors of ``EtcdReader``.
     """
     directory = DataDir(f"{path}/{IMPORTED}")
-    restored = read_restored(_etcds_wal(path, wal_dir, directory))
-    if directory.is_begun() and restored is None:
+    wal = _etcds_wal(path, wal_dir, directory)
+    restored = read_restored(wal)
+    if directory.is_begun() and restored is None and _has_segments(wal):
         raise DataDirMismatch(
             f"etcd has run in {path} since raftkv imported its data into {directory.path}, so the two may "
             f"differ. To keep raftkv's, delete {path}/{MEMBER}/wal and {path}/{MEMBER}/snap"
@@ -49,9 +50,13 @@ async def import_restored(path: str, wal_dir: str, disk: Disk) -> bool:
 def _etcds_wal(path: str, wal_dir: str, imported: DataDir) -> Path:
     """Return the directory of etcd's WAL. Without the flag, the link to raftkv's WAL leads there."""
     usual = Path(path, MEMBER, "wal")
-    if any(usual.glob("*.wal")):
+    if _has_segments(usual):
         return usual
     return Path(wal_dir) if wal_dir else Path(imported.wal).resolve().parent
+
+
+def _has_segments(wal: Path) -> bool:
+    return any(wal.glob("*.wal"))
 
 
 def _load(database: Path) -> Machine:
