@@ -60,7 +60,8 @@ class _Deferred(NamedTuple):
     name: str
 
     def __get__(self, instance: object, owner: type) -> Any:
-        same_fields = type(self.cls.__name__, (self.cls,), {"__doc__": self.cls.__doc__})
+        namespace = {"__doc__": self.cls.__doc__, "__module__": self.cls.__module__}
+        same_fields = type(self.cls.__name__, (self.cls,), namespace)
         methods = vars(dataclasses.dataclass(same_fields))
         for name in (*_GENERATED, "__dataclass_params__"):
             setattr(self.cls, name, methods[name])

@@ -2,10 +2,12 @@
 
 import dataclasses
 import inspect
+import typing
 
 import pytest
 
 from raftkv.schema.base import Kind, bytes_, message_class, repeated
+from raftkv.schema.kv import RequestOp, TxnRequest
 
 
 @pytest.fixture
@@ -29,6 +31,10 @@ def test_methods_are_compiled_at_first_use(pair: type) -> None:
 
 def test_signature_before_the_first_instance(pair: type) -> None:
     assert list(inspect.signature(pair).parameters) == ["key", "numbers"]
+
+
+def test_annotations_of_init_are_resolved_in_the_module_of_the_class() -> None:
+    assert typing.get_type_hints(RequestOp.__init__)["request_txn"] == TxnRequest | None
 
 
 def test_instance_that_was_unpickled_needs_no_init(pair: type) -> None:
