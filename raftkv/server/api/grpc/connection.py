@@ -7,6 +7,7 @@ is bounded: open streams, header blocks, unread data, and replies to control fra
 
 import asyncio
 from collections.abc import Callable
+from contextvars import Context
 from typing import Final, cast
 
 from raftkv.server.api.grpc import frames
@@ -171,7 +172,8 @@ class Http2Connection(asyncio.Protocol):
         if self._data:
             data = self._data + data
         try:
-            self._data = data[self._process_frames(data) :]
+            # asyncio reads in the context of the call that last resumed reading, which holds its principal
+            self._data = data[Context().run(self._process_frames, data) :]
         except Http2Error as error:
             self._fail(error)
             return

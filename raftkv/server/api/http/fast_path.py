@@ -12,6 +12,7 @@ a small body, takes the plain path of ``HttpConnection``. Clients get the same r
 import asyncio
 import re
 from collections.abc import Callable, Mapping
+from contextvars import Context
 from functools import lru_cache
 from http import HTTPStatus
 from itertools import chain
@@ -262,7 +263,9 @@ class FastPathConnection(HttpConnection):
     def _start(self, request: CachedRequest, data: bytes) -> None:
         self.keep_alive(val=True)  # cancels aiohttp's idle timer, which does not know about this request
         self._held = data[request.end :]
-        self._call = self._loop.create_task(self._serve(request, data[request.start : request.end]))
+        body = data[request.start : request.end]
+        # asyncio reads in the context of the call that last resumed reading, which holds its principal
+        self._call = self._loop.create_task(self._serve(request, body), context=Context())
 
     async def _serve(self, request: CachedRequest, body: bytes) -> None:
         call, is_last, is_sent = request.call, request.is_last, False

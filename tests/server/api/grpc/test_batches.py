@@ -1,6 +1,7 @@
 """Reads and keepalives that arrive together share a read barrier, and still get their own responses."""
 
 import asyncio
+import gzip
 from collections import defaultdict
 from collections.abc import AsyncIterator
 
@@ -14,7 +15,7 @@ from raftkv.schema.kv import PutRequest, RangeRequest, RangeResponse
 from raftkv.schema.lease import LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse
 from raftkv.server.node.renewals import MAX_BATCH_LEASES
 from raftkv.server.service import KvService
-from raftkv.server.state.auth.store import MEMBER
+from raftkv.server.state.auth.store import MEMBER, Principal
 from tests.server.api.grpc import raw
 from tests.server.api.http.client import exchange
 from tests.server.service.fake_node import FakeNode
@@ -165,6 +166,25 @@ async def test_read_is_denied_if_auth_is_enabled_while_it_waits(client: Client, 
     await client.sync()
     for request in users():
         await node.propose(request, MEMBER)
+    passed.set()
+    assert await client.results(numbers) == ["3"]
+
+
+@pytest.mark.parametrize("request_", [KEY, RangeRequest(b"a", b"b")], ids=["batched", "plain"])
+async def test_read_does_not_act_as_the_user_of_another_call(client: Client, node, request_) -> None:
+    """A compressed request pauses reading, and asyncio resumes it in the context of that request's call."""
+    data = gzip.compress(protobuf.encode(LeaseKeepAliveRequest(7)))
+    headers = ("token", "root.1"), ("grpc-encoding", "gzip")
+    renewal = client.add("Lease/LeaseKeepAlive", b"\1" + len(data).to_bytes(4) + data, *headers)
+    await client.flush()
+    assert await client.results([renewal]) == ["0"]
+    passed = asyncio.Event()
+    node.read_barrier = passed.wait
+    numbers = await client.read(request_)
+    await client.sync()
+    for request in users():
+        await node.propose(request, MEMBER)
+    node.tokens.principal_of = lambda _, revision: Principal("root", revision)
     passed.set()
     assert await client.results(numbers) == ["3"]
 

@@ -11,7 +11,9 @@ from raftkv.server.api.http import fast_path
 from raftkv.server.api.http.connection import RequestHead
 from raftkv.server.api.http.fast_path import MAX_BODY_BYTES, MAX_HEAD_BYTES, FastPathConnection, HeaderCache
 from raftkv.server.api.listener import ClientListener
+from raftkv.server.auth.principal import acting_as, current_principal
 from raftkv.server.config import Config
+from raftkv.server.state.auth.store import ANONYMOUS, Principal
 from tests.server.api.http.client import encode, parse
 from tests.server.service.fake_node import FakeNode
 
@@ -297,3 +299,18 @@ async def test_deep_pipelining_gets_backpressure(clients: ClientListener, client
     (connection,) = clients._http.connections  # type: ignore[union-attr]
     assert len(connection._held) <= 1024 * 1024  # type: ignore[attr-defined]
     client.writer.transport.abort()
+
+
+async def test_call_does_not_act_as_the_user_who_resumed_reading(clients, client: Client, node) -> None:
+    """A stream with a large body resumes reading, and asyncio then reads in the context of that call."""
+    client.writer.write(PUT)
+    await client.answer()
+    (connection,) = clients._http.connections
+    with acting_as(lambda: Principal("root", 1)):
+        connection.transport.pause_reading()
+        connection.transport.resume_reading()
+    callers = []
+    node.read_barrier = lambda: callers.append(current_principal()) or asyncio.sleep(0)
+    client.writer.write(encode("/v3/kv/range", b'{"key":"YQ=="}'))
+    await client.answer()
+    assert callers == [ANONYMOUS]
