@@ -139,6 +139,7 @@ class CoreAudit:
         self._clock = clock or (lambda: 0.0)
         self._violation: Violation | None = None
         self._sent: list[Message] = []
+        self._acknowledged: dict[Message, int | None] = {}  # since the last Ready: the term of that entry
         self._grants: dict[tuple[type, int], set[int]] = {}
         self._ticks_without_leader = 0
         self._leading = _Leadership()
@@ -555,9 +556,19 @@ class CoreAudit:
     def _ready(self, ready: Callable[[], Ready | None]) -> Ready | None:
         if self._violation is None:
             result = ready()
+            self._check_acknowledgements(result.write.after if result and result.write else ())
             if self._violation is None:
                 return result
         raise RuleViolated(self._violation)
+
+    def _check_acknowledgements(self, waiting: Iterable[Message]) -> None:
+        """Check that the entries for which replies wait are still in the log, and so will be written."""
+        log, acknowledged, self._acknowledged = self._core.log, self._acknowledged, {}
+        for reply in waiting:
+            index = reply.index if type(reply) is AppendEntriesReply and reply.success else 0
+            if index >= log.first_index and log.term(index) != acknowledged[reply]:
+                detail = f"acknowledges entry {index}, which was replaced before it was written"
+                self._fail("follower_obeys_leader", detail)
 
     # ---------------------------------------------------------------- outgoing messages
 
@@ -574,6 +585,8 @@ class CoreAudit:
         if type(message) is AppendEntries:
             if message.entries:
                 self._check_flow_control(message)
+        elif type(message) is AppendEntriesReply and message.success:
+            self._acknowledged[message] = core.log.term(message.index)
         elif type(message) is Heartbeat:
             leading = self._leadership
             if message.round > leading.round:

@@ -298,6 +298,22 @@ def outrun(schedule: Schedule, who: int, detail: int) -> str | None:
     return None
 
 
+def overtake(schedule: Schedule, who: int, detail: int) -> str | None:
+    """A member that took no part in an election gets entries of the old and the new leader in one step."""
+    leader, random = _newest_leader(schedule), Random(detail)
+    others = _peers(schedule, leader, MAX_MEMBERS, who) if leader else ()
+    if leader is None or schedule.lease_reads or len(others) < 4:
+        return None
+    _heartbeat(schedule, leader)
+    _exchange(schedule, leader, others, 3, random)
+    _write(schedule, leader, random.randint(1, 2))
+    for peer in others[1:]:
+        _drop(schedule, leader, peer, random)
+    if (successor := _campaign(schedule, list(others[1:]), random)) is not None:
+        _persist(schedule, successor)
+    return f"batch {name(others[0])}"
+
+
 def replicate(schedule: Schedule, who: int, detail: int) -> str | None:
     """A leader exchanges a few rounds of messages with some of its followers."""
     leader = schedule.leader(who)
@@ -365,7 +381,7 @@ OPTIONAL: tuple[dict[Kind, int], ...] = (
     {schedules.deliver_later_one: 4, schedules.duplicate: 2},
     {schedules.drop: 2, lose_output: 3},
     {schedules.deliver_round: 3},
-    {batch: 5},
+    {batch: 5, overtake: 2},
     {hold: 2},
     {release: 5},
     {schedules.propose: 3},

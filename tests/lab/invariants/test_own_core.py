@@ -72,6 +72,13 @@ def read(core):
     return core
 
 
+def replaced_in_one_step(core):
+    for leader_and_term in (2, 3):
+        entry = Entry(leader_and_term, 2, EntryKind.NOOP, b"")
+        core.step(AppendEntries(leader_and_term, 1, leader_and_term, 1, 1, (entry,), 1))
+    drain(core)
+
+
 def propose(core, count):
     for _ in range(count):
         core.propose(b"x")
@@ -189,6 +196,11 @@ BUGS = [
         "follower_obeys_leader",
         (Raft, "on_append_entries", "message.source, last_new,", "message.source, self.log.last_index,"),
         lambda: feed(follower(), append(2, 3), append(2)),
+    ),
+    (
+        "follower_obeys_leader",
+        (Raft, "truncate_from", "message.index >= index", "message.index > index"),
+        lambda: replaced_in_one_step(follower()),
     ),
     (
         "flow_control",

@@ -56,6 +56,7 @@ MARKS: dict[str, str] = {
     "vote went ahead of entries on a full disk": "a vote was saved in the reserved space and sent while "
     "entries waited for disk space",
     "lease expiry refused": "a leader could not append the expiry of a lease, and has to try again",
+    "expiring lease in a batch": "a batch of renewals named a lease whose expiry was not committed yet",
     "read index asked again": "a follower repeated a ReadIndex request to the leader",
     "proposal forwarded and repeated": "a follower forwarded the same proposal more than once",
     "old message of an earlier term": "a held message arrived after its receiver had entered a later term",

@@ -9,10 +9,10 @@ that was saved ahead of writes waiting for disk space, because the core only lea
 from collections import Counter
 from contextlib import suppress
 
-from raftkv.errors import StorageCorrupt
+from raftkv.errors import StorageCorrupt, StorageError
 from raftkv.lab.invariants.ledger import Persisted, Step, vote_in
 from raftkv.lab.sim.checks.damaged_copies import read_wal
-from raftkv.lab.sim.world.disk import Inode, SimDisk
+from raftkv.lab.sim.world.disk import WRITE_CALLS, Inode, PowerLoss, SimDisk
 from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.limits import default_sizes
 from raftkv.lab.sim.world.members import LOG, Member
@@ -39,6 +39,7 @@ class DurabilityCheck(Listener):
     def __init__(self, world: World) -> None:
         self._world, self._ledger = world, world.observer.ledger
         self._batches: Counter[int] = Counter()  # by member
+        self._power_losses = 0
         world.subscribe(self)
 
     def sent(self, message: Message) -> None:
@@ -79,6 +80,19 @@ class DurabilityCheck(Listener):
         else:
             return
         self._world.fail(WRITTEN, f"{member.name} told its core that {problem}")
+
+    def disk_called(self, member: Member, action: str, path: str) -> None:
+        """Fail the run if recovery depends on the order in which unsynced deletions reach the disk."""
+        changes = [inode for name, _, inode in member.disk.name_changes if name.startswith(LOG)]
+        if action in WRITE_CALLS and len(changes) > 1 and None in changes and not member.corrupted:
+            self._power_losses += 1
+            try:
+                with default_sizes():
+                    read_wal(member.disk.power_loss(PowerLoss.SECTORS, self._power_losses))
+            except StorageCorrupt as error:
+                self._world.fail(WRITTEN, f"{member.name} could not start after a power loss now: {error}")
+            except StorageError:
+                return  # there is no log yet
 
 
 def _after_power_loss(member: Member) -> Replay:

@@ -42,7 +42,7 @@ SENTENCES = {
 
 NOTICED_LATER = (
     *("missed wake-up", "housekeeping", "lease overdue", "leader with a bad disk", "message storm"),
-    *("recovered log", "restored state", "wiped member accepted"),
+    *("recovered log", "restored state", "peer addresses", "wiped member accepted"),
 )
 """The step checks that see the result of an earlier step, or of one that was not taken."""
 

@@ -13,7 +13,10 @@ from raftkv.lab.sim.search.patterns.events import short_retention
 from raftkv.lab.sim.world.limits import LIMITS, draw_limits
 
 SECONDS = 7.0
-"""Length of the safety phase."""
+"""Length of the dense part of the safety phase."""
+
+LAG_SECONDS = 1.2
+"""Length of each of the quiet episodes that follow it with three members; see ``_short_lag``."""
 
 STATE_LIMITS = (
     *(
@@ -61,7 +64,13 @@ def generate_state_scenario(seed: int, nodes: int) -> Scenario:
             Fault(at, "hold", ("*>*", "append"), 0.9),
             Fault(at + 0.8, "isolate", ("leader", "both"), 1.0),
         ]
-        operations.append(Operation(round(at - 0.8, 3), "c111", "n1", ("grant", "ID=11", "TTL=1", "as=root")))
+        operations += _late_renewals(at, nodes)
+    end = SECONDS
+    for kept in range(3 if nodes > 2 else 0):
+        some_faults, some_operations = _short_lag(end, kept)
+        faults += some_faults
+        operations += some_operations
+        end = round(end + LAG_SECONDS, 3)
     return Scenario(
         nodes=nodes,
         seed=seed,
@@ -71,14 +80,14 @@ def generate_state_scenario(seed: int, nodes: int) -> Scenario:
         faults=tuple(sorted(faults, key=lambda fault: fault.at)),
         workload=API,
         operations=tuple(sorted(operations, key=lambda operation: operation.at)),
-        heal=Heal(SECONDS, tuple(f"n{number}" for number in range(1, nodes + 1))),
+        heal=Heal(end, tuple(f"n{number}" for number in range(1, nodes + 1))),
     )
 
 
 def _options(random: Random) -> dict[str, str]:
     share = random.choice(SHARES)
     options = {"election-timeout": "500", "snapshot-count": str(random.choice((50, 100, 100_000)))}
-    options |= short_retention(random)
+    options |= short_retention(random) | {"served-seconds": "1"}
     options |= {
         name: str(random.choice(LIMITS[name].values)) for name in STATE_LIMITS if random.random() < share
     }
@@ -107,6 +116,32 @@ def _lease_race(random: Random, at: float) -> Iterator[Operation]:
         ]
         for when, client, line in steps[: random.choice((2, 3, 3))]:
             yield Operation(round(when, 3), client, "n1", (*line.split(), "as=root"))
+
+
+def _late_renewals(at: float, nodes: int) -> Iterator[Operation]:
+    """Grant a lease that expires soon after ``at``, and renew it at every member before that is committed."""
+    yield Operation(round(at - 0.8, 3), "c111", "n1", ("grant", "ID=11", "TTL=1", "as=root"))
+    for number in range(3 * nodes):
+        client, via = f"c{140 + number}", f"n{number % nodes + 1}"
+        yield Operation(round(at + 0.78, 3), client, via, ("keepalive", "ID=11", "as=root"))
+
+
+def _short_lag(at: float, kept: int) -> tuple[list[Fault], list[Operation]]:
+    """Let a watched member miss three revisions, and install a snapshot that keeps ``kept`` before the last.
+
+    Under load, a snapshot's compact revision is hardly ever next to the revision that a watch has reached.
+    """
+    leader, lags = f"n{kept + 1}", f"n{(kept + 1) % 3 + 1}"  # one that has just sent a snapshot keeps its log
+    faults = [
+        Fault(at, "transfer", (leader,)),
+        Fault(round(at + 0.15, 3), "isolate", (lags, "both"), 0.2),
+        Fault(round(at + 0.3, 3), "snapshot", (leader,)),
+    ]
+    steps = [(0.1, lags, "watch key=a range_end=z"), *((0.2, leader, f"put key={key}") for key in "abc")]
+    steps.append((0.2, leader, f"compact revision=@-{kept}"))
+    return faults, [
+        Operation(round(at + after, 3), "c130", via, (*line.split(), "as=root")) for after, via, line in steps
+    ]
 
 
 def _faults(random: Random, nodes: int) -> Iterator[Fault]:

@@ -8,7 +8,7 @@ event, add a hook to ``raftkv.server.node.observer`` instead.
 # mypy: disable-error-code="method-assign"
 
 from asyncio import Future
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -60,6 +60,11 @@ class Probe(StepObserver):
     def wal_segments(self) -> list[Segment]:
         """The WAL's segments, oldest first. The last one is being written."""
         return self.node.wal._segments
+
+    @property
+    def peer_urls(self) -> Mapping[int, Sequence[str]]:
+        """The URLs to which the transport was told to connect."""
+        return self.node._peers.urls
 
     @property
     def is_saving(self) -> bool:

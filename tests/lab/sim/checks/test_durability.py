@@ -76,6 +76,15 @@ def test_entry_that_is_altered_on_its_way_to_the_disk_is_caught_without_a_restar
     assert run_scenario(scenario, safety_only=True).check == WRITTEN
 
 
+def test_deletions_that_may_reach_the_disk_in_any_order_are_caught_without_a_crash(monkeypatch) -> None:
+    puts = "at 1 c1 via n1 put k1 v*900\n" * 20
+    options = "option segment-bytes 2048\noption snapshot-count 10\noption kept-snapshots 1"
+    scenario = parse_scenario(f"# raftkv scenario 1\n{options}\n{puts}heal at 2 with n1 n2 n3")
+    assert run_scenario(scenario, safety_only=True).passed
+    mutate(monkeypatch, Wal, "release", "await self._disk.sync_directory(self._directory)", "pass")
+    assert "could not start after a power loss" in run_scenario(scenario, safety_only=True).detail
+
+
 def test_vote_saved_ahead_of_entries_on_a_full_disk_counts(monkeypatch: pytest.MonkeyPatch) -> None:
     """The vote is sent before the core learns that it is durable, which waits for the earlier entries."""
     gone_ahead = []

@@ -40,6 +40,15 @@ WRITES = script(
 )
 RESTART = script("option snapshot-count 5", *puts(12), "at 2 kill n2", "at 2.1 start n2")
 INSTALL = script("option snapshot-count 5", "at 0.9 kill n3", *puts(30), "at 2 start n3", end=4)
+JOIN = script(
+    "option tail-entries 1",
+    "at 0.9 kill n3",
+    "at 1 add n4",
+    *puts(9),
+    "at 2 snapshot leader",
+    "at 2.1 start n3",
+    end=4,
+)
 SEGMENTS = script("option snapshot-count 10", *puts(45, "v*900"))
 WATCH = script(
     "workload watch",
@@ -56,6 +65,7 @@ TWO_LEASES = script(
     *[f"at 1 c1 via n1 grant ID={n} TTL={10 * n}" for n in (1, 2, 3)],
     *[f"at 2 c{m}{n} via n{m} keepalive ID={n}" for m in (1, 2, 3) for n in (1, 2, 3)],
 )
+REGRANT = script("workload api", "at 1 c1 via n1 grant ID=1 TTL=2", "at 4 c1 via n1 grant ID=1 TTL=9", end=5)
 ELECTION = script(*GRANT, "at 2 transfer n3", "at 2.1 transfer n2", end=6)
 REFUSED = script(
     *GRANT,
@@ -113,6 +123,7 @@ BUGS = [
     ("recovered log", RESTART, Replay, "apply", "= hard_state", "= hard_state._replace(commit=1)"),
     ("needed file", SEGMENTS, Wal, "release", "s.last_index <= index", "s.last_index <= index + 99"),
     ("needed file", RESTART, SnapshotStore, "prune", "*self.kept)}", "*self.kept[-1:])}"),
+    ("peer addresses", JOIN, ReadyLoop, "_install_snapshot", "self._peers.addresses.learn(", "list("),
     ("watch events", WATCH, Watches, "_deliver", "< watcher.next_revision", "<= watcher.next_revision"),
     ("watch progress", WATCH, WatchStream, "_tick", "watches.delivered", "watches.delivered + 1"),
     ("lease renewal", LEASE, Lessor, "keep_alive", "return granted", "return granted + 1"),
@@ -120,6 +131,7 @@ BUGS = [
     ("read round", LEASE, Lessor, "keep_alive", "await self._confirm_leadership()", "self._leader_term()"),
     ("read round", BATCH, Lessor, "keep_alive_batch", "await self._confirm_leadership()", "pass"),
     ("lease expiry", LEASE, Lessor, "_start", "now() + seconds", "now() + seconds - 1"),
+    ("lease expiry", REGRANT, Lessor, "applied", "self._expired.pop(lease, None)", "pass"),
     ("lease expiry", ELECTION, Lessor, "_deadline", " + self._grace", ""),
     ("lease overdue", LEASE, Lessor, "_start", "now() + seconds", "now() + seconds * 10"),
     (

@@ -26,6 +26,7 @@ WAKE_UP = "missed wake-up"
 BAD_DISK = "leader with a bad disk"
 RECORDS = "member records"
 STORM = "message storm"
+PEERS = "peer addresses"
 
 MAX_MESSAGES = 5_000
 MAX_MESSAGES_PER_OPERATION = 4
@@ -173,6 +174,19 @@ class RefusalCheck(StepCheck):
         node, refusing = self.node, [peer for peer, reason in self._refusals.items() if reason]
         if refusing and not node.has_leader and is_majority(node.status().configuration.voters, refusing):
             self.fail(WIPED, "keeps running although a majority of the voters have refused it")
+
+
+@step_check
+class PeerCheck(StepCheck):
+    """Checks that the transport has each peer's current URLs. The simulated network itself needs none."""
+
+    def ticking(self) -> None:
+        status = self.node.status()
+        if self.world.applies(PEERS, status.configuration_index <= self.probe.index):
+            for peer in self.node.machine.membership.members():
+                urls = self.probe.peer_urls.get(peer.id)
+                if peer.id != status.node_id and urls != peer.peer_urls:
+                    self.fail(PEERS, f"connects to n{peer.id} at {urls or 'no URL'}, not at {peer.peer_urls}")
 
 
 @step_check

@@ -122,12 +122,15 @@ class LeaseCheck(StepCheck):
         timer = self._timers.get(command.id)
         if timer is not None and not timer.expired:
             timer.expired = True
-            seconds = min(timer.seconds, self._machine.leases.remaining(command.id)) + timer.grace
-            passed = self.probe.local_time() - timer.since
-            if passed < seconds - ROUNDING_SECONDS:
-                start = "its election" if timer.grace else "the last grant or renewal"
-                problem = f"expired lease {command.id} {passed:.3f} s after {start}, instead of {seconds:g} s"
-                self.fail(EXPIRY, problem)
+            self._check_not_early(command.id, timer, 0.0)
+
+    def _check_not_early(self, lease: int, timer: _Timer, left: float) -> None:
+        """Check that a lease has had its time when it expires in ``left`` seconds."""
+        seconds = min(timer.seconds, self._machine.leases.remaining(lease)) + timer.grace
+        lasts = self.probe.local_time() + max(0.0, left) - timer.since
+        if lasts < seconds - ROUNDING_SECONDS:
+            start = "its election" if timer.grace else "the last grant or renewal"
+            self.fail(EXPIRY, f"expires lease {lease} {lasts:.3f} s after {start}, instead of {seconds:g} s")
 
     def proposed(self, command: object) -> None:
         if not isinstance(command, ExpireLease):
@@ -149,6 +152,8 @@ class LeaseCheck(StepCheck):
     ) -> list[int | None]:
         arrival, term = self._keepalives_arrived(leases)
         answers = await keep_alive(leases)
+        if any(lease in self._timers and self._timers[lease].expired for lease in leases):
+            self.world.hit("expiring lease in a batch")
         for lease, seconds in zip(leases, answers, strict=True):
             if seconds is not None:  # otherwise it is sent again on its own
                 self._check_renewal(lease, seconds, arrival, term)
@@ -204,6 +209,8 @@ class LeaseCheck(StepCheck):
         # The lessor's clock stops while a barrier is slow, for at most one interval per check if healthy.
         rate = (EXPIRY_CHECK_SECONDS + interval) / (EXPIRY_CHECK_SECONDS + 2 * interval)
         for lease, timer in self._timers.items():
+            if not timer.expired:
+                self._check_not_early(lease, timer, self.node.lessor.seconds_left(lease))
             timer.healthy_ticks = timer.healthy_ticks + 1 if is_healthy else 0
             seconds, ttl = timer.healthy_ticks * interval, self._machine.leases.granted(lease) or 0
             if seconds * rate > (RETRY_SECONDS if timer.expired else ttl + self._grace) + MAX_LATE_SECONDS:
