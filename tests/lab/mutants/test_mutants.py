@@ -24,8 +24,8 @@ from raftkv.raft.quorum import majority
 MAX_SEEDS = 60
 """The bound of every search here. The mutants show within a few seeds, whichever those are."""
 
-QUICK = {"K1": "kv", "T7": "watch", "Z4": "lease", "B15": "state"}
-SLOW = {"Z2": "state", "Z5": "state"}
+QUICK = {"K1": "kv"}
+SLOW = {"T7": "watch", "Z4": "lease", "B15": "state", "Z2": "state", "Z5": "state"}
 """Mutants above the core, each with a profile that catches it within seconds."""
 
 
@@ -54,7 +54,10 @@ def first_failure(name: str, profile: str) -> Result:
     return last
 
 
-@pytest.mark.parametrize("name", ["E2", "E11", "L9", "L10", "L11", "B4"])
+@pytest.mark.parametrize(
+    "name",
+    ["E2", "L9", *(pytest.param(name, marks=pytest.mark.long) for name in ("E11", "L10", "L11", "B4"))],
+)
 def test_default_campaign_catches_an_easy_mutant_with_an_expected_check(name: str) -> None:
     found = search(MutantSearch(name, max_seeds=MAX_SEEDS))
     assert found.check, f"{name} was not found in {found.seeds} seeds"

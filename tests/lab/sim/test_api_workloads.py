@@ -348,7 +348,7 @@ def test_shrinking_removes_irrelevant_fields(monkeypatch):
     assert [" ".join(one.words) for one in shrunk.scenario.operations] == ["txn success{ request_txn{ } }"]
 
 
-@pytest.mark.parametrize("nodes", [1, 3])
+@pytest.mark.parametrize("nodes", [1, pytest.param(3, marks=pytest.mark.long)])
 def test_state_tier_passes_and_round_trips_through_its_script(nodes, long):
     for seed in range(10 if long else 1):
         scenario = generate_state_scenario(seed, nodes)

@@ -254,7 +254,7 @@ def test_reaching_the_shrink_limit_is_reported(capsys: pytest.CaptureFixture[str
         (["replay", "1", "--record", "x"], "give exactly one of a seed, a script and --record FILE"),
         (["replay", "nowhere.txt"], "not a seed or a readable script"),
         (["replay", "--record", "nowhere"], "No such file"),
-        (["shrink", "0", "--profile", "calm"], "there is nothing to shrink"),
+        (["shrink", "0", "--profile", "light"], "there is nothing to shrink"),
     ],
 )
 def test_usage_error_gives_the_reason_and_exit_code_2(

@@ -1,6 +1,6 @@
 """Determinism: a seed gives the same run in every process and under every installed Python.
 
-The default is 50 shortened runs; ``--long`` uses 1,000 complete ones.
+By default two processes compare a few shortened runs; ``--long`` uses 1,000 complete ones and every Python.
 """
 
 import random
@@ -26,8 +26,8 @@ def test_digests_are_equal_across_processes_and_python_versions(
     long: bool, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Each process has its own hash seed."""
-    seeds, short = (range(1000), False) if long else (range(5), True)
-    pythons = [this_python(), this_python(), *installed_pythons(tmp_path)]
+    seeds, short = (range(1000), False) if long else (range(3), True)
+    pythons = [this_python(), this_python(), *(installed_pythons(tmp_path) if long else ())]
     found = compare(seeds, pythons, short=short)
     with capsys.disabled():
         kind = "shortened" if short else "whole"
@@ -40,6 +40,7 @@ def test_different_seeds_give_different_digests() -> None:
     assert digest_of(1).split()[1] != digest_of(2).split()[1]
 
 
+@pytest.mark.long
 def test_digests_are_equal_with_pure_python_msgpack(monkeypatch: pytest.MonkeyPatch) -> None:
     """Platforms without the C extension use that fallback."""
     here = [digest_of(seed) for seed in range(3)]

@@ -46,10 +46,11 @@ def test_scenario_is_read_in_any_case_encoding_and_line_ending(encoding, end, tm
     assert read_scenario(tmp_path / "s") == parse_scenario(PLAIN)
 
 
-@pytest.mark.parametrize("profile", PROFILES)
-@pytest.mark.parametrize("seeds", [range(1), pytest.param(range(1, 10), marks=pytest.mark.long)])
-def test_generated_scenarios_are_valid_files(profile, seeds, tmp_path):
-    for seed in seeds:
+@pytest.mark.parametrize(
+    "profile", ["light", *(pytest.param(one, marks=pytest.mark.long) for one in PROFILES)]
+)
+def test_generated_scenarios_are_valid_files(profile, tmp_path, long):
+    for seed in range(10 if long else 3):
         scenario = Job(profile, 3).scenario(seed)
         (tmp_path / "s").write_text(format_scenario(scenario))
         assert read_scenario(tmp_path / "s") == scenario

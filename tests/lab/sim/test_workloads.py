@@ -58,13 +58,17 @@ def test_kv_seeds_are_the_same_in_the_default_and_kv_profiles() -> None:
         assert default == keys
 
 
-@pytest.mark.parametrize("name", OTHER_WORKLOADS)
-def test_workload_passes_and_is_deterministic(name: str, long: bool) -> None:
-    one = run(2, name)
+@pytest.mark.parametrize(
+    "name",  # mixed and sessions cover the others
+    [
+        pytest.param(one, marks=[pytest.mark.long] * (one not in ("mixed", "sessions")))
+        for one in OTHER_WORKLOADS
+    ],
+)
+def test_workload_passes_and_is_deterministic(name: str) -> None:
+    one, other = run(2, name), run(2, name)
     assert one.check == "", one.detail
-    if long or name in ("mixed", "api"):  # together they cover the others
-        other = run(2, name)
-        assert (one.digest, one.completed) == (other.digest, other.completed)
+    assert (one.digest, one.completed) == (other.digest, other.completed)
     assert one.completed > 20
 
 
@@ -125,6 +129,7 @@ def is_caught(name: str, *checks: str) -> bool:
     return any(check in checks if checks else check and "Error in " not in check for check in found)
 
 
+@pytest.mark.long
 def test_lost_watch_event_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     take: Callable[..., bool] = WatchStream.take
 
@@ -150,13 +155,13 @@ def test_ignored_compares_are_caught(monkeypatch: pytest.MonkeyPatch) -> None:
         assert is_caught(name)
 
 
-def test_lock_granted_to_everyone_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_lock_granted_to_everyone_is_caught(monkeypatch: pytest.MonkeyPatch, long: bool) -> None:
     async def first_of_all(self: WaitQueue, place: Any) -> Any:
         return (await self._read(place))._replace(older=None)
 
     monkeypatch.setattr(WaitQueue, "wait_for_front", first_of_all)
     assert is_caught("lock", "exclusion", "fencing")
-    assert is_caught("election")
+    assert not long or is_caught("election")
 
 
 @pytest.mark.long

@@ -10,10 +10,9 @@ from raftkv.lab.sim.faults import healing
 from raftkv.lab.sim.faults.healing import has_majority
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Heal, Operation, Scenario, format_scenario, parse_scenario
-from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 from raftkv.lab.sim.search.shrink import Limits, in_order, shrink
 from raftkv.lab.sim.world.world import CheckFailed
-from tests.lab.sim.cluster import SimCluster, diverging_at_healing
+from tests.lab.sim.cluster import SimCluster, diverging_at_healing, light
 
 CLIENTS = tuple(
     Operation(
@@ -83,7 +82,7 @@ def test_majority_is_spared_without_beyond_repair() -> None:
 
 
 def test_beyond_repair_scenario_replays_from_its_text() -> None:
-    one = generate_scenario(1, profile_named("beyond"))
+    one = light(1, "beyond")
     first, again = run_scenario(one), run_scenario(parse_scenario(format_scenario(one)))
     assert (first.digest, first.note) == (again.digest, again.note)
 

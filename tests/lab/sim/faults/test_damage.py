@@ -191,12 +191,13 @@ async def _judge_one(disk: SimDisk, sound: Content, random: Random) -> str:
         return "refused"
 
 
-async def test_corrupt_disk_is_rejected_or_recovered_completely() -> None:
-    metrics = Counter([outcome async for outcome in judged(range(8), 40)])
-    assert metrics["wrong"] == 0 and metrics["refused"] > 500 and metrics["right"] > 100
+async def test_corrupt_disk_is_rejected_or_recovered_completely(long: bool) -> None:
+    disks = 8 if long else 2
+    metrics = Counter([outcome async for outcome in judged(range(disks), 40)])
+    assert metrics["wrong"] == 0 and metrics["refused"] > 63 * disks and metrics["right"] > 13 * disks
 
 
-@pytest.mark.parametrize("blind", ["_proves_durable", "_check_size"])
+@pytest.mark.parametrize("blind", ["_proves_durable", pytest.param("_check_size", marks=pytest.mark.long)])
 async def test_recovery_with_a_check_disabled_returns_wrong_data(
     monkeypatch: pytest.MonkeyPatch, blind: str
 ) -> None:

@@ -295,10 +295,10 @@ def test_a_slow_leader_stays_if_the_others_cannot_elect_without_it(cluster):
     "faults",
     [
         ("hung-disk leader for 15",),
-        ("slow-disk n{leader} 3000",),
-        ("slow-disk n{leader} 3000", "slow-disk n{other} 3000"),
         ("slow-disk n{leader} 3000", "slow-disk n{other} 3000", "slow-disk n{follower} 3000"),
-        ("leader-cut in for 1.4",),
+        pytest.param(("slow-disk n{leader} 3000",), marks=pytest.mark.long),
+        pytest.param(("slow-disk n{leader} 3000", "slow-disk n{other} 3000"), marks=pytest.mark.long),
+        pytest.param(("leader-cut in for 1.4",), marks=pytest.mark.long),
     ],
 )
 def test_a_live_client_keeps_its_lease_and_a_dead_one_loses_it(cluster, faults):

@@ -8,12 +8,11 @@ import pytest
 from raftkv.lab.invariants.ledger import Event, Received, Started, Step, Ticked
 from raftkv.lab.rafttest.cluster import LongestTimeouts
 from raftkv.lab.sim.report.timeline import RunTimeline, Swimlane, record_timeline, write_page
-from raftkv.lab.sim.run import run_scenario
+from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Scenario, parse_scenario
-from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 from raftkv.raft import Consensus, Entry, EntryKind, HardState, Message, bootstrap_entry, make_core
 from raftkv.raft.core import Raft
-from raftkv.raft.messages import AppendEntries, Heartbeat, RequestVote
+from raftkv.raft.messages import AppendEntries, Heartbeat
 from raftkv.viewer import render
 from tests.lab.sim.cluster import light
 from tests.viewer.replay import states_after
@@ -40,30 +39,38 @@ def document() -> dict[str, Any]:
     return document
 
 
-class GivesEveryVote(Raft):
-    """A core that grants every vote."""
+class IgnoresLogs(Raft):
+    """A core that votes for a candidate with any log."""
 
-    def grant_vote(self, message: RequestVote) -> bool:
+    def log_is_up_to_date(self, last_log_index: int, last_log_term: int) -> bool:
         return True
 
 
 def make_lax(*arguments: Any, **options: Any) -> Consensus:
-    return GivesEveryVote(*arguments, **options)
+    return IgnoresLogs(*arguments, **options)
 
 
 def failing_run() -> tuple[Scenario, Any, dict[str, Any]]:
     """Return a scenario in which that core violates an invariant, with its result and document."""
-    for seed in range(1, 30):  # seed 0 passes
-        scenario = generate_scenario(seed, profile_named("default"))
-        result, document = record_timeline(scenario, make_lax)
-        if result.check.startswith("rule "):
-            return scenario, result, document
-    raise AssertionError("no seed violates an invariant")
+    lines = "at 1 transfer n1; at 1.5 hold n1>n2 append for 1; at 1.6 c1 via n1 put k1 v; at 2 kill n1"
+    scenario = parse_scenario(f"# raftkv scenario 1\n{lines}".replace("; ", "\n"))
+    return scenario, *record_timeline(scenario, make_lax)
 
 
-def test_recording_a_timeline_does_not_change_the_run() -> None:
-    scenario = light(3)
-    assert record_timeline(scenario)[0].digest == run_scenario(scenario).digest
+@pytest.fixture(scope="module")
+def recorded() -> tuple[Result, dict[str, Any], dict[int, Consensus]]:
+    """A run with crashes, snapshot installations and truncations: its result, document and last cores."""
+    cores: dict[int, Consensus] = {}
+
+    def make(node_id: int, *arguments: Any, **options: Any) -> Consensus:
+        cores[node_id] = Raft(node_id, *arguments, **options)
+        return cores[node_id]
+
+    return *record_timeline(light(3), make), cores
+
+
+def test_recording_a_timeline_does_not_change_the_run(recorded) -> None:
+    assert recorded[0].digest == run_scenario(light(3)).digest
 
 
 def test_two_timelines_of_one_scenario_are_equal(document: dict[str, Any]) -> None:
@@ -158,15 +165,8 @@ def test_member_still_paused_at_healing_is_resumed() -> None:
 # ---------------------------------------------------------------- generated scenarios
 
 
-def test_steps_add_up_to_the_final_state_of_each_core() -> None:
-    """The run includes crashes, snapshot installations and truncations."""
-    cores: dict[int, Consensus] = {}
-
-    def make(node_id: int, *arguments: Any, **options: Any) -> Consensus:
-        cores[node_id] = Raft(node_id, *arguments, **options)
-        return cores[node_id]
-
-    _, document = record_timeline(light(3), make)
+def test_steps_add_up_to_the_final_state_of_each_core(recorded) -> None:
+    _, document, cores = recorded
     states = states_after(document, len(document["steps"]))
     up = [place for place, state in enumerate(states) if state["state"] == "up"]
     assert len(up) >= 2
@@ -179,8 +179,8 @@ def test_steps_add_up_to_the_final_state_of_each_core() -> None:
         assert state["commit"] == status.commit_index
 
 
-def test_every_message_is_listed_once_as_arrived_or_lost() -> None:
-    result, document = record_timeline(light(3))
+def test_every_message_is_listed_once_as_arrived_or_lost(recorded) -> None:
+    result, document, _ = recorded
     messages = document["messages"]
     assert sum("arrived" in one for one in messages) == result.messages["arrived"]
     lost = [one for one in messages if "lost" in one and one["why"] not in ("held", "handshake failed")]

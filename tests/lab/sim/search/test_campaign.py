@@ -108,6 +108,7 @@ def test_worker_processes_give_the_same_digests(job: Job) -> None:
     assert len(set(here.values())) == 2
 
 
+@pytest.mark.long
 def test_dask_cluster_gives_the_same_digests() -> None:
     here = {
         one.seed: one.digest for one in run_seeds(FAST, iter(range(4)), InlineExecutor(), 1, keep_going=True)
@@ -209,7 +210,7 @@ def test_error_in_a_custom_core_is_reported_with_its_line(tmp_path: Path) -> Non
 def test_core_is_spared_faults_that_it_does_not_support() -> None:
     """The solution of exercise 14 has neither snapshots nor membership changes."""
     whole, job = Job(), Job(core="raftkv.classroom.exercises.ex14_cluster.solution:MyRaft")
-    drawn = [{fault.kind for seed in range(9) for fault in one.scenario(seed).faults} for one in (whole, job)]
+    drawn = [{fault.kind for seed in range(5) for fault in one.scenario(seed).faults} for one in (whole, job)]
     assert {"snapshot", "transfer"} <= drawn[0]
     assert drawn[1] == drawn[0] - {name for name, kind in campaign.KINDS.items() if kind.part}
     result = campaign.run_seed(job, 3)

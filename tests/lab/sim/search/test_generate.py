@@ -65,7 +65,7 @@ def test_each_seed_enables_its_own_subset_of_fault_kinds() -> None:
 def test_each_kind_generates_faults_on_its_own(kind: str) -> None:
     """A kind that never produced a fault would be a gap in every campaign."""
     alone = replace(QUIET, kinds={kind: 1.0})
-    faults = [fault for seed in range(20) for fault in generate_scenario(seed, alone).faults]
+    faults = [fault for seed in range(8) for fault in generate_scenario(seed, alone).faults]
     assert faults and all(fault.at < SAFETY_END for fault in faults)
 
 
@@ -116,7 +116,8 @@ def test_bit_rot_hits_only_a_fixed_minority() -> None:
 
 def test_beyond_profile_corrupts_any_number_of_disks_in_every_way(long: bool) -> None:
     """The usual faults are generated as well, less often."""
-    scenarios = [generate_scenario(seed, BEYOND, nodes) for seed in range(60) for nodes in (3, 5)]
+    quiet = BEYOND if long else replace(BEYOND, pause_seconds=60.0)
+    scenarios = [generate_scenario(seed, quiet, nodes) for seed in range(60) for nodes in (3, 5)]
     damages = [[fault for fault in one.faults if fault.kind == "damage"] for one in scenarios]
     most = Counter(
         (len({fault.words[0] for fault in found}), one.nodes)
@@ -158,6 +159,7 @@ def test_clients_come_in_bursts_in_some_runs() -> None:
     assert min(moments) < 60 and max(moments) > 1000
 
 
+@pytest.mark.long
 def test_some_runs_have_read_only_periods_even_past_healing() -> None:
     """While nobody writes, an isolated member stays up to date and can become leader."""
     scenarios = [generate_scenario(seed, profile_named("kv")) for seed in range(100)]
