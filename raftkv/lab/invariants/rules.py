@@ -627,47 +627,8 @@ def read_is_fresh(step: Step, ledger: Ledger) -> str | None:
     return None
 
 
-RULES: tuple[Rule, ...] = (
-    term_grows,
-    vote_stays,
-    one_vote_a_term,
-    vote_for_up_to_date_log,
-    pre_vote_changes_nothing,
-    one_leader_a_term,
-    leader_has_majority,
-    leader_appends_only,
-    leader_uses_own_term,
-    log_matching,
-    log_is_ordered,
-    leader_completeness,
-    commit_grows,
-    commit_own_term,
-    committed_is_on_majority,
-    committed_is_the_same,
-    committed_stays,
-    applied_in_order,
-    applied_is_durable,
-    sent_term_is_durable,
-    sent_vote_is_durable,
-    acknowledged_is_durable,
-    durable_claims_hold,
-    writes_fit,
-    restart_recovers,
-    match_is_durable,
-    match_begins_at_zero,
-    match_grows,
-    configuration_follows_log,
-    one_change_at_a_time,
-    changes_one_member,
-    change_waits_for_own_term,
-    notice_is_true,
-    removed_leader_leaves,
-    moving_leader_appends_nothing,
-    snapshot_is_committed_prefix,
-    snapshot_covers_the_gap,
-    read_is_fresh,
-)
-"""All invariants. If a step violates several, the first in this order is reported."""
+RULES: tuple[Rule, ...] = tuple(one for one in globals().values() if isinstance(one, Rule))
+"""All invariants above. If a step violates several, the first in this order is reported."""
 
 
 class Observer:

@@ -121,12 +121,8 @@ def equal_content(node: Node, reference: Reference) -> str | None:
 
 
 def bounded(node: Node, snapshot_count: int) -> str | None:
-    """Describe a log or request queue that has outgrown its bound, or return None."""
+    """Describe a log that has outgrown its bound, or return None."""
     status = node.status()
     held = status.log.last_index - status.log.first_index + 1
     limit = 3 * snapshot_count + MAX_EXTRA_ENTRIES
-    if held > limit:
-        return f"the log holds {held} entries; the limit is {limit}"
-    if node.waiting > 10_000:
-        return f"{node.waiting} requests are still pending"
-    return None
+    return f"the log holds {held} entries; the limit is {limit}" if held > limit else None

@@ -51,12 +51,7 @@ def choose_healed(world: World, scenario: Scenario, further: Sequence[tuple[int,
     ]
     chosen = [member for member in alive if member.name in wanted and member.number in voters]
     further = [one for one in further if is_majority(one, [member.number for member in alive])]
-    for member in alive:
-        if (short := _lacks_majority(world, chosen, further)) is None:
-            break
-        if member.number in short and member not in chosen:
-            chosen.append(member)
-    for member in alive:  # the added members' logs may hold further uncommitted changes
+    for member in alive * 2:  # the added members' logs may hold further uncommitted changes
         short = _lacks_majority(world, chosen, further)
         if short is not None and member.number in short and member not in chosen:
             chosen.append(member)

@@ -5,9 +5,7 @@ A step is called the first wrong one only if a check rejected that very step. Ot
 
 import re
 import traceback
-from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import accumulate
 from operator import attrgetter
 from pathlib import Path
 from typing import NamedTuple
@@ -38,7 +36,6 @@ from raftkv.lab.sim.world.world import check_of
 from raftkv.lab.user_classes import LIBRARIES
 from raftkv.lab.workloads.port import is_definite
 from raftkv.raft import Entry, EntryKind, make_core
-from raftkv.schema.kv import RangeRequest
 from raftkv.server.state.commands import decode_command
 from raftkv.text.values import plain
 
@@ -90,7 +87,7 @@ def explain(scenario: Scenario, result: Result, make: CoreFactory = make_core) -
         return []
     if result.at_end:
         with limits.applied(scenario.options):  # some limits are part of the state machine
-            causes = [_diverged(trace, scenario, make), _applied_twice(trace), _failed_but_applied(trace)]
+            causes = [_diverged(trace, scenario, make), _failed_but_applied(trace)]
         earlier = [one for one in causes if one is not None and one.at <= result.failed_at]
         cause = min(earlier, key=attrgetter("at")) if earlier else _wrong_answer(trace, result)
     elif result.check.startswith("liveness") or result.check == "progress":
@@ -329,21 +326,6 @@ def _effective_entries(trace: FailureTrace) -> Iterator[Entry]:
             yield entry
 
 
-def _applied_twice(trace: FailureTrace) -> Cause | None:
-    """Describe the first request id whose entries changed the store twice."""
-    first: dict[object, Entry] = {}
-    for entry in _effective_entries(trace):
-        request_id = decode_command(entry.data).request_id
-        if (earlier := first.setdefault(request_id, entry)) is not entry:
-            lines = [
-                f"a request that n{request_id.member} resubmitted was not deduplicated; it is in:",
-                *(f"  {_describe_entry(one)}" for one in (earlier, entry)),
-            ]
-            at = next(one.at for one in trace.steps if one.step.after.commit_index >= entry.index)
-            return Cause(WRONG_STEP, at, lines, [member_name(request_id.member)], entry.index)
-    return None
-
-
 def _failed_but_applied(trace: FailureTrace) -> Cause | None:
     """Describe the first write that returned a definite error but still changed the store."""
     failed = [one for one in trace.calls if isinstance(one.error, RaftKvError) and is_definite(one.error)]
@@ -358,9 +340,7 @@ def _failed_but_applied(trace: FailureTrace) -> Cause | None:
 
 
 def _wrong_answer(trace: FailureTrace, result: Result) -> Cause:
-    """Describe the first stale read, or else the request at which the checker found the anomaly."""
-    if (stale := _stale_read(trace.calls)) is not None:
-        return stale
+    """Describe the request at which the checker found the anomaly."""
     lines, members = [], _members_in(result.detail)
     clients = {f"c{number}" for number in _CLIENT.findall(result.detail)}
     seen = [one for one in trace.operations if result.failed_at in (one.ended, one.begun)]
@@ -380,33 +360,6 @@ def _describe_operation(trace: FailureTrace, operation: TracedOperation) -> list
     words = " ".join(operation.words)[:MAX_VALUE_CHARS]
     last = [line for call in trace.calls_of(operation)[-1:] for line in _describe_call(call)]
     return [f"{operation.client} ran '{words}' at {operation.via} from {operation.begun:.3f} s", *last]
-
-
-def _revision_of(call: ServedRequest) -> int:
-    return int(getattr(getattr(call.response, "header", None), "revision", 0))
-
-
-def _newer(one: ServedRequest, other: ServedRequest) -> ServedRequest:
-    return max(one, other, key=_revision_of)
-
-
-def _stale_read(calls: list[ServedRequest]) -> Cause | None:
-    """Describe the first linearizable read that was older than a response given before it arrived."""
-    answered = sorted((one for one in calls if _revision_of(one)), key=lambda one: one.ended or 0.0)
-    newest = list(accumulate(answered, _newer))
-    for call in answered:
-        if not isinstance(call.message, RangeRequest) or call.message.serializable:
-            continue
-        count = bisect_right(answered, call.begun, key=lambda one: one.ended or 0.0)
-        if count and _revision_of(earlier := newest[count - 1]) > _revision_of(call) and earlier.state:
-            lines = [
-                f"{call.member} served a stale read at revision {_revision_of(call)}; {earlier.member}, "
-                f"{describe_role(earlier.state)}, had returned revision {_revision_of(earlier)} at "
-                f"{earlier.ended:.3f} s, before that read arrived",
-                *_describe_call(call),
-            ]
-            return Cause(WRONG_ANSWER, call.ended or 0.0, lines, [call.member, earlier.member])
-    return None
 
 
 def _describe_call(call: ServedRequest) -> list[str]:

@@ -5,25 +5,17 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from raftkv.lab.invariants.hooks import intercept
+from raftkv.lab.sim.api.check_calls import AUTH_READS
 from raftkv.lab.sim.checks.steps.apply import ApplyHistory
 from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import ReadState
-from raftkv.schema import auth
 from raftkv.schema.cluster import MemberListRequest
 from raftkv.schema.kv import RangeRequest, TxnRequest
 from raftkv.schema.lease import LeaseTimeToLiveRequest
 
 STALE = "read state"
 ROUND = "read round"
-
-_AUTH_READS = (
-    auth.AuthStatusRequest,
-    auth.AuthUserGetRequest,
-    auth.AuthUserListRequest,
-    auth.AuthRoleGetRequest,
-    auth.AuthRoleListRequest,
-)
 
 
 class Arrival(NamedTuple):
@@ -128,4 +120,4 @@ def _is_linearizable_read(request: Any) -> bool:
             return request.linearizable
         case LeaseTimeToLiveRequest():
             return request.keys
-    return isinstance(request, _AUTH_READS)
+    return isinstance(request, AUTH_READS)
