@@ -32,6 +32,7 @@ SECONDS = 120
 TOKEN = "etcdctl"
 FLAGS = {"initial_cluster_token": TOKEN, "heartbeat_interval": "100", "election_timeout": "1000"}
 """Timeouts long enough to keep the leader stable on a slow machine."""
+FLAGS["bcrypt_cost"] = "4"  # etcdctl's login must fit into its dial timeout of two seconds
 
 CONNECTED_SECONDS = 7.0
 """Five seconds plus a margin: a healthy member is connected to the leader, but perhaps not yet to all."""
