@@ -34,6 +34,9 @@ PROCESSES = (
 )
 """Suites whose tests run clusters of real processes. At most every second worker runs these."""
 
+SPARE_WORKERS = 2
+"""Workers beyond one for each core: many tests wait for elections and leases, and would leave a core idle."""
+
 MAX_WORKERS = 16
 """Beyond this many workers the longest suite decides, and each worker imports all tests."""
 
@@ -50,7 +53,7 @@ def pytest_addoption(parser):
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers():
-    return min(max(2, usable_cores()), MAX_WORKERS)
+    return min(usable_cores() + SPARE_WORKERS, MAX_WORKERS)
 
 
 def pytest_configure(config):
