@@ -33,6 +33,7 @@ theme:
 
 extra:
   generator: false
+extra_css: [assets/manual.css] # added by the hooks
 hooks: [docs/theme/hooks.py]
 plugins: [search]
 

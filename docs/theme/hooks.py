@@ -75,6 +75,7 @@ def on_files(files: Files, config: Any) -> Files:
         raise PluginError(str(error)) from error
     mermaid = MERMAID.files(cache_directory())
     added = {MERMAID_SCRIPT: mermaid[MERMAID.module], "assets/mermaid/LICENSE": mermaid["LICENSE"]}
+    added["assets/manual.css"] = b".md-typeset td code { display: inline-block }"  # no break after "--"
     added |= {f"{COURSE}/{name}": data for name, data in course.items()}
     for name, data in added.items():
         files.append(File.generated(config, name, content=data))
@@ -86,6 +87,8 @@ def on_files(files: Files, config: Any) -> Files:
 def on_page_markdown(markdown: str, page: Any, **_: Any) -> str:
     """Adapt a page's links and tables, and load Mermaid if it has a diagram."""
     source = page.file.src_uri
+    if source.startswith(("decisions/", "guide/")):
+        page.meta["search"] = {"boost": 0.3}  # whoever searches usually wants to know how, not why
     markdown = LINK.sub(lambda link: relink(link, source), markdown)
     if "```mermaid" in markdown:
         markdown = markdown.replace("```mermaid", f"```mermaid\n%%{{init: {json.dumps(MERMAID_SETTINGS)}}}%%")

@@ -125,7 +125,7 @@ def site(tmp_path):
 
 def test_every_command_on_the_page_is_in_a_tested_section():
     with_commands = [title for title, commands in COMMANDS.items() if commands]
-    assert with_commands == ["A member is lost", "The quorum is lost", "Everything is lost"]
+    assert with_commands == ["Replace a member", "The quorum is lost", "Everything is lost"]
     lines = "".join(re.findall(r"^```text\n(.*?)^```$", PAGE, re.M | re.S)).splitlines()
     assert len(lines) == sum(map(len, COMMANDS.values()))
 
@@ -133,7 +133,7 @@ def test_every_command_on_the_page_is_in_a_tested_section():
 def test_a_member_is_lost(site):
     site.processes[3].kill()
     wait_healthy(site.places[1])
-    site.follow("A member is lost")
+    site.follow("Replace a member")
     site.check_recovered()
 
 
