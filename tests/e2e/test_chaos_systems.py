@@ -14,7 +14,7 @@ from raftkv.lab.chaos.clients.traffic import Traffic
 from raftkv.lab.chaos.interface import ChaosFault, Effect
 from raftkv.lab.chaos.nemesis import targets
 from raftkv.lab.chaos.nemesis.catalogue import kinds_for
-from raftkv.lab.chaos.nemesis.disk_and_clock import FailingDisk, FullDisk, SlowDisk
+from raftkv.lab.chaos.nemesis.disk_and_clock import FailingDisk, FullDisk, SlowDisk, WrongClock
 from raftkv.lab.chaos.nemesis.maintenance import Compact, Snapshot, Transfer
 from raftkv.lab.chaos.nemesis.members import Learner, Replace
 from raftkv.lab.chaos.nemesis.partitions import Partition, leader_alone
@@ -147,7 +147,7 @@ async def test_compaction_snapshot_and_transfer_take_effect(cluster: Cluster) ->
 
 
 @pytest.mark.parametrize("cluster", ["raftkv"], indirect=True)
-async def test_torn_slow_full_and_failing_disks_take_effect(cluster: Cluster) -> None:
+async def test_disk_and_clock_faults_take_effect(cluster: Cluster) -> None:
     assert await happened(cluster, TornKill(targets.the_leader)) == {"torn tails truncated": 1}
     await whole(cluster)
     slow = SlowDisk(targets.everyone)
@@ -155,6 +155,7 @@ async def test_torn_slow_full_and_failing_disks_take_effect(cluster: Cluster) ->
     await put(cluster, "slow")
     assert dict(await slow.end())["fsyncs delayed"] >= 2
     assert (await happened(cluster, FullDisk(targets.the_leader)))["writes refused"] >= 1
+    assert (await happened(cluster, WrongClock(targets.everyone)))["clocks seen to be wrong"] == 3
     failing = FailingDisk(targets.the_leader)
     await failing.begin(cluster, Random(1))
     with suppress(OutcomeUnknown):  # the request may go to the member whose fsync fails

@@ -118,7 +118,20 @@ class FullDisk(EndpointFault):
 
 
 class WrongClock(EndpointFault):
-    """Makes the wall clock jump or drift."""
+    """Makes the wall clock jump or drift.
+
+    A member reads that clock only for log lines, tokens and new members' ids. So the fault has also had its
+    effect on a node that served with a wrong clock to the end, and never read it.
+    """
+
+    async def end(self) -> Sequence[Effect]:
+        wrong = 0
+        for name in self._last:
+            if name in self._system.by_name:
+                with suppress(*_REQUEST_ERRORS):
+                    wrong += (await self._system.fault_client(name).look())["clock"]["offset_ms"] != 0
+        effects = await super().end()
+        return [*effects, Effect("clocks seen to be wrong", wrong)] if wrong else effects
 
     def generate(self, random: Random) -> tuple[FaultSpec, str]:
         jump = random.choice((-1, 1)) * 10 ** random.uniform(2, 8)
