@@ -36,7 +36,7 @@ from raftkv.raft.messages import (
 )
 from raftkv.raft.progress import ProgressState
 from raftkv.raft.reads import ReadRequest
-from raftkv.raft.ready import Ready
+from raftkv.raft.ready import Ready, Write
 from raftkv.raft.types import NO_NODE, Change, EntryKind, PeerEvent, Role
 
 _STATEMENTS = {
@@ -556,18 +556,22 @@ class CoreAudit:
     def _ready(self, ready: Callable[[], Ready | None]) -> Ready | None:
         if self._violation is None:
             result = ready()
-            self._check_acknowledgements(result.write.after if result and result.write else ())
+            self._check_acknowledgements(result and result.write)
             if self._violation is None:
                 return result
         raise RuleViolated(self._violation)
 
-    def _check_acknowledgements(self, waiting: Iterable[Message]) -> None:
+    def _check_acknowledgements(self, write: Write | None) -> None:
         """Check that the entries for which replies wait are still in the log, and so will be written."""
         log, acknowledged, self._acknowledged = self._core.log, self._acknowledged, {}
-        for reply in waiting:
-            index = reply.index if type(reply) is AppendEntriesReply and reply.success else 0
-            if index >= log.first_index and log.term(index) != acknowledged[reply]:
-                detail = f"acknowledges entry {index}, which was replaced before it was written"
+        if write is None:
+            return
+        term = self._core.current_term
+        for reply in [one for one in write.after if type(one) is AppendEntriesReply and one.success]:
+            # A snapshot keeps what its own leader sent, and any compaction what was committed.
+            is_covered = reply.index < log.first_index and not (write.snapshot and reply.term < term)
+            if not is_covered and log.term(reply.index) != acknowledged[reply]:
+                detail = f"acknowledges entry {reply.index}, which was replaced before it was written"
                 self._fail("follower_obeys_leader", detail)
 
     # ---------------------------------------------------------------- outgoing messages

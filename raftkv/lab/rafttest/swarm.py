@@ -311,6 +311,10 @@ def overtake(schedule: Schedule, who: int, detail: int) -> str | None:
         _drop(schedule, leader, peer, random)
     if (successor := _campaign(schedule, list(others[1:]), random)) is not None:
         _persist(schedule, successor)
+        if random.random() < 0.4:  # the new leader's snapshot arrives in place of its entries
+            _exchange(schedule, successor, [peer for peer in others[1:] if peer != successor], 3, random)
+            _drop(schedule, successor, others[0], random)
+            schedule.do(f"snapshot {name(successor)}")
     return f"batch {name(others[0])}"
 
 

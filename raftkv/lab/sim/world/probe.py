@@ -95,6 +95,14 @@ class Probe(StepObserver):
         is_new = (loop.leader, loop.term) != (self.core.leader, self.core.current_term)
         return "a change of leader" if is_new else ""
 
+    def leaked_bytes(self) -> str:
+        """Describe bytes that count against a limit although nothing is waiting, or return ""."""
+        if self.node._writer.waiting_bytes and not self.has_queued_writes:
+            return f"{self.node._writer.waiting_bytes} bytes of writes"
+        if self.waiters.waiting_bytes and not self.waiters:
+            return f"{self.waiters.waiting_bytes} bytes of proposals"
+        return ""
+
     def waits(self) -> "list[Future[Any]]":
         """Return the futures of all requests that are waiting for something."""
         waits = [waiter.future for waiter in self.waiters] + self.node.snapshotter._requests

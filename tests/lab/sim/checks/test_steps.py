@@ -20,6 +20,7 @@ from raftkv.server.service.watch import WatchStream
 from raftkv.server.state.dedup import Sessions
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.watch.watchers import Watches
+from raftkv.server.storage import wal
 from raftkv.server.storage.replay import Replay
 from raftkv.server.storage.wal import Wal
 from tests.lab.mutation import mutate
@@ -121,6 +122,15 @@ BUGS = [
     ("restored state", RESTART, Sessions, "dump", "[(), *copied]", "[()]"),
     ("restored state", INSTALL, Sessions, "dump", "[(), *copied]", "[()]"),
     ("recovered log", RESTART, Replay, "apply", "= hard_state", "= hard_state._replace(commit=1)"),
+    (
+        "recovered log",
+        WRITES,
+        wal,
+        "combine_writes",
+        "LogState(boot, hard_state,",
+        "LogState(boot, hard_state._replace(vote=0) if count else hard_state,",
+    ),
+    ("housekeeping", WRITES, Waiters, "close", "-= len(waiter.data)", "-= 0"),
     ("needed file", SEGMENTS, Wal, "release", "s.last_index <= index", "s.last_index <= index + 99"),
     ("needed file", RESTART, SnapshotStore, "prune", "*self.kept)}", "*self.kept[-1:])}"),
     ("peer addresses", JOIN, ReadyLoop, "_install_snapshot", "self._peers.addresses.learn(", "list("),

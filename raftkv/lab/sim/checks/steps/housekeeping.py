@@ -112,6 +112,8 @@ class HousekeepingCheck(StepCheck):
     def _neglected_work(self) -> Iterator[str]:
         """Describe each piece of work that no task is doing. A description changes when there is progress."""
         node = self.node
+        if leaked := self.probe.leaked_bytes():
+            yield f"counts {leaked} as waiting, although there are none"
         if self._has_garbage or node.compactor.discarding:
             yield f"stopped freeing compacted or replaced state after {self._slices} slices"
         if not self._is_idle or Part.SNAPSHOTS not in self.probe.core.parts:

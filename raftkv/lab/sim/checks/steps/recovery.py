@@ -14,7 +14,7 @@ from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
 from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.members import SNAPSHOTS, Member
 from raftkv.lab.sim.world.world import World
-from raftkv.raft import Write
+from raftkv.raft import NO_NODE, Write
 from raftkv.server.storage.delta import Delta, LogState
 from raftkv.server.storage.snapshots import DAMAGED_SUFFIX, snapshot_name
 
@@ -132,6 +132,9 @@ class RecoveryCheck(StepCheck):
             self.fail(
                 RECOVERED, f"stores commit index {commit}, but the highest in its Writes is {stored.given}"
             )
+        (term, vote, _), old = state.hard_state, stored.durable.hard_state
+        if term < old.term or (term == old.term and old.vote not in (NO_NODE, vote)):
+            self.fail(RECOVERED, f"overwrites (term, vote) {old[:2]} on its disk with {term, vote}")
         await append(delta)
         before, stored.durable = stored.durable, state
         stored.attempted.clear()
