@@ -309,10 +309,11 @@ def overtake(schedule: Schedule, who: int, detail: int) -> str | None:
     _write(schedule, leader, random.randint(1, 2))
     for peer in others[1:]:
         _drop(schedule, leader, peer, random)
-    if (successor := _campaign(schedule, list(others[1:]), random)) is not None:
+    voters = [peer for peer in others[1:] if peer in schedule.awake()]  # one may have learned of its removal
+    if (successor := _campaign(schedule, voters, random)) is not None:
         _persist(schedule, successor)
         if random.random() < 0.4:  # the new leader's snapshot arrives in place of its entries
-            _exchange(schedule, successor, [peer for peer in others[1:] if peer != successor], 3, random)
+            _exchange(schedule, successor, [peer for peer in voters if peer != successor], 3, random)
             _drop(schedule, successor, others[0], random)
             schedule.do(f"snapshot {name(successor)}")
     return f"batch {name(others[0])}"
