@@ -139,8 +139,9 @@ def _spawned_main(name: str) -> NoReturn:
     directory = Path(name)
     call = (directory / "function").read_bytes()
     try:
-        with (directory / "result").open("r+b") as result, (directory / "dump").open("r+b") as dump:
-            _child_main(lambda: pickle.loads(call)(), result, dump)  # noqa: S301, PLW0108 (it may raise)
+        # The files are never closed, because ``_postpone_kill`` uses one of them until the process ends.
+        result, dump = (directory / "result").open("r+b"), (directory / "dump").open("r+b")
+        _child_main(lambda: pickle.loads(call)(), result, dump)  # noqa: S301, PLW0108 (it may raise)
     finally:
         os._exit(0)  # without waiting for threads that the function has left
 

@@ -1,6 +1,8 @@
-"""Functions that never return, in a module that a new Python imports quickly."""
+"""Functions that end late or never, in a module that a new Python imports quickly."""
 
+import os
 import threading
+import time
 
 from raftkv.platform import isolation, timers
 
@@ -11,6 +13,12 @@ class Late(Exception):
 
 def give_up(frame):
     raise Late(frame.f_code.co_name)
+
+
+def exit_slowly():
+    """Make this process's exit take longer than a period of its watchdog thread, as on a busy machine."""
+    exit_now = os._exit
+    os._exit = lambda code: (time.sleep(isolation.STUCK_SECONDS / 2), exit_now(code))
 
 
 def spin():

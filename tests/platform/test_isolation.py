@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from raftkv.platform import isolation
-from tests.platform.endless import Late, block, spin_in_c, spin_in_nested_limits
+from tests.platform.endless import Late, block, exit_slowly, spin_in_c, spin_in_nested_limits
 
 
 @pytest.fixture(params=["fork", "spawn"] if hasattr(os, "fork") else ["spawn"])
@@ -23,6 +23,11 @@ def test_a_result_or_an_exception_comes_back(run):
     assert run(partial(os.read, 0, 1)) == b""
     with pytest.raises(ValueError, match="'x'"):
         run(partial(int, "x"))
+
+
+def test_a_child_that_exits_slowly_prints_nothing(run, capfd):
+    run(exit_slowly)
+    assert capfd.readouterr() == ("", "")
 
 
 def test_an_outer_limit_interrupts_a_loop(run):
