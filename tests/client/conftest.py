@@ -28,7 +28,7 @@ def pytest_generate_tests(metafunc):
         metafunc.parametrize("pair", params)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def urls_of(tmp_path_factory):
     """A function that starts a system on first use, and returns its client URLs."""
     with ExitStack() as stack:

@@ -10,14 +10,14 @@ from tests.differential.systems import Pair, pair
 from tests.e2e.members import RAFTKV
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     """One member of etcd and one of raftkv, which get the same requests."""
     with pair(tmp_path_factory.mktemp("differential") / "shared") as both:
         yield both
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def packaged(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     """Like ``shared``, with the packaged etcd whatever the reference is."""
     with pair(tmp_path_factory.mktemp("differential") / "packaged", (PACKAGED, RAFTKV)) as both:
