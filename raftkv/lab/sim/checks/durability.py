@@ -1,9 +1,9 @@
 """Checks that a member claims no more than it has on disk (thesis §3.8).
 
-The invariants compare a core's messages with what the core was told is durable. The checks here compare both
-with the WAL, and with what a restart would read after a power loss at that instant. So they need no crash to
-catch a write that was skipped, altered or reported early. They also report to the invariant observer any vote
-that was saved ahead of writes waiting for disk space, because the core only learns later that it is durable.
+The invariants compare a core's messages with the writes reported to it as durable. The checks here compare
+both with the WAL, and with what a restart would read after a power loss at that instant. So they need no
+crash to catch a write that was skipped, altered or reported early. They also report to the invariant observer
+any vote that was saved ahead of writes waiting for disk space, because the core learns of that only later.
 """
 
 from collections import Counter
@@ -61,7 +61,7 @@ class DurabilityCheck(Listener):
             self._world.fail(CHECK, f"{member.name} sent {plain(message)} while its disk held {found}")
 
     def stepped(self, step: Step) -> None:
-        """Fail the run if a restart would not read the Writes that a core is told are durable."""
+        """Fail the run if a restart would not read the Writes that are reported to a core as durable."""
         if type(step.event) is not Persisted:
             return
         member, record = self._world.members[step.node_id], self._ledger.members[step.node_id]

@@ -63,7 +63,7 @@ class Probe(StepObserver):
 
     @property
     def peer_urls(self) -> Mapping[int, Sequence[str]]:
-        """The URLs to which the transport was told to connect."""
+        """The peer URLs that the node has given to the transport."""
         return self.node._peers.urls
 
     @property
