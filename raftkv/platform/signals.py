@@ -28,7 +28,10 @@ if sys.platform == "win32":
 T = TypeVar("T")
 
 _WAKE_SECONDS = 0.1
-"""Interval at which a waiting main thread on Windows runs its signal handlers."""
+"""Interval at which a waiting main thread runs its signal handlers.
+
+On Unix too, a signal does not end a wait if it arrives just before it, or at another thread.
+"""
 
 _FROM_TERMINAL = [getattr(signal, name) for name in ("SIGHUP", "SIGBREAK") if hasattr(signal, name)]
 
@@ -67,7 +70,7 @@ def _listen_for_terminate() -> None:
 
 def wait(until: Callable[[float | None], object], timeout: float | None = None) -> bool:
     """Return whether ``until(timeout)`` is true, as with ``Event.wait``, in a way that Ctrl-C interrupts."""
-    if sys.platform != "win32" or threading.current_thread() is not threading.main_thread():
+    if threading.current_thread() is not threading.main_thread():
         return bool(until(timeout))
     deadline = math.inf if timeout is None else time.monotonic() + timeout  # noqa: TID251
     while (seconds := deadline - time.monotonic()) > _WAKE_SECONDS:  # noqa: TID251
