@@ -181,7 +181,7 @@ function paintLogs(states, offence, { end, focus }, width, height) {
   const leader = states.filter((one) => one.state === "up" && one.role === "leader").sort((a, b) => b.term - a.term)[0];
   const columns = Math.max(2, Math.floor((width - LABEL - 6) / MIN_CELL));
   const high = Math.min(end, Math.max(columns, focus + (columns >> 1))), low = Math.max(1, high - columns + 1);
-  const cell = clamp((width - LABEL - 6) / (high - low + 1), MIN_CELL, MAX_CELL), row = Math.min(132, (height - HEAD) / states.length), box = Math.min(76, row - 19);
+  const cell = clamp((width - LABEL - 6) / (high - low + 1), MIN_CELL, MAX_CELL), row = Math.min(132, (height - HEAD) / states.length), box = clamp(row - 19, 0, 76);
   const x = (index) => LABEL + (index - low) * cell, isShown = (index) => index >= low && index <= high;
   const drawn = [draw("text", { x: 0, y: 15, class: "dim" }, "log index")];
   for (let index = high; index >= low; index -= high > 9999 ? 2 : 1) drawn.push(draw("text", { x: x(index + 0.5), y: 15, class: "dim middle" }, index));

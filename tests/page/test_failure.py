@@ -35,3 +35,6 @@ def test_failure_opens_on_its_picture_and_both_runs_step_together(show):
     page.get_by_role("button", name="failing step").click()
     expect(page.locator(".offending")).to_have_count(1)
     expect(page.locator("#report li")).to_have_count(len(card.steps))
+    page.locator("#stage").evaluate("stage => { stage.style.display = 'none' }")
+    page.keyboard.press("Home")  # without room, as in a frame that is being closed, it logs no error
+    expect(page.locator(".offending")).to_have_count(0)
