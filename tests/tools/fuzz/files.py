@@ -101,6 +101,9 @@ class MemoryDisk:
     async def open(self, path: str) -> MemoryFile:
         return MemoryFile(self._files[path.rpartition("/")[2]])
 
+    async def remove(self, path: str) -> None:
+        del self._files[path.rpartition("/")[2]]
+
     async def sync_directory(self, _: str) -> None:
         """Do nothing."""
 
