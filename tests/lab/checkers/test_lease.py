@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from raftkv.lab.checkers import Change, LeaseRun, Operation, check_leases, read_leases, write_leases
+from raftkv.lab.checkers.history import HistoryError
 from tests.lab.checkers.shorthands import deleted, failed, names, ok, put, unknown
 
 GRANT = ok(0, 0.1, "grant", 7, 5, told=(1, 5))
@@ -177,10 +178,16 @@ def test_ended_lease_does_not_come_back(end: Operation) -> None:
     assert broken(end, keepalive(1.2, 1.3)) == {"revived"}
     assert broken(end, keepalive(1.0, 1.3)) == set(), "both at once"
     assert broken(end, ok(1.2, 1.3, "put", b"c", b"v", 7, told=(5,))) == {"revived"}
-    assert broken(end, ok(1.2, 1.3, "grant", 7, 5, told=(5, 5))) == {"revived"}
     assert broken(end, look(1.2, 1.3, 4)) == {"stale"}
     assert broken(end, get(1.2, 1.3, (b"v", 2, 7))) == {"undead"}
     assert broken(end, unknown(1.2, "keepalive", 7)) == set()
+
+
+def test_a_reused_lease_id_is_refused_instead_of_reported_as_revived() -> None:
+    again = ok(1.2, 1.3, "grant", 7, 5, told=(5, 5))
+    with pytest.raises(HistoryError, match="both grant lease 7; lease ids must be unique"):
+        broken(revoke(1, 1.1), again)
+    assert broken(unknown(1, "grant", 9, 5), ok(2, 2.1, "grant", 9, 5, told=(3, 5))) == set(), "a retry"
 
 
 def test_not_found_before_the_grant_is_valid() -> None:

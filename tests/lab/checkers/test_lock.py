@@ -146,6 +146,17 @@ def test_indeterminate_update_counts_if_it_is_in_the_change_log() -> None:
     assert broken(FIRST, in_doubt, own, changes=changes) == set(), "its own, which came late"
 
 
+def test_updates_may_repeat_a_value() -> None:
+    same = [
+        ok(2, 2.5, "update", b"l", 2, b"c", 0, b"v", told=(3, True)),
+        unknown(2.6, "update", b"l", 2, b"c", 3, b"v"),
+        ok(3, 4, "update", b"l", 2, b"c", 3, b"v", told=(4, True)),
+    ]
+    changes = [put(2, b"l/2"), put(3, b"c", b"v"), put(4, b"c", b"v", create=3)]
+    assert broken(FIRST, *same, changes=changes) == set()
+    assert broken(FIRST, *same, changes=changes[:2]) == {"lost"}
+
+
 def test_acknowledged_update_must_be_in_the_change_log() -> None:
     changes = [change for change in CHANGES if change.value != b"6 by 3"]
     assert broken(*RIGHT, changes=changes) == {"lost"}

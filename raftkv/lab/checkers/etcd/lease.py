@@ -39,7 +39,7 @@ from itertools import accumulate, groupby, pairwise
 from typing import NamedTuple
 
 from raftkv.lab.checkers.etcd.revision_times import NEVER, Answered, RevisionTimes, returned
-from raftkv.lab.checkers.history import Change, Operation, Outcome
+from raftkv.lab.checkers.history import Change, HistoryError, Operation, Outcome
 from raftkv.lab.checkers.values import Maybe, Shapes
 from raftkv.lab.checkers.verdict import Findings, Verdict, as_display, describe, output_of
 
@@ -72,7 +72,7 @@ class LeaseRun(NamedTuple):
 
 
 def check_leases(run: LeaseRun) -> Verdict:
-    """Check a run against its change log, or by the responses alone if it has none."""
+    """Check a run against its change log, or by the responses alone if it has none. Raises HistoryError."""
     check = _Check(run)
     for lease, seen in check.leases.items():
         check.stays_ended(lease, seen)
@@ -82,7 +82,20 @@ def check_leases(run: LeaseRun) -> Verdict:
         check.reads_are_not_early()
     else:
         check.against(run.changes)
-    return check.findings.verdict(len(run.operations) + len(run.changes or ()))
+    verdict = check.findings.verdict(len(run.operations) + len(run.changes or ()))
+    if verdict.anomalies:
+        _require_single_grants(run.operations)
+    return verdict
+
+
+def _require_single_grants(operations: Iterable[Operation]) -> None:
+    """Refuse a history that reuses a lease id. That is legal, but looks like a lease that came back."""
+    grants: dict[int, Operation] = {}
+    for one in operations:
+        lease = lease_of(one) if one.input[0] == "grant" and one.outcome is not Outcome.FAIL else 0
+        if lease and (first := grants.setdefault(lease, one)) is not one:
+            place = f"grants called at {first.call} and {one.call}"
+            raise HistoryError(place, f"both grant lease {lease}; lease ids must be unique")
 
 
 class Refresh(NamedTuple):

@@ -17,8 +17,8 @@ is the result. Without fencing it is a plain put, which always succeeds. "lost" 
 when the holder learned that its lease had ended. A client believes that it holds the lock from the return of
 "acquire" until it calls "release", records "lost", or sees an update fail.
 
-Lock keys have the form ``lock/ID``, as in etcd's recipe. Only updates change a resource, and their values are
-unique. The anomalies:
+Lock keys have the form ``lock/ID``, as in etcd's recipe. Only updates change a resource. An indeterminate
+update is traced only if its value is unique. The anomalies:
 
 ===============  ==========================================================================================
 ``token``        tokens did not increase in the order of acquisition, or two holders had the same token
@@ -36,6 +36,7 @@ invalid.
 """
 
 from bisect import bisect_left
+from collections import Counter
 from collections.abc import Sequence
 from itertools import accumulate
 from typing import NamedTuple
@@ -219,16 +220,20 @@ class _Check:
 
     def updates(self, changes: Sequence[Change] | None) -> None:
         """Find updates that overwrote a value that their holder had not read."""
-        facts = {(one.key, one.value): one.revision for one in changes or ()}
+        facts = {(one.key, one.value, one.revision) for one in changes or ()}
+        revisions = {(one.key, one.value): one.revision for one in changes or ()}
+        updates = [
+            it for it in self._run.operations if it.input[0] == "update" and it.outcome is not Outcome.FAIL
+        ]
+        writers = Counter((one.input[3], one.input[5]) for one in updates)
         resources: dict[bytes, list[tuple[int, Operation]]] = {}
-        for one in self._run.operations:
-            if one.input[0] != "update" or one.outcome is Outcome.FAIL:
-                continue
+        for one in updates:
             resource, value = one.input[3], one.input[5]
-            true = facts.get((resource, value), 0)
-            if _succeeded(one) and changes is not None and true != output_of(one)[0]:
-                self.findings.add("lost", f"the change log has no such change: {describe(one)}", one)
-            revision = int(output_of(one)[0]) if _succeeded(one) else true
+            revision = revisions.get((resource, value), 0) if writers[resource, value] == 1 else 0
+            if _succeeded(one):
+                revision = int(output_of(one)[0])
+                if changes is not None and (resource, value, revision) not in facts:
+                    self.findings.add("lost", f"the change log has no such change: {describe(one)}", one)
             if revision:
                 resources.setdefault(resource, []).append((revision, one))
         for made in resources.values():
