@@ -15,8 +15,7 @@ from raftkv.lab.sim.world.members import Member
 from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads import make
 from raftkv.lab.workloads.kv import KvWorkload
-from raftkv.lab.workloads.lease import MAX_TTL_SECONDS
-from raftkv.lab.workloads.port import Client, Workload, WrongAnswer
+from raftkv.lab.workloads.port import ChangeHistory, Client, Workload, WrongAnswer
 from raftkv.schema.election import LeaderRequest, LeaderResponse
 from raftkv.schema.watch import WatchCreateRequest, WatchResponse
 
@@ -32,8 +31,8 @@ PROBES = ("c901", "c902")
 RETRY_SECONDS = 0.05
 """Seconds between two attempts to write a workload's initial data."""
 
-PROBE_KEY = "alive"
-"""The key that the final probes write when the workload is not ``kv``."""
+PROBE_KEY = "#last"
+"""The key that the final probes write when the workload is not ``kv``. No script can name it."""
 
 
 def workload_of(world: World) -> Workload:
@@ -48,15 +47,11 @@ def workload_of(world: World) -> Workload:
     return KvWorkload(clients, keys=keys, alone=True)
 
 
-def lease_slack_seconds(scenario: Scenario) -> float:
-    """Return how many seconds early a lease may expire, given the scenario's clock faults.
-
-    Leases expire by the leader's clock, which can be ahead by the sum of all jumps plus the drift over the
-    longest TTL.
-    """
+def with_clock_faults(truth: ChangeHistory, scenario: Scenario) -> ChangeHistory:
+    """Add how early the scenario's clock faults let a lease expire, which it does by the leader's clock."""
     jumps = sum(float(fault.words[1]) for fault in scenario.faults if fault.kind == "jump")
     rates = [float(fault.words[1]) for fault in scenario.faults if fault.kind == "drift"]
-    return jumps + MAX_TTL_SECONDS * (1 - 1 / max([1.0, *rates]))
+    return truth._replace(slack=jumps, drift=1 - 1 / max([1.0, *rates]))
 
 
 class SimPort:
@@ -193,11 +188,6 @@ class SimClients:
             return False
         except ConfigError as error:
             raise self._world.scenario.error_at(operation, str(error)) from None
-        except (ValueError, IndexError):
-            if port.requests or operation not in self._world.scenario.lines:
-                raise
-            cause = f"an argument of {' '.join(operation.words)!r} is missing or not a number"
-            raise self._world.scenario.error_at(operation, cause) from None
         except asyncio.CancelledError:
             session.give_up(operation.words, begun)  # the run is ending; keep the operation for the checkers
             raise

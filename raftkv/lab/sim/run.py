@@ -24,7 +24,7 @@ from raftkv.lab.sim.checks.reference import Reference
 from raftkv.lab.sim.checks.steps.base import StepChecks
 from raftkv.lab.sim.checks.steps.duties import check_records
 from raftkv.lab.sim.checks.steps.recovery import Disks
-from raftkv.lab.sim.clients import PROBES, SimClients, lease_slack_seconds
+from raftkv.lab.sim.clients import PROBES, SimClients, with_clock_faults
 from raftkv.lab.sim.faults import healing
 from raftkv.lab.sim.faults.driver import Driver, check_fault
 from raftkv.lab.sim.faults.operator_requests import Operator
@@ -458,7 +458,7 @@ class _Run:
 
     def _findings(self, truth: ChangeHistory) -> list[Finding]:
         """Check the clients' histories. Without a majority, a history may be too empty for a verdict."""
-        known = truth._replace(slack=lease_slack_seconds(self.scenario))
+        known = with_clock_faults(truth, self.scenario)
         found = self.workload.check(known)
         if self.clients.probes is not self.workload:
             found += self.clients.probes.check(known)

@@ -10,6 +10,7 @@ from raftkv.errors import ConfigError
 from raftkv.lab.sim.api.generate import API_WORKLOADS
 from raftkv.lab.sim.faults.driver import check_fault
 from raftkv.lab.sim.faults.triggers import strangers_in
+from raftkv.lab.sim.requests import check_request
 from raftkv.lab.sim.scenario import Scenario, member_number, parse_scenario
 from raftkv.lab.sim.world.limits import LIMITS
 from raftkv.lab.sim.world.members import SWITCHES
@@ -49,6 +50,9 @@ def read_scenario(path: Path) -> Scenario:
     for fault in scenario.faults:
         with _at(scenario, fault):
             check_fault(fault)
+    for operation in scenario.operations:
+        with _at(scenario, operation):
+            check_request(scenario.workload, operation.words)
     with _at(scenario, "heal"):
         for name in scenario.heal.core if scenario.heal else ():
             member_number(name)

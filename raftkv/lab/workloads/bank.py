@@ -1,11 +1,4 @@
-"""The bank workload: transfers between accounts whose total must stay constant (model ``bank``).
-
-=======================  ==================================================
-``transfer A B N``       move N from account A to B, if A has that much
-``read``                 read all accounts in one range
-``audit``                read all accounts in one txn
-=======================  ==================================================
-"""
+"""The bank workload: transfers between accounts whose total must stay constant (model ``bank``)."""
 
 from collections.abc import Hashable, Sequence
 from random import Random

@@ -1,10 +1,4 @@
-"""The counter workload: additions and reads of one key (model ``counter``).
-
-==========  ==============================================================================
-``add N``   read the counter, then write the sum unless the counter has changed
-``read``    read the counter
-==========  ==============================================================================
-"""
+"""The counter workload: additions and reads of one key (model ``counter``)."""
 
 from collections.abc import Hashable, Sequence
 from random import Random

@@ -1,14 +1,4 @@
-"""The election workload: candidates, leaders and observers of one election (model ``election``).
-
-====================  ===================================================
-``campaign V TTL``    campaign with a value and a new lease, until elected
-``proclaim V``        replace the value, while this client leads
-``keep``              keep the lease alive
-``resign``            give up leadership, and revoke the lease
-``leader``            read the current leader
-``observe SECONDS``   stream the changes of leader
-====================  ===================================================
-"""
+"""The election workload: candidates, leaders and observers of one election (model ``election``)."""
 
 import asyncio
 from collections.abc import Callable, Hashable, Sequence
@@ -31,7 +21,7 @@ from raftkv.lab.workloads.port import (
     left_nothing,
     outcome_of,
 )
-from raftkv.lab.workloads.record import BaseWorkload, Recorder, Request, unknown_operation
+from raftkv.lab.workloads.record import BaseWorkload, Recorder, Request, seconds_in, unknown_operation
 from raftkv.schema.election import (
     CampaignRequest,
     CampaignResponse,
@@ -78,7 +68,7 @@ class ElectionClient(Recorder):
             case ("leader",):
                 return await self._ask(port, ("leader", NAME), LeaderRequest(NAME), _led)
             case ("observe", seconds):
-                return await self._observe(float(seconds), port)
+                return await self._observe(seconds_in(seconds), port)
         raise unknown_operation(words)
 
     async def _campaign(self, value: bytes, ttl: int, port: Port) -> Hashable:

@@ -1,11 +1,5 @@
 """The set workload: elements are added, and the whole set is read (model ``set``).
 
-==============  ================================================================
-``add E``       add an element as a key of its own
-``insert E``    add an element to one shared key, by compare-and-swap
-``read``        read all elements at one revision
-==============  ================================================================
-
 Elements are numbers, and each is added once.
 """
 

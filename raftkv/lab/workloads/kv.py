@@ -1,33 +1,15 @@
-"""The kv workload: keys, revisions and transactions (model ``mvcc-kv``).
-
-Operations are tuples of words, so that a scenario file can hold them:
-
-====================  ==================================================================================
-``get K``             read a key
-``put K V``           write a key
-``delete K``          delete a key
-``cas K V``           write a key unless it has changed since this client last saw it
-``move K L V``        delete K and write L unless K has changed since then; otherwise read both
-``scan K...``         read all keys in one txn
-``list K...``         read all keys in one range
-``past K``            read a key at a revision that this client saw earlier
-``compact``           compact the history up to the last revision that this client saw
-====================  ==================================================================================
-
-The value ``V*900`` is V padded to 900 characters.
-"""
+"""The kv workload: keys, revisions and transactions (model ``mvcc-kv``)."""
 
 from collections import deque
 from collections.abc import Hashable, Sequence
 from random import Random
 from typing import Any
 
-from raftkv.errors import ConfigError
 from raftkv.lab.checkers.formats.history_jsonl import write_history
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.linearizability.mvcc_kv import Kv, MvccKv
 from raftkv.lab.workloads.kv_checks import PastRead, judge, with_others
-from raftkv.lab.workloads.messages import clear, found_in, get, put, revision_of, txn, unchanged
+from raftkv.lab.workloads.messages import clear, end_of, found_in, get, put, revision_of, txn, unchanged
 from raftkv.lab.workloads.port import ChangeHistory, Finding, OperationWords, Port, WrongAnswer
 from raftkv.lab.workloads.record import (
     BaseWorkload,
@@ -60,8 +42,10 @@ SIZES = ("", "", "", "*100", "*900")
 
 STYLES = ("register", "mixed", "mixed")
 
-ALL_KEYS = RangeRequest(key=b"k", range_end=b"l")
-"""A range over all keys of the workload. The probe key starts with another letter."""
+
+def _range_of(keys: Sequence[str]) -> RangeRequest:
+    """Return a range over all keys that start with the same letter as one of ``keys``, or one between."""
+    return RangeRequest(key=min(keys)[0].encode(), range_end=end_of(max(keys)[0].encode()))
 
 
 class Session(Recorder):
@@ -84,7 +68,7 @@ class Session(Recorder):
             self.past.append(PastRead(revision, key, None if kv is None else kv.value.decode()))
             return Outcome.OK
         self.invoke(request := self._request(words))
-        response = await port.call(ALL_KEYS if words[0] == "list" else to_message(request))
+        response = await port.call(_range_of(words[1:]) if words[0] == "list" else to_message(request))
         if words[0] == "list":
             response = as_txn(words, response)
         if not fits(request, response):
@@ -245,10 +229,8 @@ def as_txn(words: tuple[str, ...], response: Any) -> TxnResponse:
 
 
 def filled(value: str) -> str:
-    """Expand ``V*900`` to V padded to 900 characters. Raises ConfigError."""
+    """Expand ``V*900`` to V padded to 900 characters."""
     text, star, size = value.partition("*")
-    if star and not size.isdecimal():
-        raise ConfigError(f"value {value!r}: use V*900 for V padded to 900 characters")
     return text.ljust(int(size), ".") if star else value
 
 

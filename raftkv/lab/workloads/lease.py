@@ -1,16 +1,5 @@
 """The lease workload: leases and the keys attached to them (model ``lease``).
 
-==================  ==========================================================
-``grant ID TTL``    grant a lease
-``keepalive ID``    refresh it
-``revoke ID``       revoke it
-``ttl ID``          read its remaining time
-``put K V ID``      write a key with a lease; ID 0 means no lease
-``get K``           read a key
-``delete K``        delete a key
-``rest SECONDS``    wait, after all faults have ended
-==================  ==========================================================
-
 Most leases are eventually abandoned and must expire. Clients delete only every second key, so the others can
 only have disappeared with their lease, even if a delete was indeterminate.
 """
@@ -30,6 +19,7 @@ from raftkv.lab.workloads.record import (
     BaseWorkload,
     Recorder,
     Request,
+    seconds_in,
     unknown_operation,
 )
 from raftkv.schema.kv import DeleteRangeRequest, DeleteRangeResponse
@@ -73,7 +63,7 @@ class LeaseClient(Recorder):
     async def perform(self, words: OperationWords, port: Port) -> Hashable:
         if words[0] == "rest":
             self.rested_at = port.now() if self.rested_at is None else self.rested_at
-            await port.sleep(float(words[1]))
+            await port.sleep(seconds_in(words[1]))
             return Outcome.OK
         self.invoke(request := _request(words))
         try:
@@ -192,14 +182,19 @@ class LeaseWorkload(BaseWorkload[LeaseClient]):
         """Wait until every lease must have expired, then read the keys and the leases."""
         if not self.is_first(number):
             return []
-        history = self.operations()
-        ttls = [one.output[1] for one in history if one.input[0] == "grant" and one.output is not None]  # type: ignore[index]
-        rests = int((max(ttls, default=MAX_TTL_SECONDS) + GRACE_SECONDS) / REST_SECONDS) + 1
+        for session in self.sessions:
+            session.rested_at = None  # a script may rest while there are faults
+        rests = int((self._longest_ttl() + GRACE_SECONDS) / REST_SECONDS) + 1
         leases = self._granted()
         asked = leases[:: len(leases) // MAX_FINAL_QUERIES + 1]
         reads: list[OperationWords] = [("get", key) for key in self._used()]
         reads += [("ttl", str(lease)) for lease in asked]
         return [*[("rest", f"{REST_SECONDS:g}")] * rests, *reads]
+
+    def _longest_ttl(self) -> int:
+        """Return the longest TTL that was granted, or may have been."""
+        grants = (one for one in self.operations() if one.input[0] == "grant")
+        return max([MAX_TTL_SECONDS, *(one.input[2] for one in grants)])
 
     def _granted(self) -> list[int]:
         """Return the leases that were requested and not definitely revoked."""
@@ -219,7 +214,7 @@ class LeaseWorkload(BaseWorkload[LeaseClient]):
             truth.changes if truth is not None else None,
             min(rested, default=None),
             GRACE_SECONDS,
-            truth.slack if truth is not None else 0.0,
+            truth.slack_for(self._longest_ttl()) if truth is not None else 0.0,
         )
 
     def check(self, truth: ChangeHistory | None) -> list[Finding]:

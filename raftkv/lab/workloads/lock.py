@@ -1,12 +1,5 @@
 """The lock workloads: a lock, and a key that only its holder writes (model ``lock``).
 
-=================  ============================================================================
-``acquire TTL``    acquire the lock with a new lease
-``update V S``     read the protected key, wait S seconds, and write V
-``keep``           keep the lease alive
-``release``        release the lock, and revoke the lease
-=================  ============================================================================
-
 In the workload ``lock``, each write compares the holder's fencing token, the create revision of its lock key,
 so a client whose lease has expired cannot write. In ``unfenced`` it does not: a client that pauses for longer
 than its lease and then writes overwrites the next holder's value. No lock service can prevent that, so
@@ -36,7 +29,7 @@ from raftkv.lab.workloads.messages import (
     txn,
 )
 from raftkv.lab.workloads.port import ChangeHistory, Finding, OperationWords, Port, left_nothing
-from raftkv.lab.workloads.record import BaseWorkload, Recorder, unknown_operation
+from raftkv.lab.workloads.record import BaseWorkload, Recorder, seconds_in, unknown_operation
 from raftkv.schema.lease import (
     LeaseGrantRequest,
     LeaseGrantResponse,
@@ -77,7 +70,7 @@ class LockClient(Recorder):
             case ("acquire", ttl):
                 return await self._acquire(int(ttl), port)
             case ("update", value, seconds):
-                return await self._update(value, float(seconds), port)
+                return await self._update(value, seconds_in(seconds), port)
             case ("keep",):
                 return await self._keep(port)
             case ("release",):

@@ -6,7 +6,6 @@ An operation starts with the name of the workload that it belongs to: ``bank tra
 from collections.abc import Callable, Sequence
 from random import Random
 
-from raftkv.errors import ConfigError
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
 from raftkv.lab.workloads.append import AppendWorkload
@@ -57,6 +56,7 @@ class MixedWorkload:
     """Clients of all workloads. Each workload has at least one client, and each client few workloads."""
 
     name = "mixed"
+    parts = tuple(dict.fromkeys(TURNS))
 
     def __init__(self, clients: int, random: Random) -> None:
         self.clients = clients
@@ -80,8 +80,6 @@ class MixedWorkload:
         return MixedClient(lambda name: self._client_of(name, number))
 
     def _client_of(self, name: str, number: int) -> Client:
-        if name not in self._parts:
-            raise ConfigError(f"{name!r} is not part of the mixed workload: use {', '.join(self._parts)}")
         self._used.setdefault(name, {})[number] = None
         return self._parts[name].client(number)
 

@@ -59,13 +59,18 @@ class ChangeHistory(NamedTuple):
     """The reference for the checks: the system's complete change log, in revision order.
 
     In the simulator it comes from the committed log. In a chaos run it comes from watchers on every member,
-    which must agree. ``compacted`` is the highest compaction that the harness itself requested. ``slack`` is
-    the seconds by which injected clock faults may make a lease expire early.
+    which must agree. ``compacted`` is the highest compaction that the harness itself requested. Injected
+    clock faults may make a lease expire early: by ``slack`` seconds, plus the fraction ``drift`` of its TTL.
     """
 
     changes: Sequence[Change]
     compacted: int = 0
     slack: float = 0.0
+    drift: float = 0.0
+
+    def slack_for(self, ttl: int) -> float:
+        """Return how many seconds early a lease with this TTL may expire."""
+        return self.slack + self.drift * ttl
 
 
 class Client(Protocol):

@@ -12,6 +12,7 @@ from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.verdict import Validity, Verdict
 from raftkv.lab.workloads.port import NotSent, OperationWords, Port, is_definite, outcome_of
 from raftkv.schema.kv import CompactionRequest
+from raftkv.text.durations import parse_duration
 from raftkv.text.values import plain
 
 MAX_CLIENTS = 1000
@@ -130,6 +131,13 @@ async def read_first(port: Port, message: Any) -> Any:
         return await port.call(message)
     except RaftKvError as error:
         raise NotSent(f"the write was not sent: {error}") from error
+
+
+def seconds_in(word: str) -> float:
+    """Return the duration that a word of an operation gives. Raises ConfigError."""
+    if (seconds := parse_duration(word)) is None:
+        raise ConfigError(f"{word!r} is not a duration such as 1.5 or 500ms")
+    return seconds
 
 
 def unknown_operation(words: OperationWords) -> ConfigError:

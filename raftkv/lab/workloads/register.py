@@ -1,11 +1,5 @@
 """The register workload: read, write and compare-and-set on independent keys (model ``cas-register``).
 
-==============  ================================================================================
-``read R``      read a register
-``write R V``   write a register
-``cas R V``     write a register if it still has the value that this client saw last
-==============  ================================================================================
-
 Apart from those of ``draw_edge``, values are unique, so a value identifies its writer. Registers are replaced
 regularly, because each indeterminate operation makes the rest of its register's history more expensive to
 search.

@@ -1,17 +1,4 @@
-"""The watch workload: watches on changing keys, compared with the change log (model ``watch``).
-
-==================================  ======================================================================
-``change ITEM...``                  write and delete keys in one txn: ``K=V`` puts, ``K`` deletes
-``compact``                         compact up to the last revision that this client saw
-``watch RANGE FROM SECONDS FLAG..`` watch for some time
-``catch-up RANGE``                  write a key in the range, and resume watching until its event arrives
-==================================  ======================================================================
-
-RANGE is a key, or a prefix followed by a star. FROM is ``now``; ``first`` (revision 1); ``past`` (a revision
-that this client saw earlier); ``future``; or ``resume`` (where this client's last watch of the range ended).
-The flags are ``prev`` (previous values), ``progress`` (progress notifications), ``fragment`` (large responses
-may be split), ``noput``, ``nodelete``, and ``slow`` (pause after each response).
-"""
+"""The watch workload: watches on changing keys, compared with the change log (model ``watch``)."""
 
 import asyncio
 from collections import deque
@@ -39,6 +26,7 @@ from raftkv.lab.workloads.record import (
     BaseWorkload,
     Compactions,
     Recorder,
+    seconds_in,
     unknown_operation,
 )
 from raftkv.schema.kv import DeleteRangeRequest, PutRequest
@@ -212,7 +200,7 @@ class WatchClient(Recorder):
             case ("watch", watched, begin, seconds, *flags):
                 request = self._request(watched, begin, flags)
                 rest = SLOW_SECONDS if "slow" in flags else 0.0
-                return await self._watch(watched, request, port, WatchLimits(float(seconds), rest))
+                return await self._watch(watched, request, port, WatchLimits(seconds_in(seconds), rest))
             case ("catch-up", watched):
                 return await self._catch_up(watched, port)
         raise unknown_operation(words)

@@ -7,12 +7,13 @@ from typing import Any
 import pytest
 
 from raftkv.lab.sim.checks.final import snapshot_rows
-from raftkv.lab.sim.clients import lease_slack_seconds
+from raftkv.lab.sim.clients import with_clock_faults
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Fault, Heal, Operation, Scenario, format_scenario, parse_scenario
 from raftkv.lab.sim.search import shrink
 from raftkv.lab.sim.search.generate import OTHER_WORKLOADS, WORKLOADS, generate_scenario, profile_named
 from raftkv.lab.workloads import NAMES
+from raftkv.lab.workloads.port import ChangeHistory
 from raftkv.schema.kv import TxnRequest
 from raftkv.server.node.tasks.lessor import Lessor
 from raftkv.server.service import KvService
@@ -111,7 +112,7 @@ def test_renaming_keys_keeps_the_workload_prefix_of_mixed_operations() -> None:
 
 def test_clock_faults_bound_how_early_a_lease_may_expire() -> None:
     def with_faults(*faults: Fault) -> float:
-        return lease_slack_seconds(Scenario(faults=faults))
+        return with_clock_faults(ChangeHistory(()), Scenario(faults=faults)).slack_for(4)
 
     assert with_faults() == 0
     assert with_faults(Fault(1, "jump", ("n1", "1.5")), Fault(2, "jump", ("n2", "10"))) == 11.5

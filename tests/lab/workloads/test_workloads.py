@@ -61,7 +61,7 @@ def test_operations_can_be_written_in_a_scenario(name: str) -> None:
             assert words and all(word and not word.isspace() and " " not in word for word in words)
 
 
-@pytest.mark.parametrize("name", RIGHT)
+@pytest.mark.parametrize("name", [name for name in RIGHT if name != "mixed"])
 def test_unknown_operation_is_named(name: str) -> None:
     workload = make(name, clients=1, random=Random(1))
     attempt: Any = workload.client(0).run(("fly", "away"), SimpleNamespace(now=float))
@@ -72,12 +72,6 @@ def test_unknown_operation_is_named(name: str) -> None:
 def test_a_workload_that_does_not_exist_is_named() -> None:
     with pytest.raises(ConfigError, match="no workload 'chess'; there are register, append, "):
         make("chess", clients=1, random=Random(1))
-
-
-def test_unknown_part_of_a_mixed_run_is_named() -> None:
-    client = make("mixed", clients=1, random=Random(1)).client(0)
-    with pytest.raises(ConfigError, match="'chess' is not part of the mixed workload"):
-        client.give_up(("chess", "e4"), 1.0)
 
 
 def test_few_clients_do_all_parts_of_a_mixed_run_in_turn() -> None:

@@ -1,5 +1,7 @@
 """Checks of lease lifetimes, locks and elections against the reference model. All raise Mismatch."""
 
+from collections.abc import Callable
+
 from raftkv.errors import RaftKvError, SessionExpired
 from raftkv.lab.sim.api.check_calls import mismatch
 from raftkv.lab.sim.api.model import History
@@ -26,7 +28,7 @@ STUCK_SECONDS = 12.0
 """Age in seconds from which a lock request can no longer be waiting for its own proposal."""
 
 
-def check_early_expiry(history: History, record: ApiRecord, slack: float) -> None:
+def check_early_expiry(history: History, record: ApiRecord, slack_for: Callable[[int], float]) -> None:
     """Check that no lease expired within its TTL of an acknowledged grant or keepalive."""
     renewals: dict[int, list[ApiCall]] = {}
     for call in record.calls:
@@ -42,7 +44,7 @@ def check_early_expiry(history: History, record: ApiRecord, slack: float) -> Non
         index, lease_id, lease = expiry.index, expiry.id, expiry.lease
         expired = record.committed_by(index)
         for call in renewals.get(lease_id, ()):
-            if expired < call.begun + lease.ttl - slack:
+            if expired < call.begun + lease.ttl - slack_for(lease.ttl):
                 grants = {state.leases.get(lease_id) for state in history.between(call.floor, call.ceiling)}
                 if grants - {None} == {lease}:
                     raise Mismatch(

@@ -77,7 +77,7 @@ def parse_request(words: OperationWords, revision: int) -> Any:
     for word in words[1:]:
         if word == "}":
             messages.pop()
-        else:
+        elif not word.startswith("as="):  # the user is not a field
             messages += _set_field(messages[-1], word, revision)
         if not 0 < len(messages) <= MAX_DEPTH:
             break

@@ -1,21 +1,7 @@
-"""The workloads ``api`` and ``sessions``. Both have these operations, and differ in what they generate.
+"""The workloads ``api`` and ``sessions``. Both have the same operations, and differ in what they generate.
 
-===============================  =========================================================================
-``VERB FIELD... [as=USER]``      a request of the API; see ``text`` for the verbs and the fields
-``watch``, ``cancel``,           requests on the client's watch stream to the member, which ``watch`` opens
-``progress``                     and which moves to the next member when it breaks
-``stall SECONDS``                stop reading that stream for some time
-``close``                        close it
-``slow SECONDS``                 for some time, make each slice of a long read take time on every member
-``hold TTL SECONDS``             keep a lease with a key alive for some time, then let it expire
-``lock TTL SECONDS END``         wait for the lock and hold it; END is ``release``, ``abandon`` (stop
-                                 renewing its lease) or ``lapse`` (never renew it, even while waiting)
-``campaign TTL SECONDS END``     the same for the leadership of an election
-``observe``                      follow the election's leaders
-===============================  =========================================================================
-
-All but the first return immediately and continue in the background. The checks need the committed log, so
-only the simulator has these workloads.
+An operation is a request of the API (see ``text``), or a session, which continues in the background. The
+checks need the committed log, so only the simulator has these workloads.
 """
 
 from collections.abc import Sequence
@@ -23,7 +9,7 @@ from math import inf
 from random import Random
 from typing import Any
 
-from raftkv.errors import ConfigError, RaftKvError, RequestError
+from raftkv.errors import RaftKvError, RequestError
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.verdict import Anomaly, one_of_each
 from raftkv.lab.sim.api import check_sessions
@@ -59,9 +45,7 @@ class ApiClient:
             port.requests += 1
             return Outcome.OK
         user = next((word[3:] for word in words if word.startswith("as=")), "")
-        request = parse_request(
-            tuple(word for word in words if not word.startswith("as=")), self._record.revision
-        )
+        request = parse_request(words, self._record.revision)
         port.requests += 1
         if words[0] in STREAM_VERBS:
             self._sessions.send(request, user, port.member)
@@ -94,11 +78,6 @@ class ApiClient:
                 sessions.start(sessions.hold(member, int(ttl), parse_seconds(seconds)))
             case ("lock" | "campaign" as verb, ttl, seconds, "release" | "abandon" | "lapse" as end):
                 sessions.start(sessions.contend(member, verb, int(ttl), parse_seconds(seconds), end))
-            case ("stall" | "slow" | "close" | "observe" | "hold" | "lock" | "campaign", *_):
-                raise ConfigError(
-                    "use stall|slow SECONDS, close, observe, hold TTL SECONDS, "
-                    "or lock|campaign TTL SECONDS release|abandon|lapse"
-                )
             case _:
                 return False
         return True
@@ -140,14 +119,14 @@ class ApiWorkload:
         """Run the committed log through the model, and compare everything that was recorded with it."""
         anomalies = []
         try:
-            self._compare(truth.slack if truth else inf)
+            self._compare(truth or ChangeHistory((), slack=inf))
         except Mismatch as found:
             seen = () if found.at is None else (Operation(0, found.at, found.at, (), None),)
             anomalies.append(Anomaly(found.check, str(found), seen))
         calls = len(self._record.calls)
         return [Finding(self.name, one_of_each(anomalies, calls), calls)]
 
-    def _compare(self, slack: float) -> None:
+    def _compare(self, truth: ChangeHistory) -> None:
         record = self._record
         history = History(record.world.observer.ledger.committed[:])
         CallCheck(history, record.calls).run()
@@ -162,7 +141,7 @@ class ApiWorkload:
             busy_until = max(stream.stalled_until, stream.sent[-1].begun, record.slow_until)
             StreamCheck(history, stream).run(record.settled_index(stream.member, busy_until))
         record.check_leaks()
-        check_sessions.check_early_expiry(history, record, slack)
+        check_sessions.check_early_expiry(history, record, truth.slack_for)
         check_sessions.check_late_expiry(history, record)
         check_sessions.check_contenders(history, record)
         for stream in record.observers:

@@ -289,6 +289,7 @@ def _unserved(trace: FailureTrace, result: Result) -> list[str]:
     call = next((one for one in reversed(failed) if one.error), failed[-1])
     is_refused = call.error is not None and (call.ended or 0.0) <= result.failed_at
     outcome = f"failed with {type(call.error).__name__}: {call.error}" if is_refused else "got no answer"
+    outcome = outcome.removesuffix(": ")
     others = "" if named else f"; {len(failed)} requests have failed since the faults ended"
     return [f"the request {_short(call.message)} to {call.member} at {call.begun:.3f} s {outcome}{others}"]
 
