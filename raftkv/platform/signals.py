@@ -81,10 +81,13 @@ def wait(until: Callable[[float | None], object], timeout: float | None = None) 
 
 def result(future: "Future[T]") -> T:
     """Return ``future.result()``, in a way that Ctrl-C interrupts."""
-    if sys.platform == "win32":
-        done = threading.Event()
-        future.add_done_callback(lambda _: done.set())
-        wait(done.wait)
+
+    def is_done(seconds: float | None) -> bool:
+        with suppress(TimeoutError):
+            future.exception(seconds)
+        return future.done()
+
+    wait(is_done)
     return future.result()
 
 
