@@ -1,7 +1,6 @@
 """Settings for the whole run: test levels, scheduling on workers, and the accounting of skipped tests."""
 
 import gc
-import logging
 import os
 import signal
 import sys
@@ -182,12 +181,6 @@ def _garbage_collector():
     yield
     gc.set_threshold(*thresholds)
     gc.enable()
-
-
-@pytest.fixture(autouse=True)
-def _client_log():
-    """Restore the client's warnings, which a chaos run turns off for the rest of its process."""
-    logging.getLogger("raftkv.client").setLevel(logging.NOTSET)
 
 
 @pytest.fixture(autouse=True)

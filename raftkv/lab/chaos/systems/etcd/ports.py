@@ -265,7 +265,6 @@ class ClientPort:
         self._seen = seen
         self.failure = ""
         self.requests = 0
-        logging.getLogger("raftkv.client").setLevel(logging.ERROR)  # outages are expected here
         self._client = client(urls, seconds)
         self._http = connections(urls, seconds)
         self._clock = clock
@@ -273,6 +272,7 @@ class ClientPort:
     async def __aenter__(self) -> Self:
         await self._http.open()
         await self._client.__aenter__()
+        logging.getLogger("raftkv.client").addFilter(self)
         return self
 
     async def __aexit__(
@@ -280,6 +280,11 @@ class ClientPort:
     ) -> None:
         await self._client.close()
         await self._http.close()
+        logging.getLogger("raftkv.client").removeFilter(self)
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        """Drop the client's warnings while the port is open, because outages are expected."""
+        return record.levelno > logging.WARNING
 
     def now(self) -> float:
         """Return the run's time in seconds."""

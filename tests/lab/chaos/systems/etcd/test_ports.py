@@ -1,6 +1,7 @@
 """The workload ports report exactly what is known about a request: not sent, failed, or unknown."""
 
 import asyncio
+import logging
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 
@@ -275,6 +276,14 @@ async def test_a_watch_through_the_client_keeps_a_revision_together(member: Memb
         first, second = await anext(responses), await anext(responses)
     assert created.created
     assert [len(first.events), len(second.events)] == [2, 1]
+
+
+async def test_the_clients_warnings_are_dropped_only_while_a_port_is_open(member: Member, caplog) -> None:
+    log = logging.getLogger("raftkv.client")
+    async with ClientPort([member.url], clock, 0.5):
+        log.warning("during")
+    log.warning("after")
+    assert caplog.messages == ["after"]
 
 
 TWO_AND_ONE = (("aw==", "6"), ("bA==", "6"), ("aw==", "7"))
