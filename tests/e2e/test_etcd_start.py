@@ -174,6 +174,23 @@ async def place(directory, target):
         await disk.close()
 
 
+@pytest.mark.parametrize(
+    ("etcds", "blamed"),
+    [
+        (["wal/0000000000000000-0000000000000000.wal"], "--wal-dir .*wal holds etcd's WAL"),
+        (["wal/0000000000000000-0000000000000000.wal", "data/member/snap/db"], "data holds etcd's data"),
+    ],
+)
+async def test_a_refusal_names_the_directory_that_is_etcds(tmp_path, etcds, blamed):
+    for path in map(tmp_path.joinpath, etcds):
+        path.parent.mkdir(parents=True)
+        path.touch()
+    before = sorted(tmp_path.rglob("*"))
+    with pytest.raises(DataDirMismatch, match=blamed):
+        await place(DataDir(str(tmp_path / "data")), tmp_path / "wal")
+    assert sorted(tmp_path.rglob("*")) == before
+
+
 @pytest.mark.parametrize("crash_at", range(3))
 async def test_an_interrupted_move_of_the_wal_is_finished(tmp_path, monkeypatch, crash_at):
     directory, target, syncs = DataDir(str(tmp_path / "data")), tmp_path / "wal", []

@@ -131,9 +131,9 @@ class DataDir:
         segments = _names(wal or f"{path}/{MEMBER}/wal")
         return "db" in _names(f"{path}/{MEMBER}/snap") or any(map(_ETCD_SEGMENT.fullmatch, segments))
 
-    def check_not_etcd(self, wal: str = "") -> None:
-        """Raise DataDirMismatch if etcd wrote the directory, or the WAL's directory ``wal``."""
-        if self.holds_etcd(self.path, wal):
+    def check_not_etcd(self) -> None:
+        """Raise DataDirMismatch if etcd wrote the directory."""
+        if self.holds_etcd(self.path):
             raise DataDirMismatch(
                 f"{self.path} holds etcd's data, which raftkv cannot open; it was left untouched. Back it up "
                 f"with etcdctl snapshot save FILE, and run raftkv snapshot restore FILE with a new "

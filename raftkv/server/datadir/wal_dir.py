@@ -65,7 +65,12 @@ def _is_placed(link: Path, moving: Path, target: Path) -> bool:
 
 
 def _check(directory: DataDir, link: Path, target: Path, *, is_resumed: bool) -> None:
-    directory.check_not_etcd(str(target))
+    directory.check_not_etcd()
+    if DataDir.holds_etcd(directory.path, str(target)):
+        raise DataDirMismatch(
+            f"--wal-dir {target} holds etcd's WAL, which raftkv cannot open; it was left untouched. Give a "
+            f"new or empty directory"
+        )
     if Path(directory.path).resolve().is_relative_to(target) or target.is_relative_to(link.parent.resolve()):
         raise ConfigError(f"--wal-dir {target}: give a directory of its own, outside {directory.member}")
     if has_segments(link) and not link.is_symlink() and has_segments(target) and not is_resumed:
