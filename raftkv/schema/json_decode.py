@@ -21,7 +21,9 @@ M = TypeVar("M")
 Convert = Callable[[Any, int], Any]
 Decoder = Callable[[dict[str, Any], int], Any]
 
-MAX_NESTING = 100
+MAX_NESTING = 150
+"""Nested messages; more raise InvalidRequest. The deepest txn that a member serves needs 130."""
+
 MAX_PARTS = 20_000
 _MARKS = b",", b"{", b"["
 _MAX_FINDS = 100

@@ -17,7 +17,9 @@ from raftkv.schema.size import encoded_size, varint_size
 M = TypeVar("M")
 Encode = Callable[[Any], bytes]
 
-MAX_NESTING = 100
+MAX_NESTING = 150
+"""Nested messages; more raise InvalidRequest. The deepest txn that a member serves needs 130."""
+
 MAX_PARTS = 20_000
 """Fields and list elements per message. More would block the event loop, and raise TooManyOps."""
 

@@ -253,7 +253,7 @@ def test_invalid_utf8_is_replaced() -> None:
 def test_nesting_is_limited_in_known_and_unknown_fields() -> None:
     deep = '{"success":[{"request_txn":' * 40 + "{}" + "}]}" * 40
     assert decode(TxnRequest, deep.encode()).success
-    deep = '{"success":[{"request_txn":' * 60 + "{}" + "}]}" * 60
+    deep = '{"success":[{"request_txn":' * 80 + "{}" + "}]}" * 80
     assert error_of(TxnRequest, deep) == "invalid character '{' exceeded max depth"
     deep = '{"zzz":' + "[" * 15_000 + "]" * 15_000 + "}"
     assert error_of(PutRequest, deep) == "invalid character '[' exceeded max depth"

@@ -18,7 +18,8 @@ from raftkv.errors import (
     TooManyStreams,
     TooManyWrites,
 )
-from raftkv.schema.kv import PutRequest
+from raftkv.schema import json_decode, json_encode
+from raftkv.schema.kv import PutRequest, RequestOp, TxnRequest, TxnResponse
 from raftkv.schema.lease import LeaseGrantRequest
 from raftkv.schema.watch import WatchCreateRequest, WatchRequest, WatchResponse
 from raftkv.server import api
@@ -27,11 +28,13 @@ from raftkv.server.config import Config
 from raftkv.server.runtime.metrics import LIMITS
 from raftkv.server.runtime.streams import OpenStreams
 from raftkv.server.service import LeaseService
+from raftkv.server.state.mvcc.validate import MAX_TXN_DEPTH
 from tests.cli.command import ROOT
 from tests.server.api.grpc import client
 from tests.server.api.grpc.raw import HEADERS, RawConnection, connected, framed
 from tests.server.api.http.client import call
 from tests.server.service.fake_node import FakeNode
+from tests.server.state.requests import put, read
 
 BUDGET = 300_000
 WATCH = [*HEADERS[:2], (":path", "/etcdserverpb.Watch/Watch"), *HEADERS[3:]]
@@ -73,6 +76,23 @@ async def test_stalled_watch_streams_do_not_starve_other_requests(port: int, nod
             assert isinstance(answer, WatchResponse)
             assert answer.created
             await stream.cancel()
+
+
+async def test_txn_depth_limit_applies_to_every_protocol(port: int) -> None:
+    """The decoders have limits of their own, which must admit the deepest txn and its response."""
+    deepest = TxnRequest(success=[put(b"a"), read(b"a")])
+    for _ in range(MAX_TXN_DEPTH - 1):
+        deepest = TxnRequest(success=[RequestOp(request_txn=deepest)])
+    deeper = TxnRequest(success=[RequestOp(request_txn=deepest)])
+    refusal = f"raftkv allows {MAX_TXN_DEPTH} levels"
+
+    reply = await call(port, "/v3/kv/txn", json_encode.encode(deepest))
+    assert json_decode.decode(TxnResponse, reply.body).succeeded
+    assert refusal.encode() in (await call(port, "/v3/kv/txn", json_encode.encode(deeper))).body
+    async with client.connected(port) as channel:
+        assert (await client.call(channel, "etcdserverpb.KV/Txn", deepest)).succeeded
+        with pytest.raises(GRPCError, match=refusal):
+            await client.call(channel, "etcdserverpb.KV/Txn", deeper)
 
 
 async def test_stream_limit_applies_to_every_protocol() -> None:

@@ -311,8 +311,6 @@ async def test_disconnect_cancels_the_call(port: int, node: FakeNode) -> None:
         await node.cancelled.wait()
 
 
-async def test_a_txn_nested_as_deep_as_allowed_is_served(port: int) -> None:
-    deep = b'{"success":[{"request_txn":' * 48 + b'{"success":[{"request_put":{"key":"YQ=="}}]}' + b"}]}" * 48
-    assert (await call(port, "/v3/kv/txn", deep)).status == "HTTP/1.1 200 OK"
+async def test_a_txn_nested_too_deeply_to_decode_is_refused(port: int) -> None:
     deeper = b'{"success":[{"request_txn":' * 400 + b"{}" + b"}]}" * 400
     assert (await call(port, "/v3/kv/txn", deeper)).status == "HTTP/1.1 400 Bad Request"
