@@ -46,10 +46,10 @@ def check_keys(cost: Cost, table: VersionTable) -> None:
 
 
 def count_operations(request: TxnRequest) -> int:
-    """Count the operations and compares of a txn, including those of nested txns."""
+    """Count the operations and compares of a txn, including nested ones. An empty nested txn is one."""
     count = len(request.compare)
     for op in (*request.success, *request.failure):
-        count += 1 if op.request_txn is None else count_operations(op.request_txn)
+        count += 1 if op.request_txn is None else max(1, count_operations(op.request_txn))
     return count
 
 

@@ -23,6 +23,7 @@ def keys(count: int) -> Store:
         ([], Cost(0, 0)),
         ([put(b"a"), read(b"1"), delete(b"1")], Cost(3, 0)),
         ([nested([put(b"a")], [read(b"a")]), put(b"b")], Cost(3, 0)),
+        ([nested([]), nested([nested([]), nested([])])], Cost(3, 0)),
         ([read(**EVERYTHING, count_only=True)], Cost(1, 0)),
         ([read(**EVERYTHING, limit=5), read(b"2", b"4")], Cost(2, 7)),
         ([read(**EVERYTHING, limit=5, sort_order=1)], Cost(1, 9)),
