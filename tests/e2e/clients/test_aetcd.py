@@ -7,6 +7,7 @@ from itertools import cycle
 from urllib.parse import urlsplit
 
 import aetcd
+import aiohttp
 import pytest
 
 pytestmark = pytest.mark.e2e
@@ -119,4 +120,6 @@ async def test_member_list_and_status_are_consistent(clients: list[aetcd.Client]
     assert sorted(url for member in members for url in member.client_urls) == sorted(urls)
     statuses = [await client.status() for client in clients]
     assert {status.leader.id for status in statuses} <= {member.id for member in members}
-    assert {status.version for status in statuses} == {"3.5.30"}
+    async with aiohttp.ClientSession() as session, session.get(f"{urls[0]}/version") as reply:
+        version = (await reply.json())["etcdserver"]
+    assert {status.version for status in statuses} == {version}
