@@ -406,7 +406,7 @@ def _describe_security(
             )
         case OpenToAll():
             return (
-                f"{event.urls} is reachable from the network without authentication and TLS: "
+                f"{event.urls} is reachable from the network and lacks authentication or TLS: "
                 "enable auth and use TLS, or listen on 127.0.0.1"
             )
         case FaultsAllowed():
