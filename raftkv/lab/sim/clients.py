@@ -6,7 +6,7 @@ from contextlib import AbstractAsyncContextManager
 from random import Random
 from typing import Any
 
-from raftkv.errors import ConfigError, RaftKvError
+from raftkv.errors import ConfigError, RaftKvError, TooManyOps
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.sim.api.generate import API_WORKLOADS
 from raftkv.lab.sim.api.workload import ApiWorkload
@@ -15,6 +15,7 @@ from raftkv.lab.sim.world.members import Member
 from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads import make
 from raftkv.lab.workloads.kv import KvWorkload
+from raftkv.lab.workloads.mixed import MixedWorkload
 from raftkv.lab.workloads.port import ChangeHistory, Client, Workload, WrongAnswer
 from raftkv.schema.election import LeaderRequest, LeaderResponse
 from raftkv.schema.watch import WatchCreateRequest, WatchResponse
@@ -30,6 +31,12 @@ PROBES = ("c901", "c902")
 
 RETRY_SECONDS = 0.05
 """Seconds between two attempts to write a workload's initial data."""
+
+WAITING_VERBS = ("watch", "observe", "rest", "update", "acquire", "campaign")
+"""The requests that may outlast a client's timeout in a healthy cluster."""
+
+NOT_SENT = "not sent"
+FATES = {Outcome.FAIL: "refused or failed", Outcome.UNKNOWN: "unanswered or cut short"}
 
 PROBE_KEY = "#last"
 """The key that the final probes write when the workload is not ``kv``. No script can name it."""
@@ -57,11 +64,13 @@ def with_clock_faults(truth: ChangeHistory, scenario: Scenario) -> ChangeHistory
 class SimPort:
     """The workloads' interface to one simulated member, on the loop's own clock.
 
-    ``requests`` counts the calls and streams, and ``sent`` has the requests of the calls.
+    ``requests`` counts the calls and streams, and ``sent`` has the requests of the calls. ``is_retried``
+    means that the run repeats the operation until it succeeds.
     """
 
-    def __init__(self, world: World, member: Member) -> None:
+    def __init__(self, world: World, member: Member, *, is_retried: bool = False) -> None:
         self._world = world
+        self._is_retried = is_retried
         self.member = member
         self.requests = 0
         self.sent: list[Any] = []
@@ -78,7 +87,16 @@ class SimPort:
         """Send a request and return its response."""
         self.requests += 1
         self.sent.append(message)
-        return await self._world.ask(self.member, message)
+        try:
+            return await self._world.ask(self.member, message)
+        except TooManyOps:
+            scenario, option = self._world.scenario, "option max-txn-ops"
+            if self._is_retried and option in scenario.lines:
+                cause = (
+                    f"{option} is too small for the first and last requests of workload {scenario.workload}"
+                )
+                raise scenario.error_at(option, cause) from None
+            raise
 
     def watch(self, request: WatchCreateRequest) -> AbstractAsyncContextManager[AsyncIterator[WatchResponse]]:
         """Open a watch stream."""
@@ -99,9 +117,15 @@ class SimClients:
         self.workload = self.probes = workload_of(world)
         if self.workload.name not in (DEFAULT_WORKLOAD, *API_WORKLOADS):
             self.probes = KvWorkload(2, probe=PROBE_KEY, prefix="")
+            for one in world.scenario.operations:
+                if one.client in PROBES:
+                    raise world.scenario.error_at(one, f"{one.client} is the simulator's; use another client")
+        self._scripted = frozenset(world.scenario.operations)
         self.operations = self.completed = 0
         self.unanswered_at = 0.0
-        """The start time of the latest request whose outcome is unknown."""
+        """The start time of the latest request whose outcome is unknown, apart from ``WAITING_VERBS``."""
+        self.fates: dict[Operation, str] = {}
+        """What became of each operation of the scenario that did not succeed."""
         self.sessions: dict[str, Client] = {}
         self.prepared: asyncio.Task[bool] | None = None
         self.serving: Callable[[], list[Member]] | None = None
@@ -114,6 +138,7 @@ class SimClients:
         running but unresponsive, and every request to it would wait for the full timeout.
         """
         loop = self._world.loop
+        self.fates |= dict.fromkeys(operations, NOT_SENT)
         if self.prepared is not None and not await asyncio.shield(self.prepared):
             return
         session = self.new_session(name)
@@ -129,11 +154,14 @@ class SimClients:
         """
         turn = 0
         while members := self._usable_members():
-            port = SimPort(self._world, members[turn % len(members)])
+            port = SimPort(self._world, members[turn % len(members)], is_retried=True)
             try:
                 async with asyncio.timeout(CLIENT_TIMEOUTS_SECONDS[0]):
                     await self.workload.prepare(port)
+            except ConfigError:
+                raise
             except (RaftKvError, TimeoutError):
+                self.unanswered_at = max(self.unanswered_at, port.now())
                 await asyncio.sleep(RETRY_SECONDS)
                 turn += 1
             else:
@@ -168,8 +196,8 @@ class SimClients:
             timeout_seconds
             or CLIENT_TIMEOUTS_SECONDS[int(operation.client[1:]) % len(CLIENT_TIMEOUTS_SECONDS)]
         )
-        loop, events, port = self._world.loop, self._world.events, SimPort(self._world, member)
-        begun = loop.now
+        port = SimPort(self._world, member, is_retried=operation not in self._scripted)
+        events, begun = self._world.events, port.now()
         self.operations += 1
         events.requested(operation, port.sent)
         try:
@@ -182,9 +210,9 @@ class SimClients:
             return False
         except TimeoutError:
             session.give_up(operation.words, begun)
-            self.unanswered_at = max(self.unanswered_at, begun)
             self._world.note(f"{operation.client} gave up")
             events.responded(operation, Outcome.UNKNOWN.value, None)
+            self._settle(operation, Outcome.UNKNOWN, begun)
             return False
         except ConfigError as error:
             raise self._world.scenario.error_at(operation, str(error)) from None
@@ -192,12 +220,23 @@ class SimClients:
             session.give_up(operation.words, begun)  # the run is ending; keep the operation for the checkers
             raise
         self._world.note(f"{operation.client} {operation.words} {outcome.value}")
-        if outcome is Outcome.UNKNOWN:
-            self.unanswered_at = max(self.unanswered_at, begun)
         if port.requests:
             self.completed += outcome is not Outcome.UNKNOWN
         else:
             self.operations -= 1  # no request was sent, e.g. to release a lock that is not held
+        if port.requests or self._verb_of(operation) == "rest":
+            self._settle(operation, outcome, begun)
         answer = session.answer() if outcome is Outcome.OK else None
         events.responded(operation, outcome.value, answer)
         return outcome is Outcome.OK
+
+    def _verb_of(self, operation: Operation) -> str:
+        is_prefixed = self.workload.name == MixedWorkload.name and operation.client not in PROBES
+        return operation.words[1 if is_prefixed else 0]
+
+    def _settle(self, operation: Operation, outcome: Outcome, begun: float) -> None:
+        """Record how an operation ended."""
+        if outcome is Outcome.UNKNOWN and self._verb_of(operation) not in WAITING_VERBS:
+            self.unanswered_at = max(self.unanswered_at, begun)
+        if self.fates.pop(operation, None) and outcome in FATES:
+            self.fates[operation] = FATES[outcome]

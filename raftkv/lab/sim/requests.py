@@ -1,18 +1,19 @@
 """The requests that a script may contain, by workload. The manual's page on scripts explains them."""
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from raftkv.errors import ConfigError
 from raftkv.lab.sim.api.generate import API_WORKLOADS
 from raftkv.lab.sim.api.text import MAX_PADDING_BYTES, REQUESTS, parse_request
-from raftkv.lab.workloads import append, bank, kv, lease, register, watch
+from raftkv.lab.sim.scenario import Operation, Scenario
+from raftkv.lab.workloads import bank, kv, watch
 from raftkv.lab.workloads.mixed import MixedWorkload
 from raftkv.lab.workloads.port import OperationWords
 from raftkv.text.durations import parse_duration
 
-MAX_TTL_SECONDS = 45
+MAX_TTL_SECONDS = 3600
 """Limit on a TTL in the lease workload, whose final operations wait for expiry. A longer one is rejected."""
 
 _LOCK = ("acquire TTL", "update V SECONDS", "keep", "release")
@@ -39,11 +40,12 @@ FORMS: dict[str, Sequence[str]] = {
     "watch": (
         "change K=V|K...",
         "compact",
-        "watch K*|K now|first|past|future|resume SECONDS [prev|progress|fragment|noput|nodelete|slow...]",
-        "catch-up K*|K",
+        "watch RANGE now|first|past|future|resume SECONDS [prev|progress|fragment|noput|nodelete|slow...]",
+        "catch-up RANGE",
     ),
     "lease": (
-        "grant N TTL", "keepalive N", "revoke N", "ttl N", "put K V N", "get K", "delete K", "rest SECONDS"
+        "grant ID TTL", "keepalive ID", "revoke ID", "ttl ID", "put K V ID", "get K", "delete K",
+        "rest SECONDS",
     ),
     "lock": _LOCK,
     "unfenced": _LOCK,
@@ -52,14 +54,15 @@ FORMS: dict[str, Sequence[str]] = {
 }  # fmt: skip
 """Capitals are ``ARGUMENTS``, ``|`` separates choices, and the last word may be repeated or optional."""
 
-PREFIXES = {
-    "kv": kv.PREFIX,
-    "register": register.PREFIX,
-    "append": append.PREFIX,
-    "watch": watch.PREFIX,
-    "lease": lease.PREFIX,
+OWN_KEYS = {
+    "kv": f"{kv.PREFIX}.*|probe",
+    "bank": f"{bank.PREFIX}.*",
+    "set": "s|s/.*",
+    "counter": "n",
+    "lock": "lock/.*|lock-data",
+    "election": "election/.*",
 }
-"""The first letter of each workload's keys in a mixed run, where their checks must not see each other's."""
+"""The keys that a part of a mixed run takes for its own, as patterns. The others own those that they use."""
 
 
 class Argument(NamedTuple):
@@ -79,16 +82,24 @@ def _is_padded(word: str) -> bool:
 
 
 ARGUMENTS = {
-    "K": Argument("a key", lambda word: word != "*"),
+    "K": Argument("a key", bool),
+    "RANGE": Argument("a key, or a prefix and '*'", lambda word: word != "*"),
     "V": Argument("a value", bool),
     "N": Argument("a whole number from 0", _up_to(2**63 - 1)),
+    "ID": Argument("a lease's number", lambda word: _up_to(2**63 - 1)(word.removeprefix("-"))),
     "TTL": Argument("whole seconds", _up_to(2**63 - 1)),
-    "SECONDS": Argument("a duration such as 1.5 or 500ms", lambda word: parse_duration(word) is not None),
+    "SECONDS": Argument(
+        "a duration such as 1.5 or 500ms", lambda word: word == "inf" or parse_duration(word) is not None
+    ),
     "ACCOUNT": Argument(f"{bank.NAMES[0]} to {bank.NAMES[-1]}", bank.NAMES.__contains__),
 }
 
 NARROWER = {
-    "kv": {"V": Argument(f"a value, which '*' may pad to at most {MAX_PADDING_BYTES}", _is_padded)},
+    "kv": {"V": Argument(f"one word, or WORD*SIZE to pad it to at most {MAX_PADDING_BYTES}", _is_padded)},
+    **{
+        name: {"K": Argument("a key without ':'", lambda word: ":" not in word)}
+        for name in ("append", "rw-register")
+    },
     "lease": {"TTL": Argument(f"whole seconds up to {MAX_TTL_SECONDS}", _up_to(MAX_TTL_SECONDS))},
 }
 """The arguments that one workload restricts further."""
@@ -96,37 +107,41 @@ NARROWER = {
 _NAME = re.compile("[A-Z]+")
 
 
-def check_request(workload: str, words: OperationWords) -> None:
-    """Raise ConfigError unless the words are a request of the workload."""
-    is_mixed = workload == MixedWorkload.name
-    if is_mixed:
-        workload, words = words[0], words[1:]
-        if workload not in MixedWorkload.parts or not words:
+def check_request(workload: str, words: OperationWords) -> OperationWords:
+    """Return a request of the workload with its keywords in lower case. Raises ConfigError."""
+    if workload == MixedWorkload.name:
+        if words[0] not in MixedWorkload.parts or len(words) == 1:
             raise ConfigError(f"write one of {', '.join(MixedWorkload.parts)}, and then its request")
+        return (words[0], *check_request(words[0], (words[1].lower(), *words[2:])))
     arguments = ARGUMENTS | NARROWER.get(workload, {})
-    if is_mixed and (prefix := PREFIXES.get(workload)):
-        arguments["K"] = Argument(f"a key that starts with {prefix!r}", lambda word: word.startswith(prefix))
     forms = {form.split()[0]: form for form in FORMS[workload]}
     verbs = [*REQUESTS, *forms] if workload in API_WORKLOADS else list(forms)
     if words[0] not in verbs:
         raise ConfigError(f"{words[0]!r} is not a request of workload {workload}; use {', '.join(verbs)}")
     if (form := forms.get(words[0])) is None:
         parse_request(words, 0)
-    elif not _fits(form.split(), words, arguments):
+        return words
+    if (fitted := _fitted(form.split(), words, arguments)) is None:
         legend = [f"{name} is {arguments[name].meaning}" for name in dict.fromkeys(_NAME.findall(form))]
         raise ConfigError("; ".join([f"write this request as '{form}'", *legend]))
-    elif words[0] in ("move", "transfer") and words[1] == words[2]:
+    if words[0] in ("move", "transfer") and words[1] == words[2]:
         raise ConfigError(f"{words[0]} needs a target other than its source")
+    return fitted
 
 
-def _fits(form: list[str], words: OperationWords, arguments: dict[str, Argument]) -> bool:
+def _fitted(form: list[str], words: OperationWords, arguments: dict[str, Argument]) -> OperationWords | None:
+    """Return the words, with keywords in lower case, if they have the form."""
     if "..." in form[-1]:
         repeats = max(len(words) - len(form) + 1, 0 if form[-1].startswith("[") else 1)
         form = [*form[:-1], *[form[-1].strip("[.]")] * repeats]
-    return len(form) == len(words) and all(
-        any(_is_like(choice, word, arguments) for choice in choices.split("|"))
-        for choices, word in zip(form, words, strict=True)
-    )
+    if len(form) != len(words):
+        return None
+    pairs = [
+        (one.split("|"), word if _NAME.search(one) else word.lower())
+        for one, word in zip(form, words, strict=True)
+    ]
+    fits = all(any(_is_like(choice, word, arguments) for choice in choices) for choices, word in pairs)
+    return tuple(word for _, word in pairs) if fits else None
 
 
 def _is_like(choice: str, word: str, arguments: dict[str, Argument]) -> bool:
@@ -134,3 +149,70 @@ def _is_like(choice: str, word: str, arguments: dict[str, Argument]) -> bool:
     found = re.fullmatch(_NAME.sub("(.+?)", re.escape(choice)), word)
     names = _NAME.findall(choice)
     return found is not None and all(arguments[name].accepts(found[at]) for at, name in enumerate(names, 1))
+
+
+def _parts_of(scenario: Scenario) -> Iterator[tuple[Operation, str, OperationWords]]:
+    """Yield each operation with its workload, and its words without the prefix of a mixed run."""
+    for one in scenario.operations:
+        if scenario.workload == MixedWorkload.name:
+            yield one, one.words[0], one.words[1:]
+        else:
+            yield one, scenario.workload, one.words
+
+
+def _keys_in(workload: str, words: OperationWords) -> Sequence[str]:
+    """Return the keys that a valid request of a part of ``mixed`` names."""
+    match workload, words:
+        case "kv", ("scan" | "list", *keys) | ("move", *keys, _):
+            return keys
+        case ("kv" | "register", (_, key, *_)) | ("lease", ("put" | "get" | "delete", key, *_)):
+            return [key]
+        case "append", (_, *items):
+            return [item.split(":")[1] for item in items]
+        case "watch", ("change", *items):
+            return [item.partition("=")[0] for item in items]
+        case "watch", (_, watched, *_):
+            return [watch.written_by_catch_up(watched)]
+    return []
+
+
+def check_keys(scenario: Scenario) -> None:
+    """Raise ConfigError if two parts of a mixed run share a key, since each checks only its own writes."""
+    if scenario.workload != MixedWorkload.name:
+        return
+    used = {one.words[0] for one in scenario.operations}
+    patterns = {part: pattern for part, pattern in OWN_KEYS.items() if part in used}
+    users = dict.fromkeys(bank.NAMES, "bank")  # every mixed run creates the accounts
+    for operation, part, words in _parts_of(scenario):
+        for key in _keys_in(part, words):
+            owner = next((name for name, pattern in patterns.items() if re.fullmatch(pattern, key)), "")
+            if part == "kv" and owner != part:
+                raise scenario.error_at(operation, f"in a mixed run, keys of kv start with {kv.PREFIX!r}")
+            if (owner := owner or users.setdefault(key, part)) != part:
+                raise scenario.error_at(
+                    operation, f"the key {key!r} belongs to {owner}; use another for {part}"
+                )
+
+
+def first_repeat(scenario: Scenario) -> Operation | None:
+    """Return the first request that repeats an element or a lease id, which the checks need to be unique."""
+    seen: set[tuple[str, str, int]] = set()
+    for operation, workload, words in _parts_of(scenario):
+        numbered: list[Sequence[str]] = []
+        if workload in ("append", "rw-register"):
+            numbered = [item.split(":")[1:] for item in words[1:] if not item.startswith("r:")]
+        elif (workload, words[0]) in (("set", "add"), ("set", "insert"), ("lease", "grant")):
+            numbered = [("", words[1])]
+        for key, number in numbered:
+            if (element := (workload, key, int(number))) in seen:
+                return operation
+            seen.add(element)
+    return None
+
+
+def longest_ttl(scenario: Scenario) -> int:
+    """Return the longest TTL that the lease workload requests, or 0."""
+    grants = (
+        words for _, workload, words in _parts_of(scenario) if (workload, words[0]) == ("lease", "grant")
+    )
+    return max((int(words[2]) for words in grants), default=0)

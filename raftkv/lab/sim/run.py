@@ -15,6 +15,7 @@ from math import inf
 from typing import Any, TypeVar
 
 from raftkv.errors import ConfigError, RaftKvError
+from raftkv.lab.checkers.history import HistoryError
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.sim.checks import damaged_copies, final
 from raftkv.lab.sim.checks.availability import Availability
@@ -28,7 +29,9 @@ from raftkv.lab.sim.clients import PROBES, SimClients, with_clock_faults
 from raftkv.lab.sim.faults import healing
 from raftkv.lab.sim.faults.driver import Driver, check_fault
 from raftkv.lab.sim.faults.operator_requests import Operator
-from raftkv.lab.sim.scenario import OFF, SAFETY_END, Operation, Scenario, member_name, member_number
+from raftkv.lab.sim.requests import first_repeat, longest_ttl
+from raftkv.lab.sim.scenario import OFF, Operation, Scenario, member_name, member_number
+from raftkv.lab.sim.scenario_file import untested_lines
 from raftkv.lab.sim.world import limits
 from raftkv.lab.sim.world.endless import interrupting_endless_loops
 from raftkv.lab.sim.world.loop import OWNER, Deadlock, Livelock, SimLoop
@@ -41,10 +44,13 @@ from raftkv.text.values import plain
 T = TypeVar("T")
 
 LIVENESS_SECONDS = 20.0
-"""Seconds that the healed members get to elect a leader, catch up and serve. After that the run fails."""
+"""Seconds that the healed members get to elect a leader, catch up and serve. After that the run fails.
+
+The time for the election grows with an election timeout above one second.
+"""
 
 FINAL_OPERATIONS_SECONDS = 60.0
-"""Seconds that clients get for their final operations, which include waiting for leases to expire."""
+"""Seconds that clients get for their final operations, besides twice the longest TTL, to wait for expiry."""
 
 FINAL_TIMEOUT_SECONDS = 15.0
 """Timeout in seconds of a final operation; longer than a watch needs to catch up."""
@@ -67,7 +73,8 @@ class Result:
 
     ``check`` names the first check that failed ("" if none), ``detail`` describes the failure and
     ``failed_at`` is its time. ``early`` means that it happened before healing, and ``at_end`` that a check of
-    the whole history or state found it. ``note`` is set if too few members could be healed to serve.
+    the whole history or state found it. ``note`` says if too few members could be healed to serve, and which
+    lines of a script did less than they say.
 
     ``seconds`` and ``check_seconds`` are wall-clock times; all others are simulated seconds.
     ``safety_seconds`` runs until healing or the failure, and ``fault_seconds`` is the part of it with an
@@ -192,6 +199,8 @@ class _Run:
             self.fail(failure.check, failure.detail, self.loop.now if failure.at is None else failure.at)
         else:
             self._finish_result()
+            notes = [self.result.note, *untested_lines(self.scenario, self.clients.fates)]
+            self.result.note = "; ".join(filter(None, notes))
 
     async def _later_phases(self) -> None:
         if await self._heal():
@@ -222,7 +231,7 @@ class _Run:
         tasks = [
             asyncio.create_task(self.clients.client(name, todo)) for name, todo in sorted(clients.items())
         ]
-        end = self.scenario.heal.at if self.scenario.heal is not None else SAFETY_END
+        end = self.scenario.safety_end
         for fault in self.scenario.faults:
             if fault.at < end:
                 await self._until(fault.at)
@@ -283,15 +292,16 @@ class _Run:
 
     async def _liveness_phase(self) -> None:
         """Check that the healed members elect a leader, serve all clients, converge and stay stable."""
-        deadline = self.loop.now + LIVENESS_SECONDS
+        deadline = self.loop.now + LIVENESS_SECONDS * max(1.0, self.world.election_seconds)
         self.clients.serving = lambda: self.healed_voters
         if not await self._comes_true(self._agrees, deadline):
             raise CheckFailed(f"liveness of {self._what_is_missing()}", self._describe_members())
         await self._await_clients()
         await self._with_timeout("requests", self._probe())
         if self.clients.probes is not self.workload:
+            seconds = FINAL_OPERATIONS_SECONDS + 2 * longest_ttl(self.scenario)
             try:
-                await self._with_timeout("last words", self._run_final_operations(), FINAL_OPERATIONS_SECONDS)
+                await self._with_timeout("last words", self._run_final_operations(), seconds)
             except CheckFailed as never_ended:
                 anomaly = self._first_anomaly()
                 self.result.at_end = anomaly is not None
@@ -457,12 +467,15 @@ class _Run:
         return next(filter(None, map(final.anomaly_of, findings)), None)
 
     def _findings(self, truth: ChangeHistory) -> list[Finding]:
-        """Check the clients' histories. Without a majority, a history may be too empty for a verdict."""
+        """Check the clients' histories. Without clients or a majority, they may allow no verdict."""
         known = with_clock_faults(truth, self.scenario)
-        found = self.workload.check(known)
+        try:
+            found = self.workload.check(known)
+        except HistoryError as error:
+            raise self.scenario.error_at(first_repeat(self.scenario), error.reason) from None
         if self.clients.probes is not self.workload:
             found += self.clients.probes.check(known)
-        silent = bool(self.result.note)
+        silent = bool(self.result.note) or not self.scenario.operations
         return [one for one in found if not (silent and one.verdict.validity is Validity.UNKNOWN)]
 
     def _checked_members(self) -> list[Member]:

@@ -159,6 +159,11 @@ class Scenario:
         """The names of the initial members."""
         return tuple(f"n{number}" for number in range(1, self.nodes + 1))
 
+    @property
+    def safety_end(self) -> float:
+        """The time of the healing."""
+        return SAFETY_END if self.heal is None else self.heal.at
+
 
 def member_name(node_id: int) -> str:
     """Return a member's name in scenarios, or "" for id 0."""
@@ -178,7 +183,7 @@ def parse_links(words: tuple[str, ...]) -> list[Link]:
     links = []
     for word in words:
         source, arrow, target = word.partition(">")
-        if not arrow:
+        if not arrow or source.endswith("-"):
             raise ConfigError(f"{word!r} is not a link; use the form 'n1>n2'")
         links.append((member_number(source), member_number(target)))
     return links
@@ -268,6 +273,7 @@ def parse_scenario(text: str) -> Scenario:
             places[timed] = number
         except ConfigError as error:
             raise ConfigError(f"line {number}: {line.strip()[:200]!r}: {error}") from error
+    faults.sort(key=lambda fault: fault.at)
     return replace(scenario, operations=tuple(operations), faults=tuple(faults), lines=places)
 
 
@@ -295,7 +301,7 @@ def _parse_setting(scenario: Scenario, words: list[str]) -> Scenario:
         case ["beyond", "repair"]:
             return replace(scenario, beyond_repair=True)
         case ["heal", "at", at, "with", *who]:
-            return replace(scenario, heal=_parse_heal(parse_seconds(at), who))
+            return replace(scenario, heal=_parse_heal(_finite_seconds(at), who))
     raise ConfigError(
         "unknown line; use 'nodes N', 'seed N', 'workload NAME', 'option NAME VALUE', 'network 1ms..30ms', "
         "'disk 1ms..4ms', 'beyond repair', 'at TIME ...' or 'heal at TIME with MEMBERS'"
@@ -315,7 +321,9 @@ def _parse_event(words: list[str]) -> Operation | Fault:
     match words:
         case ["at", at, client, "via", via, *what] if _CLIENT.fullmatch(client) and what:
             member_number(via)
-            return Operation(parse_seconds(at), client, via, tuple(what))
+            return Operation(_finite_seconds(at), client, via, tuple(what))
+        case ["at", _, client, *rest] if _CLIENT.fullmatch(client) or rest[:1] == ["via"]:
+            raise ConfigError("write a request as 'at TIME c1 via n1 REQUEST'; clients are c1, c2 and so on")
         case ["at", at, kind, *arguments]:
             seconds = 0.0
             if "for" in arguments:
@@ -336,9 +344,15 @@ def parse_seconds(text: str) -> float:
     return seconds
 
 
+def _finite_seconds(text: str) -> float:
+    if math.isinf(seconds := parse_seconds(text)):
+        raise ConfigError(f"the run would never reach {text!r}; give a time such as '2.5'")
+    return seconds
+
+
 def _in_seconds(text: str) -> str:
     """Convert a duration to a bare number of seconds. One without a unit is returned unchanged."""
-    seconds = parse_seconds(text)
+    seconds = _finite_seconds(text)
     return text if re.fullmatch(r"[-+.\de_]+", text) else _number(seconds)
 
 
@@ -389,8 +403,8 @@ def parse_percent(text: str) -> float:
         percent = float(text[:-1]) if text.endswith("%") else math.nan
     except ValueError:
         percent = math.nan
-    if math.isnan(percent):
-        raise ConfigError(f"{text!r} is not a percentage such as '2%'")
+    if not 0 <= percent <= 100:
+        raise ConfigError(f"{text!r} is not a percentage between 0% and 100%")
     return _rounded(percent / 100)
 
 

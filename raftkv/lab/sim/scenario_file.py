@@ -1,6 +1,6 @@
-"""Reads scenario files, and validates them before the run starts."""
+"""Reads scenario files, validates them before the run, and reports the lines that it did not carry out."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -8,10 +8,10 @@ from random import Random
 
 from raftkv.errors import ConfigError
 from raftkv.lab.sim.api.generate import API_WORKLOADS
-from raftkv.lab.sim.faults.driver import check_fault
-from raftkv.lab.sim.faults.triggers import strangers_in
-from raftkv.lab.sim.requests import check_request
-from raftkv.lab.sim.scenario import Scenario, member_number, parse_scenario
+from raftkv.lab.sim.faults.driver import check_fault, ignored_in
+from raftkv.lab.sim.faults.triggers import effect_of, strangers_in
+from raftkv.lab.sim.requests import check_keys, check_request
+from raftkv.lab.sim.scenario import Operation, Scenario, member_number, parse_scenario
 from raftkv.lab.sim.world.limits import LIMITS
 from raftkv.lab.sim.world.members import SWITCHES
 from raftkv.lab.sim.world.world import OPTIONS
@@ -24,6 +24,9 @@ MAX_BYTES = 64 * 1024 * 1024
 
 MAX_NODES = 100
 """Maximum number of initial members. A scenario with more is rejected."""
+
+MAX_LISTED_LINES = 8
+"""The line numbers that a note lists. It counts the others."""
 
 _SWITCH_VALUES = {
     **dict.fromkeys(("true", "yes", "on", "1"), "true"),
@@ -50,9 +53,13 @@ def read_scenario(path: Path) -> Scenario:
     for fault in scenario.faults:
         with _at(scenario, fault):
             check_fault(fault)
+    operations, lines = [], dict(scenario.lines)
     for operation in scenario.operations:
         with _at(scenario, operation):
-            check_request(scenario.workload, operation.words)
+            operations.append(operation._replace(words=check_request(scenario.workload, operation.words)))
+        lines[operations[-1]] = lines[operation]
+    scenario = replace(scenario, operations=tuple(operations), lines=lines)
+    check_keys(scenario)
     with _at(scenario, "heal"):
         for name in scenario.heal.core if scenario.heal else ():
             member_number(name)
@@ -64,6 +71,26 @@ def read_scenario(path: Path) -> Scenario:
         with _at(scenario, f"option {name}"):
             options[name] = _option_value(name, value)
     return replace(scenario, options=options)
+
+
+def untested_lines(scenario: Scenario, fates: Mapping[Operation, str]) -> Iterator[str]:
+    """Describe the lines of a script that did less than they say. ``fates`` has those of the requests."""
+    if not scenario.lines:
+        return
+    found: dict[str, list[int]] = {}
+    texts: dict[object, str] = {operation: f"request {fate}" for operation, fate in fates.items()}
+    for fault in scenario.faults:
+        if fault.at >= scenario.safety_end:
+            texts[fault] = f"ignored, since faults end at {scenario.safety_end:g} s"
+        elif words := ignored_in(effect := effect_of(fault)):
+            texts[fault] = f"{effect.kind} ignores {words!r}"
+    for item, number in scenario.lines.items():
+        if item in texts:
+            found.setdefault(texts[item], []).append(number)
+    for text, numbers in found.items():
+        listed = ", ".join(map(str, sorted(numbers)[:MAX_LISTED_LINES]))
+        more = f" and {len(numbers) - MAX_LISTED_LINES} more" * (len(numbers) > MAX_LISTED_LINES)
+        yield f"line{'s' * (len(numbers) > 1)} {listed}{more}: {text}"
 
 
 @contextmanager

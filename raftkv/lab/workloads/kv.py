@@ -185,7 +185,8 @@ class KvWorkload(BaseWorkload[Session]):
     def last_words(self, number: int) -> Sequence[OperationWords]:
         seen = (key for session in self.sessions for key in session.seen if key.startswith(PREFIX))
         keys = dict.fromkeys((*self._keys, *seen))
-        return [("put", self._probe, f"p{number}"), ("scan", *keys, self._probe)]
+        read = "scan" if len(keys) <= KEYS else "list"  # a txn cannot hold any number of reads
+        return [("put", self._probe, f"p{number}"), (read, *keys, self._probe)]
 
     def _owns(self, key: str) -> bool:
         own = bool(self._prefix) and key.startswith(self._prefix)

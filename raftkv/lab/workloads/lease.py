@@ -40,6 +40,9 @@ MAX_TTL_SECONDS = 4
 GRACE_SECONDS = 6.0
 """Seconds that a lease may outlive its TTL after all faults have ended."""
 
+SLOW_CLOCK_FRACTION = 0.125
+"""The further grace for each second of a TTL above ``MAX_TTL_SECONDS``: a healthy clock may be slow."""
+
 CLIENTS_PER_KEY_SET = 8
 """The number of keys grows with each this many clients.
 
@@ -184,7 +187,7 @@ class LeaseWorkload(BaseWorkload[LeaseClient]):
             return []
         for session in self.sessions:
             session.rested_at = None  # a script may rest while there are faults
-        rests = int((self._longest_ttl() + GRACE_SECONDS) / REST_SECONDS) + 1
+        rests = int((self._longest_ttl() + self._grace()) / REST_SECONDS) + 1
         leases = self._granted()
         asked = leases[:: len(leases) // MAX_FINAL_QUERIES + 1]
         reads: list[OperationWords] = [("get", key) for key in self._used()]
@@ -195,6 +198,9 @@ class LeaseWorkload(BaseWorkload[LeaseClient]):
         """Return the longest TTL that was granted, or may have been."""
         grants = (one for one in self.operations() if one.input[0] == "grant")
         return max([MAX_TTL_SECONDS, *(one.input[2] for one in grants)])
+
+    def _grace(self) -> float:
+        return GRACE_SECONDS + SLOW_CLOCK_FRACTION * (self._longest_ttl() - MAX_TTL_SECONDS)
 
     def _granted(self) -> list[int]:
         """Return the leases that were requested and not definitely revoked."""
@@ -213,7 +219,7 @@ class LeaseWorkload(BaseWorkload[LeaseClient]):
             self.operations(),
             truth.changes if truth is not None else None,
             min(rested, default=None),
-            GRACE_SECONDS,
+            self._grace(),
             truth.slack_for(self._longest_ttl()) if truth is not None else 0.0,
         )
 

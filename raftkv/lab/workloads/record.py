@@ -135,7 +135,7 @@ async def read_first(port: Port, message: Any) -> Any:
 
 def seconds_in(word: str) -> float:
     """Return the duration that a word of an operation gives. Raises ConfigError."""
-    if (seconds := parse_duration(word)) is None:
+    if (seconds := inf if word == "inf" else parse_duration(word)) is None:
         raise ConfigError(f"{word!r} is not a duration such as 1.5 or 500ms")
     return seconds
 

@@ -295,13 +295,13 @@ class WatchClient(Recorder):
 
     async def _catch_up(self, watched: str, port: Port) -> Outcome:
         """Write a key and wait for its event, before which all earlier events must arrive."""
-        key = watched.replace("*", "/end")
+        key = written_by_catch_up(watched)
         try:
             written = revision_of(await port.call(put(key, f"c{self.number}")))
         except RaftKvError as error:
             return outcome_of(error)
         request = self._request(watched, "resume", ("prev",))
-        if not request.start_revision:
+        if not 0 < request.start_revision <= written:  # a watch from the future would miss this write
             request.start_revision = written
         until = port.now() + CATCH_UP_SECONDS
         limits = WatchLimits(CATCH_UP_SECONDS, until=written)
@@ -311,6 +311,11 @@ class WatchClient(Recorder):
             last.timed_out = port.now() >= until
             return Outcome.UNKNOWN
         return outcome
+
+
+def written_by_catch_up(watched: str) -> str:
+    """Return the key that ``catch-up`` writes in a watched range."""
+    return f"{watched[:-1]}/end" if watched.endswith("*") else watched
 
 
 def _change_of(item: str) -> PutRequest | DeleteRangeRequest:

@@ -10,7 +10,7 @@ import pytest
 from raftkv.errors import ConfigError
 from raftkv.lab.sim.api.generate import API_WORKLOADS
 from raftkv.lab.sim.api.text import REQUESTS
-from raftkv.lab.sim.requests import FORMS, PREFIXES, check_request
+from raftkv.lab.sim.requests import FORMS, check_request
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import FORMAT, Operation, parse_scenario
 from raftkv.lab.sim.search.generate import PROFILES, generate_scenario
@@ -22,6 +22,7 @@ MANUAL = Path(__file__).parents[3] / "docs/lab/simulator-scripts.md"
 
 SAMPLES = {
     "K": ["x", "k1", "alive", "probe", "\u00fc", "x/y"],
+    "RANGE": ["x", "x*", "k*", "alive", "a*b"],
     "V": ["a", "a", "b", "0", "v*30"],
     "TTL": ["0", "1", "2", "3", "10", "45"],
     "SECONDS": ["0", "0.1", "500ms", "2", "5", "100"],
@@ -33,11 +34,11 @@ def typed_request(workload, random, numbers, prefix=""):
     """Return a request as a person might write it, with keys and values that no campaign generates."""
     if workload == "mixed":
         part = random.choice(MixedWorkload.parts)
-        return (part, *typed_request(part, random, numbers, PREFIXES.get(part, "")))
+        return (part, *typed_request(part, random, numbers, "k" if part == "kv" else f"my-{part}-"))
 
     def argument(found):
-        if found[0] != "N":
-            return (prefix if found[0] == "K" else "") + random.choice(SAMPLES[found[0]])
+        if found[0] not in ("N", "ID"):
+            return (prefix if found[0] in ("K", "RANGE") else "") + random.choice(SAMPLES[found[0]])
         if workload == "lease" and verb != "grant":
             return str(random.choice(numbers))
         numbers.append(len(numbers))
@@ -105,17 +106,17 @@ def test_generated_requests_are_accepted(workload):
 @pytest.mark.parametrize(
     ("workload", "text", "error"),
     [
-        ("kv", "put k1 a*99999999999", "may pad to at most"),
+        ("kv", "put k1 a*99999999999", "WORD*SIZE to pad it to at most"),
         ("kv", "move k1 k1 a", "other than its source"),
         ("kv", "scan", "as 'scan K...'"),
         ("bank", "transfer b1 b9 5", "ACCOUNT is b1 to b6"),
         ("rw-register", "txn r:x a:x:1", "as 'txn r:K|w:K:N...'"),
         ("watch", "watch w* now 1 perv", "[prev|progress|"),
-        ("watch", "watch * now 1", "K is a key"),
-        ("lease", "grant 1 60", "TTL is whole seconds up to 45"),
-        ("lease", f"grant {2**63} 2", "N is a whole number"),
+        ("watch", "watch * now 1", "RANGE is a key, or a prefix"),
+        ("lease", "grant 1 3601", "TTL is whole seconds up to 3600"),
+        ("lease", f"grant {2**63} 2", "ID is a lease's number"),
         ("lock", "update a nan", "SECONDS is a duration"),
-        ("mixed", "register write k1 1", "K is a key that starts with 'r'"),
+        ("append", "txn a:user:1:5", "K is a key without ':'"),
         ("mixed", "chess e4", "write one of kv, watch"),
         ("mixed", "bank", "and then its request"),
         ("api", "put kee=a as=root", "PutRequest has no field 'kee'"),
@@ -125,6 +126,20 @@ def test_generated_requests_are_accepted(workload):
 def test_invalid_request_is_explained(workload, text, error):
     with pytest.raises(ConfigError, match=re.escape(error)):
         check_request(workload, tuple(text.split()))
+
+
+@pytest.mark.parametrize(
+    ("workload", "typed", "meant"),
+    [
+        ("watch", "watch W* NOW 1 Prev", "watch W* now 1 prev"),
+        ("mixed", "kv PUT kA B", "kv put kA B"),
+        ("sessions", "lock 2 inf RELEASE", "lock 2 inf release"),
+        ("kv", "put * A", "put * A"),
+        ("lease", "grant -1 60", "grant -1 60"),
+    ],
+)
+def test_only_keys_and_values_keep_their_case(workload, typed, meant):
+    assert check_request(workload, tuple(typed.split())) == tuple(meant.split())
 
 
 def test_the_manual_has_every_request_in_its_workloads_row():

@@ -8,6 +8,8 @@ from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
 from raftkv.lab.checkers.verdict import Validity, Verdict
 from raftkv.lab.sim.checks.final import anomaly_of
+from raftkv.lab.sim.faults.driver import ignored_in
+from raftkv.lab.sim.faults.triggers import effect_of
 from raftkv.lab.sim.scenario import FORMAT, format_scenario, parse_scenario
 from raftkv.lab.sim.scenario_file import read_scenario
 from raftkv.lab.sim.search.campaign import Job
@@ -85,6 +87,22 @@ def test_generated_scenarios_are_valid_files(profile, tmp_path, long):
         ("at 0.1 weather rain", "such as '1ms..30ms'"),
         ("at 0.1 c1 via n1 fly k1", "'fly' is not a request of workload kv; use get, put"),
         ("at 0.1 c1 via n1 past", "write this request as 'past K'; K is a key"),
+        ("at 0.1 alice via n1 get k1", "clients are c1, c2"),
+        ("at 0.1 c1 get k1", "'at TIME c1 via n1 REQUEST'"),
+        ("at inf c1 via n1 get k1", "would never reach"),
+        ("heal at inf with n1", "would never reach"),
+        ("at 0.1 jump n1 inf", "would never reach"),
+        ("at 0.1 jump n1 -5", "can only jump ahead"),
+        ("at 0.1 cut n1->n2", "use the form 'n1>n2'"),
+        ("at 0.1 when elected kill peer", "'elected' has no 'peer'"),
+        ("network 1ms..2ms loss 150%", "between 0% and 100%"),
+        ("option election-timeout 150", "at least 5 times"),
+        ("option auto-compaction-seconds -1", "a member refuses the options"),
+        ("option max-txn-ops 2\nworkload bank\nat 0.1 c1 via n1 read", "too small"),
+        ("at 0.1 c901 via n1 read\nworkload bank", "use another client"),
+        ("at 0.1 c1 via n1 kv put x 1\nworkload mixed", "keys of kv start with 'k'"),
+        ("at 0.1 c1 via n1 register read b1\nworkload mixed", "'b1' belongs to bank"),
+        ("at 0 c1 via n1 lease get n\nat 0 c1 via n1 counter read\nworkload mixed", "belongs to counter"),
         ("heal at 0 with n1", "to start"),
         ("heal at 1 with n1,n2", "'n1,n2' is not a member name"),
     ],
@@ -96,6 +114,85 @@ def test_error_names_the_file_the_line_and_the_cause(line, cause, tmp_path, caps
     error = capsys.readouterr().err
     assert error.startswith(f"raftkv: {file}: line 3: ")
     assert cause in error
+
+
+def replayed(lines, tmp_path, capsys):
+    """Replay a script, by default on one member, and return the exit code and the output."""
+    (tmp_path / "s").write_text("\n".join([FORMAT, "nodes 1", "heal at 3 with n1", *lines.split(";")]))
+    code = main(["sim", "replay", str(tmp_path / "s")])
+    return code, "".join(capsys.readouterr())
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "workload bank",
+        "workload watch; at 2 c1 via n1 watch x future 0.5",
+        "workload watch; at 2 c1 via n1 watch a*b now 0.5",
+        "workload watch; at 14 c1 via n1 watch x now 5; at 24 c1 via n1 change x",
+        "workload lease; at 0 drift n1 0.89; at 2 c1 via n1 grant 1 100; at 2 c1 via n1 put x v 1",
+        "workload lease; at 0 drift n1 0.3; at 2 c1 via n1 grant 1 10; at 2 c1 via n1 put x v 1",
+        "workload mixed; at 2 c1 via n1 register write key 1; at 2 c1 via n1 append txn a:x:1",
+        "at 2 slow-disk n1 100000; at 2.5 c1 via n1 put x 1",
+        "at 0 kill n1",
+        "disk 5s..10s",
+        "nodes 3; option election-timeout 30s; heal at 3 with n2 n3 others cut",
+        "at 2 leader-crash kill for 0.5",
+        pytest.param(";".join(f"at 2 c1 via n1 get k{key}" for key in range(130)), id="130 keys"),
+    ],
+)
+def test_a_correct_cluster_passes(lines, tmp_path, capsys):
+    code, output = replayed(lines, tmp_path, capsys)
+    assert code == Exit.OK, output
+
+
+@pytest.mark.parametrize(
+    ("workload", "first", "second"),
+    [
+        ("set", "add 1", "insert 1"),
+        ("append", "txn a:x:1", "txn a:y:1 a:x:01"),
+        ("mixed", "lease grant 1 2; at 2 c1 via n1 lease revoke 1", "lease grant 1 2"),
+    ],
+)
+def test_a_repeated_number_is_reported_with_its_line(workload, first, second, tmp_path, capsys):
+    lines = f"workload {workload}; at 2 c1 via n1 {first}; at 2.5 c1 via n1 {second}"
+    code, output = replayed(lines, tmp_path, capsys)
+    assert code == Exit.USAGE
+    assert f"line {4 + lines.count(';')}: both " in output
+
+
+def test_a_pass_names_the_lines_that_did_less_than_they_say(tmp_path, capsys):
+    lines = [
+        "workload lock",
+        "at 1 c1 via n1 release",
+        "at 1 c1 via n1 acquire 9",
+        "at 1 c1 via n1 update v 5",
+        "at 2 crash n1 all writting for 1",
+        "at 2.5 c2 via n1 acquire 1",
+        "at 3 kill n1",
+        "at 0 when deposed pause it 3",
+        "at 2.7 crash n1 all writing",
+    ]
+    code, output = replayed(";".join(lines), tmp_path, capsys)
+    assert code == Exit.OK
+    assert output.splitlines()[1].strip().split("; ") == [
+        "line 5: request not sent",
+        "line 7: request unanswered or cut short",
+        "line 8: crash ignores 'writting for 1'",
+        "line 9: request refused or failed",
+        "line 10: ignored, since faults end at 3 s",
+        "line 11: pause ignores '3'",
+    ]
+
+
+def test_generated_faults_have_no_ignored_words():
+    faults = [fault for seed in range(20) for fault in Job("light", 3).scenario(seed).faults]
+    assert {ignored_in(effect_of(fault)) for fault in faults} == {""}
+
+
+def test_faults_happen_in_the_order_of_their_times():
+    scenario = parse_scenario(f"{FORMAT}\nat 5 start n1\nat 2 kill n1\nat 2 cut n1>n2")
+    assert [fault.kind for fault in scenario.faults] == ["kill", "cut", "start"]
 
 
 def test_a_history_that_is_not_linearizable_is_reported_in_words():

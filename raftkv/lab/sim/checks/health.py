@@ -11,17 +11,13 @@ from math import inf
 from raftkv.lab.sim.faults.driver import KINDS
 from raftkv.lab.sim.scenario import Fault, Link
 from raftkv.lab.sim.world.events import Listener
-from raftkv.lab.sim.world.members import Member, Process
+from raftkv.lab.sim.world.members import MAX_DRIFT, Member, Process
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import Message
 from raftkv.raft.quorum import is_majority
-from raftkv.server.config import Config
 
 MAX_DELAY_TIMEOUTS = 0.1
 """The longest message delay and fsync, in election timeouts, that count as healthy."""
-
-MAX_DRIFT = 0.11
-"""The largest deviation of a healthy clock's rate from 1."""
 
 MAX_CLIQUE_MEMBERS = 9
 """With more healthy members than this, only all of them together are considered as a quorum."""
@@ -36,8 +32,7 @@ class Health(Listener):
 
     def __init__(self, world: World) -> None:
         self._world = world
-        milliseconds = world.scenario.options.get("election-timeout", Config().election_timeout)
-        self.timeout = int(milliseconds) / 1000
+        self.timeout = world.election_seconds
         self._members: dict[int, float] = {}
         self._links: dict[Link, float] = {}
         self._network = 0.0

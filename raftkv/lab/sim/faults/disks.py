@@ -5,7 +5,7 @@ from math import inf
 from raftkv.errors import ConfigError, StorageError
 from raftkv.lab.sim.faults.damage import DAMAGE_KINDS, damage, rot
 from raftkv.lab.sim.faults.driver import FACTOR, MEMBER, Driver, Effect, fault_kind, one_of
-from raftkv.lab.sim.scenario import SAFETY_END, Fault
+from raftkv.lab.sim.scenario import Fault
 from raftkv.lab.sim.world import io_faults
 from raftkv.lab.sim.world.io_faults import KILL
 from raftkv.lab.sim.world.members import LOG, SNAPSHOTS, Member
@@ -22,7 +22,7 @@ _CALL = (
 )
 
 
-@fault_kind("slow-disk", MEMBER, FACTOR)
+@fault_kind("slow-disk", MEMBER, FACTOR, lasts=True)
 def _slow_disk(driver: Driver, fault: Fault) -> Effect:
     member = driver.member_of(fault)
     member.slowness, syncs = float(fault.words[1]), member.syncs
@@ -30,17 +30,17 @@ def _slow_disk(driver: Driver, fault: Fault) -> Effect:
     return lambda: member.syncs > syncs
 
 
-@fault_kind("hung-disk", MEMBER, part=Part.TRANSFER)
+@fault_kind("hung-disk", MEMBER, part=Part.TRANSFER, lasts=True)
 def _hung_disk(driver: Driver, fault: Fault) -> Effect:
     """Block every fsync of a member until the fault or the safety phase ends."""
-    member, heal = driver.member_of(fault), driver.world.scenario.heal
+    member = driver.member_of(fault)
     end, syncs = driver.world.loop.now + fault.seconds if fault.seconds else inf, member.syncs
-    member.hung_until = min(end, SAFETY_END if heal is None else heal.at)
+    member.hung_until = min(end, driver.world.scenario.safety_end)
     driver.schedule_end(fault)
     return lambda: member.syncs > syncs
 
 
-@fault_kind("full-disk", MEMBER)
+@fault_kind("full-disk", MEMBER, lasts=True)
 def _full_disk(driver: Driver, fault: Fault) -> Effect:
     member = driver.member_of(fault)
     disk, refusals = member.disk, member.disk.refusals
@@ -59,7 +59,7 @@ def _disk_error(driver: Driver, fault: Fault) -> Effect:
     return lambda: "sync" in disk.failed_calls
 
 
-@fault_kind("io-error", *_CALL, one_of(io_faults.ERRORS), waits=True)
+@fault_kind("io-error", *_CALL, one_of(io_faults.ERRORS), waits=True, lasts=True)
 @fault_kind("crash-at", *_CALL, one_of((*OUTCOMES, KILL)), waits=True)
 def _strike_call(driver: Driver, fault: Fault) -> Effect:
     return driver.member_of(fault).io_faults.arm(fault.words[1:], fault.seconds)

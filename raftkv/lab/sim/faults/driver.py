@@ -63,6 +63,10 @@ class FaultKind(NamedTuple):
     arguments: Sequence[Argument]
     check: Callable[[tuple[str, ...]], object] | None = None
     """Validates all arguments together, including optional ones. Raises ConfigError."""
+    options: Collection[str] = ()
+    """The words that may follow the arguments. Without a ``check``, any other is reported as ignored."""
+    lasts: bool = False
+    """Whether it ends after ``for SECONDS``. Otherwise a duration is reported as ignored."""
     part: Part | None = None
     """The optional part of a core that the fault needs. A core that lacks it is spared the fault."""
     draw: Callable[[Random, str], tuple[str, float]] | None = None
@@ -115,6 +119,14 @@ def check_fault(fault: Fault) -> None:
         check(word)
     if kind.check is not None:
         kind.check(words)
+
+
+def ignored_in(fault: Fault) -> str:
+    """Return the words of a valid fault that have no meaning for its kind."""
+    kind = KINDS[fault.kind]
+    more = () if kind.check is not None else fault.words[len(kind.arguments) :]
+    duration = [f"for {fault.seconds:g}"] if fault.seconds and not kind.lasts else []
+    return " ".join([*(word for word in more if word not in kind.options), *duration])
 
 
 def members_in(words: Iterable[str]) -> list[str]:

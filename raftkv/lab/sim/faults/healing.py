@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from raftkv.lab.sim.faults.network import links_between
 from raftkv.lab.sim.scenario import OFF, RELIABLE, Link, Scenario
-from raftkv.lab.sim.world.members import NOT_HEALED, Member
+from raftkv.lab.sim.world.members import MAX_DRIFT, NOT_HEALED, Member
 from raftkv.lab.sim.world.world import CheckFailed, World
 from raftkv.raft.quorum import is_majority
 from raftkv.text.values import plain
@@ -106,8 +106,10 @@ def describe_gone(world: World) -> str:
 
 
 def _repair(world: World, member: Member) -> None:
-    """End a member's disk faults, and resume or restart it."""
+    """End a member's disk and clock faults, and resume or restart it."""
     member.slowness = 1.0
+    if abs(member.drift - 1) > MAX_DRIFT:
+        world.set_drift(member, 1.0)
     if member.disk.has_failed or (member.running is not None and member.running.is_stopping):
         world.crash(member, "")  # it would stop anyway, possibly much later
     member.disk.heal()

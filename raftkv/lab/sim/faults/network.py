@@ -24,17 +24,17 @@ _DUPLICABLE = tuple(MESSAGE_KINDS.values())
 _DIRECTION = one_of(("out", "in", "both", "one"))
 
 
-@fault_kind("cut", check=parse_links)
+@fault_kind("cut", check=parse_links, lasts=True)
 def _cut(driver: Driver, fault: Fault) -> Effect:
     return _cut_for(driver, fault, parse_links(fault.words))
 
 
-@fault_kind("isolate", MEMBER, _DIRECTION)
+@fault_kind("isolate", MEMBER, _DIRECTION, lasts=True)
 def _isolate(driver: Driver, fault: Fault) -> Effect:
     return _cut_for(driver, fault, _links_of(driver, driver.member_of(fault), fault.words[1]))
 
 
-@fault_kind("leader-cut", _DIRECTION)
+@fault_kind("leader-cut", _DIRECTION, lasts=True)
 def _leader_cut(driver: Driver, fault: Fault) -> Effect:
     leader = driver.leader()
     return leader is not None and _cut_for(driver, fault, _links_of(driver, leader, fault.words[0]))
@@ -58,14 +58,16 @@ def _cut_for(driver: Driver, fault: Fault, links: list[Link]) -> bool:
     return bool(links)
 
 
-@fault_kind("coups", one_of(("out", "in", "both")), ("DURATION", parse_delay), title="leader churn")
+@fault_kind(
+    "coups", one_of(("out", "in", "both")), ("DURATION", parse_delay), title="leader churn", lasts=True
+)
 def _leader_churn(driver: Driver, fault: Fault) -> Effect:
     churn = LeaderChurn(driver.world, fault.words[0], parse_delay(fault.words[1]))
     driver.schedule_end(fault, churn.stop)
     return lambda: churn.has_isolated
 
 
-@fault_kind("weather", ("1ms..30ms", str), check=parse_conditions, title="bad network")
+@fault_kind("weather", ("1ms..30ms", str), check=parse_conditions, title="bad network", lasts=True)
 def _weather(driver: Driver, fault: Fault) -> Effect:
     world = driver.world
     world.network.conditions, sent = parse_conditions(fault.words), world.network.counts["sent"]
@@ -93,15 +95,13 @@ def _parse_selection(words: Sequence[str], known: Sequence[str] = KINDS) -> Sele
 def _parse_release(words: Sequence[str]) -> tuple[Selection, float]:
     if not words[-1].endswith("%"):
         return _parse_selection(words), 1.0
-    if not 0 <= (share := parse_percent(words[-1])) <= 1:
-        raise ConfigError(f"{words[-1]!r} is not between 0% and 100%")
-    return _parse_selection(words[:-1]), share
+    return _parse_selection(words[:-1]), parse_percent(words[-1])
 
 
 _LINK: Argument = ("FROM>TO", _parse_link)
 
 
-@fault_kind("hold", _LINK, check=_parse_selection)
+@fault_kind("hold", _LINK, check=_parse_selection, lasts=True)
 def _hold(driver: Driver, fault: Fault) -> Effect:
     held, selection = driver.world.network.held, _parse_selection(fault.words)
     before = held.count(selection)
@@ -109,7 +109,9 @@ def _hold(driver: Driver, fault: Fault) -> Effect:
     return lambda: held.count(selection) > before
 
 
-@fault_kind("duplicate", _LINK, check=lambda words: _parse_selection(words, _DUPLICABLE), is_counted=False)
+@fault_kind(
+    "duplicate", _LINK, check=lambda words: _parse_selection(words, _DUPLICABLE), is_counted=False, lasts=True
+)
 def _duplicate(driver: Driver, fault: Fault) -> Effect:
     """Keep copies. That disturbs nothing until they are released, so it is not counted as an active fault."""
     end = _select(driver.world.network.held.copying, _parse_selection(fault.words, _DUPLICABLE))

@@ -361,7 +361,7 @@ def _request(driver: Driver, fault: Fault) -> Effect:
     return True
 
 
-@fault_kind("add", MEMBER, part=Part.MEMBERSHIP, adds=lambda words: words[0])
+@fault_kind("add", MEMBER, options=["voter", "learner"], part=Part.MEMBERSHIP, adds=lambda words: words[0])
 @fault_kind("promote", MEMBER, part=Part.MEMBERSHIP, strangers_from=0)
 @fault_kind("remove", MEMBER, part=Part.MEMBERSHIP, strangers_from=0)
 def _forced_change(driver: Driver, fault: Fault) -> Effect:

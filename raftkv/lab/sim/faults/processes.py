@@ -16,7 +16,7 @@ The scenario's ``start`` may come before that.
 WRITING_POLL_SECONDS = 0.0003
 
 
-@fault_kind("crash", MEMBER, one_of(OUTCOMES))
+@fault_kind("crash", MEMBER, one_of(OUTCOMES), options=["writing"])
 def _crash(driver: Driver, fault: Fault) -> Effect:
     """Cut a member's power; with ``writing``, as soon as it has unsynced data."""
     world, member = driver.world, driver.member_of(fault)
@@ -54,13 +54,13 @@ def _start(driver: Driver, fault: Fault) -> Effect:
     return True
 
 
-@fault_kind("restart", MEMBER, one_of([*OUTCOMES, KILL]))
+@fault_kind("restart", MEMBER, one_of([*OUTCOMES, KILL]), lasts=True)
 def _restart(driver: Driver, fault: Fault) -> Effect:
     """Crash a running member, and start it again when the fault ends."""
     return _stop_for(driver, fault, driver.member_of(fault), fault.words[1])
 
 
-@fault_kind("leader-crash", one_of(OUTCOMES))
+@fault_kind("leader-crash", one_of([*OUTCOMES, KILL]), lasts=True)
 def _leader_crash(driver: Driver, fault: Fault) -> Effect:
     return _stop_for(driver, fault, driver.leader(), fault.words[0])
 
@@ -78,12 +78,12 @@ def _shutdown(driver: Driver, fault: Fault) -> Effect:
     return driver.world.shut_down(driver.member_of(fault))
 
 
-@fault_kind("pause", MEMBER)
+@fault_kind("pause", MEMBER, lasts=True)
 def _pause(driver: Driver, fault: Fault) -> Effect:
     return _suspend(driver, fault, driver.member_of(fault), [])
 
 
-@fault_kind("leader-freeze")
+@fault_kind("leader-freeze", lasts=True)
 def _leader_freeze(driver: Driver, fault: Fault) -> Effect:
     """Suspend the leader's machine. Unlike with a pause, messages sent to it meanwhile are lost."""
     if (member := driver.leader()) is None:
@@ -110,21 +110,26 @@ def _suspend(driver: Driver, fault: Fault, member: Member, links: list[Link]) ->
     return True
 
 
-def _check_drift(words: tuple[str, ...]) -> None:
-    if not float(words[1]):
+def _check_rate(word: str) -> None:
+    FACTOR[1](word)
+    if not float(word):
         raise ConfigError("the factor of a drift must be above 0")
 
 
-@fault_kind("drift", MEMBER, FACTOR, check=_check_drift, title="clock drift")
+@fault_kind("drift", MEMBER, ("FACTOR", _check_rate), title="clock drift")
 def _drift(driver: Driver, fault: Fault) -> Effect:
     member = driver.member_of(fault)
-    before, member.drift = member.drift, float(fault.words[1])
-    if member.running is not None:
-        driver.world.loop.set_drift(member.running.incarnation, member.drift)
+    before = member.drift
+    driver.world.set_drift(member, float(fault.words[1]))
     return member.drift != before
 
 
-@fault_kind("jump", MEMBER, ("DURATION", parse_seconds), title="clock jump")
+def _check_jump(word: str) -> None:
+    if parse_seconds(word) < 0:
+        raise ConfigError("a member's clock is monotonic, so it can only jump ahead")
+
+
+@fault_kind("jump", MEMBER, ("DURATION", _check_jump), title="clock jump")
 def _jump(driver: Driver, fault: Fault) -> Effect:
     """Move a member's clock forward, as after a suspension."""
     member = driver.member_of(fault)

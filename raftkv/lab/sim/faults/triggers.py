@@ -115,6 +115,8 @@ def effect_of(fault: Fault) -> Fault:
             trigger.fault,
             {"it": "n1", "peer": "n1"} if EVENTS[trigger.event].peer else {"it": "n1"},
         )
+        if fault.kind != WHEN and "peer" in members_in(fault.words) and "peer" not in names:
+            raise ConfigError(f"the event {trigger.event!r} has no 'peer'; its member is 'it'")
     return with_members(fault, names)
 
 

@@ -6,6 +6,7 @@ first failure, and the commands of the failing schedule are the script that is r
 
 import hashlib
 import time
+from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
@@ -61,7 +62,8 @@ def run_commands(commands: Sequence[str], make: CoreMaker = make_core) -> tuple[
 
     result, executed = run_schedule(commands[0], play, make)
     if result.passed and (skipped := len(commands) - len(executed)):
-        result.note = f"skipped {skipped} of {len(commands)} commands, which were not possible in this run"
+        which = ", ".join(Counter(commands) - Counter(executed))
+        result.note = f"skipped {skipped} of {len(commands)} commands, which were not possible then: {which}"
     return result, executed
 
 

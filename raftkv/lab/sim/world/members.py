@@ -38,6 +38,9 @@ SLICE_PAUSE_SECONDS = 0.001
 OPERATOR_SECONDS = 1.0
 """Seconds between two checks of the simulated operator for a NOSPACE alarm."""
 
+MAX_DRIFT = 0.11
+"""The largest deviation of a healthy clock's rate from 1. Healing resets a clock that deviates more."""
+
 NOT_HEALED = "not healed"
 """The value of ``Member.gone`` for a member that healing abandoned."""
 

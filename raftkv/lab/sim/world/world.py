@@ -17,6 +17,7 @@ from typing import Any, TypeVar
 
 from raftkv.client.errors import OutcomeUnknown
 from raftkv.errors import (
+    ConfigError,
     FormatTooNew,
     MemberRefused,
     MemberRemoved,
@@ -68,6 +69,12 @@ CORRUPTION_ERRORS = (StorageCorrupt, SnapshotDamaged, FormatTooNew, PeerProtocol
 
 WRITE_LATENCY_RATIO = 0.1
 """Latency of an unsynced write as a fraction of the fastest fsync. Other tasks can run meanwhile."""
+
+MAX_HEALED_CALL_SECONDS = 0.1
+"""The longest disk call after healing. It shrinks with an election timeout below one second."""
+
+MAX_LATE_CALL_SECONDS = 10.0
+"""Seconds after healing by which a slow disk call that began earlier returns."""
 
 PROGRESS_NOTIFY_INTERVAL = "700ms"
 """The interval between watch progress notifications; short, so that a run has several."""
@@ -154,7 +161,8 @@ class World:
         self._digest = blake2b(digest_size=16)
         self.random = Random(f"{scenario.seed}:world")
         self._disk_random = Random(f"{scenario.seed}:disks")
-        founders = tuple(range(1, scenario.nodes + 1))
+        founders = self._founders = tuple(range(1, scenario.nodes + 1))
+        self.election_seconds = self._checked_config().election_timeout / 1000
         sizes = Sizes.of(scenario.options)
         self._factory = MemberFactory(
             self._config, founders, self.observer, self._recovered, make=make, sizes=sizes
@@ -256,6 +264,12 @@ class World:
         self.run_in(member, stop, "shutdown")
         return True
 
+    def set_drift(self, member: Member, rate: float) -> None:
+        """Set the rate of a member's clock, also for its later starts."""
+        member.drift = rate
+        if member.running is not None:
+            self.loop.set_drift(member.running.incarnation, rate)
+
     def replace_disk(self, member: Member, disk: SimDisk | None = None) -> None:
         """Replace a stopped member's disk, by default with an empty one."""
         assert member.running is None, f"{member.name} is running"
@@ -356,11 +370,27 @@ class World:
             if action in ("sync", "sync directory"):
                 member.syncs += 1
                 hung = max(0.0, member.hung_until - self.loop.now)
-                return hung + (speed.shortest + random.random() * span) * member.slowness
-            return speed.shortest * WRITE_LATENCY_RATIO if action in WRITE_CALLS else 0.0
+                return hung + bounded((speed.shortest + random.random() * span) * member.slowness)
+            return bounded(speed.shortest * WRITE_LATENCY_RATIO) if action in WRITE_CALLS else 0.0
+
+        def bounded(seconds: float) -> float:
+            if self.healed_at is not None:
+                return min(seconds, MAX_HEALED_CALL_SECONDS * min(1.0, self.election_seconds))
+            return min(seconds, self.scenario.safety_end + MAX_LATE_CALL_SECONDS - self.loop.now)
 
         disk.delay = delay
         disk.intercept = partial(self._intercept, member)
+
+    def _checked_config(self) -> Config:
+        """Return a member's configuration. Raises ConfigError with the line of the option that it refuses."""
+        try:
+            return self._config("n1")
+        except ConfigError as error:
+            flags = {
+                name: f"--{DURATIONS.get(name, name)}".replace("_", "-") for name in self.scenario.options
+            }
+            name = next((name for name, flag in flags.items() if flag in str(error)), "")
+            raise self.scenario.error_at(f"option {name}", f"a member refuses the options: {error}") from None
 
     def _config(self, name: str) -> Config:
         settings: dict[str, Any] = {"max_learners": MAX_LEARNERS, **flags_of(self.scenario.options)}
@@ -394,9 +424,9 @@ class World:
             close_tasks(incarnation)
 
     def voters(self) -> tuple[int, ...]:
-        """Return the voters of the latest committed configuration."""
+        """Return the voters of the latest committed configuration, or else the initial members."""
         ledger = self.observer.ledger
-        return ledger.configuration_at(len(ledger.committed)).voters
+        return ledger.configuration_at(len(ledger.committed)).voters or self._founders
 
     def voter_sets(self, members: Iterable[int]) -> list[tuple[int, ...]]:
         """Return the committed voter set, and every uncommitted one in the logs of ``members``.

@@ -84,7 +84,7 @@ def test_majority_is_spared_without_beyond_repair() -> None:
 def test_beyond_repair_scenario_replays_from_its_text() -> None:
     one = light(1, "beyond")
     first, again = run_scenario(one), run_scenario(parse_scenario(format_scenario(one)))
-    assert (first.digest, first.note) == (again.digest, again.note)
+    assert first.digest == again.digest and again.note.startswith(first.note)
 
 
 def test_only_corruption_excuses_a_missing_majority() -> None:

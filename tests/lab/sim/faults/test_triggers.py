@@ -158,7 +158,7 @@ def test_configuration_that_survives_its_truncation_is_found_and_shrunk(monkeypa
         ("when elected times 0 kill it", "'0' is not a whole number of at least 1"),
         ("when elected after -1 kill it", "'-1' is not a duration"),
         ("when elected on it kill it", "'it' is not a member name"),
-        ("when elected kill peer", "'peer' is not a member name"),
+        ("when elected kill peer", "the event 'elected' has no 'peer'"),
         ("when elected restart it", "use 'at TIME restart MEMBER"),
         ("when elected jump it 3", "jump cannot be triggered"),
         ("when elected " * 9 + "kill it", "more than 8 nested triggers"),
@@ -166,7 +166,7 @@ def test_configuration_that_survives_its_truncation_is_found_and_shrunk(monkeypa
         ("hold n1", "'n1' is not a link"),
         ("hold *>* letters", "'letters' is not one of pre-vote"),
         ("duplicate *>* rpc", "'rpc' is not one of pre-vote"),
-        ("release *>* 120%", "'120%' is not between 0% and 100%"),
+        ("release *>* 120%", "'120%' is not a percentage between 0% and 100%"),
     ],
 )
 def test_invalid_line_is_rejected_with_its_number(tmp_path, line, error):

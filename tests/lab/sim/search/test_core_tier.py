@@ -100,6 +100,7 @@ def test_commands_that_would_break_a_lease_are_skipped():
     )
     assert commands[1:] == ["ahead n1", "pause n2", "settle"]
     assert result.passed and result.note.startswith("skipped 4 of 8 commands")
+    assert result.note.endswith(": tick n1 30, stand n2, ahead n1, read n2")
 
 
 def test_printed_commands_replay_draw_and_shrink_a_failure(capsys, tmp_path, monkeypatch):
