@@ -107,6 +107,7 @@ def test_generated_requests_are_accepted(workload):
     ("workload", "text", "error"),
     [
         ("kv", "put k1 a*99999999999", "WORD*SIZE to pad it to at most"),
+        ("kv", "put k1 v1*many", "WORD*SIZE"),
         ("kv", "move k1 k1 a", "other than its source"),
         ("kv", "scan", "as 'scan K...'"),
         ("bank", "transfer b1 b9 5", "ACCOUNT is b1 to b6"),

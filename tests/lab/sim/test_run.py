@@ -248,5 +248,3 @@ def test_value_can_be_padded_to_a_size() -> None:
     result = run_scenario(parse_scenario(f"# raftkv scenario 1\n{text}"))
     assert result.passed, f"{result.check}: {result.detail}"
     assert filled("v1*900") == "v1" + "." * 898 and filled("v1") == "v1"
-    with pytest.raises(ConfigError, match="use V"):
-        filled("v1*many")
