@@ -14,7 +14,8 @@ from raftkv.lab.sim.scenario import FORMAT, format_scenario, parse_scenario
 from raftkv.lab.sim.scenario_file import read_scenario
 from raftkv.lab.sim.search.campaign import Job
 from raftkv.lab.sim.search.generate import PROFILES
-from raftkv.lab.workloads.port import Finding
+from raftkv.lab.workloads.bank import BankWorkload
+from raftkv.lab.workloads.port import Finding, NotSent
 
 PLAIN = f"""{FORMAT}
 option lease-reads true
@@ -183,6 +184,16 @@ def test_a_pass_names_the_lines_that_did_less_than_they_say(tmp_path, capsys):
         "line 10: ignored, since faults end at 3 s",
         "line 11: pause ignores '3'",
     ]
+
+
+def test_a_cluster_that_never_takes_the_initial_data_fails(tmp_path, capsys, monkeypatch):
+    async def refuse(self, port):
+        raise NotSent("refused")
+
+    monkeypatch.setattr(BankWorkload, "prepare", refuse)
+    code, output = replayed("workload bank; at 1 c1 via n1 read", tmp_path, capsys)
+    assert code == Exit.FAILED
+    assert "liveness of clients" in output
 
 
 def test_generated_faults_have_no_ignored_words():

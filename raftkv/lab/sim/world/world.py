@@ -376,7 +376,7 @@ class World:
         def bounded(seconds: float) -> float:
             if self.healed_at is not None:
                 return min(seconds, MAX_HEALED_CALL_SECONDS * min(1.0, self.election_seconds))
-            return min(seconds, self.scenario.safety_end + MAX_LATE_CALL_SECONDS - self.loop.now)
+            return min(seconds, max(0.0, self.scenario.safety_end - self.loop.now) + MAX_LATE_CALL_SECONDS)
 
         disk.delay = delay
         disk.intercept = partial(self._intercept, member)
