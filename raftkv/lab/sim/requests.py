@@ -66,7 +66,7 @@ OWN_KEYS = {
 
 
 class Argument(NamedTuple):
-    """What an argument must be: in words, and as a test."""
+    """A kind of argument: its description in errors, and a test of a word."""
 
     meaning: str
     accepts: Callable[[str], object]

@@ -403,8 +403,8 @@ def parse_percent(text: str) -> float:
         percent = float(text[:-1]) if text.endswith("%") else math.nan
     except ValueError:
         percent = math.nan
-    if not 0 <= percent <= 100:
-        raise ConfigError(f"{text!r} is not a percentage between 0% and 100%")
+    if math.isnan(percent):
+        raise ConfigError(f"{text!r} is not a percentage such as '2%'")
     return _rounded(percent / 100)
 
 

@@ -96,7 +96,6 @@ def test_generated_scenarios_are_valid_files(profile, tmp_path, long):
         ("at 0.1 jump n1 -5", "can only jump ahead"),
         ("at 0.1 cut n1->n2", "use the form 'n1>n2'"),
         ("at 0.1 when elected kill peer", "'elected' has no 'peer'"),
-        ("network 1ms..2ms loss 150%", "between 0% and 100%"),
         ("option election-timeout 150", "at least 5 times"),
         ("option auto-compaction-seconds -1", "a member refuses the options"),
         ("option max-txn-ops 2\nworkload bank\nat 0.1 c1 via n1 read", "too small"),

@@ -95,7 +95,9 @@ def _parse_selection(words: Sequence[str], known: Sequence[str] = KINDS) -> Sele
 def _parse_release(words: Sequence[str]) -> tuple[Selection, float]:
     if not words[-1].endswith("%"):
         return _parse_selection(words), 1.0
-    return _parse_selection(words[:-1]), parse_percent(words[-1])
+    if not 0 <= (share := parse_percent(words[-1])) <= 1:
+        raise ConfigError(f"{words[-1]!r} is not between 0% and 100%")
+    return _parse_selection(words[:-1]), share
 
 
 _LINK: Argument = ("FROM>TO", _parse_link)

@@ -166,7 +166,7 @@ def test_configuration_that_survives_its_truncation_is_found_and_shrunk(monkeypa
         ("hold n1", "'n1' is not a link"),
         ("hold *>* letters", "'letters' is not one of pre-vote"),
         ("duplicate *>* rpc", "'rpc' is not one of pre-vote"),
-        ("release *>* 120%", "'120%' is not a percentage between 0% and 100%"),
+        ("release *>* 120%", "'120%' is not between 0% and 100%"),
     ],
 )
 def test_invalid_line_is_rejected_with_its_number(tmp_path, line, error):
