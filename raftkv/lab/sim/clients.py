@@ -64,8 +64,8 @@ def with_clock_faults(truth: ChangeHistory, scenario: Scenario) -> ChangeHistory
 class SimPort:
     """The workloads' interface to one simulated member, on the loop's own clock.
 
-    ``requests`` counts the calls and streams, and ``sent`` has the requests of the calls. ``is_retried``
-    means that the run repeats the operation until it succeeds.
+    ``requests`` counts the calls and streams, ``sent`` has the requests of the calls, and ``error`` is the
+    text of the last error. ``is_retried`` means that the run repeats the operation until it succeeds.
     """
 
     def __init__(self, world: World, member: Member, *, is_retried: bool = False) -> None:
@@ -74,6 +74,7 @@ class SimPort:
         self.member = member
         self.requests = 0
         self.sent: list[Any] = []
+        self.error = ""
 
     def now(self) -> float:
         """Return the simulated time in seconds."""
@@ -89,9 +90,10 @@ class SimPort:
         self.sent.append(message)
         try:
             return await self._world.ask(self.member, message)
-        except TooManyOps:
+        except RaftKvError as error:
+            self.error = str(error)
             scenario, option = self._world.scenario, "option max-txn-ops"
-            if self._is_retried and option in scenario.lines:
+            if isinstance(error, TooManyOps) and self._is_retried and option in scenario.lines:
                 cause = (
                     f"{option} is too small for the first and last requests of workload {scenario.workload}"
                 )
@@ -225,7 +227,7 @@ class SimClients:
         else:
             self.operations -= 1  # no request was sent, e.g. to release a lock that is not held
         if port.requests or self._verb_of(operation) == "rest":
-            self._settle(operation, outcome, begun)
+            self._settle(operation, outcome, begun, port.error)
         answer = session.answer() if outcome is Outcome.OK else None
         events.responded(operation, outcome.value, answer)
         return outcome is Outcome.OK
@@ -234,9 +236,9 @@ class SimClients:
         is_prefixed = self.workload.name == MixedWorkload.name and operation.client not in PROBES
         return operation.words[1 if is_prefixed else 0]
 
-    def _settle(self, operation: Operation, outcome: Outcome, begun: float) -> None:
+    def _settle(self, operation: Operation, outcome: Outcome, begun: float, error: str = "") -> None:
         """Record how an operation ended."""
         if outcome is Outcome.UNKNOWN and self._verb_of(operation) not in WAITING_VERBS:
             self.unanswered_at = max(self.unanswered_at, begun)
         if self.fates.pop(operation, None) and outcome in FATES:
-            self.fates[operation] = FATES[outcome]
+            self.fates[operation] = FATES[outcome] + (f" ({error})" if error else "")

@@ -49,6 +49,9 @@ SAFETY_END = 24.0
 DEFAULT_WORKLOAD = "kv"
 """The workload of a scenario that has no ``workload`` line."""
 
+EVERYONE = ("*",)
+"""The members of a ``heal`` line without ``with``, until the whole script has been read."""
+
 _CLIENT = re.compile(r"c[1-9][0-9]*")
 _MEMBER = re.compile(r"n[1-9][0-9]*")
 
@@ -274,6 +277,8 @@ def parse_scenario(text: str) -> Scenario:
         except ConfigError as error:
             raise ConfigError(f"line {number}: {line.strip()[:200]!r}: {error}") from error
     faults.sort(key=lambda fault: fault.at)
+    if scenario.heal is not None and scenario.heal.core == EVERYONE:
+        scenario = replace(scenario, heal=scenario.heal._replace(core=scenario.members))
     return replace(scenario, operations=tuple(operations), faults=tuple(faults), lines=places)
 
 
@@ -300,11 +305,13 @@ def _parse_setting(scenario: Scenario, words: list[str]) -> Scenario:
             return replace(scenario, disk=DiskSpeed(*_parse_milliseconds(bounds)))
         case ["beyond", "repair"]:
             return replace(scenario, beyond_repair=True)
+        case ["heal", "at", at]:
+            return replace(scenario, heal=Heal(_finite_seconds(at), EVERYONE))
         case ["heal", "at", at, "with", *who]:
             return replace(scenario, heal=_parse_heal(_finite_seconds(at), who))
     raise ConfigError(
         "unknown line; use 'nodes N', 'seed N', 'workload NAME', 'option NAME VALUE', 'network 1ms..30ms', "
-        "'disk 1ms..4ms', 'beyond repair', 'at TIME ...' or 'heal at TIME with MEMBERS'"
+        "'disk 1ms..4ms', 'beyond repair', 'at TIME ...' or 'heal at TIME [with MEMBERS]'"
     )
 
 

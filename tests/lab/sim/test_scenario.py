@@ -101,7 +101,7 @@ def test_example_is_parsed_correctly() -> None:
         ("at noon crash n1", "'noon' is not a time"),
         ("at 1 c1 via m2 get k1", "'m2' is not a member name"),
         ("at 1 cut n1>n2 for long", "'long' is not a time"),
-        ("heal at 3", "unknown line"),
+        ("heal at 3 n1", "unknown line"),
         ("heal at 3 with n1 n2 others blind", "'others' must be one of off, cut, deaf, mute"),
         ("beyond hope", "unknown line"),
     ],

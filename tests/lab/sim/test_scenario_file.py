@@ -10,7 +10,7 @@ from raftkv.lab.checkers.verdict import Validity, Verdict
 from raftkv.lab.sim.checks.final import anomaly_of
 from raftkv.lab.sim.faults.driver import ignored_in
 from raftkv.lab.sim.faults.triggers import effect_of
-from raftkv.lab.sim.scenario import FORMAT, format_scenario, parse_scenario
+from raftkv.lab.sim.scenario import FORMAT, Heal, format_scenario, parse_scenario
 from raftkv.lab.sim.scenario_file import read_scenario
 from raftkv.lab.sim.search.campaign import Job
 from raftkv.lab.sim.search.generate import PROFILES
@@ -161,6 +161,10 @@ def test_a_repeated_number_is_reported_with_its_line(workload, first, second, tm
     assert f"line {4 + lines.count(';')}: both " in output
 
 
+def test_a_heal_line_without_members_heals_all():
+    assert parse_scenario(f"{FORMAT}\nheal at 10\nnodes 2").heal == Heal(10, ("n1", "n2"))
+
+
 def test_a_pass_names_the_lines_that_did_less_than_they_say(tmp_path, capsys):
     lines = [
         "workload lock",
@@ -179,7 +183,7 @@ def test_a_pass_names_the_lines_that_did_less_than_they_say(tmp_path, capsys):
         "line 5: request not sent",
         "line 7: request unanswered or cut short",
         "line 8: crash ignores 'writting for 1'",
-        "line 9: request refused or failed",
+        "line 9: request refused or failed (n1 is down)",
         "line 10: ignored, since faults end at 3 s",
         "line 11: pause ignores '3'",
     ]
