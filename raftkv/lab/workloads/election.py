@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Callable, Hashable, Sequence
-from contextlib import suppress
 from random import Random
 from typing import Any
 
@@ -21,7 +20,7 @@ from raftkv.lab.workloads.port import (
     left_nothing,
     outcome_of,
 )
-from raftkv.lab.workloads.record import BaseWorkload, Recorder, Request, seconds_in, unknown_operation
+from raftkv.lab.workloads.record import BaseWorkload, LeaseHolder, Request, seconds_in, unknown_operation
 from raftkv.schema.election import (
     CampaignRequest,
     CampaignResponse,
@@ -34,13 +33,7 @@ from raftkv.schema.election import (
     ResignResponse,
 )
 from raftkv.schema.kv import KeyValue
-from raftkv.schema.lease import (
-    LeaseGrantRequest,
-    LeaseGrantResponse,
-    LeaseKeepAliveRequest,
-    LeaseKeepAliveResponse,
-    LeaseRevokeRequest,
-)
+from raftkv.schema.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 from raftkv.text.values import plain
 
 NAME = b"election"
@@ -48,7 +41,7 @@ NAME = b"election"
 MAX_TTL_SECONDS = 3
 
 
-class ElectionClient(Recorder):
+class ElectionClient(LeaseHolder):
     """One client: a candidate, a leader or an observer."""
 
     def __init__(self, number: int) -> None:
@@ -78,9 +71,9 @@ class ElectionClient(Recorder):
         """
         await self.run(("resign",), port)
         begun = port.now()
-        granted = expect_type(LeaseGrantResponse, await port.call(LeaseGrantRequest(TTL=ttl)))
+        lease = await self.grant(ttl, port)
         self.invoke(("campaign", NAME, value), begun, left_nothing)
-        answer = expect_type(CampaignResponse, await port.call(CampaignRequest(NAME, granted.ID, value)))
+        answer = expect_type(CampaignResponse, await port.call(CampaignRequest(NAME, lease, value)))
         leader = answer.leader
         if leader is None:
             raise WrongAnswer(f"elected without a key: {plain(answer)}")
@@ -109,13 +102,10 @@ class ElectionClient(Recorder):
 
     async def _resign(self, port: Port) -> Outcome:
         leader, self._leads = self._leads, None
-        if leader is None:
-            return Outcome.OK
-        self.complete(
-            await self._ask(port, ("resign", NAME, leader.rev), ResignRequest(leader), _resigned), port
-        )
-        with suppress(RaftKvError):  # otherwise the lease expires
-            await port.call(LeaseRevokeRequest(ID=leader.lease))
+        if leader is not None:
+            request, message = ("resign", NAME, leader.rev), ResignRequest(leader)
+            self.complete(await self._ask(port, request, message, _resigned), port)
+        await self.revoke(port)
         return Outcome.OK
 
     async def _ask(

@@ -7,12 +7,10 @@ than its lease and then writes overwrites the next holder's value. No lock servi
 """
 
 from collections.abc import Hashable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from math import inf, nextafter
 from random import Random
 from typing import Any, NamedTuple
 
-from raftkv.errors import RaftKvError
 from raftkv.lab.checkers.etcd.lock import LockRun, check_locks
 from raftkv.lab.checkers.formats.runs_jsonl import write_locks
 from raftkv.lab.checkers.history import Operation, Outcome
@@ -29,14 +27,8 @@ from raftkv.lab.workloads.messages import (
     txn,
 )
 from raftkv.lab.workloads.port import ChangeHistory, Finding, OperationWords, Port, left_nothing
-from raftkv.lab.workloads.record import BaseWorkload, Recorder, seconds_in, unknown_operation
-from raftkv.schema.lease import (
-    LeaseGrantRequest,
-    LeaseGrantResponse,
-    LeaseKeepAliveRequest,
-    LeaseKeepAliveResponse,
-    LeaseRevokeRequest,
-)
+from raftkv.lab.workloads.record import BaseWorkload, LeaseHolder, seconds_in, unknown_operation
+from raftkv.schema.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 from raftkv.schema.lock import LockRequest, LockResponse, UnlockRequest
 
 MAX_TTL_SECONDS = 3
@@ -56,7 +48,7 @@ class Held(NamedTuple):
     lease: int
 
 
-class LockClient(Recorder):
+class LockClient(LeaseHolder):
     """One client of the lock called ``name``, which protects the key ``NAME-data``."""
 
     def __init__(self, number: int, name: str) -> None:
@@ -81,13 +73,13 @@ class LockClient(Recorder):
         """Acquire the lock, then read its key for the token."""
         await self.run(("release",), port)
         begun = port.now()
-        granted = expect_type(LeaseGrantResponse, await port.call(LeaseGrantRequest(TTL=ttl)))
+        lease = await self.grant(ttl, port)
         self.invoke(("acquire", self._lock), begun, left_nothing)
-        answer = expect_type(LockResponse, await port.call(LockRequest(name=self._lock, lease=granted.ID)))
+        answer = expect_type(LockResponse, await port.call(LockRequest(name=self._lock, lease=lease)))
         token = await token_of(port, answer.key)
         output = (revision_of(answer), answer.key, token)
         if token != UNSEEN:  # otherwise the lock is already lost, and the change log supplies the token
-            self._held = Held(answer.key, token, granted.ID)
+            self._held = Held(answer.key, token, lease)
         return output
 
     async def _update(self, value: str, seconds: float, port: Port) -> Hashable:
@@ -121,8 +113,7 @@ class LockClient(Recorder):
         if held is not None:
             self.invoke(("release", self._lock, held.token))
             self.complete((revision_of(await port.call(UnlockRequest(key=held.key))),), port)
-            with suppress(RaftKvError):  # otherwise the lease expires
-                await port.call(LeaseRevokeRequest(ID=held.lease))
+        await self.revoke(port)
         return Outcome.OK
 
 

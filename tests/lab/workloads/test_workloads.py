@@ -6,12 +6,14 @@ from typing import Any
 
 import pytest
 
-from raftkv.errors import ConfigError
+from raftkv.errors import ConfigError, RequestTimedOut
 from raftkv.lab.checkers import MODELS, Validity, check_list_append
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.registry import CheckOptions
 from raftkv.lab.workloads import NAMES, make
-from tests.lab.workloads.playing import play
+from raftkv.schema.election import CampaignRequest, ResignRequest
+from raftkv.schema.lock import LockRequest, UnlockRequest
+from tests.lab.workloads.playing import ForwardingPort, play
 
 RIGHT = [name for name in NAMES if name != "unfenced"]
 
@@ -86,3 +88,36 @@ def test_unfenced_lock_fails_when_a_holder_pauses() -> None:
     assert Validity.INVALID in [one.validity() for one in found]
     reasons = [finding.verdict.reason for one in found for finding in one.findings()]
     assert any("expected under pauses" in reason for reason in reasons)
+
+
+@pytest.mark.parametrize(
+    ("name", "lost"),
+    [
+        ("lock", LockRequest),
+        ("lock", UnlockRequest),
+        ("election", CampaignRequest),
+        ("election", ResignRequest),
+    ],
+)
+def test_a_client_does_not_queue_behind_a_key_that_it_abandoned(name, lost):
+    """Its lease may never expire, because each new leader renews all leases."""
+    losses = []
+
+    class LosesOnce(ForwardingPort):
+        async def call(self, message):
+            if isinstance(message, lost) and not losses:
+                losses.append(message)
+                if lost in (LockRequest, CampaignRequest):
+                    await self.port.call(message)
+                raise RequestTimedOut("no response")
+            return await self.port.call(message)
+
+    take, leave = (
+        (("acquire", "600"), ("release",)) if name == "lock" else (("campaign", "v", "600"), ("resign",))
+    )
+    workload, script = make(name, clients=1, random=Random(1)), iter([take, leave, take])
+    workload.draw = lambda *_: next(script)
+    played = play(workload, clients=1, words=3, bend=LosesOnce, last=False)
+    assert losses
+    assert played.outcomes[-1] == (0, take, Outcome.OK)
+    assert played.validity() is Validity.VALID, played.explained()
