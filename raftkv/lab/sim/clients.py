@@ -127,7 +127,7 @@ class SimClients:
         self.unanswered_at = 0.0
         """The start time of the latest request whose outcome is unknown, apart from ``WAITING_VERBS``."""
         self.fates: dict[Operation, str] = {}
-        """What became of each operation of the scenario that did not succeed."""
+        """The outcome, in words, of each operation of the scenario that did not succeed."""
         self.sessions: dict[str, Client] = {}
         self.prepared: asyncio.Task[bool] | None = None
         self.serving: Callable[[], list[Member]] | None = None
