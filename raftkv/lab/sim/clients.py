@@ -56,7 +56,7 @@ def workload_of(world: World) -> Workload:
 
 def with_clock_faults(truth: ChangeHistory, scenario: Scenario) -> ChangeHistory:
     """Add how early the scenario's clock faults let a lease expire, which it does by the leader's clock."""
-    jumps = sum(float(fault.words[1]) for fault in scenario.faults if fault.kind == "jump")
+    jumps = sum(max(0.0, float(fault.words[1])) for fault in scenario.faults if fault.kind == "jump")
     rates = [float(fault.words[1]) for fault in scenario.faults if fault.kind == "drift"]
     return truth._replace(slack=jumps, drift=1 - 1 / max([1.0, *rates]))
 

@@ -76,6 +76,10 @@ def _up_to(limit: int) -> Callable[[str], bool]:
     return lambda word: word.isdecimal() and len(word) <= len(str(limit)) and int(word) <= limit
 
 
+def _signed_up_to(limit: int) -> Callable[[str], bool]:
+    return lambda word: _up_to(limit)(re.sub("^[-+]", "", word))
+
+
 def _is_padded(word: str) -> bool:
     _, star, size = word.partition("*")
     return not star or _up_to(MAX_PADDING_BYTES)(size)
@@ -86,8 +90,8 @@ ARGUMENTS = {
     "RANGE": Argument("a key, or a prefix and '*'", lambda word: word != "*"),
     "V": Argument("a value", bool),
     "N": Argument("a whole number from 0", _up_to(2**63 - 1)),
-    "ID": Argument("a lease's number", lambda word: _up_to(2**63 - 1)(word.removeprefix("-"))),
-    "TTL": Argument("whole seconds", _up_to(2**63 - 1)),
+    "ID": Argument("a lease's number", _signed_up_to(2**63 - 1)),
+    "TTL": Argument("whole seconds", _signed_up_to(2**63 - 1)),
     "SECONDS": Argument(
         "a duration such as 1.5 or 500ms", lambda word: word == "inf" or parse_duration(word) is not None
     ),
@@ -100,7 +104,7 @@ NARROWER = {
         name: {"K": Argument("a key without ':'", lambda word: ":" not in word)}
         for name in ("append", "rw-register")
     },
-    "lease": {"TTL": Argument(f"whole seconds up to {MAX_TTL_SECONDS}", _up_to(MAX_TTL_SECONDS))},
+    "lease": {"TTL": Argument(f"whole seconds up to {MAX_TTL_SECONDS}", _signed_up_to(MAX_TTL_SECONDS))},
 }
 """The arguments that one workload restricts further."""
 

@@ -10,6 +10,7 @@ from raftkv.lab.checkers.verdict import Validity, Verdict
 from raftkv.lab.sim.checks.final import anomaly_of
 from raftkv.lab.sim.faults.driver import ignored_in
 from raftkv.lab.sim.faults.triggers import effect_of
+from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import FORMAT, Heal, format_scenario, parse_scenario
 from raftkv.lab.sim.scenario_file import read_scenario
 from raftkv.lab.sim.search.campaign import Job
@@ -93,7 +94,6 @@ def test_generated_scenarios_are_valid_files(profile, tmp_path, long):
         ("at inf c1 via n1 get k1", "would never reach"),
         ("heal at inf with n1", "would never reach"),
         ("at 0.1 jump n1 inf", "would never reach"),
-        ("at 0.1 jump n1 -5", "can only jump ahead"),
         ("at 0.1 cut n1->n2", "use the form 'n1>n2'"),
         ("at 0.1 when elected kill peer", "'elected' has no 'peer'"),
         ("option election-timeout 150", "at least 5 times"),
@@ -214,3 +214,21 @@ def test_a_history_that_is_not_linearizable_is_reported_in_words():
     verdict = Verdict(Validity.INVALID, 9, "no order fits", placed=(read,), refused=(read,))
     seen = anomaly_of(Finding(MvccKv.name, verdict, 1))
     assert seen.detail == "invalid: no order fits; cannot be linearized: c3: get k1 -> [7, nothing] (ok)"
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "at 2 c1 via n1 put k1 v*2000000",
+        "at 2 jump n1 -10\nat 2 jump n2 -10\nat 2 jump n3 -10\nat 3 c1 via n1 get k1",
+        "workload lease\nat 2 c1 via n1 grant +1 -1\nat 2 c1 via n1 put x a 1\nat 2 jump n1 -1",
+        "workload lock\nat 2 c1 via n1 acquire -1",
+        "workload election\nat 2 c1 via n1 campaign v -1",
+        "workload sessions\nat 2 c1 via n1 hold -1 1\nat 2 c2 via n1 lock -1 1 release",
+    ],
+)
+def test_unusual_arguments_that_releases_accepted_still_run(tmp_path, lines):
+    path = tmp_path / "script.txt"
+    path.write_text(f"# raftkv scenario 1\n{lines}\n", encoding="utf-8")
+    result = run_scenario(read_scenario(path))
+    assert result.passed, result.detail

@@ -59,7 +59,7 @@ REQUESTS: dict[str, type] = {
 MAX_DEPTH = 100
 """Limit on the nesting of braces. A deeper request is rejected."""
 
-MAX_PADDING_BYTES = 1 << 20
+MAX_PADDING_BYTES = 16 << 20
 """Limit on ``*N``. A longer value is rejected."""
 
 

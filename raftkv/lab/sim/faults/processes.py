@@ -124,16 +124,11 @@ def _drift(driver: Driver, fault: Fault) -> Effect:
     return member.drift != before
 
 
-def _check_jump(word: str) -> None:
-    if parse_seconds(word) < 0:
-        raise ConfigError("a member's clock is monotonic, so it can only jump ahead")
-
-
-@fault_kind("jump", MEMBER, ("DURATION", _check_jump), title="clock jump")
+@fault_kind("jump", MEMBER, ("DURATION", parse_seconds), title="clock jump")
 def _jump(driver: Driver, fault: Fault) -> Effect:
-    """Move a member's clock forward, as after a suspension."""
-    member = driver.member_of(fault)
-    member.offset += float(fault.words[1])
+    """Move a member's clock forward, as after a suspension. It is monotonic, so it cannot go back."""
+    member, seconds = driver.member_of(fault), max(0.0, float(fault.words[1]))
+    member.offset += seconds
     if member.running is not None:
-        member.running.incarnation.offset += float(fault.words[1])
-    return member.running is not None
+        member.running.incarnation.offset += seconds
+    return member.running is not None and seconds > 0
