@@ -2,7 +2,6 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable
-from contextlib import suppress
 from math import inf, nextafter
 from random import Random
 from typing import Any, Generic, TypeVar
@@ -12,7 +11,7 @@ from raftkv.lab.checkers.formats.reader import is_null_read
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.verdict import Validity, Verdict
 from raftkv.lab.workloads.messages import expect_type
-from raftkv.lab.workloads.port import NotSent, OperationWords, Port, is_definite, outcome_of
+from raftkv.lab.workloads.port import NotSent, OperationWords, Port, is_definite, no_lease, outcome_of
 from raftkv.schema.kv import CompactionRequest
 from raftkv.schema.lease import LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeRequest
 from raftkv.text.durations import parse_duration
@@ -131,23 +130,29 @@ class Recorder(ABC):
 class LeaseHolder(Recorder):
     """Base class of a client that queues for a lock or an election, with a new lease for each attempt."""
 
-    _lease: int | None = None
+    def __init__(self, number: int) -> None:
+        super().__init__(number)
+        self._leases: list[int] = []
 
     async def grant(self, ttl: int, port: Port) -> int:
         """Return a new lease."""
-        self._lease = expect_type(LeaseGrantResponse, await port.call(LeaseGrantRequest(TTL=ttl))).ID
-        return self._lease
+        lease = expect_type(LeaseGrantResponse, await port.call(LeaseGrantRequest(TTL=ttl))).ID
+        self._leases.append(lease)
+        return lease
 
     async def revoke(self, port: Port) -> None:
-        """Try to revoke the last lease, unless that has been done.
+        """Revoke this client's leases. After a failure, the rest wait for the next call.
 
         A failed request may have left a key in the queue. Waiting for its expiry is not enough: each new
         leader renews all leases, so under frequent faults the key would block every client.
         """
-        if self._lease is not None:
-            with suppress(RaftKvError):
-                await port.call(LeaseRevokeRequest(ID=self._lease))
-                self._lease = None
+        while self._leases:
+            try:
+                await port.call(LeaseRevokeRequest(ID=self._leases[-1]))
+            except RaftKvError as error:
+                if not no_lease(error):
+                    return
+            self._leases.pop()
 
 
 async def read_first(port: Port, message: Any) -> Any:

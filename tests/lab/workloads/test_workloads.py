@@ -12,6 +12,7 @@ from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.registry import CheckOptions
 from raftkv.lab.workloads import NAMES, make
 from raftkv.schema.election import CampaignRequest, ResignRequest
+from raftkv.schema.lease import LeaseRevokeRequest
 from raftkv.schema.lock import LockRequest, UnlockRequest
 from tests.lab.workloads.playing import ForwardingPort, play
 
@@ -90,6 +91,7 @@ def test_unfenced_lock_fails_when_a_holder_pauses() -> None:
     assert any("expected under pauses" in reason for reason in reasons)
 
 
+@pytest.mark.parametrize("lost_revokes", [0, 2])
 @pytest.mark.parametrize(
     ("name", "lost"),
     [
@@ -99,15 +101,14 @@ def test_unfenced_lock_fails_when_a_holder_pauses() -> None:
         ("election", ResignRequest),
     ],
 )
-def test_a_client_does_not_queue_behind_a_key_that_it_abandoned(name, lost):
+def test_a_client_does_not_queue_behind_a_key_that_it_abandoned(name, lost, lost_revokes):
     """Its lease may never expire, because each new leader renews all leases."""
-    losses = []
+    losses = [lost, *[LeaseRevokeRequest] * lost_revokes]
 
-    class LosesOnce(ForwardingPort):
+    class Lossy(ForwardingPort):
         async def call(self, message):
-            if isinstance(message, lost) and not losses:
-                losses.append(message)
-                if lost in (LockRequest, CampaignRequest):
+            if losses and isinstance(message, losses[0]):
+                if losses.pop(0) in (LockRequest, CampaignRequest):
                     await self.port.call(message)
                 raise RequestTimedOut("no response")
             return await self.port.call(message)
@@ -115,9 +116,9 @@ def test_a_client_does_not_queue_behind_a_key_that_it_abandoned(name, lost):
     take, leave = (
         (("acquire", "600"), ("release",)) if name == "lock" else (("campaign", "v", "600"), ("resign",))
     )
-    workload, script = make(name, clients=1, random=Random(1)), iter([take, leave, take])
-    workload.draw = lambda *_: next(script)
-    played = play(workload, clients=1, words=3, bend=LosesOnce, last=False)
-    assert losses
+    workload, script = make(name, clients=1, random=Random(1)), [take, leave, take, *[take] * lost_revokes]
+    workload.draw = lambda *_: script.pop(0)
+    played = play(workload, clients=1, words=len(script), bend=Lossy, last=False)
+    assert not losses
     assert played.outcomes[-1] == (0, take, Outcome.OK)
     assert played.validity() is Validity.VALID, played.explained()
