@@ -77,7 +77,7 @@ def _up_to(limit: int) -> Callable[[str], bool]:
 
 
 def _signed_up_to(limit: int) -> Callable[[str], bool]:
-    return lambda word: _up_to(limit)(re.sub("^[-+]", "", word))
+    return lambda word: _up_to(2**63)(word[1:]) if word[0] == "-" else _up_to(limit)(word.removeprefix("+"))
 
 
 def _is_padded(word: str) -> bool:
@@ -219,4 +219,4 @@ def longest_ttl(scenario: Scenario) -> int:
     grants = (
         words for _, workload, words in _parts_of(scenario) if (workload, words[0]) == ("lease", "grant")
     )
-    return max((int(words[2]) for words in grants), default=0)
+    return max([0, *(int(words[2]) for words in grants)])

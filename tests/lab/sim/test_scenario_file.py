@@ -220,14 +220,18 @@ def test_a_history_that_is_not_linearizable_is_reported_in_words():
     "lines",
     [
         "at 2 c1 via n1 put k1 v*2000000",
+        "workload api\nat 2 c1 via n1 put key=a*1048576 value=v*1048576",
+        "workload api\nat 2 c1 via n1 range key=a*1048576 range_end=b*1048576",
         "at 2 jump n1 -10\nat 2 jump n2 -10\nat 2 jump n3 -10\nat 3 c1 via n1 get k1",
         "workload lease\nat 2 c1 via n1 grant +1 -1\nat 2 c1 via n1 put x a 1\nat 2 jump n1 -1",
+        "workload lease\nat 2 c1 via n1 grant -9223372036854775808 -9000",
+        "workload mixed\nat 2 c1 via n1 lease grant 1 -30",
         "workload lock\nat 2 c1 via n1 acquire -1",
         "workload election\nat 2 c1 via n1 campaign v -1",
         "workload sessions\nat 2 c1 via n1 hold -1 1\nat 2 c2 via n1 lock -1 1 release",
     ],
 )
-def test_unusual_arguments_that_releases_accepted_still_run(tmp_path, lines):
+def test_a_correct_store_passes_scripts_with_unusual_arguments(tmp_path, lines):
     path = tmp_path / "script.txt"
     path.write_text(f"# raftkv scenario 1\n{lines}\n", encoding="utf-8")
     result = run_scenario(read_scenario(path))

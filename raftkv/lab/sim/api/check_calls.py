@@ -52,6 +52,9 @@ LEASE_QUERIES = (LeaseKeepAliveRequest, LeaseTimeToLiveRequest, LeaseLeasesReque
 PROPOSAL_OVERHEAD_BYTES = 20
 """A request within this many bytes of ``--max-request-bytes`` may be refused as too large."""
 
+MESSAGE_OVERHEAD_BYTES = 512 * 1024
+"""A request that exceeds ``--max-request-bytes`` by more than this may be refused unread, even a read."""
+
 
 def mismatch(call: ApiCall, expected: str, check: str = RESPONSE) -> Mismatch:
     """Describe a call whose result is wrong."""
@@ -124,6 +127,11 @@ def _exceeds_a_limit(call: ApiCall, config: Config) -> bool:
     return is_too_large and encoded_size(call.request) + PROPOSAL_OVERHEAD_BYTES > config.max_request_bytes
 
 
+def _was_refused_unread(call: ApiCall, config: Config) -> bool:
+    largest = config.max_request_bytes + MESSAGE_OVERHEAD_BYTES
+    return isinstance(call.result, errors.MessageTooLarge) and encoded_size(call.request) > largest
+
+
 def _has_empty_range(request: Any) -> bool:
     if not isinstance(request, auth.AuthRoleGrantPermissionRequest) or request.perm is None:
         return False
@@ -148,7 +156,7 @@ class CallCheck:
         """Check the answered calls in order, then the effective entries that none of them accounts for."""
         unknown: Counter[tuple[str, str]] = Counter()
         for call in sorted(self._calls, key=lambda call: call.ended or 0.0):
-            if call.config is None:
+            if call.config is None or _was_refused_unread(call, call.config):
                 continue
             if call.result is None:
                 unknown[self._key_of(call, call.config)] += 1
