@@ -16,6 +16,7 @@ from raftkv.text.durations import parse_duration
 MAX_TTL_SECONDS = 3600
 """Limit on a TTL in the lease workload, whose final operations wait for expiry. A longer one is rejected."""
 
+_WATCH_FLAGS = ("prev", "progress", "fragment", "noput", "nodelete", "slow")
 _LOCK = ("acquire TTL", "update V SECONDS", "keep", "release")
 _SESSIONS = (
     "stall SECONDS",
@@ -40,7 +41,7 @@ FORMS: dict[str, Sequence[str]] = {
     "watch": (
         "change K=V|K...",
         "compact",
-        "watch RANGE now|first|past|future|resume SECONDS [prev|progress|fragment|noput|nodelete|slow...]",
+        f"watch RANGE now|first|past|future|resume SECONDS [{'|'.join(_WATCH_FLAGS)}...]",
         "catch-up RANGE",
     ),
     "lease": (
@@ -76,8 +77,8 @@ def _up_to(limit: int) -> Callable[[str], bool]:
     return lambda word: word.isdecimal() and len(word) <= len(str(limit)) and int(word) <= limit
 
 
-def _signed_up_to(limit: int) -> Callable[[str], bool]:
-    return lambda word: _up_to(2**63)(word[1:]) if word[0] == "-" else _up_to(limit)(word.removeprefix("+"))
+def _signed_up_to(limit: int) -> Callable[[str], object]:
+    return lambda word: re.fullmatch(r"[-+]?\d(_?\d){0,30}", word) and -(2**63) <= int(word) <= limit
 
 
 def _is_padded(word: str) -> bool:
@@ -93,9 +94,10 @@ ARGUMENTS = {
     "ID": Argument("a lease's number", _signed_up_to(2**63 - 1)),
     "TTL": Argument("whole seconds", _signed_up_to(2**63 - 1)),
     "SECONDS": Argument(
-        "a duration such as 1.5 or 500ms", lambda word: word == "inf" or parse_duration(word) is not None
+        "a duration such as 1.5 or 500ms",
+        lambda word: word == "inf" or parse_duration(word, signed=True) is not None,
     ),
-    "ACCOUNT": Argument(f"{bank.NAMES[0]} to {bank.NAMES[-1]}", bank.NAMES.__contains__),
+    "ACCOUNT": Argument(f"{bank.NAMES[0]} to {bank.NAMES[-1]}", bool),
 }
 
 NARROWER = {
@@ -125,12 +127,26 @@ def check_request(workload: str, words: OperationWords) -> OperationWords:
     if (form := forms.get(words[0])) is None:
         parse_request(words, 0)
         return words
+    words, ignored = _split_ignored(workload, words)
     if (fitted := _fitted(form.split(), words, arguments)) is None:
         legend = [f"{name} is {arguments[name].meaning}" for name in dict.fromkeys(_NAME.findall(form))]
         raise ConfigError("; ".join([f"write this request as '{form}'", *legend]))
     if words[0] in ("move", "transfer") and words[1] == words[2]:
         raise ConfigError(f"{words[0]} needs a target other than its source")
-    return fitted
+    return (*fitted, *ignored)
+
+
+def _split_ignored(workload: str, words: OperationWords) -> tuple[OperationWords, OperationWords]:
+    """Split a request into the words that count, and those that its workload ignores."""
+    match workload, words[0]:
+        case "kv", "compact":
+            return words[:1], words[1:]
+        case ("kv", "past") | ("lease", "rest"):
+            return words[:2], words[2:]
+        case "watch", "watch":
+            flags = [word for word in words[4:] if word.lower() in _WATCH_FLAGS]
+            return (*words[:4], *flags), tuple(word for word in words[4:] if word.lower() not in _WATCH_FLAGS)
+    return words, ()
 
 
 def _fitted(form: list[str], words: OperationWords, arguments: dict[str, Argument]) -> OperationWords | None:
@@ -180,22 +196,34 @@ def _keys_in(workload: str, words: OperationWords) -> Sequence[str]:
     return []
 
 
-def check_keys(scenario: Scenario) -> None:
-    """Raise ConfigError if two parts of a mixed run share a key, since each checks only its own writes."""
+def ignored_words(scenario: Scenario) -> Iterator[tuple[Operation, str]]:
+    """Yield each request that has words without a meaning, with a description of them."""
+    for operation, workload, words in _parts_of(scenario):
+        if ignored := _split_ignored(workload, words)[1]:
+            yield operation, f"{words[0]} ignores {' '.join(ignored)!r}"
+
+
+def foreign_keys(scenario: Scenario) -> Iterator[tuple[Operation, str]]:
+    """Yield each request for a key that is not its workload's, with the cause.
+
+    A workload checks only its own keys and writes, so such a request may make a correct cluster fail.
+    """
+    parts = list(_parts_of(scenario))
+    for operation, part, words in parts:
+        if (part, words[0]) == ("bank", "transfer") and not set(words[1:3]) <= set(bank.NAMES):
+            yield operation, f"the accounts are {ARGUMENTS['ACCOUNT'].meaning}"
     if scenario.workload != MixedWorkload.name:
         return
-    used = {one.words[0] for one in scenario.operations}
+    used = {part for _, part, _ in parts}
     patterns = {part: pattern for part, pattern in OWN_KEYS.items() if part in used}
     users = dict.fromkeys(bank.NAMES, "bank")  # every mixed run creates the accounts
-    for operation, part, words in _parts_of(scenario):
-        for key in _keys_in(part, words):
+    for operation, part, words in parts:
+        for key in _keys_in(part, _split_ignored(part, words)[0]):
             owner = next((name for name, pattern in patterns.items() if re.fullmatch(pattern, key)), "")
             if part == "kv" and owner != part:
-                raise scenario.error_at(operation, f"in a mixed run, keys of kv start with {kv.PREFIX!r}")
-            if (owner := owner or users.setdefault(key, part)) != part:
-                raise scenario.error_at(
-                    operation, f"the key {key!r} belongs to {owner}; use another for {part}"
-                )
+                yield operation, f"in a mixed run, keys of kv start with {kv.PREFIX!r}"
+            elif (owner := owner or users.setdefault(key, part)) != part:
+                yield operation, f"the key {key!r} belongs to {owner}, not to {part}"
 
 
 def first_repeat(scenario: Scenario) -> Operation | None:

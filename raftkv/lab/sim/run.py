@@ -29,7 +29,7 @@ from raftkv.lab.sim.clients import PROBES, SimClients, with_clock_faults
 from raftkv.lab.sim.faults import healing
 from raftkv.lab.sim.faults.driver import Driver, check_fault
 from raftkv.lab.sim.faults.operator_requests import Operator
-from raftkv.lab.sim.requests import first_repeat, longest_ttl
+from raftkv.lab.sim.requests import first_repeat, foreign_keys, longest_ttl
 from raftkv.lab.sim.scenario import OFF, Operation, Scenario, member_name, member_number
 from raftkv.lab.sim.scenario_file import untested_lines
 from raftkv.lab.sim.world import limits
@@ -132,6 +132,8 @@ def run_scenario(
         if collecting:
             gc.collect(0)  # all of the run's objects are still in the youngest generation
             gc.enable()
+    if scenario.lines and not result.passed and (doubt := next(foreign_keys(scenario), None)):
+        raise scenario.error_at(*doubt)
     result.seconds = time.perf_counter() - begun
     return result
 

@@ -10,7 +10,7 @@ from raftkv.errors import ConfigError
 from raftkv.lab.sim.api.generate import API_WORKLOADS
 from raftkv.lab.sim.faults.driver import check_fault, ignored_in
 from raftkv.lab.sim.faults.triggers import effect_of, strangers_in
-from raftkv.lab.sim.requests import check_keys, check_request
+from raftkv.lab.sim.requests import check_request, foreign_keys, ignored_words
 from raftkv.lab.sim.scenario import Operation, Scenario, member_number, parse_scenario
 from raftkv.lab.sim.world.limits import LIMITS
 from raftkv.lab.sim.world.members import SWITCHES
@@ -59,7 +59,6 @@ def read_scenario(path: Path) -> Scenario:
             operations.append(operation._replace(words=check_request(scenario.workload, operation.words)))
         lines[operations[-1]] = lines[operation]
     scenario = replace(scenario, operations=tuple(operations), lines=lines)
-    check_keys(scenario)
     with _at(scenario, "heal"):
         for name in scenario.heal.core if scenario.heal else ():
             member_number(name)
@@ -77,18 +76,18 @@ def untested_lines(scenario: Scenario, fates: Mapping[Operation, str]) -> Iterat
     """Describe the lines of a script that did less than they say. ``fates`` has those of the requests."""
     if not scenario.lines:
         return
-    found: dict[str, list[int]] = {}
-    texts: dict[object, str] = {operation: f"request {fate}" for operation, fate in fates.items()}
+    texts: list[tuple[object, str]] = [(operation, f"request {fate}") for operation, fate in fates.items()]
+    texts += [*ignored_words(scenario), *foreign_keys(scenario)]
     for fault in scenario.faults:
         if fault.at >= scenario.safety_end:
-            texts[fault] = f"ignored, since faults end at {scenario.safety_end:g} s"
+            texts.append((fault, f"ignored, since faults end at {scenario.safety_end:g} s"))
         elif words := ignored_in(effect := effect_of(fault)):
-            texts[fault] = f"{effect.kind} ignores {words!r}"
-    for item, number in scenario.lines.items():
-        if item in texts:
-            found.setdefault(texts[item], []).append(number)
+            texts.append((fault, f"{effect.kind} ignores {words!r}"))
+    found: dict[str, list[int]] = {}
+    for number, text in sorted({(scenario.lines[one], text) for one, text in texts if one in scenario.lines}):
+        found.setdefault(text, []).append(number)
     for text, numbers in found.items():
-        listed = ", ".join(map(str, sorted(numbers)[:MAX_LISTED_LINES]))
+        listed = ", ".join(map(str, numbers[:MAX_LISTED_LINES]))
         more = f" and {len(numbers) - MAX_LISTED_LINES} more" * (len(numbers) > MAX_LISTED_LINES)
         yield f"line{'s' * (len(numbers) > 1)} {listed}{more}: {text}"
 

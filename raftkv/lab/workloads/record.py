@@ -164,10 +164,10 @@ async def read_first(port: Port, message: Any) -> Any:
 
 
 def seconds_in(word: str) -> float:
-    """Return the duration that a word of an operation gives. Raises ConfigError."""
-    if (seconds := inf if word == "inf" else parse_duration(word)) is None:
+    """Return the duration that a word of an operation gives, or 0 for a negative one. Raises ConfigError."""
+    if (seconds := inf if word == "inf" else parse_duration(word, signed=True)) is None:
         raise ConfigError(f"{word!r} is not a duration such as 1.5 or 500ms")
-    return seconds
+    return max(0.0, seconds)
 
 
 def unknown_operation(words: OperationWords) -> ConfigError:

@@ -10,7 +10,7 @@ import pytest
 from raftkv.errors import ConfigError
 from raftkv.lab.sim.api.generate import API_WORKLOADS
 from raftkv.lab.sim.api.text import REQUESTS
-from raftkv.lab.sim.requests import FORMS, check_request
+from raftkv.lab.sim.requests import FORMS, check_request, foreign_keys, ignored_words
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import FORMAT, Operation, parse_scenario
 from raftkv.lab.sim.search.generate import PROFILES, generate_scenario
@@ -101,6 +101,7 @@ def test_generated_requests_are_accepted(workload):
         assert scenario.workload == workload
         for operation in scenario.operations:
             check_request(workload, operation.words)
+        assert not [*foreign_keys(scenario), *ignored_words(scenario)]
 
 
 @pytest.mark.parametrize(
@@ -110,9 +111,8 @@ def test_generated_requests_are_accepted(workload):
         ("kv", "put k1 v1*many", "WORD*SIZE"),
         ("kv", "move k1 k1 a", "other than its source"),
         ("kv", "scan", "as 'scan K...'"),
-        ("bank", "transfer b1 b9 5", "ACCOUNT is b1 to b6"),
         ("rw-register", "txn r:x a:x:1", "as 'txn r:K|w:K:N...'"),
-        ("watch", "watch w* now 1 perv", "[prev|progress|"),
+        ("watch", "watch w* soon 1", "[prev|progress|"),
         ("watch", "watch * now 1", "RANGE is a key, or a prefix"),
         ("lease", "grant 1 3601", "TTL is whole seconds up to 3600"),
         ("lease", f"grant {2**63} 2", "ID is a lease's number"),

@@ -100,9 +100,6 @@ def test_generated_scenarios_are_valid_files(profile, tmp_path, long):
         ("option auto-compaction-seconds -1", "a member refuses the options"),
         ("option max-txn-ops 2\nworkload bank\nat 0.1 c1 via n1 read", "too small"),
         ("at 0.1 c901 via n1 read\nworkload bank", "use another client"),
-        ("at 0.1 c1 via n1 kv put x 1\nworkload mixed", "keys of kv start with 'k'"),
-        ("at 0.1 c1 via n1 register read b1\nworkload mixed", "'b1' belongs to bank"),
-        ("at 0 c1 via n1 lease get n\nat 0 c1 via n1 counter read\nworkload mixed", "belongs to counter"),
         ("heal at 0 with n1", "to start"),
         ("heal at 1 with n1,n2", "'n1,n2' is not a member name"),
     ],
@@ -159,6 +156,39 @@ def test_a_repeated_number_is_reported_with_its_line(workload, first, second, tm
     code, output = replayed(lines, tmp_path, capsys)
     assert code == Exit.USAGE
     assert f"line {4 + lines.count(';')}: both " in output
+
+
+@pytest.mark.parametrize(
+    ("workload", "requests", "note"),
+    [
+        ("mixed", "kv compact 5", "compact ignores '5'"),
+        ("kv", "past k1 3 ago", "past ignores '3 ago'"),
+        ("lease", "rest -1 now", "rest ignores 'now'"),
+        ("watch", "watch x now 0.5 perv PREV", "watch ignores 'perv'"),
+        ("bank", "transfer b9 b1 5", "request refused or failed; line 5: the accounts are b1 to b6"),
+        ("mixed", "kv get x", "in a mixed run, keys of kv start with 'k'"),
+        ("mixed", "lease get n; at 2 c1 via n1 counter read", "the key 'n' belongs to counter, not to lease"),
+    ],
+)
+def test_a_doubtful_line_that_releases_ran_gets_a_note(workload, requests, note, tmp_path, capsys):
+    code, output = replayed(f"workload {workload}; at 2 c1 via n1 {requests}", tmp_path, capsys)
+    assert code == Exit.OK, output
+    assert output.splitlines()[1].strip() == f"line 5: {note}"
+
+
+@pytest.mark.parametrize(
+    ("workload", "requests", "cause"),
+    [
+        ("bank", "transfer b1 b9 5", "the accounts are b1 to b6"),
+        ("mixed", "register write b1 0; at 2.5 c1 via n1 bank read", "'b1' belongs to bank"),
+        ("mixed", "lease put n a 0; at 2.5 c1 via n1 counter read", "'n' belongs to counter"),
+    ],
+)
+def test_a_failure_with_a_foreign_key_is_the_scripts_error(workload, requests, cause, tmp_path, capsys):
+    code, output = replayed(f"workload {workload}; at 2 c1 via n1 {requests}", tmp_path, capsys)
+    assert code == Exit.USAGE, output
+    assert "line 5: " in output
+    assert cause in output
 
 
 def test_a_heal_line_without_members_heals_all():
@@ -226,6 +256,7 @@ def test_a_history_that_is_not_linearizable_is_reported_in_words():
         "workload lease\nat 2 c1 via n1 grant +1 -1\nat 2 c1 via n1 put x a 1\nat 2 jump n1 -1",
         "workload lease\nat 2 c1 via n1 grant -9223372036854775808 -9000",
         "workload mixed\nat 2 c1 via n1 lease grant 1 -30",
+        "workload lease\nat 2 c1 via n1 grant 1_000 2",
         "workload lock\nat 2 c1 via n1 acquire -1",
         "workload election\nat 2 c1 via n1 campaign v -1",
         "workload sessions\nat 2 c1 via n1 hold -1 1\nat 2 c2 via n1 lock -1 1 release",
