@@ -48,6 +48,12 @@ def parse_duration(text: str, unit: str = "s", *, bare: str = "", signed: bool =
     return -total if negative else total
 
 
+def parse_wait(text: str) -> float | None:
+    """Return a signed duration in seconds, which may be ``inf``, or None if the text is not one."""
+    is_infinite = re.fullmatch("[-+]?inf(inity)?", text, re.IGNORECASE | re.ASCII)
+    return float(text) if is_infinite else parse_duration(text, signed=True)
+
+
 def whole_duration(text: str, unit: str = "s") -> int | None:
     """Return a duration as a whole number of ``unit``, or None if it is not one."""
     amount = parse_duration(text, unit)

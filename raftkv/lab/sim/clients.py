@@ -11,6 +11,7 @@ from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.sim.api.generate import API_WORKLOADS
 from raftkv.lab.sim.api.workload import ApiWorkload
 from raftkv.lab.sim.scenario import DEFAULT_WORKLOAD, Operation, Scenario, member_number
+from raftkv.lab.sim.scenario_file import refuse_foreign_keys
 from raftkv.lab.sim.world.members import Member
 from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads import make
@@ -206,6 +207,7 @@ class SimClients:
             async with asyncio.timeout(timeout_seconds):
                 outcome = await session.run(operation.words, port)
         except WrongAnswer as error:
+            refuse_foreign_keys(self._world.scenario, "wrong answer")
             session.give_up(operation.words, begun)
             self._world.fail("wrong answer", f"{operation.via}: {error}")
             events.responded(operation, "wrong", None)

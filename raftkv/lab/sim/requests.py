@@ -9,9 +9,10 @@ from raftkv.lab.sim.api.generate import API_WORKLOADS
 from raftkv.lab.sim.api.text import MAX_PADDING_BYTES, REQUESTS, parse_request
 from raftkv.lab.sim.scenario import Operation, Scenario
 from raftkv.lab.workloads import bank, kv, watch
+from raftkv.lab.workloads.lease import MAX_LEASE_TTL
 from raftkv.lab.workloads.mixed import MixedWorkload
 from raftkv.lab.workloads.port import OperationWords
-from raftkv.text.durations import parse_duration
+from raftkv.text.durations import parse_wait
 
 MAX_TTL_SECONDS = 3600
 """Limit on a TTL in the lease workload, whose final operations wait for expiry. A longer one is rejected."""
@@ -81,6 +82,10 @@ def _signed_up_to(limit: int) -> Callable[[str], object]:
     return lambda word: re.fullmatch(r"[-+]?\d(_?\d){0,30}", word) and -(2**63) <= int(word) <= limit
 
 
+def _is_short_or_refused(ttl: str) -> object:
+    return _signed_up_to(2**63 - 1)(ttl) and not MAX_TTL_SECONDS < int(ttl) <= MAX_LEASE_TTL
+
+
 def _is_padded(word: str) -> bool:
     _, star, size = word.partition("*")
     return not star or _up_to(MAX_PADDING_BYTES)(size)
@@ -93,10 +98,7 @@ ARGUMENTS = {
     "N": Argument("a whole number from 0", _up_to(2**63 - 1)),
     "ID": Argument("a lease's number", _signed_up_to(2**63 - 1)),
     "TTL": Argument("whole seconds", _signed_up_to(2**63 - 1)),
-    "SECONDS": Argument(
-        "a duration such as 1.5 or 500ms",
-        lambda word: word == "inf" or parse_duration(word, signed=True) is not None,
-    ),
+    "SECONDS": Argument("a duration such as 1.5 or 500ms", lambda word: parse_wait(word) is not None),
     "ACCOUNT": Argument(f"{bank.NAMES[0]} to {bank.NAMES[-1]}", bool),
 }
 
@@ -106,7 +108,7 @@ NARROWER = {
         name: {"K": Argument("a key without ':'", lambda word: ":" not in word)}
         for name in ("append", "rw-register")
     },
-    "lease": {"TTL": Argument(f"whole seconds up to {MAX_TTL_SECONDS}", _signed_up_to(MAX_TTL_SECONDS))},
+    "lease": {"TTL": Argument(f"whole seconds up to {MAX_TTL_SECONDS}", _is_short_or_refused)},
 }
 """The arguments that one workload restricts further."""
 
@@ -223,7 +225,8 @@ def foreign_keys(scenario: Scenario) -> Iterator[tuple[Operation, str]]:
             if part == "kv" and owner != part:
                 yield operation, f"in a mixed run, keys of kv start with {kv.PREFIX!r}"
             elif (owner := owner or users.setdefault(key, part)) != part:
-                yield operation, f"the key {key!r} belongs to {owner}, not to {part}"
+                named = words[1] if part == "watch" and words[0] != "change" else key
+                yield operation, f"the key {named!r} belongs to {owner}, not to {part}"
 
 
 def first_repeat(scenario: Scenario) -> Operation | None:
@@ -243,8 +246,8 @@ def first_repeat(scenario: Scenario) -> Operation | None:
 
 
 def longest_ttl(scenario: Scenario) -> int:
-    """Return the longest TTL that the lease workload requests, or 0."""
+    """Return the longest TTL that the lease workload may be granted, or 0."""
     grants = (
         words for _, workload, words in _parts_of(scenario) if (workload, words[0]) == ("lease", "grant")
     )
-    return max([0, *(int(words[2]) for words in grants)])
+    return max([0, *(ttl for words in grants if (ttl := int(words[2])) <= MAX_LEASE_TTL)])

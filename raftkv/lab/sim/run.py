@@ -29,9 +29,9 @@ from raftkv.lab.sim.clients import PROBES, SimClients, with_clock_faults
 from raftkv.lab.sim.faults import healing
 from raftkv.lab.sim.faults.driver import Driver, check_fault
 from raftkv.lab.sim.faults.operator_requests import Operator
-from raftkv.lab.sim.requests import first_repeat, foreign_keys, longest_ttl
+from raftkv.lab.sim.requests import first_repeat, longest_ttl
 from raftkv.lab.sim.scenario import OFF, Operation, Scenario, member_name, member_number
-from raftkv.lab.sim.scenario_file import untested_lines
+from raftkv.lab.sim.scenario_file import refuse_foreign_keys, untested_lines
 from raftkv.lab.sim.world import limits
 from raftkv.lab.sim.world.endless import interrupting_endless_loops
 from raftkv.lab.sim.world.loop import OWNER, Deadlock, Livelock, SimLoop
@@ -132,8 +132,6 @@ def run_scenario(
         if collecting:
             gc.collect(0)  # all of the run's objects are still in the youngest generation
             gc.enable()
-    if scenario.lines and not result.passed and (doubt := next(foreign_keys(scenario), None)):
-        raise scenario.error_at(*doubt)
     result.seconds = time.perf_counter() - begun
     return result
 
@@ -466,7 +464,9 @@ class _Run:
         """Return the first anomaly in the clients' histories, or None."""
         truth = self._timed("replay", lambda: self.reference.at().truth)
         findings = self._timed("answers", lambda: self._findings(truth))
-        return next(filter(None, map(final.anomaly_of, findings)), None)
+        if (anomaly := next(filter(None, map(final.anomaly_of, findings)), None)) is not None:
+            refuse_foreign_keys(self.scenario, anomaly.check)
+        return anomaly
 
     def _findings(self, truth: ChangeHistory) -> list[Finding]:
         """Check the clients' histories. Without clients or a majority, they may allow no verdict."""

@@ -39,7 +39,7 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from raftkv.errors import ConfigError
-from raftkv.text.durations import parse_duration
+from raftkv.text.durations import parse_duration, parse_wait
 
 FORMAT = "# raftkv scenario 1"
 
@@ -345,8 +345,7 @@ def _parse_event(words: list[str]) -> Operation | Fault:
 
 def parse_seconds(text: str) -> float:
     """Parse ``2.5``, ``500ms`` or ``1m30s`` as seconds. Raises ConfigError."""
-    seconds = math.inf if text == "inf" else parse_duration(text, signed=True)
-    if seconds is None:
+    if (seconds := parse_wait(text)) is None:
         raise ConfigError(f"{text!r} is not a time such as '2.5', '500ms' or '1m30s'")
     return seconds
 

@@ -1,6 +1,6 @@
 """Reads scenario files, validates them before the run, and reports the lines that it did not carry out."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -83,6 +83,17 @@ def untested_lines(scenario: Scenario, fates: Mapping[Operation, str]) -> Iterat
             texts.append((fault, f"ignored, since faults end at {scenario.safety_end:g} s"))
         elif words := ignored_in(effect := effect_of(fault)):
             texts.append((fault, f"{effect.kind} ignores {words!r}"))
+    yield from _by_line(scenario, texts)
+
+
+def refuse_foreign_keys(scenario: Scenario, check: str) -> None:
+    """Raise ConfigError if a script's keys may be the reason that a check of the responses failed."""
+    if scenario.lines and (causes := "; ".join(_by_line(scenario, foreign_keys(scenario)))):
+        raise ConfigError(f"{causes}. That may be why the check {check!r} failed; use other keys")
+
+
+def _by_line(scenario: Scenario, texts: Iterable[tuple[object, str]]) -> Iterator[str]:
+    """Yield each text once, after the numbers of the lines that it is about."""
     found: dict[str, list[int]] = {}
     for number, text in sorted({(scenario.lines[one], text) for one, text in texts if one in scenario.lines}):
         found.setdefault(text, []).append(number)

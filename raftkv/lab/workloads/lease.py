@@ -37,6 +37,9 @@ PREFIX = "t"
 
 MAX_TTL_SECONDS = 4
 
+MAX_LEASE_TTL = 9_000_000_000
+"""etcd refuses a longer TTL, so the final operations need not wait for it."""
+
 GRACE_SECONDS = 6.0
 """Seconds that a lease may outlive its TTL after all faults have ended."""
 
@@ -196,7 +199,9 @@ class LeaseWorkload(BaseWorkload[LeaseClient]):
 
     def _longest_ttl(self) -> int:
         """Return the longest TTL that was granted, or may have been."""
-        grants = (one for one in self.operations() if one.input[0] == "grant")
+        grants = (
+            one for one in self.operations() if one.input[0] == "grant" and one.input[2] <= MAX_LEASE_TTL
+        )
         return max([MAX_TTL_SECONDS, *(one.input[2] for one in grants)])
 
     def _grace(self) -> float:

@@ -14,7 +14,7 @@ from raftkv.lab.workloads.messages import expect_type
 from raftkv.lab.workloads.port import NotSent, OperationWords, Port, is_definite, no_lease, outcome_of
 from raftkv.schema.kv import CompactionRequest
 from raftkv.schema.lease import LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeRequest
-from raftkv.text.durations import parse_duration
+from raftkv.text.durations import parse_wait
 from raftkv.text.values import plain
 
 MAX_CLIENTS = 1000
@@ -165,7 +165,7 @@ async def read_first(port: Port, message: Any) -> Any:
 
 def seconds_in(word: str) -> float:
     """Return the duration that a word of an operation gives, or 0 for a negative one. Raises ConfigError."""
-    if (seconds := inf if word == "inf" else parse_duration(word, signed=True)) is None:
+    if (seconds := parse_wait(word)) is None:
         raise ConfigError(f"{word!r} is not a duration such as 1.5 or 500ms")
     return max(0.0, seconds)
 

@@ -181,6 +181,8 @@ def test_a_doubtful_line_that_releases_ran_gets_a_note(workload, requests, note,
     [
         ("bank", "transfer b1 b9 5", "the accounts are b1 to b6"),
         ("mixed", "register write b1 0; at 2.5 c1 via n1 bank read", "'b1' belongs to bank"),
+        ("mixed", "kv get x; at 2 c1 via n1 register read b1", "line 6: the key 'b1' belongs to bank"),
+        ("mixed", "watch watch s* now 0.1; at 2 c1 via n1 set read", "'s*' belongs to set"),
         ("mixed", "lease put n a 0; at 2.5 c1 via n1 counter read", "'n' belongs to counter"),
     ],
 )
@@ -189,6 +191,16 @@ def test_a_failure_with_a_foreign_key_is_the_scripts_error(workload, requests, c
     assert code == Exit.USAGE, output
     assert "line 5: " in output
     assert cause in output
+    assert "may be why the check " in output
+
+
+def test_a_foreign_key_does_not_hide_a_violated_invariant(tmp_path):
+    (tmp_path / "s").write_text(f"{FORMAT}\nworkload mixed\nat 4 c1 via n1 kv get foo\nheal at 5")
+    result = run_scenario(
+        read_scenario(tmp_path / "s"),
+        on_world=lambda world: world.loop.call_later(1, world.fail, "election safety", "two leaders"),
+    )
+    assert result.check == "election safety"
 
 
 def test_a_heal_line_without_members_heals_all():
@@ -256,7 +268,9 @@ def test_a_history_that_is_not_linearizable_is_reported_in_words():
         "workload lease\nat 2 c1 via n1 grant +1 -1\nat 2 c1 via n1 put x a 1\nat 2 jump n1 -1",
         "workload lease\nat 2 c1 via n1 grant -9223372036854775808 -9000",
         "workload mixed\nat 2 c1 via n1 lease grant 1 -30",
-        "workload lease\nat 2 c1 via n1 grant 1_000 2",
+        "workload lease\nat 2 c1 via n1 grant 1_000 2\nat 2 c1 via n1 grant 2 9000000001",
+        "workload lease\nat 2 c1 via n1 rest -inf\nat 2 c1 via n1 rest Infinity",
+        "workload sessions\nat 2 c1 via n1 hold 1 INF",
         "workload lock\nat 2 c1 via n1 acquire -1",
         "workload election\nat 2 c1 via n1 campaign v -1",
         "workload sessions\nat 2 c1 via n1 hold -1 1\nat 2 c2 via n1 lock -1 1 release",
