@@ -11,7 +11,6 @@ from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.sim.api.generate import API_WORKLOADS
 from raftkv.lab.sim.api.workload import ApiWorkload
 from raftkv.lab.sim.scenario import DEFAULT_WORKLOAD, Operation, Scenario, member_number
-from raftkv.lab.sim.scenario_file import refuse_foreign_keys
 from raftkv.lab.sim.world.members import Member
 from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads import make
@@ -35,6 +34,9 @@ RETRY_SECONDS = 0.05
 
 WAITING_VERBS = ("watch", "observe", "rest", "update", "acquire", "campaign")
 """The requests that may outlast a client's timeout in a healthy cluster."""
+
+WRONG_ANSWER = "wrong answer"
+"""The check that fails when a client sees an impossible response."""
 
 NOT_SENT = "not sent"
 FATES = {Outcome.FAIL: "refused or failed", Outcome.UNKNOWN: "unanswered or cut short"}
@@ -207,9 +209,8 @@ class SimClients:
             async with asyncio.timeout(timeout_seconds):
                 outcome = await session.run(operation.words, port)
         except WrongAnswer as error:
-            refuse_foreign_keys(self._world.scenario, "wrong answer")
             session.give_up(operation.words, begun)
-            self._world.fail("wrong answer", f"{operation.via}: {error}")
+            self._world.fail(WRONG_ANSWER, f"{operation.via}: {error}")
             events.responded(operation, "wrong", None)
             return False
         except TimeoutError:

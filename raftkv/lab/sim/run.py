@@ -25,7 +25,7 @@ from raftkv.lab.sim.checks.reference import Reference
 from raftkv.lab.sim.checks.steps.base import StepChecks
 from raftkv.lab.sim.checks.steps.duties import check_records
 from raftkv.lab.sim.checks.steps.recovery import Disks
-from raftkv.lab.sim.clients import PROBES, SimClients, with_clock_faults
+from raftkv.lab.sim.clients import PROBES, WRONG_ANSWER, SimClients, with_clock_faults
 from raftkv.lab.sim.faults import healing
 from raftkv.lab.sim.faults.driver import Driver, check_fault
 from raftkv.lab.sim.faults.operator_requests import Operator
@@ -196,6 +196,8 @@ class _Run:
             if not safety_only:
                 await self._later_phases()
         except CheckFailed as failure:
+            if failure.check == WRONG_ANSWER:
+                refuse_foreign_keys(self.scenario, failure.check)
             self.fail(failure.check, failure.detail, self.loop.now if failure.at is None else failure.at)
         else:
             self._finish_result()
