@@ -15,7 +15,7 @@ from raftkv.lab.workloads.port import OperationWords
 from raftkv.text.durations import parse_wait
 
 MAX_TTL_SECONDS = 3600
-"""Limit on a TTL in the lease workload, whose final operations wait for expiry. A longer one is rejected."""
+"""Limit on a TTL in the lease workload, whose final operations wait for expiry."""
 
 _WATCH_FLAGS = ("prev", "progress", "fragment", "noput", "nodelete", "slow")
 _LOCK = ("acquire TTL", "update V SECONDS", "keep", "release")
@@ -78,12 +78,13 @@ def _up_to(limit: int) -> Callable[[str], bool]:
     return lambda word: word.isdecimal() and len(word) <= len(str(limit)) and int(word) <= limit
 
 
-def _signed_up_to(limit: int) -> Callable[[str], object]:
-    return lambda word: re.fullmatch(r"[-+]?\d(_?\d){0,30}", word) and -(2**63) <= int(word) <= limit
+def _is_int64(word: str) -> bool:
+    return re.fullmatch(r"[-+]?\d(_?\d){0,30}", word) is not None and -(2**63) <= int(word) < 2**63
 
 
-def _is_short_or_refused(ttl: str) -> object:
-    return _signed_up_to(2**63 - 1)(ttl) and not MAX_TTL_SECONDS < int(ttl) <= MAX_LEASE_TTL
+def _needs_no_long_wait(ttl: str) -> bool:
+    """Return whether a lease with this TTL expires within the run's limit, or is never granted."""
+    return _is_int64(ttl) and (int(ttl) <= MAX_TTL_SECONDS or int(ttl) > MAX_LEASE_TTL)
 
 
 def _is_padded(word: str) -> bool:
@@ -96,8 +97,8 @@ ARGUMENTS = {
     "RANGE": Argument("a key, or a prefix and '*'", lambda word: word != "*"),
     "V": Argument("a value", bool),
     "N": Argument("a whole number from 0", _up_to(2**63 - 1)),
-    "ID": Argument("a lease's number", _signed_up_to(2**63 - 1)),
-    "TTL": Argument("whole seconds", _signed_up_to(2**63 - 1)),
+    "ID": Argument("a lease's number", _is_int64),
+    "TTL": Argument("whole seconds", _is_int64),
     "SECONDS": Argument("a duration such as 1.5 or 500ms", lambda word: parse_wait(word) is not None),
     "ACCOUNT": Argument(f"{bank.NAMES[0]} to {bank.NAMES[-1]}", bool),
 }
@@ -108,7 +109,7 @@ NARROWER = {
         name: {"K": Argument("a key without ':'", lambda word: ":" not in word)}
         for name in ("append", "rw-register")
     },
-    "lease": {"TTL": Argument(f"whole seconds up to {MAX_TTL_SECONDS}", _is_short_or_refused)},
+    "lease": {"TTL": Argument(f"whole seconds up to {MAX_TTL_SECONDS}", _needs_no_long_wait)},
 }
 """The arguments that one workload restricts further."""
 
@@ -225,7 +226,7 @@ def foreign_keys(scenario: Scenario) -> Iterator[tuple[Operation, str]]:
             if part == "kv" and owner != part:
                 yield operation, f"in a mixed run, keys of kv start with {kv.PREFIX!r}"
             elif (owner := owner or users.setdefault(key, part)) != part:
-                named = words[1] if part == "watch" and words[0] != "change" else key
+                named = words[1] if words[0] in ("watch", "catch-up") else key  # the range, as written
                 yield operation, f"the key {named!r} belongs to {owner}, not to {part}"
 
 

@@ -88,7 +88,7 @@ def untested_lines(scenario: Scenario, fates: Mapping[Operation, str]) -> Iterat
 
 def refuse_foreign_keys(scenario: Scenario, check: str) -> None:
     """Raise ConfigError if a script's keys may be the reason that a check of the responses failed."""
-    if scenario.lines and (causes := "; ".join(_by_line(scenario, foreign_keys(scenario)))):
+    if causes := "; ".join(_by_line(scenario, foreign_keys(scenario))):
         raise ConfigError(f"{causes}. That may be why the check {check!r} failed; use other keys")
 
 

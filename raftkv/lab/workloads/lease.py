@@ -36,9 +36,10 @@ from raftkv.schema.lease import (
 PREFIX = "t"
 
 MAX_TTL_SECONDS = 4
+"""The longest TTL that the workload generates."""
 
 MAX_LEASE_TTL = 9_000_000_000
-"""etcd refuses a longer TTL, so the final operations need not wait for it."""
+"""The longest TTL that etcd grants, in seconds."""
 
 GRACE_SECONDS = 6.0
 """Seconds that a lease may outlive its TTL after all faults have ended."""

@@ -141,7 +141,7 @@ class LeaseHolder(Recorder):
         return lease
 
     async def revoke(self, port: Port) -> None:
-        """Revoke this client's leases. After a failure, the rest wait for the next call.
+        """Revoke this client's leases. If a request fails, the next call revokes those that remain.
 
         A failed request may have left a key in the queue. Waiting for its expiry is not enough: each new
         leader renews all leases, so under frequent faults the key would block every client.

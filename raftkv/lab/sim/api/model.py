@@ -13,6 +13,7 @@ from typing import Any
 from raftkv import errors
 from raftkv.lab.sim.api.auth_model import AuthModel, require
 from raftkv.lab.sim.api.store_model import StoreModel, compares, inside
+from raftkv.lab.workloads.lease import MAX_LEASE_TTL
 from raftkv.raft import Entry, EntryKind
 from raftkv.schema import auth
 from raftkv.schema.auth import PermissionType
@@ -35,9 +36,6 @@ from raftkv.schema.maintenance import AlarmAction, AlarmMember, AlarmRequest, Al
 from raftkv.schema.watch import Event, EventType
 from raftkv.server.state import dedup
 from raftkv.server.state.commands import CheckpointLeases, Command, ExpireLease, RequestId, decode_command
-
-MAX_LEASE_TTL = 9_000_000_000
-"""etcd's limit on a TTL, in seconds."""
 
 NESTED_OPS_FACTOR = 8
 """Limit on all operations and compares of a txn, as a multiple of ``--max-txn-ops``."""
