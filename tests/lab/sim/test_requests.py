@@ -112,7 +112,7 @@ def test_generated_requests_are_accepted(workload):
         ("kv", "move k1 k1 a", "other than its source"),
         ("kv", "scan", "as 'scan K...'"),
         ("rw-register", "txn r:x a:x:1", "as 'txn r:K|w:K:N...'"),
-        ("watch", "watch w* soon 1", "[prev|progress|"),
+        ("watch", "watch w* soon 1", "RANGE now|first|past|future|resume SECONDS"),
         ("watch", "watch * now 1", "RANGE is a key, or a prefix"),
         ("lease", "grant 1 3601", "TTL is whole seconds up to 3600"),
         ("lease", f"grant {2**63} 2", "ID is a lease's number"),

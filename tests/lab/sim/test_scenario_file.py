@@ -135,6 +135,19 @@ def replayed(lines, tmp_path, capsys):
         "disk 5s..10s",
         "nodes 3; option election-timeout 30s; heal at 3 with n2 n3 others cut",
         "at 2 leader-crash kill for 0.5",
+        "at 2 c1 via n1 put k1 v*2000000",
+        "workload api; at 2 c1 via n1 put key=a*1048576 value=v*1048576",
+        "workload api; at 2 c1 via n1 range key=a*1048576 range_end=b*1048576",
+        "nodes 3; heal at 24; at 2 jump n1 -10; at 2 jump n2 -10; at 2 jump n3 -10; at 3 c1 via n1 get k1",
+        "workload lease; at 2 c1 via n1 grant +1 -1; at 2 c1 via n1 put x a 1; at 2 jump n1 -1",
+        "workload lease; at 2 c1 via n1 grant -9223372036854775808 -9000",
+        "workload mixed; at 2 c1 via n1 lease grant 1 -30",
+        "workload lease; at 2 c1 via n1 grant 1_000 2; at 2 c1 via n1 grant 2 9000000001",
+        "workload lease; at 2 c1 via n1 rest -inf; at 2 c1 via n1 rest Infinity",
+        "workload sessions; at 2 c1 via n1 hold 1 INF",
+        "workload lock; at 2 c1 via n1 acquire -1",
+        "workload election; at 2 c1 via n1 campaign v -1",
+        "workload sessions; at 2 c1 via n1 hold -1 1; at 2 c2 via n1 lock -1 1 release",
         pytest.param(";".join(f"at 2 c1 via n1 get k{key}" for key in range(130)), id="130 keys"),
     ],
 )
@@ -170,7 +183,7 @@ def test_a_repeated_number_is_reported_with_its_line(workload, first, second, tm
         ("mixed", "lease get n; at 2 c1 via n1 counter read", "the key 'n' belongs to counter, not to lease"),
     ],
 )
-def test_a_doubtful_line_that_releases_ran_gets_a_note(workload, requests, note, tmp_path, capsys):
+def test_a_pass_lists_ignored_words_and_foreign_keys(workload, requests, note, tmp_path, capsys):
     code, output = replayed(f"workload {workload}; at 2 c1 via n1 {requests}", tmp_path, capsys)
     assert code == Exit.OK, output
     assert output.splitlines()[1].strip() == f"line 5: {note}"
@@ -256,28 +269,3 @@ def test_a_history_that_is_not_linearizable_is_reported_in_words():
     verdict = Verdict(Validity.INVALID, 9, "no order fits", placed=(read,), refused=(read,))
     seen = anomaly_of(Finding(MvccKv.name, verdict, 1))
     assert seen.detail == "invalid: no order fits; cannot be linearized: c3: get k1 -> [7, nothing] (ok)"
-
-
-@pytest.mark.parametrize(
-    "lines",
-    [
-        "at 2 c1 via n1 put k1 v*2000000",
-        "workload api\nat 2 c1 via n1 put key=a*1048576 value=v*1048576",
-        "workload api\nat 2 c1 via n1 range key=a*1048576 range_end=b*1048576",
-        "at 2 jump n1 -10\nat 2 jump n2 -10\nat 2 jump n3 -10\nat 3 c1 via n1 get k1",
-        "workload lease\nat 2 c1 via n1 grant +1 -1\nat 2 c1 via n1 put x a 1\nat 2 jump n1 -1",
-        "workload lease\nat 2 c1 via n1 grant -9223372036854775808 -9000",
-        "workload mixed\nat 2 c1 via n1 lease grant 1 -30",
-        "workload lease\nat 2 c1 via n1 grant 1_000 2\nat 2 c1 via n1 grant 2 9000000001",
-        "workload lease\nat 2 c1 via n1 rest -inf\nat 2 c1 via n1 rest Infinity",
-        "workload sessions\nat 2 c1 via n1 hold 1 INF",
-        "workload lock\nat 2 c1 via n1 acquire -1",
-        "workload election\nat 2 c1 via n1 campaign v -1",
-        "workload sessions\nat 2 c1 via n1 hold -1 1\nat 2 c2 via n1 lock -1 1 release",
-    ],
-)
-def test_a_correct_store_passes_scripts_with_unusual_arguments(tmp_path, lines):
-    path = tmp_path / "script.txt"
-    path.write_text(f"# raftkv scenario 1\n{lines}\n", encoding="utf-8")
-    result = run_scenario(read_scenario(path))
-    assert result.passed, result.detail
