@@ -53,6 +53,7 @@ RENAMED = {
     "raftkv.lab.cluster.fault_client:FaultVerbs": "raftkv.lab.cluster.fault_client:FaultClient",
     "raftkv.lab.cluster.fault_client:VerbRefused": "raftkv.lab.cluster.fault_client:FaultRefused",
     "raftkv.lab.faults.spec:Orders": "raftkv.lab.faults.spec:FaultSpec",
+    "raftkv.lab.replay.recorder:Records": "raftkv.lab.replay.recorder:CoreRecords",
     "raftkv.lab.workloads.port:Truth": "raftkv.lab.workloads.port:ChangeHistory",
     "raftkv.lab.workloads.port:Words": "raftkv.lab.workloads.port:OperationWords",
 }

@@ -6,6 +6,7 @@
 Both compare the current code with ``fixtures/VERSION/``, which that release wrote (``record.py``). When one
 of these tests fails, fix the code: the fixtures of a release never change.
 ``tests/e2e/test_upgrade.py`` tests the rolling upgrade.
+``tests/page/test_released.py`` tests the course's site.
 """
 
 import subprocess
@@ -13,7 +14,7 @@ import zipfile
 from io import BytesIO
 from pathlib import Path
 
-RELEASES = {"0.1.0": "45bb8c9", "0.2.0": "4b7b06b7"}
+RELEASES = {"0.1.0": "45bb8c9", "0.2.0": "4b7b06b7", "0.3.0": "f5c9f3db"}
 """The commit of each released version."""
 
 FIXTURES = Path(__file__).parent / "fixtures"

@@ -7,10 +7,13 @@ directory as JSON. What it returned under the released code is stored beside the
 import dataclasses
 import json
 import shutil
+import subprocess
 from contextlib import ExitStack, contextmanager
 from enum import Enum
+from pathlib import Path
 
 from raftkv.lab import checkers
+from raftkv.lab.cluster.launcher import bundled_etcd
 from raftkv.lab.rafttest.schedule_file import read_schedule
 from raftkv.lab.replay.file import read_records
 from raftkv.lab.replay.recorder import replay
@@ -205,6 +208,43 @@ def write_forced_directory(directory):
 def read_restored_directory(directory):
     with serving(directory, *MEMBER) as api:
         return read_member(api)
+
+
+def write_separate_wal(directory):
+    """A member with ``--wal-dir``. Its two absolute paths are left out, and ``put_in_place`` sets them."""
+    with serving(directory, *MEMBER, "--wal-dir", "wal", "--bcrypt-cost", 4) as api:
+        fill(api)
+    link, owner = directory / "data/member/wal", directory / "data/member/wal.owner"
+    assert (link.readlink(), owner.read_bytes()) == (directory / "wal", bytes(directory / "data"))
+    link.unlink()
+    owner.unlink()
+
+
+def put_in_place(directory):
+    """Complete the files of ``write_separate_wal``, as if they had been written in ``directory``."""
+    (directory / "data/member/wal").symlink_to(directory / "wal")
+    (directory / "data/member/wal.owner").write_bytes(bytes(directory / "data"))
+
+
+def read_separate_wal(directory):
+    put_in_place(directory)
+    content = {}
+    for start, flags in (("with the flag", ("--wal-dir", "wal")), ("without the flag", ())):
+        with serving(directory, *MEMBER, *flags) as api:
+            content[start] = read_member(api)
+    return content
+
+
+def write_imported_directory(directory):
+    """A directory that ``etcdutl snapshot restore`` made, with data that was written after its import."""
+    with serving(directory, *MEMBER) as api:
+        run(directory, "snapshot", "save", "backup.snap", "--format", "etcd", "--endpoints", api.url)
+    shutil.rmtree(directory / "data")
+    etcdutl = Path(bundled_etcd()).with_name("etcdutl")
+    subprocess.run([etcdutl, "snapshot", "restore", "backup.snap", *MEMBER], cwd=directory, check=True)
+    (directory / "backup.snap").unlink()
+    with filled_member(directory):
+        pass
 
 
 @contextmanager
@@ -416,6 +456,8 @@ KINDS = {
     "restored-directory": (write_restored_directory, read_restored_directory),
     "etcd-backup": (write_etcd_backup, read_backup),
     "forced-directory": (write_forced_directory, read_restored_directory),
+    "separate-wal": (write_separate_wal, read_separate_wal),
+    "imported-directory": (write_imported_directory, read_restored_directory),
     "local-cluster": (write_local_cluster, read_local_cluster),
     "export": (write_export, read_export),
     "chaos-run": (write_chaos_run, read_chaos_run),

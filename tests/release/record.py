@@ -2,7 +2,7 @@
 
     python -m tests.release.record VERSION [NAME ...]
 
-NAME is ``surface`` or a key of ``files.KINDS``. Without any, it writes the fixtures that are missing.
+NAME is ``surface``, ``browser`` or a key of ``files.KINDS``. Without any, it writes the missing fixtures.
 The recorders read some private modules, so for an old release run this from the commit that added its
 fixtures.
 """
@@ -49,11 +49,15 @@ def main(version, *names):
     fixtures = FIXTURES / version
     fixtures.mkdir(exist_ok=True)
     for name in names or [
-        name for name in (*files.KINDS, "surface") if not any(fixtures.glob(f"{name}[.-]*"))
+        name for name in (*files.KINDS, "surface", "browser") if not any(fixtures.glob(f"{name}[.-]*"))
     ]:
         with TemporaryDirectory() as scratch:
             if name == "surface":
                 record_surface(Path(scratch), fixtures)
+            elif name == "browser":
+                from tests.release import browser  # it imports the site, which the first releases lack
+
+                browser.record(Path(scratch), fixtures)
             else:
                 record_files(name, Path(scratch), fixtures)
 

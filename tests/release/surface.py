@@ -400,8 +400,7 @@ JSON_COMMANDS = (
 
 def released_requests(api):
     """Return the requests that probe every route. Only the released code is asked for this list."""
-    from raftkv.server.api.call_metrics import PATHS
-    from raftkv.server.api.grpc.calls import CONCURRENCY_PATHS, HEALTH
+    from raftkv.schema.methods import METHODS
 
     paths = api.get("/openapi.json")["paths"]
     client = [f"{method.upper()} {path}" for path in paths for method in paths[path] if "{" not in path]
@@ -409,12 +408,11 @@ def released_requests(api):
     checks = ["/livez/serializable_read"]
     checks += [f"/readyz/{name}" for name in ("serializable_read", "linearizable_read", "data_corruption")]
     client += [*CHAOS_ROUTES, *(f"GET {path}" for path in ("/", "/openapi.json", *checks))]
-    methods = [*PATHS.values(), *CONCURRENCY_PATHS.values(), (HEALTH, "Check"), (HEALTH, "Watch")]
     return [
         *(f"client {route}" for route in client),
         *(f"peer {route}" for route in PEER_ROUTES),
         *(f"monitoring GET {path}" for path in ("/metrics", "/health", "/livez", "/readyz", *checks)),
-        *(f"grpc /{service}/{method}" for service, method in methods),
+        *(f"grpc {method.grpc_path}" for method in METHODS),
     ]
 
 

@@ -12,7 +12,10 @@ from tests.release.harness import b64, losses, serving
 pytestmark = pytest.mark.e2e
 
 
-UNCHANGED = {"0.2.0": ("backup", "chaos-run", "core-records", "course", "export")}
+UNCHANGED = {
+    "0.2.0": ("backup", "chaos-run", "core-records", "course", "export"),
+    "0.3.0": ("chaos-run", "core-records", "course", "etcd-backup", "export", "schedules"),
+}
 """Kinds of files that have the format of the release before. Only ``--long`` reads both."""
 
 
@@ -20,7 +23,7 @@ def fixtures(*kinds):
     """Return the fixtures of these kinds in all releases, as VERSION/KIND."""
     return [
         pytest.param(f"{version}/{kind}", marks=[pytest.mark.long] * (kind in UNCHANGED.get(version, ())))
-        for version in (*RELEASES, "level-5")  # the level is not in a release yet
+        for version in RELEASES
         for kind in kinds
         if (FIXTURES / version / f"{kind}.tar.xz").exists()
     ]
@@ -44,7 +47,10 @@ def test_released_files_open_with_their_whole_content(name, tmp_path):
     assert list(losses(released, json.loads(json.dumps(read(tmp_path))))) == []
 
 
-@pytest.mark.parametrize("name", fixtures("data-directory", "restored-directory", "forced-directory"))
+DIRECTORIES = ("data-directory", "restored-directory", "forced-directory", "imported-directory")
+
+
+@pytest.mark.parametrize("name", fixtures(*DIRECTORIES))
 def test_released_data_survives_writes_and_a_snapshot_of_this_version(name, tmp_path):
     released = extract(name, tmp_path)["store"]
     with serving(tmp_path, *files.MEMBER) as api:
@@ -61,9 +67,7 @@ def test_released_data_survives_writes_and_a_snapshot_of_this_version(name, tmp_
         assert list(losses(released[part], store[part], part)) == []
 
 
-@pytest.mark.parametrize(
-    "name", fixtures("data-directory", "backup", "restored-directory", "forced-directory")
-)
+@pytest.mark.parametrize("name", fixtures("backup", *DIRECTORIES))
 def test_the_recorded_content_is_what_was_written(name, tmp_path):
     """Guards against a reader that returns too little, under both versions."""
     store = extract(name, tmp_path)["store"]

@@ -126,6 +126,15 @@ def test_only_compatible_changes_of_arguments_pass(change, compatible):
     assert (not list(surface.command_breaks(before, before | change))) is compatible
 
 
+def test_names_of_the_first_release_that_its_recorded_surface_lacks():
+    from raftkv.raft.recorded import Records, Result
+    from raftkv.stories.schedules import Schedule
+
+    assert (Result.__name__, Records.add.__name__) == ("Result", "add")
+    assert hasattr(Schedule, "group")
+    assert Schedule(3, slow_disks=False).group.running() == [1, 2, 3]
+
+
 def test_a_fault_specification_is_encoded_under_the_parameter_name_of_either_release():
     from raftkv.faults.orders import Orders, encode
 

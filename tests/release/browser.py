@@ -1,0 +1,92 @@
+"""Records what a student keeps from the course's site: share links, saved work and a downloaded archive.
+
+It needs npm and Chromium. ``tests/page/test_released.py`` opens the fixtures on the current site.
+"""
+
+import json
+import threading
+
+from playwright.sync_api import expect, sync_playwright
+
+from raftkv.classroom.exercise import lessons
+from raftkv.classroom.site.builder import site_server, write_site
+from tests.page.course import SITE_PATH, START_MILLISECONDS, click, visit
+from tests.programs import require
+
+DESCRIBE_RUN = """() => {
+    const all = (selector) => [...document.querySelectorAll(`#play-view ${selector}`)];
+    return {
+        core: document.querySelector("#core").value,
+        members: all("[data-member]").map((one) => one.getAttribute("aria-label")),
+        entries: all(".slot > title").map((one) => one.textContent),
+        cut: all(".link.cut").map((one) => one.dataset.link),
+        held: document.querySelector("#held").textContent,
+    };
+}"""
+
+
+def share(page):
+    """Return the address that Share gives, and the run as the page shows it."""
+    click(page, "Share")
+    expect(page.locator("#shared")).to_be_visible()
+    address = page.get_by_label("Link", exact=True).input_value().partition("#")[2]
+    return {"address": address, "run": page.evaluate(DESCRIBE_RUN)}
+
+
+def record_links(page):
+    visit(page, "play/scenario/partitioned-leader/1")
+    page.locator("#play-view [data-link=n1-n2]").press("Enter")
+    expect(page.locator("#play-view .link.cut")).to_have_count(1)
+    page.get_by_label("Command to write").fill("y=7")
+    page.keyboard.press("Enter")
+    packets = page.locator("#play-view .members .packet")
+    expect(packets).to_have_count(3)
+    for choice, left in (("Drop", 2), ("Delay until released", 1)):
+        packets.first.press("Enter")
+        click(page, choice)
+        expect(packets).to_have_count(left)
+    click(page, "Add a member")
+    expect(page.locator("#play-view [data-member=n6]")).to_be_visible()
+    own_moves = share(page)
+    visit(page, "play/scenario/figure-8/10")
+    expect(page.locator("#play-view [data-member=n5]")).to_have_attribute("aria-label", "n5: leader, term 5")
+    return [own_moves, share(page)]
+
+
+def record_work(page, archive):
+    """Solve exercises 0 and 6, with one hint each, and download the answers. Return them by file name."""
+    answers = {}
+    for number in (0, 6):
+        lesson = lessons()[number]
+        name, source = f"{lesson.name}.py", lesson.answer + "# Zoë's\n"
+        answers[name] = source
+        visit(page, f"write/{number}")
+        upload = {"name": name, "mimeType": "text/plain", "buffer": source.encode()}
+        page.locator("#files").set_input_files(upload)
+        expect(page.locator("#notice")).to_contain_text(f"Loaded {name}")
+        click(page, "Hint")
+        click(page, "Check")
+        expect(page.locator("#result h2")).to_contain_text("Right")
+    with page.expect_download() as download:
+        click(page, "Download")
+    download.value.save_as(archive)
+    return answers
+
+
+def record(scratch, fixtures):
+    write_site(scratch / SITE_PATH, list(lessons().values()), solutions=False)
+    expect.set_options(timeout=START_MILLISECONDS)
+    with site_server(scratch, 0) as server, sync_playwright() as playwright:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        browser = playwright.chromium.launch(executable_path=require("chromium"))
+        page = browser.new_page(reduced_motion="reduce")
+        page.set_default_timeout(START_MILLISECONDS)
+        page.goto(f"http://127.0.0.1:{server.server_port}/{SITE_PATH}/")
+        expect(page.locator("body")).to_have_attribute("data-python", "ready")
+        kept = {
+            "links": record_links(page),
+            "answers": record_work(page, fixtures / "browser-download.zip"),
+            "storage": page.evaluate("({ ...localStorage })"),
+        }
+        server.shutdown()
+    (fixtures / "browser.json").write_text(json.dumps(kept, indent=1) + "\n", encoding="utf-8")
