@@ -4,11 +4,13 @@
 ``processes``  starting, recognising, pausing and ending processes and process trees
 ``forks``      descriptors that a forked child must not keep
 ``signals``    requests to stop
+``clock``      a clock that counts the time for which the machine is suspended
 ``timers``     periodic checks that can interrupt running code
 ``isolation``  running a function that may crash or hang the interpreter
 ``limits``     limits on open files, memory and CPU time, and their use
 ``network``    event loops and sockets
-``console``    the terminal, and the quoting of command lines
+``console``    the terminal, and command lines
+``quoting``    the quoting of one word for the user's shell
 
 Every module can be imported on every system, with the standard library alone. Where possible the code tests
 for a feature and not for a system, so that a test on Linux can remove the feature.

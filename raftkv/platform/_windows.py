@@ -73,8 +73,18 @@ def _open(path: str, access: int, disposition: int, attributes: int) -> int:
 
 def open_file(path: str, flags: int) -> int:
     """Like ``os.open``, but in binary mode, and the file can be renamed or deleted while it is open."""
-    access = _READ | _WRITE if flags & os.O_RDWR else _WRITE if flags & os.O_WRONLY else _READ
-    disposition = _CREATE_NEW if flags & os.O_EXCL else _OPEN_ALWAYS if flags & os.O_CREAT else _OPEN_EXISTING
+    if flags & os.O_RDWR:
+        access = _READ | _WRITE
+    elif flags & os.O_WRONLY:
+        access = _WRITE
+    else:
+        access = _READ
+    if flags & os.O_EXCL:
+        disposition = _CREATE_NEW
+    elif flags & os.O_CREAT:
+        disposition = _OPEN_ALWAYS
+    else:
+        disposition = _OPEN_EXISTING
     handle = _open(path, access, disposition, _NORMAL_FILE)
     try:
         descriptor = msvcrt.open_osfhandle(handle, os.O_NOINHERIT | flags & os.O_APPEND)
@@ -123,7 +133,8 @@ def replace(source: str, target: str) -> None:
 
 def try_lock(descriptor: int, *, shared: bool) -> bool:
     """Lock an open file without waiting. Return False if another open file has the lock."""
-    mode, place = _FAIL_IMMEDIATELY | (0 if shared else _EXCLUSIVE), _Overlapped(offset=_LOCKED_BYTE)
+    mode = _FAIL_IMMEDIATELY | (0 if shared else _EXCLUSIVE)
+    place = _Overlapped(offset=_LOCKED_BYTE)
     if _lock(msvcrt.get_osfhandle(descriptor), mode, 0, 1, 0, ctypes.byref(place)):
         return True
     if ctypes.get_last_error() != _LOCK_VIOLATION:

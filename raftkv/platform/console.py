@@ -3,13 +3,14 @@
 import codecs
 import io
 import os
-import re
 import shlex
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+
+from raftkv.platform.quoting import quote as quote  # noqa: PLC0414 - part of this module's interface
 
 IS_POSIX = sys.platform != "win32"
 """Whether the user's shell has POSIX quoting."""
@@ -21,9 +22,6 @@ if sys.platform == "win32":
     import shutil  # slow to import, and every command imports this module
 
     PYTHON = "python" if shutil.which("py") is None else "py"
-
-_PLAIN_ON_WINDOWS = re.compile(r"[\w+=:./\\~-]+")
-"""A word that neither cmd nor PowerShell changes."""
 
 
 def prepare_streams() -> None:
@@ -78,15 +76,6 @@ def has_display() -> bool:
     return sys.platform in ("darwin", "win32") or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY")))
 
 
-def quote(word: str) -> str:
-    """Quote a word for a POSIX shell, or on Windows for cmd and PowerShell."""
-    if sys.platform != "win32":
-        return shlex.quote(word)
-    if _PLAIN_ON_WINDOWS.fullmatch(word):
-        return word
-    return '"' + re.sub(r'(\\*)("|\Z)', r"\1\1\2", word).replace('"', '""') + '"'
-
-
 def join(words: Iterable[str]) -> str:
     """Return a command line that the user can paste."""
     return " ".join(map(quote, words))
@@ -97,7 +86,9 @@ def split(text: str) -> list[str]:
     if sys.platform != "win32":
         return shlex.split(text)
     words = shlex.shlex(text, posix=True)
-    words.whitespace_split, words.commenters, words.escape = True, "", ""
+    words.whitespace_split = True
+    words.commenters = ""
+    words.escape = ""
     return list(words)
 
 
@@ -132,7 +123,9 @@ def key_presses() -> Iterator[Callable[[float], bytes | None]]:
 
         def read(seconds: float) -> bytes | None:
             ready, _, _ = select.select([sys.stdin], [], [], seconds)
-            return (os.read(sys.stdin.fileno(), 64) or None) if ready else b""
+            if not ready:
+                return b""
+            return os.read(sys.stdin.fileno(), 64) or None
 
         before = termios.tcgetattr(sys.stdin)
         tty.setcbreak(sys.stdin)

@@ -24,6 +24,12 @@ NON_BLOCKING: int = getattr(os, "O_NONBLOCK", 0)
 CAN_RENAME_BUSY_DIRECTORY = sys.platform != "win32"
 """Whether a directory can be renamed while a file in it is open."""
 
+DESKTOP_FILES = frozenset({".DS_Store", "Icon\r", "Thumbs.db", "desktop.ini", ".directory"})
+"""Files that a file manager leaves in the directories that it shows."""
+
+VOLUME_ENTRIES = frozenset({"lost+found", "System Volume Information", "$RECYCLE.BIN", "#recycle", "@eaDir"})
+"""Entries that a file system or a storage appliance puts on a fresh volume, besides hidden ones."""
+
 _seeking = threading.Lock()
 """Held from a seek to the end of its read or write, on systems without ``pread`` and ``pwrite``."""
 
@@ -45,8 +51,9 @@ def temporary_file(directory: Path, prefix: str = "", suffix: str = "") -> Itera
     Unlike a ``NamedTemporaryFile``, it can be opened by its name on Windows too.
     """
     path = directory / f"{prefix}{os.urandom(8).hex()}{suffix}"  # noqa: TID251
-    descriptor = open_file(path, os.O_RDWR | os.O_CREAT | os.O_EXCL)
     try:
+        # This belongs inside the ``try``: Ctrl-C during the call is raised when the file already exists.
+        descriptor = open_file(path, os.O_RDWR | os.O_CREAT | os.O_EXCL)
         with os.fdopen(descriptor, "r+b") as file:
             yield path, file
     finally:
@@ -159,13 +166,19 @@ def try_lock_directory(path: str | Path) -> Iterator[bool]:
             if handle is not None:
                 _windows.close_handle(handle)
         return
-    descriptor, locked = os.open(path, os.O_RDONLY), True
+    descriptor = os.open(path, os.O_RDONLY)
+    locked = True
     try:
         with suppress(OSError):
             locked = try_lock(descriptor)
         yield locked
     finally:
         os.close(descriptor)
+
+
+def is_left_by_system(name: str) -> bool:
+    """Return whether a directory entry is hidden, or comes from a desktop or a fresh volume."""
+    return name.startswith(".") or name in DESKTOP_FILES or name in VOLUME_ENTRIES
 
 
 def is_private(status: os.stat_result) -> bool:

@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 _owners: WeakKeyDictionary[Any, Callable[[Any], Iterable[int]]] = WeakKeyDictionary()
 _pipes: dict[int, tuple[int, int]] = {}
-"""For each thread that is forking, the pipe on which its child reports that it has let go."""
+"""For each forking thread, the pipe on which its child reports that it has released the descriptors."""
 
 
 def keep_from_children(owner: T, descriptors: Callable[[T], Iterable[int]]) -> None:
@@ -33,11 +33,12 @@ def _before() -> None:
 
 def _in_parent() -> None:
     if (pipe := _pipes.pop(threading.get_ident(), None)) is not None:
-        os.close(pipe[1])
+        reader, writer = pipe
+        os.close(writer)
         try:
-            os.read(pipe[0], 1)  # or end of file, if the fork failed
+            os.read(reader, 1)  # or end of file, if the fork failed
         finally:
-            os.close(pipe[0])
+            os.close(reader)
 
 
 def _in_child() -> None:
@@ -51,11 +52,12 @@ def _in_child() -> None:
         os.close(null)
     finally:
         _owners.clear()
+        _, to_parent = pipe
         with suppress(OSError):
-            os.write(pipe[1], b".")
-        for ends in (pipe, *_pipes.values()):
-            os.close(ends[0])
-            os.close(ends[1])
+            os.write(to_parent, b".")
+        for reader, writer in (pipe, *_pipes.values()):
+            os.close(reader)
+            os.close(writer)
         _pipes.clear()
 
 

@@ -66,7 +66,8 @@ def run(function: Callable[[], T]) -> T:
     if sys.platform == "emscripten":
         return function()
     sys.stdout.flush()
-    result, error = pickle.loads(_fork(function) if hasattr(os, "fork") else _spawn(function))  # noqa: S301
+    pickled = _fork(function) if hasattr(os, "fork") else _spawn(function)
+    result, error = pickle.loads(pickled)  # noqa: S301
     if error is not None:
         raise error
     return result  # type: ignore[no-any-return]
@@ -101,7 +102,7 @@ def _fork(function: Callable[[], object]) -> bytes:
             finally:
                 os._exit(0)  # never return into the parent's code
         try:
-            status = os.waitpid(child, 0)[1]
+            _, status = os.waitpid(child, 0)
         except KeyboardInterrupt:
             os.kill(child, signal.SIGINT)  # not SIGKILL: it may have a cluster to stop, and exits soon
             os.waitpid(child, 0)
@@ -140,7 +141,8 @@ def _spawned_main(name: str) -> NoReturn:
     call = (directory / "function").read_bytes()
     try:
         # The files are never closed, because ``_postpone_kill`` uses one of them until the process ends.
-        result, dump = (directory / "result").open("r+b"), (directory / "dump").open("r+b")
+        result = (directory / "result").open("r+b")
+        dump = (directory / "dump").open("r+b")
         _child_main(lambda: pickle.loads(call)(), result, dump)  # noqa: S301, PLW0108 (it may raise)
     finally:
         os._exit(0)  # without waiting for threads that the function has left

@@ -77,7 +77,8 @@ def usage(pid: int) -> Usage | None:
     found = None
     with suppress(psutil.Error, OSError):
         process = psutil.Process(pid)
-        times, memory = process.cpu_times(), process.memory_info()
+        times = process.cpu_times()
+        memory = process.memory_info()
         is_asleep = process.status() == psutil.STATUS_SLEEPING if sys.platform == "linux" else None
         found = Usage(times.user + times.system, memory.vms, memory.rss, is_asleep)
         with suppress(psutil.Error, OSError):  # hidden by systemd's ProcSubset=pid, for example
@@ -129,11 +130,12 @@ def _lowest_accepted(limit: int) -> int:
     macOS refuses a limit below what a process has already mapped, which can be hundreds of GiB.
     """
     before = resource.getrlimit(limit)
+    _, hard = before
     refused, accepted = 0, MAX_ADDRESS_SPACE_BYTES
     while accepted - refused > 1 << 20:
         middle = (refused + accepted) // 2
         try:
-            resource.setrlimit(limit, (middle, before[1]))
+            resource.setrlimit(limit, (middle, hard))
         except ValueError:
             refused = middle
         else:

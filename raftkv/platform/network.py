@@ -18,7 +18,8 @@ RESERVES_PORTS = sys.platform == "linux"
 def loop_factory(*, subprocesses: bool = False) -> Callable[[], "asyncio.AbstractEventLoop"]:
     """Return the factory of the fastest event loop: uvloop's, if that is installed.
 
-    On Windows a loop has either ``add_reader``, which a member needs, or with ``subprocesses`` those.
+    On Windows no loop supports both ``add_reader``, which a member needs, and subprocesses.
+    ``subprocesses`` chooses between the two.
     """
     import asyncio  # slow to import, and the commands that only probe ports do not need it
 

@@ -41,6 +41,8 @@ MARK_PREFIX = "_RAFTKV_TREE_"
 
 _PROC = Path("/proc")
 
+_CREATED_AT = "created at "
+
 _unreaped: set[int] = set()
 """The children from ``start`` whose exit status has not been collected."""
 
@@ -99,7 +101,8 @@ class Process(NamedTuple):
     def terminate(self) -> bool:
         """Ask to exit, as SIGTERM does. On Windows, a program that does not use ``on_stop`` is killed."""
         if sys.platform == "win32":
-            return sum(_windows.set_event(f"stop-{one.pid}") for one in self._targets()) > 0 or self.kill()
+            were_asked = [_windows.set_event(f"stop-{one.pid}") for one in self._targets()]
+            return any(were_asked) or self.kill()
         return self._apply(lambda process: process.terminate())
 
     def wait_gone(self, seconds: float) -> bool:
@@ -130,7 +133,7 @@ class Process(NamedTuple):
             return None
         with _if_visible():
             process = psutil.Process(self.pid)
-            if self.started != _start_time(self.pid) and not _is_from_ps(self.started, process):
+            if not self._is_same(process):
                 return None
             if _has_exited(process):
                 return None
@@ -139,6 +142,15 @@ class Process(NamedTuple):
             if not self.command or not _has_proc() or _arguments(process) in ((), self.command):
                 return process
         return None
+
+    def _is_same(self, process: "psutil.Process") -> bool:
+        """Return whether the process that has the pid now is the one that was recorded."""
+        if self.started == _start_time(self.pid) or _is_from_ps(self.started, process):
+            return True
+        # Without /proc, psutil can shift a start time after the clock was set, and 0.3.0 recorded a hash in
+        # its place. A stranger with the same pid does not have the mark.
+        may_differ = self.started.startswith(_CREATED_AT) or self.started.removeprefix("-").isdigit()
+        return may_differ and bool(self.mark) and self.mark in process.environ()
 
 
 class ProcessTree(Process):
@@ -248,8 +260,9 @@ def port_holder(port: int, pids: Iterable[int] | None = None) -> int | None:
     import psutil
 
     found = _tcp_sockets(psutil.pids() if pids is None else pids)
-    holders = [(remote != 0, pid) for pid, local, remote, _ in found if local == port]
-    return min(holders)[1] if holders else None
+    holders = [one for one in found if one.local_port == port]
+    listeners = [one for one in holders if one.remote_port == 0]
+    return min((one.pid for one in listeners or holders), default=None)
 
 
 def is_port_closing(port: int) -> bool:
@@ -257,42 +270,68 @@ def is_port_closing(port: int) -> bool:
     import psutil
 
     with _if_visible():
-        states = {one.status for one in psutil.net_connections("tcp") if one.laddr[1:] == (port,)}
+        connections = psutil.net_connections("tcp")
+        states = {one.status for one in connections if one.laddr and one.laddr.port == port}
         return states == {psutil.CONN_TIME_WAIT}
     return False
 
 
 def connected_ports(pids: Iterable[int]) -> set[int]:
     """Return the remote ports of the established TCP connections of these processes."""
-    return {remote for _, _, remote, is_established in _tcp_sockets(pids) if is_established}
+    return {one.remote_port for one in _tcp_sockets(pids) if one.is_established}
 
 
-def _tcp_sockets(pids: Iterable[int]) -> list[tuple[int, int, int, bool]]:
-    """Return the pid, the local and remote port, and whether it is established, for each TCP socket.
+class _TcpSocket(NamedTuple):
+    """A TCP socket of a process. ``remote_port`` is 0 for a listener."""
+
+    pid: int
+    local_port: int
+    remote_port: int
+    is_established: bool
+
+
+def _tcp_sockets(pids: Iterable[int]) -> list[_TcpSocket]:
+    """Return the TCP sockets of these processes.
 
     On Linux, psutil would parse the system's table again for each process, which delays a proxy too long.
     """
     import psutil
 
-    table: dict[str, tuple[int, int, bool]] = {}
-    for name in ("net/tcp", "net/tcp6") if _has_proc() else ():
-        with suppress(OSError):
-            for fields in map(str.split, (_PROC / name).read_text("ascii").splitlines()[1:]):
-                table[f"socket:[{fields[9]}]"] = (
-                    int(fields[1][-4:], 16),
-                    int(fields[2][-4:], 16),
-                    fields[3] == "01",
-                )
-    found: list[tuple[int, int, int, bool]] = []
+    table = _tcp_table() if _has_proc() else {}
+    found: list[_TcpSocket] = []
     for pid in pids:
         with _if_visible():
-            for link in (_PROC / f"{pid}/fd").iterdir() if table else ():
-                with suppress(OSError, KeyError):
-                    found.append((pid, *table[str(link.readlink())]))
-            for one in () if table else psutil.Process(pid).net_connections("tcp"):
-                local, remote = (address[1] if address else 0 for address in (one.laddr, one.raddr))
-                found.append((pid, local, remote, one.status == psutil.CONN_ESTABLISHED))
+            if table:
+                for link in (_PROC / f"{pid}/fd").iterdir():
+                    with suppress(OSError, KeyError):
+                        found.append(_TcpSocket(pid, *table[str(link.readlink())]))
+            else:
+                for one in psutil.Process(pid).net_connections("tcp"):
+                    local = one.laddr.port if one.laddr else 0
+                    remote = one.raddr.port if one.raddr else 0
+                    found.append(_TcpSocket(pid, local, remote, one.status == psutil.CONN_ESTABLISHED))
     return found
+
+
+def _tcp_table() -> dict[str, tuple[int, int, bool]]:
+    """Return each TCP socket's local port, remote port, and whether it is connected, from Linux's /proc.
+
+    The key is the target of the socket's link in /proc/PID/fd.
+    """
+    established = "01"
+    table = {}
+    for name in ("net/tcp", "net/tcp6"):
+        with suppress(OSError):
+            _header, *lines = (_PROC / name).read_text("ascii").split("\n")
+            for line in filter(None, lines):
+                _, local, remote, state, _queues, _timer, _retries, _user, _timeout, inode, *_ = line.split()
+                table[f"socket:[{inode}]"] = (_port_in(local), _port_in(remote), state == established)
+    return table
+
+
+def _port_in(address: str) -> int:
+    """Return the port of an address in /proc/net/tcp, such as ``0100007F:094B``."""
+    return int(address.rpartition(":")[2], 16)
 
 
 @contextmanager
@@ -316,7 +355,8 @@ def _tree(root: Process) -> list["psutil.Process"]:
             process = psutil.Process(pid)
             if sys.platform != "win32":  # there each call of ppid() would read the whole process table
                 children.setdefault(process.ppid(), []).append(process)
-                session += [process] if root.pid and root.pid in (os.getsid(pid), os.getpgid(pid)) else []
+                if root.pid and root.pid in (os.getsid(pid), os.getpgid(pid)):
+                    session.append(process)
             if root.mark and root.mark in process.environ():
                 found.append(process)
     # Without the root or a marked process in it, the session could be that of a later process with the pid.
@@ -391,14 +431,15 @@ def _has_proc() -> bool:
 def _start_time(pid: int) -> str:
     """Return the text that distinguishes a process from others with its pid, or "" if there is none.
 
-    psutil's ``create_time`` would change whenever the system's clock is set.
+    On Linux, psutil's ``create_time`` would change whenever the system's clock is set.
     """
     import psutil
 
     with _if_visible():
         if not _has_proc():
-            return str(hash(psutil.Process(pid)))  # of the pid and the unadjusted start time
-        ticks, boot = _start_ticks(pid), ""
+            return f"{_CREATED_AT}{psutil.Process(pid).create_time():.6f}"
+        ticks = _start_ticks(pid)
+        boot = ""
         with suppress(OSError):
             boot = (_PROC / "sys/kernel/random/boot_id").read_text("ascii").strip()
         return f"{boot}:{ticks}"
@@ -408,7 +449,8 @@ def _start_time(pid: int) -> str:
 def _start_ticks(pid: int) -> int:
     with open(f"/proc/{pid}/stat", "rb", buffering=0) as file:  # noqa: PTH123 (pathlib doubles the time)
         # The second field is the program's name in parentheses, and may contain any character.
-        return int(file.read().rpartition(b")")[2].split()[19])
+        _, _, after_name = file.read().rpartition(b")")
+    return int(after_name.split()[19])  # field 22 in proc(5), starttime
 
 
 def _is_from_ps(started: str, process: "psutil.Process") -> bool:

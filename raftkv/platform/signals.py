@@ -108,7 +108,9 @@ def _connections_to_interrupt() -> weakref.WeakSet[socket.socket]:
     def run() -> None:
         with reader, writer, suppress(OSError):
             while numbers := reader.recv(64):
-                for connection in list(connections) if signal.SIGINT in numbers else ():
+                if signal.SIGINT not in numbers:
+                    continue
+                for connection in list(connections):
                     with suppress(OSError):
                         socket.socket.shutdown(connection, socket.SHUT_RDWR)  # below any TLS
 

@@ -17,7 +17,11 @@ _NANOSECONDS = {
     )
     for name in names.split()
 }
-_PART = r"((?>\d[\d_]*+\.?+\d*+|\.\d++)(?>e[+-]?\d++)?+)\s*+([^\W\d_]*+)[\s,]*+(?>and\s++)?+"
+_NUMBER = r"(?>\d[\d_]*+\.?+\d*+|\.\d++)(?>e[+-]?\d++)?+"
+_UNIT = r"[^\W\d_]*+"
+_SEPARATOR = r"[\s,]*+(?>and\s++)?+"
+_PART = rf"({_NUMBER})\s*+({_UNIT}){_SEPARATOR}"
+"""One number with its unit, such as ``1.5 hours and``. It never backtracks, so a long text is cheap."""
 
 
 def parse_duration(text: str, unit: str = "s", *, bare: str = "", signed: bool = False) -> float | None:

@@ -34,6 +34,8 @@ _BINARY = (
     (b"{\\rtf", "a rich text document"),
 )
 _UNQUOTED_CR = rb'(?>[^"\r]++|"(?>[^"\\]++|\\.)*+")*+\r'
+"""Matches text up to its first CR that is not inside a quoted string."""
+
 _BOM = "\ufeff"
 
 

@@ -1,5 +1,11 @@
 """The URL schemes that etcd has beside http and https: unix, and unixs for a unix socket with TLS."""
 
+HTTP_PORT = 80
+"""The port of a TCP URL that names none."""
+
+UNIX_HOST = "localhost"
+"""The host name of a unix socket, which its certificate must have."""
+
 
 def uses_tls(url: str) -> bool:
     """Return whether a URL's scheme means TLS."""

@@ -24,8 +24,13 @@ def plain(value: object) -> str:
     return _compound(value)
 
 
+def counted(number: int, noun: str) -> str:
+    """Return a number with its noun: "1 check", or "1,200 checks"."""
+    return f"1 {noun}" if number == 1 else f"{number:,} {noun}s"
+
+
 def _compound(value: Any) -> str:
-    if names := _field_names(value):
+    if (names := _field_names(value)) or is_dataclass(value):
         items = ((name.replace("_", " "), getattr(value, name)) for name in names)
         shown = ", ".join(f"{name} {plain(item)}" for name, item in items if item not in (None, (), [], b""))
         return f"{type(value).__name__} ({shown or 'empty'})"

@@ -1,6 +1,5 @@
 """A user's test suite, which ``test_windows.py`` runs under Wine."""
 
-import asyncio
 import re
 import signal
 import threading
@@ -12,9 +11,6 @@ from raftkv.client import BlockingClient
 from raftkv.errors import ConfigError, DataDirInUse
 from raftkv.server import EmbeddedMember
 from raftkv.server.auth.jwt import JwtTokens
-from raftkv.server.datadir.layout import DataDir
-from raftkv.server.datadir.wal_dir import place_wal
-from raftkv.server.storage.disk import FileDisk
 
 
 def test_the_fixture_serves_a_client(raftkv_url):
@@ -80,7 +76,7 @@ def test_wal_dir_leaves_the_wal_in_place_if_links_cannot_be_made(tmp_path):
     with EmbeddedMember(data) as member, member.client() as client:
         client.put("key", "value")
     with pytest.raises(ConfigError, match="--wal-dir needs a symbolic link"):
-        asyncio.run(place_wal(DataDir(str(data)), str(tmp_path / "my wal"), FileDisk()))
+        EmbeddedMember(data, wal_dir=tmp_path / "my wal").open()
     with EmbeddedMember(data) as member, member.client() as client:
         assert client.get("key").value == b"value"
 

@@ -78,3 +78,16 @@ def test_a_directory_is_locked_under_any_name_without_a_new_file(tmp_path):
 def test_a_joined_command_line_splits_into_its_words():
     words = ["python", r"C:\My Files\node.py", r"..\a", "it's", "a,b", ""]
     assert console.split(console.join(words)) == words
+
+
+def test_temporary_file_is_deleted_if_its_creation_is_interrupted(tmp_path, monkeypatch):
+    create = files.open_file
+
+    def interrupted(path, flags):
+        os.close(create(path, flags))
+        raise KeyboardInterrupt  # Python handles a signal once the system call has returned
+
+    monkeypatch.setattr(files, "open_file", interrupted)
+    with pytest.raises(KeyboardInterrupt), files.temporary_file(tmp_path):
+        pass
+    assert not list(tmp_path.iterdir())
