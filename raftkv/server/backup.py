@@ -9,28 +9,28 @@ cluster; a restored cluster starts with new ones.
 import json
 import os
 from collections.abc import Callable, Iterator
-from contextlib import AsyncExitStack, closing
+from contextlib import AsyncExitStack, aclosing, closing
 from hashlib import sha256
 from pathlib import Path
 from typing import BinaryIO, Literal, NamedTuple, TypeAlias
 from zlib import crc32
 
-from raftkv.errors import BackupDamaged, BackupNotSealed, SnapshotDamaged
+from raftkv.errors import BackupDamaged, BackupNotSealed, DataDirMismatch, SnapshotDamaged
 from raftkv.raft import Configuration, Snapshot
 from raftkv.server.config import Config
-from raftkv.server.datadir.bootstrap import bootstrap_members, write_new_cluster
-from raftkv.server.datadir.layout import DataDir, create_force_guard
-from raftkv.server.datadir.offline import replay_log
+from raftkv.server.datadir.bootstrap import NewCluster, bootstrap_members
+from raftkv.server.datadir.drafts import write_restored
+from raftkv.server.datadir.layout import DataDir
+from raftkv.server.datadir.stored import keep_writers_out, read_member, replay_log
 from raftkv.server.etcd_format.bolt import BoltReader, is_bolt
 from raftkv.server.etcd_format.reader import EtcdReader, Summary
 from raftkv.server.etcd_format.writer import EtcdView
 from raftkv.server.service.maintenance import SECTOR_BYTES
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.snapshot import SnapshotLoader, SnapshotView
-from raftkv.server.storage.disk import FileDisk
+from raftkv.server.storage.disk import FileDisk, ReadOnlyDisk
 from raftkv.server.storage.records import Metadata
 from raftkv.server.storage.snapshot_format import MAGIC, Block, SnapshotDecoder, SnapshotEncoder, SnapshotMeta
-from raftkv.server.storage.wal import LOCK_NAME
 
 SEAL_BYTES = 32
 """Size of the SHA-256 at the end of a backup file."""
@@ -182,30 +182,31 @@ async def restore(machine: Machine, config: Config, backup_digest: bytes, bump_r
     cluster_id = int.from_bytes(sha256(json.dumps(origin).encode()).digest()[:8], "big")
     if bump_revision:
         machine.store.bump_revision(bump_revision)
-    directory = DataDir(config.data_folder)
-    metadata = Metadata(cluster_id, own.id, own.name)
-    async with AsyncExitStack() as stack:
-        disk = FileDisk()
-        stack.push_async_callback(disk.close)
-        await stack.enter_async_context(directory.restoring(disk))
-        if len(members) > 1:  # --force-new-cluster, left set from an earlier attempt, would split them up
-            await create_force_guard(disk, directory.draft)
-        await write_new_cluster(disk, directory.draft, machine, members, metadata, index=1, term=1)
-        await directory.install_draft(disk)
+    cluster = NewCluster(machine, members, Metadata(cluster_id, own.id, own.name), index=1, term=1)
+    disk = FileDisk()
+    try:
+        # --force-new-cluster, left set from an earlier attempt, would split several members up
+        await write_restored(disk, DataDir(config.data_folder), cluster, ignores_force=len(members) > 1)
+    finally:
+        await disk.close()
 
 
 async def save_stopped_member(directory: DataDir, write: Callable[[bytes], object]) -> None:
     """Write a backup of a stopped member, with every entry of its log. The directory is only read.
 
-    Raises DataDirInUse if the member is running, and what ``replay_log`` raises.
+    Raises DataDirInUse if the member is running, DataDirMismatch if there is no data, and the errors of
+    ``read_member``.
     """
-    async with AsyncExitStack() as stack:
-        disk = FileDisk(writable=False)
-        stack.push_async_callback(disk.close)
-        if LOCK_NAME in await disk.list(directory.wal):  # a copy of a directory may lack it
-            lock = await disk.lock(f"{directory.wal}/{LOCK_NAME}")
-            stack.push_async_callback(lock.release)
-        machine, metadata, last, _ = await replay_log(disk, directory)
+    if directory.has_only_a_draft():
+        raise DataDirMismatch(f"{directory.path}: a recovery was interrupted; start the member to finish it")
+    if not directory.has_member():
+        directory.check_not_etcd()
+        raise DataDirMismatch(f"{directory.path} holds no log: give --data-dir a member's data directory")
+    async with aclosing(ReadOnlyDisk()) as disk, AsyncExitStack() as locks:
+        await keep_writers_out(disk, directory.wal, locks)
+        stored = await read_member(disk, directory, directory.wal)
+    machine, last = replay_log(directory, stored)
+    metadata = stored.log.metadata
     hashed = sha256()
     with closing(machine.view()) as view:
         meta = SnapshotMeta(metadata.cluster_id, last, view.revision, view.compact_revision, view.keys)

@@ -15,7 +15,7 @@ from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, 
 from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
 from raftkv.server.backup import SEAL_BYTES, load_backup, open_backup, read_backup, restore
 from raftkv.server.config import Config, cluster_id, member_id
-from raftkv.server.datadir.layout import DataDir
+from raftkv.server.datadir.layout import locked
 from raftkv.server.service.maintenance import SECTOR_BYTES
 from raftkv.server.state.commands import ExpireLease, PublishMember, RequestId, encode_command
 from raftkv.server.state.machine import Machine
@@ -313,7 +313,7 @@ async def test_https_peers_are_restored_without_certificates(tmp_path):
 async def test_a_second_restore_into_the_same_directory_leaves_the_first_alone(tmp_path):
     draft = tmp_path / "data" / "member.draft" / "snap"
     draft.mkdir(parents=True)
-    with DataDir(str(tmp_path / "data")).locked(), pytest.raises(errors.DataDirInUse):
+    with locked(str(tmp_path / "data")), pytest.raises(errors.DataDirInUse):
         await restore(machine_with_data(), config_of(tmp_path / "data"), DIGEST)
     assert draft.exists()
 

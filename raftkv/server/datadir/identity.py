@@ -16,15 +16,14 @@ from raftkv.errors import (
     RequestError,
     RequestTimedOut,
 )
-from raftkv.raft import ChangeKind, EntryKind, decode_configuration
+from raftkv.raft import ChangeKind, Entry, EntryKind, decode_configuration
 from raftkv.server.config import Config, cluster_id, member_id
 from raftkv.server.datadir.bootstrap import bootstrap_members
 from raftkv.server.node.node import Node
-from raftkv.server.node.snapshots.restore import Restored
 from raftkv.server.state.commands import PublishMember, decode_command
+from raftkv.server.state.machine import Machine
 from raftkv.server.state.membership import MemberInfo, Membership, encode_members
 from raftkv.server.storage.records import Metadata
-from raftkv.server.storage.wal import Recovered
 from raftkv.trace import Emit, FlagMismatch
 
 _DEFAULTS = Config()
@@ -47,15 +46,15 @@ def current_peer_urls(config: Config, own: MemberInfo) -> tuple[str, ...]:
     return urls if urls and not _is_outdated(config, own, urls) else own.peer_urls
 
 
-def check_identity(config: Config, recovered: Recovered, restored: Restored, emit: Emit) -> tuple[str, ...]:
-    """Warn about flags that differ from the data directory. Raises DataDirMismatch for a mix-up.
+def warn_of_differences(
+    config: Config, metadata: Metadata, members: Sequence[MemberInfo], emit: Emit
+) -> tuple[str, ...]:
+    """Warn about flags that differ from the data directory, which records ``members``.
 
     Returns the new peer URLs of a one-member cluster whose address changed, otherwise an empty tuple.
     """
-    metadata, members = recovered.metadata, _recorded_members(restored)
     own = next((member for member in members if member.id == metadata.member_id), None)
-    _check_restored_alone(config, recovered, restored)
-    name = check_not_another_member(config, metadata, members)
+    name = (own and own.name) or metadata.name
     if config.name != name:
         emit(FlagMismatch(f"--name differs from the data directory: {name!r} is renamed to {config.name!r}"))
     if own is None:
@@ -82,11 +81,11 @@ def check_not_another_member(config: Config, metadata: Metadata, members: Sequen
     return name
 
 
-def _recorded_members(restored: Restored) -> list[MemberInfo]:
-    """Return the members and their names as of the last log entry."""
+def recorded_members(machine: Machine, entries: Sequence[Entry]) -> list[MemberInfo]:
+    """Return the members and their names as of the last of the ``entries`` that follow ``machine``."""
     membership = Membership()
-    membership.apply_bootstrap(encode_members(restored.machine.membership.members()))
-    for entry in restored.entries:
+    membership.apply_bootstrap(encode_members(machine.membership.members()))
+    for entry in entries:
         if entry.kind == EntryKind.CONFIGURATION:
             membership.apply(decode_configuration(entry.data)[1])
         elif entry.kind == EntryKind.COMMAND and b"://" in entry.data:  # skips most entries without decoding
@@ -96,11 +95,9 @@ def _recorded_members(restored: Restored) -> list[MemberInfo]:
     return membership.members()
 
 
-def _check_restored_alone(config: Config, recovered: Recovered, restored: Restored) -> None:
-    """Refuse a restore without the cluster's flags: each host would become a cluster of its own."""
-    snapshot = restored.snapshot
-    never_ran = snapshot is not None and snapshot.index == recovered.hard_state.term == 1
-    if never_ran and len(restored.machine.membership.members()) == 1 < len(config.initial_cluster):
+def check_not_restored_alone(config: Config, members: Sequence[MemberInfo]) -> None:
+    """Refuse the first start after a restore without the cluster's flags: each host would be a cluster."""
+    if len(members) == 1 < len(config.initial_cluster):
         raise DataDirMismatch(
             f"{config.data_folder} was restored as a one-member cluster, but --initial-cluster names "
             f"{len(config.initial_cluster)} members. Restore each member into a new directory with the "

@@ -1,24 +1,16 @@
-"""Layout of a data directory, and atomic replacement of the member in it.
-
-``snapshot restore`` and ``--force-new-cluster`` build a new member in ``member.draft`` and rename that to
-``member``. The draft's WAL is created last and atomically, so a draft is complete if and only if it has one.
-After a crash, the next start therefore finds one of three states:
-
-- ``member`` has a WAL: it is used, and a draft is deleted.
-- Only the draft has a WAL: the rename is finished.
-- Neither has: a restore was interrupted. The member refuses to start, because it would start empty.
-"""
+"""The paths in a data directory, and what their names alone say about it. This module only reads."""
 
 import os
 import re
-import shutil
-from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
+from collections.abc import Iterator
+from contextlib import contextmanager
+from copy import copy
 from pathlib import Path
+from typing import Self
 
 from raftkv.errors import ConfigError, DataDirInUse, DataDirMismatch, StorageError
 from raftkv.platform import files
-from raftkv.server.storage.disk import Disk
+from raftkv.server.datadir.ownership import IdentityRecord, read_record
 from raftkv.server.storage.segments import DRAFT_SUFFIX, parse_segment_name
 from raftkv.server.storage.snapshots import SUFFIX
 from raftkv.server.storage.wal import LOCK_NAME
@@ -32,14 +24,15 @@ BESIDE_ETCD = "raftkv"
 IMPORTED = f"{MEMBER}/{BESIDE_ETCD}"
 """The data directory inside one that etcdutl restored; see ``importing.py``."""
 
-MOVING_WAL = "wal.moving"
-"""The WAL in ``member`` while it is moved to ``--wal-dir``; see ``wal_dir.py``."""
+IMPORT_RECORD = "import.json"
+NEW_RECORD_SUFFIX = ".new"
+"""Marks a record that is being written. The clean-up of old snapshots would delete a ``.draft``."""
+
+WAL_OWNER = "owner.json"
+"""Records in an imported directory and in ``--wal-dir``; see ``ownership.py``."""
 
 FORCE_GUARD = "ignore-force-new-cluster"
 """Empty file in ``member``. It disables the flag, until a member starts successfully without the flag."""
-
-VOLUME_ENTRIES = frozenset({"lost+found", "System Volume Information", "$RECYCLE.BIN", "#recycle", "@eaDir"})
-"""Entries that a file system or a storage appliance puts on a fresh volume, besides hidden ones."""
 
 OPERATOR_SUFFIXES = (
     *(".pem", ".crt", ".key", ".crl", ".csr", "token"),
@@ -56,44 +49,114 @@ class DataDir:
     """The paths in one data directory, which need not exist."""
 
     def __init__(self, path: str) -> None:
-        if any(_names(f"{path}/{IMPORTED}")):
+        if any(not files.is_left_by_system(name) for name in _names(f"{path}/{IMPORTED}")):
             path = f"{path}/{IMPORTED}"
         self.path = path
-        self.member = f"{path}/{MEMBER}"
-        self.wal = f"{self.member}/wal"
-        self.wal_owner = f"{self.wal}.owner"
-        self.snap = f"{self.member}/snap"
         self.draft = f"{path}/{DRAFT}"
+        self.member = f"{path}/{MEMBER}"
+
+    @property
+    def wal(self) -> str:
+        """The WAL's directory, or the link to it."""
+        return f"{self.member}/wal"
+
+    @property
+    def moving_wal(self) -> str:
+        """The WAL while it is moved to ``--wal-dir``; see ``wal_move.py``."""
+        return f"{self.wal}.moving"
+
+    @property
+    def snap(self) -> str:
+        """The directory of the snapshots."""
+        return f"{self.member}/snap"
+
+    @property
+    def identity(self) -> str:
+        """The ``IdentityRecord``. It is among the snapshots, so that it is replaced together with them."""
+        return f"{self.snap}/identity.json"
+
+    @property
+    def exclusion(self) -> str:
+        """The ``ExclusionRecord``."""
+        return f"{self.member}/excluded.json"
+
+    @property
+    def how_to_readmit(self) -> str:
+        """The advice for a member that was refused by mistake."""
+        return f"If the refusal was a mistake, remove its cause and delete {self.exclusion}"
+
+    @property
+    def old_wal_owner(self) -> str:
+        """The file in which release 0.3.0 kept the path of a data directory with ``--wal-dir``."""
+        return f"{self.wal}.owner"
+
+    def path_before_upgrade(self) -> str:
+        """Return the content of ``old_wal_owner``; "" if there is none."""
+        owner = Path(self.old_wal_owner)
+        return os.fsdecode(owner.read_bytes()) if owner.is_file() else ""
+
+    def shown(self, wal: str) -> str:
+        """Return the path by which the operator knows a WAL's directory: a link's target."""
+        return str(Path(wal).resolve()) if Path(wal).is_symlink() else wal
 
     def has_member(self) -> bool:
         """Return whether the directory holds a member, possibly as a complete draft."""
-        return _has_wal(self.member) or _has_wal(self.draft)
+        return has_segments(self.wal) or has_segments(f"{self.draft}/wal")
+
+    def has_only_a_draft(self) -> bool:
+        """Return whether the member is a complete draft that was not renamed yet; see ``drafts.py``."""
+        return self.has_member() and not has_segments(self.wal)
+
+    def with_draft_installed(self) -> Self:
+        """Return the paths at which to read the member, which are those of the draft if it is only that."""
+        directory = copy(self)
+        if self.has_only_a_draft():
+            directory.member = self.draft
+        return directory
 
     def is_begun(self) -> bool:
         """Return whether a member was ever put into the directory, even if its WAL is elsewhere or lost."""
         return self.has_member() or MEMBER in _names(self.path)
 
-    def check_startable(self) -> None:
-        """Raise DataDirMismatch unless the directory holds a member or is fit for a new one. Only reads."""
-        if self.has_member():
-            return
+    def has_force_guard(self) -> bool:
+        """Return whether the member ignores ``--force-new-cluster``."""
+        return FORCE_GUARD in _names(self.member)
+
+    def check_one_member(self, given: str) -> None:
+        """Raise DataDirMismatch if this is an import, and the directory ``given`` around it has a WAL too."""
+        if self.path != given and has_segments(f"{given}/{MEMBER}/wal"):
+            raise DataDirMismatch(
+                f"{given} holds two members: one in {MEMBER}/wal and {MEMBER}/snap, and an earlier import of "
+                f"etcd's data in {IMPORTED}. Nothing was changed. Move the one that you no longer need out "
+                f"of the data directory"
+            )
+
+    def check_fit_for_new_member(self) -> None:
+        """Raise DataDirMismatch unless a member can be created in the directory, which has no WAL."""
         self.check_not_etcd()
         self.check_no_draft()
-        if MOVING_WAL in _names(self.member):
+        if _names(self.moving_wal):
             raise DataDirMismatch(
                 f"{self.path}: the move of the WAL to --wal-dir was interrupted. Start with that flag "
-                f"again; or rename {self.member}/{MOVING_WAL} to wal"
+                f"again; or rename {self.moving_wal} to wal"
             )
-        if Path(self.wal_owner).exists():
+        record = read_record(IdentityRecord, self.identity)
+        if self.has_linked_wal() and (record is not None or self.path_before_upgrade()):
             raise DataDirMismatch(
-                f"{self.path} keeps its WAL in {Path(self.wal).resolve()}, which holds none: mount that "
+                f"{self.path} keeps its WAL in {self.shown(self.wal)}, which holds none: mount that "
                 f"disk. If the WAL is lost, move the data directory away and replace the member"
             )
-        if any(SUFFIX in name for name in _names(self.snap)):
+        if any(SUFFIX in name for name in _contents(self.snap)):
             raise DataDirMismatch(
                 f"{self.member} holds snapshots but no log: a member that forgot its votes and its "
                 f"log could lose acknowledged writes. Bring member/wal back; or make a new cluster from the "
                 f"newest of the snapshots with raftkv snapshot restore --skip-hash-check"
+            )
+        if record is not None:
+            raise DataDirMismatch(
+                f"{self.path} belongs to {record.wal}, but its WAL is missing. Bring {self.wal} back, or "
+                f"give --wal-dir its place. If the WAL is lost, move the data directory away and replace "
+                f"the member"
             )
         if (foreign := next(self._foreign_entries(), None)) is not None:
             raise DataDirMismatch(
@@ -111,19 +174,6 @@ class DataDir:
     def has_linked_wal(self) -> bool:
         """Return whether ``member/wal`` is a link."""
         return Path(self.wal).is_symlink()
-
-    def check_owns_wal(self) -> None:
-        """Raise DataDirMismatch if the directory was copied or moved without its WAL in ``--wal-dir``."""
-        owner = Path(self.wal_owner)
-        if (
-            self.has_linked_wal()
-            and owner.exists()
-            and owner.read_bytes() != bytes(Path(self.path).resolve())
-        ):
-            raise DataDirMismatch(
-                f"{self.path} was copied or moved, but its WAL in {Path(self.wal).resolve()} was not. Give "
-                f"--wal-dir that directory after a move, or a copy of it"
-            )
 
     @staticmethod
     def holds_etcd(path: str, wal: str = "") -> bool:
@@ -147,107 +197,62 @@ class DataDir:
             if not is_own and not _is_operator_file(Path(self.path, name)):
                 yield name
         for name in _contents(self.member):
-            if name not in ("wal", "snap", FORCE_GUARD):
+            if name not in ("wal", "wal.link", "snap", FORCE_GUARD, Path(self.exclusion).name):
                 yield f"{MEMBER}/{name}"
-        for name in _contents(self.wal):
-            if name != LOCK_NAME and not name.endswith(DRAFT_SUFFIX):
-                yield f"{MEMBER}/wal/{name}"
+        if name := foreign_wal_entry(self.wal):
+            yield f"{MEMBER}/wal/{name}"
         yield from (f"{MEMBER}/snap/{name}" for name in _contents(self.snap))
 
     def check_vacant(self) -> None:
         """Raise ConfigError unless the directory is missing, a fresh volume, or an interrupted restore."""
         path = Path(self.path)
         found = [path.name] if path.exists() and not path.is_dir() else _contents(self.path)
-        if found := [name for name in found if name not in (DRAFT, CERTIFICATES)]:
+        if found := [name for name in found if name not in (DRAFT, CERTIFICATES, IMPORT_RECORD)]:
             raise ConfigError(
                 f"--data-dir {self.path}: there is something already ({found[0]}); move it away, or restore "
                 f"to a new directory"
             )
 
-    @contextmanager
-    def locked(self) -> Iterator[None]:
-        """Keep other processes from opening or replacing the member. Raises DataDirInUse.
+    def check_replaceable(self, new_link: Path | None) -> None:
+        """Raise ConfigError if renaming ``member`` would fail, or would move data off its own volume.
 
-        The WAL's lock is not enough for that, because it moves when the member is renamed.
+        ``new_link`` is the directory that ``member/wal`` is about to link to.
         """
-        if not Path(self.path).is_dir():
-            yield
-            return
-        # Where a directory cannot be locked, the WAL's lock still excludes a running member.
-        with files.try_lock_directory(self.path) as is_locked:
-            if not is_locked:
-                raise DataDirInUse(f"{self.path}: another process is starting or restoring in it")
-            yield
-
-    @asynccontextmanager
-    async def restoring(self, disk: Disk) -> AsyncIterator[None]:
-        """Create and lock the directory for a restore; leave nothing behind if the restore fails."""
-        self.check_vacant()
-        existed = os.access(self.path, os.F_OK)
-        await disk.make_directories(self.path)
-        with self.locked():
-            self.check_vacant()
-            self.discard_draft()
-            try:
-                yield
-            except BaseException:
-                with suppress(OSError):
-                    self.discard_draft()
-                    if not existed:
-                        os.rmdir(self.path)  # noqa: PTH106 - pathlib is not allowed in a coroutine
-                raise
-
-    async def settle_draft(self, disk: Disk) -> None:
-        """Finish or undo an interrupted replacement of the member. The directory must be locked."""
-        if _has_wal(self.member):
-            self.discard_draft()
-        elif _has_wal(self.draft):
-            await self.install_draft(disk)
-
-    def discard_draft(self) -> None:
-        """Delete the draft, its WAL first, so that a half-deleted draft does not pass for a complete one."""
-        for path in (f"{self.draft}/wal", self.draft):
-            with suppress(FileNotFoundError):
-                shutil.rmtree(path)
-
-    async def install_draft(self, disk: Disk) -> None:
-        """Make the complete draft the directory's member, durably."""
-        await disk.rename(self.draft, self.member)
-        await disk.sync_directory(self.path)
-
-    def remove_force_guard(self) -> None:
-        """Let ``--force-new-cluster`` act again. If this fails, the flag stays ignored, which is safe."""
-        with suppress(OSError):
-            Path(self.member, FORCE_GUARD).unlink()
-
-    def check_replaceable(self) -> None:
-        """Raise ConfigError if renaming ``member`` would fail, or would move data off its own volume."""
         for path in map(Path, (self.member, self.wal, self.snap)):
-            if path.is_symlink() or os.path.ismount(path):
+            becomes_link = new_link is not None and path == Path(self.wal)
+            if path.is_symlink() or os.path.ismount(path) or becomes_link:
                 raise ConfigError(
-                    f"--force-new-cluster cannot replace {path}, which is a mount point or a link: use "
-                    f"raftkv snapshot save FILE --data-dir {self.path}, then raftkv snapshot restore"
+                    f"--force-new-cluster cannot replace {path}, which is a mount point or a link to "
+                    f"--wal-dir: use raftkv snapshot save FILE --data-dir {self.path}, then raftkv snapshot "
+                    f"restore"
                 )
 
 
-async def create_force_guard(disk: Disk, member: str) -> None:
-    """Create the ``FORCE_GUARD`` file in a member's directory, durably."""
-    await disk.make_directories(member)
-    file = await disk.create(f"{member}/{FORCE_GUARD}")
-    try:
-        await file.sync()
-    finally:
-        await file.close()
-    await disk.sync_directory(member)
+@contextmanager
+def locked(path: str) -> Iterator[None]:
+    """Keep other processes from opening or replacing the member in ``path``. Raises DataDirInUse.
+
+    The WAL's lock is not enough for that, because it moves when the member is renamed.
+    """
+    if not Path(path).is_dir():
+        yield
+        return
+    # Where a directory cannot be locked, the WAL's lock still excludes a running member.
+    with files.try_lock_directory(path) as is_locked:
+        if not is_locked:
+            raise DataDirInUse(f"{path}: another process is starting or restoring in it")
+        yield
+
+
+def foreign_wal_entry(wal: str) -> str:
+    """Return a name in the directory for a new WAL that no earlier start explains; "" if there is none."""
+    foreign = (name for name in _contents(wal) if name not in (LOCK_NAME, WAL_OWNER))
+    return next((name for name in foreign if not name.endswith((DRAFT_SUFFIX, NEW_RECORD_SUFFIX))), "")
 
 
 def has_segments(wal: str | Path) -> bool:
     """Return whether a directory holds a WAL."""
     return any(parse_segment_name(name) is not None for name in _names(str(wal)))
-
-
-def _has_wal(member: str) -> bool:
-    return has_segments(f"{member}/wal")
 
 
 def _names(directory: str) -> list[str]:
@@ -261,11 +266,11 @@ def _names(directory: str) -> list[str]:
 
 
 def _contents(directory: str) -> list[str]:
-    """Return the names in a directory, except for empty directories and what a fresh volume comes with."""
+    """Return the names in a directory, except for empty directories and what the system has left there."""
     return [
         name
         for name in _names(directory)
-        if not (name.startswith(".") or name in VOLUME_ENTRIES or _is_empty_directory(Path(directory, name)))
+        if not (files.is_left_by_system(name) or _is_empty_directory(Path(directory, name)))
     ]
 
 

@@ -1,117 +1,139 @@
-"""Opening a member's WAL at startup, or creating it on the first start."""
+"""The second phase of a start: carry out the plan, and open the member's WAL and snapshots.
 
-from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+Only a failing disk stops a start here. A crash at any point leaves a directory that the next start accepts.
+"""
 
-from raftkv.errors import ConfigError, DataDirMismatch
-from raftkv.raft import Entry, HardState, bootstrap_entry
-from raftkv.server.config import Config, cluster_id
-from raftkv.server.datadir.bootstrap import bootstrap_members
-from raftkv.server.datadir.force import force_new_cluster
-from raftkv.server.datadir.layout import FORCE_GUARD, DataDir, create_force_guard
-from raftkv.server.datadir.wal_dir import own_wal_dir, place_wal, record_owner
-from raftkv.server.node.transport import REJOIN
-from raftkv.server.peer.bootstrap import Tls, discover_ids, started_before
-from raftkv.server.state.membership import encode_bootstrap
-from raftkv.server.storage.disk import Disk, FileDisk
-from raftkv.server.storage.records import Metadata
-from raftkv.server.storage.wal import Recovered, Wal
-from raftkv.trace import Emit, FlagMismatch
+import os
+from contextlib import AsyncExitStack, suppress
+from pathlib import Path
 
-
-def check_flags(config: Config) -> None:
-    """Raise ConfigError for flags that a member cannot start with, given its data directory. Only reads."""
-    for url in config.initial_advertise_peer_urls:
-        config.peer_side.check_scheme("initial-advertise-peer-urls", url)
-    if DataDir(config.data_folder).has_member() or DataDir.holds_etcd(config.data_folder):
-        return
-    if config.force_new_cluster and config.initial_cluster_state == "new":
-        raise ConfigError(
-            f"--force-new-cluster: {config.data_folder} holds no member to recover. Give --data-dir the "
-            f"surviving member's data directory; to start an empty cluster, remove the flag"
-        )
-    config.check_initial_cluster()
+from raftkv.errors import MemberRefused, MemberRemoved, NoSpace
+from raftkv.server.config import Config
+from raftkv.server.datadir import drafts
+from raftkv.server.datadir.layout import FORCE_GUARD, NEW_RECORD_SUFFIX, WAL_OWNER, DataDir
+from raftkv.server.datadir.ownership import (
+    ExclusionRecord,
+    IdentityRecord,
+    OwnerRecord,
+    Record,
+    WalIdentity,
+    encode_record,
+    read_record,
+)
+from raftkv.server.datadir.planning import Create, Force, Import, Plan
+from raftkv.server.datadir.stored import StoredMember, read_member
+from raftkv.server.datadir.wal_move import link_wal, remove_moved_wal
+from raftkv.server.node.snapshots.restore import Restored, restore
+from raftkv.server.storage.disk import Disk
+from raftkv.server.storage.snapshots import SnapshotDirectory
+from raftkv.server.storage.wal import LOCK_NAME, Recovered, Wal
+from raftkv.trace import Emit, FlagMismatch, NewClusterForced
 
 
-async def prepare_directory(config: Config, emit: Emit) -> None:
-    """Import what etcdutl restored, and honour ``--wal-dir``. Raises unless a member can start there then."""
-    path = config.data_folder
-    if DataDir.holds_etcd(path):
-        from raftkv.server.datadir.importing import import_restored
-
-        async with _file_disk() as disk:
-            if await import_restored(path, config.wal_dir, disk):
-                emit(FlagMismatch(f"imported what etcdutl restored into {DataDir(path).path}"))
-    if wal_dir := own_wal_dir(path, config.wal_dir):
-        async with _file_disk() as disk:
-            await place_wal(DataDir(path), wal_dir, disk)
+async def open_member(
+    config: Config,
+    plan: Plan,
+    disk: Disk,
+    snapshots: SnapshotDirectory,
+    resources: AsyncExitStack,
+    *,
+    emit: Emit,
+    segment_bytes: int,
+) -> tuple[Wal, Recovered, Restored]:
+    """Carry out a plan in its directory, which must still be locked. ``resources`` closes the WAL."""
+    directory = plan.directory
+    await _write_member(config, plan, disk, emit)
+    if plan.new_link is not None:
+        await link_wal(directory, plan.new_link, disk)
+    if isinstance(plan.action, Create):
+        wal, recovered = await Wal.create(disk, directory.wal, *plan.action, segment_bytes=segment_bytes)
+        loaded = None
     else:
-        DataDir(path).check_owns_wal()
-    DataDir(path).check_startable()
+        lock = await disk.lock(f"{directory.wal}/{LOCK_NAME}")
+        resources.push_async_callback(lock.release)
+        log, loaded = await _stored_member(plan, disk)
+        log.moved_to(directory.wal)
+        wal, recovered = await Wal.resume(disk, directory.wal, lock, log, segment_bytes=segment_bytes)
+    resources.push_async_callback(wal.close)
+    if recovered.torn is not None:
+        emit(recovered.torn)
+    remove_moved_wal(directory)
+    restored = await restore(wal, recovered, snapshots, emit, loaded)
+    with suppress(NoSpace):  # a member with a full disk must start; its earlier records stay valid
+        await _write_records(plan, disk, WalIdentity.of(recovered.metadata, wal.storage_id), wal.batches)
+    return wal, recovered, restored
 
 
-@asynccontextmanager
-async def _file_disk() -> AsyncIterator[Disk]:
-    disk = FileDisk()
-    try:
-        yield disk
-    finally:
-        await disk.close()
+async def record_exclusion(
+    disk: Disk, directory: DataDir, storage_id: int, error: MemberRefused | MemberRemoved
+) -> None:
+    """Store that the cluster has refused or removed this member. Raises StorageError."""
+    record = ExclusionRecord(f"{storage_id:x}", isinstance(error, MemberRemoved), str(error))
+    await write_record(disk, directory.exclusion, record)
 
 
-async def open_log(
-    config: Config, disk: Disk, resources: AsyncExitStack, tls: Tls, emit: Emit, **size: int
-) -> tuple[Wal, Recovered]:
-    """Open the WAL in the data directory, or create it; ``resources`` closes it. ``size`` goes to ``Wal``.
-
-    The flags and the directory must have passed ``check_flags`` and ``prepare_directory``.
-    """
-    directory = DataDir(config.data_folder)
-    with directory.locked():
-        await directory.settle_draft(disk)
-        if await Wal.exists(disk, directory.wal):
-            if config.force_new_cluster:
-                await _force_once(config, disk, directory, emit)
-            wal, recovered = await Wal.open(disk, directory.wal, **size)
-        else:
-            metadata, hard_state, entries = await _initial_state(config, tls)
-            if config.force_new_cluster:  # a joining member inherited the flag: its restart must not force
-                await create_force_guard(disk, directory.member)
-            wal, recovered = await Wal.create(
-                disk, directory.wal, metadata, hard_state, entries, snapshot=None, **size
+async def _write_member(config: Config, plan: Plan, disk: Disk, emit: Emit) -> None:
+    """Do what the plan asks for before the WAL is opened or created."""
+    directory = plan.directory
+    await drafts.settle_draft(disk, directory)
+    match plan.action:
+        case Import(cluster):
+            ignores_force = config.force_new_cluster or len(cluster.members) > 1
+            await drafts.write_restored(disk, directory, cluster, ignores_force=ignores_force)
+            emit(FlagMismatch(f"imported what etcdutl restored into {directory.path}"))
+        case Force(cluster, old_cluster_id):
+            old_data = await drafts.replace_member(disk, directory, cluster)
+            emit(NewClusterForced(old_cluster_id, cluster.metadata.cluster_id, cluster.index - 1, old_data))
+        case Create() if config.force_new_cluster:  # a joining member inherited the flag
+            await drafts.create_force_guard(disk, directory.member)
+        case StoredMember() if config.force_new_cluster:
+            emit(
+                FlagMismatch(
+                    f"--force-new-cluster is ignored, because this member has not run without it since it "
+                    f"was forced, restored or added. Remove the flag. To force a new cluster now, stop the "
+                    f"member and delete {directory.member}/{FORCE_GUARD}"
+                )
             )
-        resources.push_async_callback(wal.close)
-        if config.wal_dir:
-            await record_owner(directory, disk)
-    return wal, recovered
 
 
-async def _force_once(config: Config, disk: Disk, directory: DataDir, emit: Emit) -> None:
-    if FORCE_GUARD not in await disk.list(directory.member):
-        emit(await force_new_cluster(config, disk, directory))
-        return
-    emit(
-        FlagMismatch(
-            f"--force-new-cluster is ignored, because this member has not run without it since it was "
-            f"forced, restored or added. Remove the flag. To force a new cluster now, stop the member and "
-            f"delete {directory.member}/{FORCE_GUARD}"
-        )
-    )
+async def _stored_member(plan: Plan, disk: Disk) -> StoredMember:
+    """Return the member that the plan has read, or read the one that it has written."""
+    if isinstance(plan.action, StoredMember):
+        return plan.action
+    plan.action = None  # frees the state that was written, before it is loaded again
+    return await read_member(disk, plan.directory, plan.directory.wal)
 
 
-async def _initial_state(config: Config, tls: Tls) -> tuple[Metadata, HardState, Sequence[Entry]]:
-    """Return the first content of a new member's WAL. Raises ConfigError, DataDirMismatch."""
-    if config.initial_cluster_state == "existing":
-        return Metadata(*await discover_ids(config, tls), config.name), HardState(), []  # the leader has them
-    members = bootstrap_members(config)
-    ids = [member.id for member in members]
-    own = next(member.id for member in members if member.name == config.name)
-    others = {member.id: member.peer_urls for member in members if member.id != own}
-    if await started_before(own, others, tls):
-        raise DataDirMismatch(
-            f"member {config.name!r} ({own:x}) has been part of this cluster before, but "
-            f"{config.data_folder} is empty: a member that forgot its votes and its log could lose "
-            f"acknowledged writes. Put its own directory back. {REJOIN}"
-        )
-    entry = bootstrap_entry(ids, encode_bootstrap([member._replace(name="") for member in members]))
-    return Metadata(cluster_id(ids), own, config.name), HardState(term=1, commit=1), [entry]
+async def _write_records(plan: Plan, disk: Disk, identity: WalIdentity, batches: int) -> None:
+    """Let the parts of the member name each other; see ``ownership.py``."""
+    directory = plan.directory
+    if not await disk.list(directory.snap):
+        await disk.make_directories(directory.snap)
+    await write_record(disk, directory.identity, IdentityRecord(*identity, batches))
+    if directory.has_linked_wal():
+        owner, path = _owner_record(directory), f"{directory.wal}/{WAL_OWNER}"
+        if read_record(OwnerRecord, path) != owner:
+            await write_record(disk, path, owner)
+        await disk.remove(directory.old_wal_owner)
+    if plan.import_record is not None:
+        for path in plan.import_paths:
+            await write_record(disk, path, plan.import_record)
+            modified_ns = plan.import_record.modified_ns
+            with suppress(OSError):  # some file systems cannot set it; ``importing.py`` says what it is for
+                os.utime(path, ns=(modified_ns, modified_ns))
+
+
+def _owner_record(directory: DataDir) -> OwnerRecord:
+    return OwnerRecord(str(Path(directory.path).resolve()))
+
+
+async def write_record(disk: Disk, path: str, record: Record) -> None:
+    """Replace a record's file, atomically and durably."""
+    draft = path + NEW_RECORD_SUFFIX
+    file = await disk.create(draft)
+    try:
+        await file.write(0, encode_record(record), sync=True)
+    finally:
+        await file.close()
+    await disk.rename(draft, path)
+    await disk.sync_directory(path.rpartition("/")[0])

@@ -1,118 +1,182 @@
-"""``--wal-dir``: keeping the WAL on another disk.
+"""``--wal-dir``: finding a member's WAL, which may be on another disk. This module only reads.
 
-``member/wal`` becomes a link to that directory, so every command that reads a data directory finds the WAL,
-with or without the flag. An existing WAL is moved there. It is called ``member/wal.moving`` until the link
-exists: a start with the flag then finishes the move, and one without it is refused. Once the WAL exists,
-``member/wal.owner`` says so, and has the data directory's path: a copy of the directory has the same link.
+``member/wal`` is a link to that directory, so every command that reads a data directory finds the WAL, with
+or without the flag. If the flag names another place, the start either moves the WAL there (``wal_move.py``),
+or finds that the operator has done so, or is refused.
 """
 
-import shutil
+import os
+from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
-from raftkv.errors import ConfigError, DataDirMismatch
-from raftkv.platform import files
-from raftkv.server.datadir.layout import BESIDE_ETCD, MEMBER, MOVING_WAL, DataDir, has_segments
-from raftkv.server.storage.disk import Disk
-from raftkv.server.storage.segments import parse_segment_name
-from raftkv.server.storage.wal import LOCK_NAME
+from raftkv.errors import ConfigError, DataDirMismatch, StorageError
+from raftkv.server.datadir.layout import (
+    BESIDE_ETCD,
+    MEMBER,
+    WAL_OWNER,
+    DataDir,
+    foreign_wal_entry,
+    has_segments,
+)
+from raftkv.server.datadir.ownership import IdentityRecord, OwnerRecord, WalIdentity, read_record
+from raftkv.server.datadir.stored import wrong_wal
+from raftkv.server.storage.disk import ReadableDisk
+from raftkv.server.storage.recovery import read_header, read_log
 
 
-def own_wal_dir(path: str, wal_dir: str) -> str:
-    """Return the directory for raftkv's WAL, or "" for the usual one. ``wal_dir`` may have etcd's."""
-    if not wal_dir or DataDir(path).path == path:
-        return wal_dir
-    if _resolved(wal_dir) == _resolved(f"{path}/{MEMBER}/wal"):
+class WalLocation(NamedTuple):
+    """Where a member's WAL is now ("" if it has none), and where ``member/wal`` must be made to link to."""
+
+    source: str
+    new_link: Path | None = None
+
+
+def resolved(path: str) -> Path:
+    """Return an absolute path without links."""
+    return Path(path).resolve()
+
+
+def wal_dir_of_import(path: str, wal_dir: str) -> str:
+    """Return the directory for the WAL of an import, or "" for the usual one. ``wal_dir`` may have etcd's."""
+    if not wal_dir or Path(wal_dir).resolve() == Path(path, MEMBER, "wal").resolve():
         return ""
     beside = Path(wal_dir, BESIDE_ETCD)
     return str(beside) if beside.is_dir() or DataDir.holds_etcd(wal_dir, wal_dir) else wal_dir
 
 
-async def place_wal(directory: DataDir, wal_dir: str, disk: Disk) -> None:
-    """Make ``wal_dir`` the WAL's directory. Raises ConfigError, StorageError and its subclasses."""
-    link, moving, target = Path(directory.wal), Path(directory.member, MOVING_WAL), _resolved(wal_dir)
-    if not _is_placed(link, moving, target):
-        with directory.locked():
-            await directory.settle_draft(disk)
-        directory.check_no_draft()
-        _check(directory, link, target, is_resumed=bool(await disk.list(str(moving))))
-        await disk.make_directories(directory.member)
-        await disk.make_directories(str(target))
-        with directory.locked():
-            if has_segments(link):
-                lock = await disk.lock(f"{link}/{LOCK_NAME}")  # fails while a member runs
-                await lock.release()
-            _move(link, moving, target)
+async def find_wal(disk: ReadableDisk, directory: DataDir, wal_dir: str) -> WalLocation:
+    """Find the WAL that a start with ``wal_dir`` would use. Raises ConfigError and DataDirMismatch."""
+    target = resolved(wal_dir)
+    own = directory.wal if has_segments(directory.wal) else ""
+    if not wal_dir or target == resolved(directory.wal):
+        return WalLocation(own)
+    return WalLocation(await _source_for(disk, directory, own, target), target)
 
 
-async def record_owner(directory: DataDir, disk: Disk) -> None:
-    """Record, durably, that the linked directory holds this data directory's WAL."""
-    if not directory.has_linked_wal():
-        return
-    file = await disk.create(directory.wal_owner)
-    try:
-        await file.write(0, bytes(_resolved(directory.path)), sync=True)
-    finally:
-        await file.close()
-    await disk.sync_directory(directory.member)
+def check_not_shared(directory: DataDir, wal: str) -> None:
+    """Raise DataDirMismatch if another data directory uses the WAL, as the original of a copy does."""
+    if original := _other_owner(directory, wal):
+        raise DataDirMismatch(
+            f"the WAL in {directory.shown(wal)} is in use by {original}, so {directory.path} is a copy of "
+            f"that directory or another member's. Nothing was changed. Correct --data-dir or --wal-dir. To "
+            f"start a copy, give it a copy of the WAL too, or move the original away"
+        )
 
 
-def _resolved(path: str) -> Path:
-    return Path(path).resolve()
+async def check_new_wal_dir(disk: ReadableDisk, directory: DataDir, target: Path) -> None:
+    """Raise ConfigError or DataDirMismatch unless a member without a WAL can create it in ``target``."""
+    _check_target(directory, target)
+    if has_segments(target):
+        raise await _belongs_elsewhere(disk, directory, target)
+    if foreign := foreign_wal_entry(str(target)):
+        raise DataDirMismatch(
+            f"--wal-dir {target} holds data that is not raftkv's ({foreign}); it was left untouched. Give a "
+            f"new or empty directory"
+        )
 
 
-def _is_placed(link: Path, moving: Path, target: Path) -> bool:
-    return link.resolve() == target and not moving.exists()
-
-
-def _check(directory: DataDir, link: Path, target: Path, *, is_resumed: bool) -> None:
+async def _source_for(disk: ReadableDisk, directory: DataDir, own: str, target: Path) -> str:
+    """Return the WAL to use when ``member/wal`` does not lead to ``target`` yet."""
     directory.check_not_etcd()
+    _check_target(directory, target)
+    if directory.has_linked_wal():
+        await _check_new_place(disk, directory, target)
+        return str(target)
+    if own:
+        if has_segments(target):
+            raise DataDirMismatch(
+                f"both {own} and --wal-dir {target} hold a WAL: the data directory has that of "
+                f"{await _describe(disk, own)}, and --wal-dir that of {await _describe(disk, str(target))}. "
+                f"Nothing was changed. Correct the flag. After a restore, the WAL in --wal-dir is out of "
+                f"date: move it away"
+            )
+        return own
+    if has_segments(directory.moving_wal):  # the target may hold a part of it
+        await _check_same_wal(disk, directory, directory.moving_wal, target)
+        return directory.moving_wal
+    directory.check_no_draft()
+    if has_segments(target) and directory.is_begun():
+        return str(target)  # the operator has moved it there; reading the member checks whose it is
+    await check_new_wal_dir(disk, directory, target)
+    return ""
+
+
+def _check_target(directory: DataDir, target: Path) -> None:
     if DataDir.holds_etcd(directory.path, str(target)):
         raise DataDirMismatch(
             f"--wal-dir {target} holds etcd's WAL, which raftkv cannot open; it was left untouched. Give a "
             f"new or empty directory"
         )
-    if Path(directory.path).resolve().is_relative_to(target) or target.is_relative_to(link.parent.resolve()):
-        raise ConfigError(f"--wal-dir {target}: give a directory of its own, outside {directory.member}")
-    if has_segments(link) and not link.is_symlink() and has_segments(target) and not is_resumed:
-        raise DataDirMismatch(
-            f"both {link} and --wal-dir {target} hold a WAL. After a restore the one in --wal-dir is out of "
-            f"date: move it away"
-        )
-    if link.is_symlink() and link.resolve() != target and not has_segments(target):
-        raise DataDirMismatch(
-            f"the WAL is kept in {link.resolve()}, and --wal-dir {target} holds none: move its files there, "
-            f"or give the earlier --wal-dir"
-        )
-
-
-def _move(link: Path, moving: Path, target: Path) -> None:
-    """Every step is durable before the next, and can be repeated after a crash."""
-    if link.is_dir() and not link.is_symlink():
-        _link(link / "probe", target)  # where links cannot be made, fail while the WAL is still in place
-        (link / "probe").unlink()
-        files.replace(link, moving)
-        files.sync_directory(link.parent)
-    if link.resolve() != target:
-        for source in sorted(moving.glob("*")):
-            if parse_segment_name(source.name) is not None:
-                with source.open("rb") as old, (target / source.name).open("wb") as new:
-                    shutil.copyfileobj(old, new)
-                    new.flush()
-                    shutil.copymode(source, new.name)
-                    files.sync_all(new.fileno())
-        files.sync_directory(target)
-        _link(link, target)
-        files.sync_directory(link.parent)
-    shutil.rmtree(moving, ignore_errors=True)
-
-
-def _link(link: Path, target: Path) -> None:
-    link.unlink(missing_ok=True)
-    try:
-        link.symlink_to(target, target_is_directory=True)
-        link.readlink()  # Wine reports success without making a link
-    except OSError as error:
+    member = Path(directory.path, MEMBER).resolve()
+    if Path(directory.path).resolve().is_relative_to(target) or target.is_relative_to(member):
+        raise ConfigError(f"--wal-dir {target}: give a directory of its own, outside {member}")
+    nearest = next((path for path in (target, *target.parents) if os.path.lexists(path)), target)
+    if nearest.exists() and not nearest.is_dir():
+        raise ConfigError(f"--wal-dir {target}: a file is in the way; give a new or empty directory")
+    if not os.access(nearest, os.W_OK | os.X_OK):
         raise ConfigError(
-            f"--wal-dir needs a symbolic link in {link.parent}: {error.strerror or error}. Start without the "
-            f"flag, or allow links; on Windows, Developer Mode does"
-        ) from error
+            f"--wal-dir {target}: this user may not write to {nearest}; correct its owner or permissions"
+        )
+
+
+async def _check_new_place(disk: ReadableDisk, directory: DataDir, target: Path) -> None:
+    """Check that the operator has moved or copied the WAL from the linked directory to ``target``."""
+    former = directory.shown(directory.wal)
+    if not has_segments(target):
+        raise DataDirMismatch(
+            f"the WAL is kept in {former}, and --wal-dir {target} holds none: move its files there, or give "
+            f"the earlier --wal-dir"
+        )
+    record = read_record(IdentityRecord, directory.identity)
+    if record is not None and record.wal != await _identity_of(disk, directory.wal):
+        return  # the link says nothing: another WAL has taken that place
+    await _check_same_wal(disk, directory, directory.wal, target)
+    if not has_segments(directory.wal) or _other_owner(directory, directory.wal):
+        return
+    # A corrupt WAL raises an error here: it may be the only one that has the latest writes.
+    if (await read_log(disk, str(target))).position < (await read_log(disk, directory.wal)).position:
+        raise DataDirMismatch(
+            f"--wal-dir {target} holds an old copy of the WAL in {former}, which belongs to "
+            f"{await _describe(disk, directory.wal)}. Nothing was changed. Give --wal-dir {former}, or copy "
+            f"its files again"
+        )
+
+
+async def _check_same_wal(disk: ReadableDisk, directory: DataDir, own: str, target: Path) -> None:
+    expected, found = await _identity_of(disk, own), await _identity_of(disk, str(target))
+    if expected is not None and found is not None and expected != found:
+        raise wrong_wal(directory, expected, str(target), found)
+
+
+async def _belongs_elsewhere(disk: ReadableDisk, directory: DataDir, target: Path) -> DataDirMismatch:
+    owner = read_record(OwnerRecord, f"{target}/{WAL_OWNER}")
+    last_seen = f", whose data directory was {owner.data_dir}" if owner is not None else ""
+    return DataDirMismatch(
+        f"{directory.path} holds no member that has run, but --wal-dir {target} holds the WAL of "
+        f"{await _describe(disk, str(target))}{last_seen}. Nothing was changed. Give --data-dir that "
+        f"member's directory. To start a new or restored member, move that WAL away first"
+    )
+
+
+def _other_owner(directory: DataDir, wal: str) -> str:
+    """Return the path of another data directory that used the WAL last and still links to it; else ""."""
+    if (record := read_record(OwnerRecord, f"{wal}/{WAL_OWNER}")) is not None:
+        last_path = record.data_dir
+    else:
+        last_path = directory.path_before_upgrade()
+    with suppress(OSError, StorageError):  # a directory that this user cannot read is not this member's
+        if last_path and (other := DataDir(last_path)).has_linked_wal():
+            links_to_it = Path(other.wal).resolve() == Path(wal).resolve()
+            if links_to_it and not Path(other.path).samefile(directory.path):
+                return other.path
+    return ""
+
+
+async def _identity_of(disk: ReadableDisk, wal: str) -> WalIdentity | None:
+    header = await read_header(disk, wal)
+    return None if header is None else WalIdentity.in_header(header.metadata, header.marker)
+
+
+async def _describe(disk: ReadableDisk, wal: str) -> str:
+    return str(await _identity_of(disk, wal) or "an unknown member")

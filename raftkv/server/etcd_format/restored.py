@@ -50,11 +50,13 @@ class RestoredCluster(NamedTuple):
 
 def read_restored(wal: Path) -> RestoredCluster | None:
     """Describe etcd's WAL in the directory ``wal``; None unless it was restored and etcd never ran on it."""
-    if [path.name for path in wal.glob("*.wal")] != [FIRST_SEGMENT]:
+    if [path.name for path in wal.glob("[!.]*.wal")] != [FIRST_SEGMENT]:
         return None
     with (wal / FIRST_SEGMENT).open("rb") as file:
         head = file.read(_HEAD_BYTES)
-    own, terms, members = 0, [], []
+    own = 0
+    terms = []
+    members = []
     try:
         for record in _records(head):
             if record.type == _METADATA:
@@ -68,13 +70,16 @@ def read_restored(wal: Path) -> RestoredCluster | None:
                 members.append(MemberInfo(int(member["id"]), str(member["name"]), urls, (), is_learner=False))
     except (RequestError, ValueError, LookupError, TypeError):
         return None
-    return RestoredCluster(own, members) if terms == [1] and own in [one.id for one in members] else None
+    if terms != [1] or own not in [one.id for one in members]:
+        return None
+    return RestoredCluster(own, members)
 
 
 def _records(data: bytes) -> Iterator[_Record]:
-    """Each record follows a word with its length, whose top byte gives the padding after it."""
+    """Yield the records of a segment. Each follows a 64-bit word with its size and that of its padding."""
     offset = 0
     while word := int.from_bytes(data[offset : offset + 8], "little"):
-        size, padding = word & (2**56 - 1), word >> 56 & 7
+        size = word & (2**56 - 1)  # the lower seven bytes
+        padding = (word >> 56) & 0b111  # three bits of the top byte
         yield protobuf.decode(_Record, data[offset + 8 : offset + 8 + size])
         offset += 8 + size + padding

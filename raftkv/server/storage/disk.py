@@ -8,6 +8,9 @@ simulated disk can delay it, fail it or crash during it. Two rules hold for ever
 - After a failed fsync, the contents of the disk are unknown, and a retry would report success because the
   kernel has marked the pages clean. So every later call on that file fails.
 
+Code that must not change anything takes a ``ReadableDisk``, the part of the interface that only reads.
+``ReadOnlyDisk`` implements that part and nothing more.
+
 ``FileDisk`` runs its calls in order on one worker thread, and a write with its fsync costs one thread switch.
 On a disk whose fsync is about as fast as that switch, small writes run on the event loop instead
 (docs/decisions/018-inline-fsync.md).
@@ -54,19 +57,26 @@ _AVERAGE_WEIGHT = 1 / 8
 """Weight of the latest write in the moving average, so that one slow write changes it little."""
 
 
-class File(Protocol):
-    """An open file. Offsets and sizes are in bytes. Every method can raise ``StorageError``.
-
-    ``syncs`` counts this file's successful fsyncs.
-    """
-
-    syncs: int
+class ReadableFile(Protocol):
+    """A file that is open for reading. Offsets and sizes are in bytes. Reads can raise ``StorageError``."""
 
     async def size(self) -> int:
         """Return the length of the file."""
 
     async def read(self, offset: int, size: int) -> bytes:
         """Read ``size`` bytes at ``offset``, or fewer at the end of the file."""
+
+    async def close(self) -> None:
+        """Close the file without an fsync. Idempotent, and never raises."""
+
+
+class File(ReadableFile, Protocol):
+    """A file that is open for writing too. Every method can raise ``StorageError``.
+
+    ``syncs`` counts this file's successful fsyncs.
+    """
+
+    syncs: int
 
     async def write(self, offset: int, data: bytes, *, sync: bool) -> None:
         """Write all of ``data`` at ``offset``. With ``sync``, return only when it is durable."""
@@ -80,9 +90,6 @@ class File(Protocol):
     async def sync(self) -> None:
         """Make the file's contents and length durable (fsync)."""
 
-    async def close(self) -> None:
-        """Close the file without an fsync. Idempotent, and never raises."""
-
 
 class Lock(Protocol):
     """A lock on a directory."""
@@ -91,11 +98,18 @@ class Lock(Protocol):
         """Release the lock. Idempotent, and never raises."""
 
 
-class Disk(Protocol):
-    """A file system. Paths are strings separated by ``/``. Every method can raise ``StorageError``."""
+class ReadableDisk(Protocol):
+    """A file system that can be read. Paths are strings separated by ``/``. Calls raise ``StorageError``."""
 
     async def list(self, directory: str) -> list[str]:
         """Return the sorted names in a directory, or an empty list if it does not exist."""
+
+    async def open(self, path: str) -> ReadableFile:
+        """Open an existing file."""
+
+
+class Disk(ReadableDisk, Protocol):
+    """A file system that can be written too. Every method can raise ``StorageError``."""
 
     async def make_directories(self, path: str) -> None:
         """Durably create a directory and any missing parents, with mode 0700."""
@@ -126,18 +140,15 @@ class Disk(Protocol):
 
 
 class FileDisk:
-    """The real file system. With ``writable=False``, files and lock files are opened read-only."""
+    """The real file system."""
 
-    def __init__(
-        self, *, writable: bool = True, durable: bool = True, stopwatch: Callable[[], float] = perf_counter
-    ) -> None:
+    def __init__(self, *, durable: bool = True, stopwatch: Callable[[], float] = perf_counter) -> None:
         """``stopwatch`` returns a time in seconds, and is used to measure synced writes.
 
         Without ``durable``, files are never synced (``--unsafe-no-fsync``).
         """
         self.durable = durable
         self._stopwatch = stopwatch
-        self._open_flags = os.O_RDWR if writable else os.O_RDONLY
         self._worker = ThreadPool(1, thread_name_prefix="raftkv-disk")
         self._in_flight = 0
         self._average_seconds = SLOW_SYNC_SECONDS  # moving average of synced writes
@@ -155,8 +166,11 @@ class FileDisk:
         )
 
     async def open(self, path: str) -> File:
-        flags = self._open_flags
-        return _OpenFile(self, path, await self._acquire("open", path, lambda: files.open_file(path, flags)))
+        return await self._open(path, os.O_RDWR)
+
+    async def open_read_only(self, path: str) -> ReadableFile:
+        """Open an existing file without the right to write it."""
+        return await self._open(path, os.O_RDONLY)
 
     async def rename(self, source: str, target: str) -> None:
         await self._run("rename", source, lambda: files.replace(source, target))
@@ -168,8 +182,11 @@ class FileDisk:
         await self._run("sync", path, lambda: files.sync_directory(path))
 
     async def lock(self, path: str) -> Lock:
-        take = _lock if self._open_flags == os.O_RDWR else _lock_shared
-        return _FileLock(self, path, await self._acquire("lock", path, lambda: take(path)))
+        return _FileLock(self, path, await self._acquire("lock", path, lambda: _lock(path)))
+
+    async def lock_shared(self, path: str) -> Lock:
+        """Lock an existing file against ``lock``, without changing it. Raises ``DataDirInUse``."""
+        return _FileLock(self, path, await self._acquire("lock", path, lambda: _lock_shared(path)))
 
     async def nonce(self) -> bytes:
         return secrets.token_bytes(7) + b"\xa5"
@@ -187,6 +204,9 @@ class FileDisk:
             self._time(call)
         except OSError as error:
             raise _storage_error(action, path, error) from error
+
+    async def _open(self, path: str, flags: int) -> File:
+        return _OpenFile(self, path, await self._acquire("open", path, lambda: files.open_file(path, flags)))
 
     def _time(self, call: Callable[[], None]) -> None:
         begin = self._stopwatch()
@@ -217,6 +237,27 @@ class FileDisk:
             raise
         except OSError as error:
             raise _storage_error(action, path, error) from error
+
+
+class ReadOnlyDisk:
+    """The real file system, without any method that changes it. It works on a read-only volume too."""
+
+    def __init__(self) -> None:
+        self._disk = FileDisk()
+
+    async def list(self, directory: str) -> list[str]:
+        return await self._disk.list(directory)
+
+    async def open(self, path: str) -> ReadableFile:
+        return await self._disk.open_read_only(path)
+
+    async def lock_shared(self, path: str) -> Lock:
+        """Keep writers from locking an existing lock file. Raises ``DataDirInUse`` if one holds it."""
+        return await self._disk.lock_shared(path)
+
+    async def aclose(self) -> None:
+        """Shut down. All files must be closed first."""
+        await self._disk.close()
 
 
 class _OpenFile:

@@ -5,16 +5,16 @@ would. It takes no lock, so a member may be writing at the same time. Apparent c
 inconsistent read, and the log is read again.
 """
 
-from contextlib import AsyncExitStack, aclosing
+from contextlib import aclosing
 from dataclasses import dataclass, field
 
 from raftkv.errors import SnapshotDamaged, StorageCorrupt
-from raftkv.server.storage.disk import Disk
+from raftkv.server.storage.disk import ReadableDisk
 from raftkv.server.storage.records import BATCH_HEADER_BYTES, Batch, BatchHeader, Record, decode_records
 from raftkv.server.storage.recovery import RecoveredLog, TornTail, read_log
 from raftkv.server.storage.segments import Segment
 from raftkv.server.storage.snapshot_format import SnapshotRef
-from raftkv.server.storage.snapshots import SnapshotDirectory
+from raftkv.server.storage.snapshots import SnapshotReader
 
 MAX_REREADS = 5
 """Number of times a log with a live writer is read again before it is reported as corrupt."""
@@ -54,7 +54,9 @@ class Inspection:
         return self.corruption is None and not self.bad_snapshots
 
 
-async def inspect(disk: Disk, wal: str, snapshots: str, *, records: bool, written: bool) -> Inspection:
+async def inspect(
+    disk: ReadableDisk, wal: str, snapshots: str, *, records: bool, written: bool
+) -> Inspection:
     """Read and verify the WAL in the directory ``wal``, and the snapshots registered in it.
 
     ``records`` keeps the decoded records. ``written`` means that a process may be writing to the log. Raises
@@ -65,7 +67,7 @@ async def inspect(disk: Disk, wal: str, snapshots: str, *, records: bool, writte
         if found.corruption is None:
             break
         found = await _read(disk, wal, records=records)
-    directory = SnapshotDirectory(disk, snapshots)
+    directory = SnapshotReader(disk, snapshots)
     for ref in found.log.replay.snapshots:
         try:
             async with aclosing(directory.read(ref)) as blocks:
@@ -76,7 +78,7 @@ async def inspect(disk: Disk, wal: str, snapshots: str, *, records: bool, writte
     return found
 
 
-async def _read(disk: Disk, directory: str, *, records: bool) -> Inspection:
+async def _read(disk: ReadableDisk, directory: str, *, records: bool) -> Inspection:
     found = Inspection(RecoveredLog())
 
     def note(segment: Segment, batch: Batch, data: bytes) -> None:
@@ -85,9 +87,8 @@ async def _read(disk: Disk, directory: str, *, records: bool) -> Inspection:
         found.batches.append(BatchFound(segment.sequence, offset, batch.header, kept))
 
     found.log.observe = note
-    async with AsyncExitStack() as stack:
-        try:
-            await read_log(disk, directory, stack, into=found.log, sync=False)
-        except StorageCorrupt as error:
-            found.corruption = error
+    try:
+        await read_log(disk, directory, into=found.log)
+    except StorageCorrupt as error:
+        found.corruption = error
     return found

@@ -15,17 +15,17 @@ The hard part is to distinguish an interrupted write from corruption. After the 
 Segments are deleted one at a time, oldest first, so their numbers have no gaps. They are deleted only below
 the oldest registered snapshot, so a log that starts later than that has lost data.
 
-``read_log`` does not modify the disk. ``repair`` does, and runs before anything else is written.
+``read_log`` only reads. ``repair`` writes, and runs before anything else is written.
 """
 
-from collections.abc import Callable
-from contextlib import AsyncExitStack
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from io import BytesIO
 from typing import NamedTuple
 
 from raftkv.errors import FormatTooNew, StorageCorrupt, StorageError
-from raftkv.server.storage.disk import ZEROS, Disk
+from raftkv.server.storage.disk import ZEROS, Disk, File, ReadableDisk, ReadableFile
 from raftkv.server.storage.records import (
     BATCH_HEADER_BYTES,
     MARKER_BYTES,
@@ -106,6 +106,11 @@ class RecoveredLog:
         """The log position of the end of the last valid batch."""
         return self.segments[-1].base + self.segments[-1].offset if self.segments else 0
 
+    def moved_to(self, directory: str) -> None:
+        """Note that the segments are now in ``directory``."""
+        for segment in (*self.segments, *self.unused):
+            segment.path = f"{directory}/{segment_name(segment.sequence)}"
+
 
 class _Image:
     """A segment's contents in memory. Trailing zeros start at ``used_end``, and ``data`` may omit them."""
@@ -127,19 +132,13 @@ class _Image:
 
 
 async def read_log(
-    disk: Disk,
-    directory: str,
-    stack: AsyncExitStack,
-    *,
-    into: RecoveredLog | None = None,
-    sync: bool = True,
-    written: int = 0,
+    disk: ReadableDisk, directory: str, *, into: RecoveredLog | None = None, written: int = 0
 ) -> RecoveredLog:
-    """Read and verify every segment. With ``sync``, also fsync what was read.
+    """Read and verify every segment.
 
-    Files that stay open are registered on ``stack``. Pass an empty ``RecoveredLog`` as ``into`` to see how
-    far recovery got if it fails. ``written`` is the length of a log that this process has just created; the
-    zeros after it are not read. Raises ``StorageCorrupt``, ``FormatTooNew`` or ``StorageError``.
+    Pass an empty ``RecoveredLog`` as ``into`` to see how far recovery got if it fails. ``written`` is the
+    length of a log that this process has just created; the zeros after it are not read. Raises
+    ``StorageCorrupt``, ``FormatTooNew`` or ``StorageError``.
     """
     names = await disk.list(directory)
     sequences = [number for name in names if (number := parse_segment_name(name)) is not None]
@@ -151,13 +150,13 @@ async def read_log(
             raise _missing(directory, expected)
         path = f"{directory}/{segment_name(sequence)}"
         file = await disk.open(path)
-        stack.push_async_callback(file.close)
-        segment = Segment(sequence, path, file, await file.size())
-        image = await _read_image(segment, written or segment.size)
-        if sync:
-            await file.sync()  # a killed process may have left data in the page cache only
         try:
-            await _add_segment(log, segment, image)
+            segment = Segment(sequence, path, await file.size())
+            image = await _read_image(file, segment.size, written or segment.size)
+        finally:
+            await file.close()
+        try:
+            _add_segment(log, segment, image)
         except FormatTooNew as error:
             raise FormatTooNew(f"{path}: {error}") from error
     if not log.replay.is_covered:
@@ -165,30 +164,62 @@ async def read_log(
     return log
 
 
+async def read_header(disk: ReadableDisk, directory: str) -> SegmentHeader | None:
+    """Return the first valid segment header in a directory, which says whose log it is; None if it has none.
+
+    Raises ``FormatTooNew`` or ``StorageError``.
+    """
+    for name in await disk.list(directory):
+        if parse_segment_name(name) is not None:
+            file = await disk.open(f"{directory}/{name}")
+            try:
+                return decode_segment_header(await file.read(0, CHUNK_BYTES))[0]
+            except BadFrame:
+                continue
+            finally:
+                await file.close()
+    return None
+
+
 def _missing(directory: str, sequence: int) -> StorageCorrupt:
     return StorageCorrupt(f"{directory}/{segment_name(sequence)}", 0, "the segment is missing")
 
 
 async def repair(disk: Disk, directory: str, log: RecoveredLog) -> TornTailCut | None:
-    """Durably erase the torn tail and remove draft segments. Return a report of the tail, if any.
+    """Make a log that was just read durable, erase its torn tail and remove draft segments.
 
-    The last batch is also written again. If its fsync had failed, the kernel marked its pages clean: they can
-    still be read, and another fsync reports success, but they are not on the disk.
+    Returns a report of the tail, if there was one. The last batch is written again. If its fsync had failed,
+    the kernel marked its pages clean: they can still be read, and another fsync reports success, but they are
+    not on the disk.
     """
+    for segment in (*log.segments, *log.unused):
+        async with _opened(disk, segment) as file:
+            await file.sync()  # a killed process may have left data in the page cache only
     for name in await disk.list(directory):
         if name.endswith(DRAFT_SUFFIX):
             await disk.remove(f"{directory}/{name}")
     await disk.sync_directory(directory)
     if (last := log.last_batch) is not None:
-        await last.segment.file.write(last.start, last.data, sync=True)
+        async with _opened(disk, last.segment) as file:
+            await file.write(last.start, last.data, sync=True)
     if (tear := log.tear) is None:
         return None
     length = tear.end - tear.start
     if tear.segment is log.current:
-        await tear.segment.file.write(tear.start, bytes(length), sync=True)
+        async with _opened(disk, tear.segment) as file:
+            await file.write(tear.start, bytes(length), sync=True)
     else:
         await _remove_unused(disk, directory, log)
     return TornTailCut(segment_name(tear.segment.sequence), tear.start, length)
+
+
+@asynccontextmanager
+async def _opened(disk: Disk, segment: Segment) -> AsyncIterator[File]:
+    file = await disk.open(segment.path)
+    try:
+        yield file
+    finally:
+        await file.close()
 
 
 async def _remove_unused(disk: Disk, directory: str, log: RecoveredLog) -> None:
@@ -198,26 +229,25 @@ async def _remove_unused(disk: Disk, directory: str, log: RecoveredLog) -> None:
     append to the previous segment, and a power loss would bring back a header that contradicts the log.
     """
     while log.unused:
-        segment = log.unused.pop()
-        await segment.file.close()
-        await disk.remove(segment.path)
+        await disk.remove(log.unused.pop().path)
         await disk.sync_directory(directory)
 
 
-async def _read_image(segment: Segment, end: int) -> _Image:
+async def _read_image(file: ReadableFile, size: int, end: int) -> _Image:
+    """Read a segment of ``size`` bytes, which has only zeros after ``end``."""
     # Joining a list of chunks would need twice the memory, and page faults cost more than the reads.
     content = BytesIO()
     last, last_offset = b"", 0
     for offset in range(0, end, CHUNK_BYTES):
-        chunk = await segment.file.read(offset, CHUNK_BYTES)
+        chunk = await file.read(offset, CHUNK_BYTES)
         if not ZEROS.startswith(chunk):
             content.seek(offset)  # BytesIO fills the gap with zeros
             content.write(chunk)
             last, last_offset = chunk, offset
-    return _Image(content.getvalue(), last_offset + len(last.rstrip(b"\0")), segment.size)
+    return _Image(content.getvalue(), last_offset + len(last.rstrip(b"\0")), size)
 
 
-async def _add_segment(log: RecoveredLog, segment: Segment, image: _Image) -> None:
+def _add_segment(log: RecoveredLog, segment: Segment, image: _Image) -> None:
     """Verify the next segment and add it to ``log``."""
     if image.used_end == 0 and segment.sequence > 1:
         if segment.size < MIN_SEGMENT_HEADER_BYTES:  # even an unused segment has its full size
@@ -235,8 +265,6 @@ async def _add_segment(log: RecoveredLog, segment: Segment, image: _Image) -> No
     except BadFrame as error:
         _add_torn_segment(log, TornTail(segment, 0, image.used_end, fault, str(error)), image)
         return
-    if log.current is not None:
-        await log.current.file.close()
     log.segments.append(segment)
     log.metadata, log.marker = header.metadata, header.marker
     log.number, log.chain = header.number, header.chain

@@ -7,7 +7,7 @@ the previous one goes into use, so a full disk is detected a whole segment in ad
 
 import asyncio
 import contextlib
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 
 from raftkv.errors import NoSpace, StorageError
 from raftkv.server.storage.disk import Disk, File
@@ -16,10 +16,13 @@ SUFFIX = ".wal"
 DRAFT_SUFFIX = ".draft"
 SEQUENCE_DIGITS = 16
 
+TAIL_BYTES = 256
+"""Bytes at the end of a segment's content that a member reads again, to notice an overwritten file."""
+
 
 @dataclass(slots=True)
 class Segment:
-    """An open segment file.
+    """A segment file.
 
     ``offset`` is where the next batch goes. ``base`` is the segment's position in the log, and ``last_index``
     the index of the last entry before the segment.
@@ -27,11 +30,28 @@ class Segment:
 
     sequence: int
     path: str
-    file: File
     size: int
     base: int = 0
     offset: int = 0
     last_index: int = 0
+
+
+@dataclass(slots=True, kw_only=True)
+class OpenSegment(Segment):
+    """A segment whose file is open for writing. ``tail`` is the end of this run's last write to it."""
+
+    file: File
+    tail: bytes = b""
+
+    def advance(self, written: bytes) -> None:
+        """Note that these bytes were written at ``offset``."""
+        self.offset += len(written)
+        self.tail = written[-TAIL_BYTES:]
+
+
+async def open_segment(disk: Disk, segment: Segment) -> OpenSegment:
+    """Open a segment's file for writing."""
+    return OpenSegment(**asdict(segment), file=await disk.open(segment.path))
 
 
 def segment_name(sequence: int) -> str:
@@ -81,18 +101,18 @@ class SegmentSupply:
         self._directory = directory
         self._segment_bytes = segment_bytes
         self._retry_seconds = retry_seconds
-        self._spare: Segment | None = None
+        self._spare: OpenSegment | None = None
         self._next = 0
         self._preparing = asyncio.Lock()
         self._task: asyncio.Task[None] | None = None
         self._failure: StorageError | None = None
 
     @property
-    def has_spare(self) -> bool:
-        """Whether the next segment exists and is durable."""
-        return self._spare is not None
+    def spare(self) -> OpenSegment | None:
+        """The next segment, if it exists and is durable."""
+        return self._spare
 
-    async def begin(self, sequence: int, spare: Segment | None) -> None:
+    async def begin(self, sequence: int, spare: OpenSegment | None) -> None:
         """Start with ``sequence`` as the next segment. ``spare`` is that segment, if it already exists."""
         self._next = sequence
         self._spare = spare
@@ -125,7 +145,7 @@ class SegmentSupply:
         if self._failure is not None:
             raise StorageError(f"the next segment could not be created: {self._failure}") from self._failure
 
-    async def take(self, minimum: int) -> Segment:
+    async def take(self, minimum: int) -> OpenSegment:
         """Return the next segment, grown to at least ``minimum`` bytes. Raises ``NoSpace``."""
         if not await self.reserve() or self._spare is None:
             raise NoSpace(
@@ -148,11 +168,11 @@ class SegmentSupply:
         if self._spare is not None:
             await self._spare.file.close()
 
-    async def _make(self) -> Segment:
+    async def _make(self) -> OpenSegment:
         sequence, size = self._next, self._segment_bytes
         await publish_segment(self._disk, self._directory, sequence, size, b"")
         path = f"{self._directory}/{segment_name(sequence)}"
-        return Segment(sequence, path, await self._disk.open(path), size)
+        return await open_segment(self._disk, Segment(sequence, path, size))
 
     async def _prepare(self) -> None:
         with contextlib.suppress(StorageError):  # reserve() stores the error, and the next save raises it

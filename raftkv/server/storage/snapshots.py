@@ -10,11 +10,11 @@ to the device, including the WAL's.
 """
 
 from collections.abc import AsyncGenerator, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 
 from raftkv.errors import FormatTooNew, NoSpace, PeerProtocolError, SnapshotDamaged, StorageError
 from raftkv.raft.types import Snapshot
-from raftkv.server.storage.disk import Disk, File
+from raftkv.server.storage.disk import Disk, File, ReadableDisk, ReadableFile
 from raftkv.server.storage.snapshot_format import (
     Block,
     SnapshotDecoder,
@@ -183,15 +183,84 @@ class IncomingSnapshot(UnpublishedSnapshot):
         return self.ref
 
 
-class SnapshotDirectory:
+class SnapshotReader:
+    """Read access to a member's snapshot directory. Every method can raise ``StorageError``."""
+
+    def __init__(self, disk: ReadableDisk, directory: str) -> None:
+        self._readable = disk
+        self._directory = directory
+
+    async def read(self, ref: SnapshotRef, suffix: str = "") -> AsyncGenerator[Block, None]:
+        """Yield the blocks of a snapshot. They are verified only once the iteration has finished.
+
+        ``suffix`` follows the file's usual name. Raises SnapshotDamaged if the file is missing, unreadable,
+        corrupt or does not match ``ref``, and FormatTooNew. Close the iterator if you stop early.
+        """
+        path = self._path(snapshot_name(ref.snapshot) + suffix)
+        file = await self.open(ref, suffix)
+        try:
+            async with aclosing(_verified(file, path, ref)) as blocks:
+                async for block in blocks:
+                    yield block
+        finally:
+            await file.close()
+
+    async def open(self, ref: SnapshotRef, suffix: str = "") -> ReadableFile:
+        """Open a snapshot file without verifying it.
+
+        The caller closes it. Raises SnapshotDamaged if missing.
+        """
+        name = snapshot_name(ref.snapshot) + suffix
+        if name not in await self._readable.list(self._directory):
+            raise SnapshotDamaged(self._path(name), 0, "the file is missing")
+        return await self._readable.open(self._path(name))
+
+    async def wrongly_marked(self, refs: Sequence[SnapshotRef]) -> list[SnapshotRef]:
+        """Return those of ``refs`` that are marked as damaged but intact after all: a read error can pass."""
+        names = await self._readable.list(self._directory) if refs else []
+        marked = [ref for ref in refs if snapshot_name(ref.snapshot) + DAMAGED_SUFFIX in names]
+        return [ref for ref in marked if await self._is_intact(ref, DAMAGED_SUFFIX)]
+
+    async def headers(self) -> list[SnapshotMeta]:
+        """Return the header of each snapshot file, except for corrupt ones."""
+        found = []
+        for name in await self._readable.list(self._directory):
+            if name.endswith(SUFFIX) and (meta := await self._read_meta(self._path(name))) is not None:
+                found.append(meta)
+        return found
+
+    async def _read_meta(self, path: str) -> SnapshotMeta | None:
+        decoder = SnapshotDecoder(path)
+        file = await self._readable.open(path)
+        try:
+            with suppress(SnapshotDamaged, FormatTooNew):
+                decoder.feed(await _read(file, path, 0))
+        finally:
+            await file.close()
+        return decoder.meta
+
+    async def _is_intact(self, ref: SnapshotRef, suffix: str) -> bool:
+        try:
+            async with aclosing(self.read(ref, suffix)) as blocks:
+                async for _ in blocks:
+                    pass
+        except (SnapshotDamaged, FormatTooNew):
+            return False
+        return True
+
+    def _path(self, name: str) -> str:
+        return f"{self._directory}/{name}"
+
+
+class SnapshotDirectory(SnapshotReader):
     """A member's snapshot directory. Every method can raise ``StorageError``.
 
     Only one task may use it at a time, except for ``open`` and operations on the files themselves.
     """
 
     def __init__(self, disk: Disk, directory: str) -> None:
+        super().__init__(disk, directory)
         self._disk = disk
-        self._directory = directory
         self._made = False
         self._drafts = 0
         self._unpublished: dict[str, UnpublishedSnapshot] = {}
@@ -247,31 +316,6 @@ class SnapshotDirectory:
         await self._release(finished)
         return ref
 
-    async def read(self, ref: SnapshotRef) -> AsyncGenerator[Block, None]:
-        """Yield the blocks of a snapshot. They are verified only once the iteration has finished.
-
-        Raises SnapshotDamaged if the file is missing, unreadable, corrupt or does not match ``ref``, and
-        FormatTooNew. Close the iterator if you stop early.
-        """
-        path = self._path(snapshot_name(ref.snapshot))
-        file = await self.open(ref)
-        try:
-            async with aclosing(_verified(file, path, ref)) as blocks:
-                async for block in blocks:
-                    yield block
-        finally:
-            await file.close()
-
-    async def open(self, ref: SnapshotRef) -> File:
-        """Open a snapshot file without verifying it.
-
-        The caller closes it. Raises SnapshotDamaged if missing.
-        """
-        name = snapshot_name(ref.snapshot)
-        if name not in await self._disk.list(self._directory):
-            raise SnapshotDamaged(self._path(name), 0, "the file is missing")
-        return await self._disk.open(self._path(name))
-
     async def mark_damaged(self, ref: SnapshotRef) -> None:
         """Rename a corrupt snapshot to ``.damaged``, if its file exists."""
         name = snapshot_name(ref.snapshot)
@@ -280,26 +324,11 @@ class SnapshotDirectory:
             await self._disk.rename(self._path(name), self._path(name + DAMAGED_SUFFIX))
             await self._disk.sync_directory(self._directory)
 
-    async def reinstate(self, refs: Sequence[SnapshotRef]) -> None:
-        """Undo ``mark_damaged`` for those of ``refs`` that are intact after all: a read error can pass."""
-        names = await self._disk.list(self._directory) if refs else []
-        for ref in refs:
-            name = snapshot_name(ref.snapshot)
-            if name + DAMAGED_SUFFIX in names and await self._is_intact(name + DAMAGED_SUFFIX, ref):
-                await self._disk.rename(self._path(name + DAMAGED_SUFFIX), self._path(name))
-                await self._disk.sync_directory(self._directory)
-
-    async def _is_intact(self, name: str, ref: SnapshotRef) -> bool:
-        file = await self._disk.open(self._path(name))
-        try:
-            async with aclosing(_verified(file, self._path(name), ref)) as blocks:
-                async for _ in blocks:
-                    pass
-        except (SnapshotDamaged, FormatTooNew):
-            return False
-        finally:
-            await file.close()
-        return True
+    async def reinstate(self, ref: SnapshotRef) -> None:
+        """Undo ``mark_damaged``."""
+        name = snapshot_name(ref.snapshot)
+        await self._disk.rename(self._path(name + DAMAGED_SUFFIX), self._path(name))
+        await self._disk.sync_directory(self._directory)
 
     async def keep(self, refs: Sequence[SnapshotRef]) -> None:
         """Remove all snapshots except ``refs``, and all temporary files left by an earlier run.
@@ -344,11 +373,8 @@ class SnapshotDirectory:
             self._made = True
         return await self._disk.create(self._path(name))
 
-    def _path(self, name: str) -> str:
-        return f"{self._directory}/{name}"
 
-
-async def _verified(file: File, path: str, ref: SnapshotRef) -> AsyncGenerator[Block, None]:
+async def _verified(file: ReadableFile, path: str, ref: SnapshotRef) -> AsyncGenerator[Block, None]:
     """Yield the blocks of an open file, while verifying that the whole file matches ``ref``."""
     if (size := await file.size()) != ref.size:
         raise SnapshotDamaged(path, min(size, ref.size), f"it has {size} bytes where it had {ref.size}")
@@ -366,7 +392,7 @@ async def _verified(file: File, path: str, ref: SnapshotRef) -> AsyncGenerator[B
         raise SnapshotDamaged(path, 0, "its checksum is not the expected one")
 
 
-async def _read(file: File, path: str, offset: int) -> bytes:
+async def _read(file: ReadableFile, path: str, offset: int) -> bytes:
     try:
         return await file.read(offset, READ_BYTES)
     except StorageError as error:  # an unreadable sector counts as corruption

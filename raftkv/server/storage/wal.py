@@ -6,9 +6,9 @@ series of preallocated segment files, to which checksummed batches are appended.
 - Each ``save`` is one batch, one write and one fsync. After a crash, the batch is recovered completely or not
   at all. Every batch header holds both the term and the vote, so they are always stored together.
 - If the outcome of a write is unknown, after an error or a cancellation, every later call fails. A failed
-  fsync is never retried. Only ``open`` can find out what is on the disk.
+  fsync is never retried. Only recovery can find out what is on the disk.
 
-Only ``open`` reads the WAL; a running member keeps its entries in memory. To compact the log, the host
+The WAL is read only at startup; a running member keeps its entries in memory. To compact the log, the host
 registers a snapshot with ``register_snapshots`` and deletes the segments that it covers with ``release``.
 ``docs/reference/formats.md`` specifies the format.
 
@@ -25,7 +25,7 @@ from raftkv.errors import NoSpace, StorageError
 from raftkv.raft.ready import Write
 from raftkv.raft.types import Entry, HardState
 from raftkv.server.storage.delta import Delta, LogState, combine_writes
-from raftkv.server.storage.disk import Disk, Lock
+from raftkv.server.storage.disk import Disk, Lock, ReadableDisk
 from raftkv.server.storage.records import (
     BATCH_HEADER_BYTES,
     BatchHeader,
@@ -41,8 +41,10 @@ from raftkv.server.storage.records import (
 )
 from raftkv.server.storage.recovery import RecoveredLog, read_log, repair
 from raftkv.server.storage.segments import (
+    OpenSegment,
     Segment,
     SegmentSupply,
+    open_segment,
     parse_segment_name,
     publish_segment,
 )
@@ -94,16 +96,19 @@ class WalCounters:
 
 
 class Wal:
-    """One member's WAL. Get one from ``create`` or ``open``, and run only one save at a time."""
+    """One member's WAL. Get one from ``create``, ``open`` or ``resume``, and run only one save at a time."""
 
-    def __init__(self, disk: Disk, directory: str, lock: Lock, log: RecoveredLog, segment_bytes: int) -> None:
-        assert log.current is not None, "a log has a segment"
+    def __init__(
+        self, disk: Disk, directory: str, lock: Lock, log: RecoveredLog, current: OpenSegment, *, size: int
+    ) -> None:
+        """Continue ``log`` in its last segment, ``current``. New segments get ``size`` bytes."""
         self.counters = WalCounters()
         self._lock = lock
         self._disk = disk
         self._directory = directory
-        self._segments = log.segments
-        self._segment: Segment = log.current
+        self._segments = [*log.segments[:-1], current]
+        self._segment = current
+        self._released_sequence = 0  # the segments up to this one are deleted, or about to be
         self._metadata = log.metadata
         self._marker = log.marker
         self._number = log.number
@@ -111,14 +116,14 @@ class Wal:
         replay = log.replay
         self._state = LogState(replay.boot, replay.hard_state, replay.last_index, replay.snapshots)
         self._base_index = replay.base_index
-        self._reserve = _reserve_bytes(segment_bytes)
-        self._supply = SegmentSupply(disk, directory, segment_bytes, RETRY_SECONDS)
-        self._inherited = log.current if replay.boot else None  # the segment that earlier runs wrote to
+        self._reserve = _reserve_bytes(size)
+        self._supply = SegmentSupply(disk, directory, size, RETRY_SECONDS)
+        self._inherited = current if replay.boot else None  # the segment that earlier runs wrote to
         self._failure: str | None = None
         self._saving = False
 
     @classmethod
-    async def exists(cls, disk: Disk, directory: str) -> bool:
+    async def exists(cls, disk: ReadableDisk, directory: str) -> bool:
         """Return whether ``directory`` holds a WAL. One whose creation was interrupted does not count."""
         return any(parse_segment_name(name) is not None for name in await disk.list(directory))
 
@@ -154,7 +159,8 @@ class Wal:
             size = max(segment_bytes, used + _reserve_bytes(segment_bytes))
             content = encode_segment_header(header._replace(size=size)) + batch
             await publish_segment(disk, directory, 1, size, content)
-            wal = await cls._open_locked(disk, directory, segment_bytes, lock, stack, written=len(content))
+            log = await read_log(disk, directory, written=len(content))
+            wal = await cls.resume(disk, directory, lock, log, segment_bytes=segment_bytes)
             stack.pop_all()
             return wal
 
@@ -170,29 +176,30 @@ class Wal:
         async with AsyncExitStack() as stack:
             lock = await disk.lock(f"{directory}/{LOCK_NAME}")
             stack.push_async_callback(lock.release)
-            wal = await cls._open_locked(disk, directory, segment_bytes, lock, stack)
+            log = await read_log(disk, directory)
+            wal = await cls.resume(disk, directory, lock, log, segment_bytes=segment_bytes)
             stack.pop_all()
             return wal
 
     @classmethod
-    async def _open_locked(
-        cls,
-        disk: Disk,
-        directory: str,
-        segment_bytes: int,
-        lock: Lock,
-        stack: AsyncExitStack,
-        *,
-        written: int = 0,
+    async def resume(
+        cls, disk: Disk, directory: str, lock: Lock, log: RecoveredLog, *, segment_bytes: int
     ) -> tuple["Wal", Recovered]:
-        log = await read_log(disk, directory, stack, written=written)
+        """Repair a log that ``read_log`` has read, and continue it. The WAL releases ``lock`` when it closes.
+
+        Everything returned is durable. Raises ``NoSpace`` and ``StorageError``.
+        """
+        assert log.current is not None, "a log has a segment"
         torn = await repair(disk, directory, log)
         replay = log.replay
-        wal = cls(disk, directory, lock, log, segment_bytes)
-        stack.push_async_callback(wal._abandon)
-        await wal._start(log.unused, segment_bytes)
         boot = replay.boot + 1
-        await wal._append(Delta([encode_boot(boot)], 0, wal._state._replace(boot=boot)))
+        wal = cls(disk, directory, lock, log, await open_segment(disk, log.current), size=segment_bytes)
+        try:
+            await wal._start(log.unused, segment_bytes)
+            await wal._append(Delta([encode_boot(boot)], 0, wal._state._replace(boot=boot)))
+        except BaseException:
+            await wal._abandon()
+            raise
         return wal, Recovered(
             log.metadata,
             boot,
@@ -205,12 +212,24 @@ class Wal:
 
     @property
     def storage_id(self) -> int:
-        """A positive number that identifies this WAL, fixed when it was created.
+        """A positive number that identifies this WAL, fixed when it was created."""
+        return storage_id_of(self._marker)
 
-        It is a hash of the batch marker, because the marker itself must never appear in an entry (see
-        ``records``).
-        """
-        return int.from_bytes(sha256(self._marker).digest()[:8], "big") or 1
+    @property
+    def batches(self) -> int:
+        """The number of batches that have become durable since the WAL was created."""
+        return self._number - 1
+
+    @property
+    def closed_segments(self) -> list[Segment]:
+        """The full segments that are still needed, oldest first."""
+        return [segment for segment in self._segments[:-1] if segment.sequence > self._released_sequence]
+
+    @property
+    def open_segments(self) -> list[OpenSegment]:
+        """The segment that is being written, and then the spare if there is one."""
+        spare = self._supply.spare
+        return [self._segment] if spare is None else [self._segment, spare]
 
     @property
     def has_space(self) -> bool:
@@ -252,7 +271,7 @@ class Wal:
         self._check_usable()
         assert not self._saving, "one save at a time"
         delta = combine_writes(self._state, writes, refs)
-        if not delta.records and delta.state.hard_state[:2] == self.hard_state[:2]:
+        if not delta.records and delta.state.hard_state.term_and_vote == self.hard_state.term_and_vote:
             self._state = delta.state
             return
         await self._append(delta)
@@ -267,7 +286,7 @@ class Wal:
         self._check_usable()
         assert not self._saving, "one save at a time"
         assert term >= self.hard_state.term, f"term {term} after {self.hard_state}"
-        if (term, vote) != self.hard_state[:2]:
+        if (term, vote) != self.hard_state.term_and_vote:
             hard_state = HardState(term, vote, self.hard_state.commit)
             await self._append(Delta([], 0, self._state._replace(hard_state=hard_state)))
 
@@ -299,6 +318,7 @@ class Wal:
         assert index <= oldest, f"release to {index}, the oldest snapshot is at {oldest}"
         while len(self._segments) > 1 and any(s.last_index <= index for s in self._segments[1:]):
             self._check_open()
+            self._released_sequence = self._segments[0].sequence
             # Fsync each removal separately, or a power loss could leave a gap in the sequence numbers.
             await self._disk.remove(self._segments[0].path)
             await self._disk.sync_directory(self._directory)
@@ -321,15 +341,15 @@ class Wal:
 
     async def _start(self, unused: list[Segment], segment_bytes: int) -> None:
         """Reuse an empty segment from the previous run as the spare, if it is large enough."""
-        spare = unused[0] if unused and unused[0].size >= segment_bytes else None
-        for segment in unused:
-            if segment is not spare:
-                await segment.file.close()
-        if spare is not None:
-            # The fsync after its preallocation may have failed, so its length may not be durable.
-            await spare.file.preallocate(spare.size)
-            await spare.file.sync()
-        await self._supply.begin(self._segment.sequence + 1, spare)
+        sequence = self._segment.sequence + 1
+        if not unused or unused[0].size < segment_bytes:
+            await self._supply.begin(sequence, None)
+            return
+        spare = await open_segment(self._disk, unused[0])
+        await self._supply.begin(sequence, spare)
+        # The fsync after its preallocation may have failed, so its length may not be durable.
+        await spare.file.preallocate(spare.size)
+        await spare.file.sync()
 
     async def _abandon(self) -> None:
         """Close the files, release the lock and stop the background task, without writing anything."""
@@ -375,14 +395,14 @@ class Wal:
         """The log position of the next batch. Everything before it is durable, as saves never overlap."""
         return self._segment.base + self._segment.offset
 
-    async def _place(self, payload: bytes, delta: Delta) -> tuple[Segment, bytes, bytes]:
+    async def _place(self, payload: bytes, delta: Delta) -> tuple[OpenSegment, bytes, bytes]:
         """Choose the segment for a batch. Return it, its header if it is new, and the batch's payload.
 
         In a new segment the payload starts with a checkpoint. Unless a spare exists, entries may not use the
         reserve at the end of a segment. That leaves space for a vote, and for the boot record of the next
         start.
         """
-        keep = self._reserve if delta.entries and not self._supply.has_spare else 0
+        keep = self._reserve if delta.entries and self._supply.spare is None else 0
         if self._fits(BATCH_HEADER_BYTES + len(payload), keep):
             return self._segment, b"", payload
         fields = SegmentHeader(
@@ -402,7 +422,7 @@ class Wal:
         segment.last_index = self._state.last_index
         return segment, encode_segment_header(fields._replace(size=segment.size)), payload
 
-    async def _write(self, segment: Segment, data: bytes) -> None:
+    async def _write(self, segment: OpenSegment, data: bytes) -> None:
         """Write and fsync ``data``. Any failure or cancellation makes the WAL unusable."""
         syncs = segment.file.syncs
         try:
@@ -417,7 +437,7 @@ class Wal:
             if isinstance(error, NoSpace):
                 raise StorageError(f"the disk is full although space had been reserved: {error}") from error
             raise
-        segment.offset += len(data)
+        segment.advance(data)
         self.counters.fsyncs += segment.file.syncs - syncs
         self.counters.batches += 1
         self.counters.bytes += len(data)
@@ -430,6 +450,14 @@ class Wal:
         """
         segment = self._segment
         await segment.file.write(segment.offset, bytes(segment.size - segment.offset), sync=True)
+
+
+def storage_id_of(marker: bytes) -> int:
+    """Return the storage id of the WAL with this batch marker.
+
+    It is a hash, because the marker itself must never appear in an entry (see ``records``).
+    """
+    return int.from_bytes(sha256(marker).digest()[:8], "big") or 1
 
 
 def _reserve_bytes(segment_bytes: int) -> int:

@@ -1,15 +1,15 @@
 """Members that run in the test's event loop."""
 
-import asyncio
-import io
 from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
 
+from raftkv.errors import DataDirInUse, NoSpace, RaftKvError
 from raftkv.lab.cluster import free_ports
 from raftkv.schema.kv import PutRequest, RangeRequest
 from raftkv.server.config import Config
-from raftkv.server.main import EventLog, build
-
-TIMEOUT_SECONDS = 40
+from tests.refused_start import assert_unchanged, describe_files
+from tests.server.in_loop import start
+from tests.waiting import until
 
 
 def free_url():
@@ -45,19 +45,9 @@ def without(flags, *names):
     return {name: value for name, value in flags.items() if name not in names}
 
 
-def files(directory):
-    return {path: path.is_file() and path.read_bytes() for path in directory.rglob("*")}
-
-
-async def until(condition):
-    async with asyncio.timeout(TIMEOUT_SECONDS):
-        while not condition():
-            await asyncio.sleep(0.01)
-
-
 class Member:
-    def __init__(self, node, log):
-        self.node, self.log = node, log
+    def __init__(self, node, log, task):
+        self.node, self.log, self.task = node, log, task
 
     def warnings(self):
         return [line for line in self.log.getvalue().splitlines() if " warning " in line and "--" in line]
@@ -82,16 +72,22 @@ def keys_of(machine):
 
 @asynccontextmanager
 async def running(flags, **changes):
-    """Run a member, and yield it once it serves clients."""
-    config, log = Config.from_flags(flags | changes), io.StringIO()
-    server = await build(config, EventLog(config, log))
-    task = asyncio.create_task(server.run())
+    """Run a member, and yield it once it serves clients. A start that is refused must change nothing."""
+    config = Config.from_flags(flags | changes)
+    directories = config.data_folder, config.wal_dir, Path(config.data_folder, "member/wal").resolve()
+    before = describe_files(*directories)
     try:
-        await until(lambda: task.done() or "started as" in log.getvalue())
-        yield Member(server.node, log)
+        started = await start(config)
+    except (DataDirInUse, NoSpace):
+        raise  # another member is writing there, or the start was not refused but failed
+    except RaftKvError:
+        assert_unchanged(before, describe_files(*directories))
+        raise
+    try:
+        await started.serving()
+        yield Member(started.server.node, started.lines, started.task)
     finally:
-        server.stop()
-        await task
+        await started.stop()
 
 
 async def run_cluster(cluster, key=b"k"):

@@ -2,7 +2,6 @@
 
 from collections import Counter
 from collections.abc import Callable
-from contextlib import AsyncExitStack
 from typing import NamedTuple
 
 from raftkv.errors import StorageCorrupt, StorageError
@@ -144,8 +143,7 @@ async def regions_of(log: Killed) -> dict[str, list[str]]:
             row[offset : offset + length] = [f"{RecordType(data[offset]).name.lower()} record"] * length
             offset += length
 
-    async with AsyncExitStack() as stack:
-        await read_log(log.disk.power_loss(PowerLoss.ALL), DIRECTORY, stack, into=RecoveredLog(note))
+    await read_log(log.disk.power_loss(PowerLoss.ALL), DIRECTORY, into=RecoveredLog(note))
     return regions
 
 

@@ -22,6 +22,7 @@ from raftkv.server.storage.disk import (
     File,
     FileDisk,
     Lock,
+    ReadOnlyDisk,
 )
 from tests.server.storage.logs import FIRST_MODEL, append, create, held, reopen
 
@@ -186,13 +187,13 @@ async def test_a_disk_that_is_not_writable_opens_files_for_reading_only(real: Fi
     file = await real.create("file")
     await file.write(0, b"abc", sync=True)
     await file.close()
-    disk = FileDisk(writable=False)
+    disk = ReadOnlyDisk()
     file = await disk.open("file")
     assert await file.read(0, 9) == b"abc"
     with pytest.raises(StorageError):
         await file.write(0, b"x", sync=False)
     await file.close()
-    await disk.close()
+    await disk.aclose()
 
 
 async def test_after_a_failed_sync_every_call_on_the_file_fails(

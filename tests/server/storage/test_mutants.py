@@ -7,16 +7,14 @@ from typing import Any
 import pytest
 
 from raftkv.errors import StorageError
+from raftkv.lab.mutants import storage as lab_storage
 from raftkv.lab.sim.world.disk import PowerLoss, SimDisk
 from raftkv.raft.ready import Write
-from raftkv.server.storage import recovery, segments, wal
+from raftkv.server.storage import segments, wal
 from raftkv.server.storage.delta import Delta
 from raftkv.server.storage.records import (
-    BadFrame,
-    Batch,
     BatchHeader,
     Checkpoint,
-    decode_batch_header,
     encode_batch,
     encode_checkpoint,
     encode_snapshots,
@@ -24,6 +22,7 @@ from raftkv.server.storage.records import (
 from raftkv.server.storage.segments import Segment
 from raftkv.server.storage.snapshot_format import SnapshotRef
 from raftkv.server.storage.wal import Wal
+from tests.lab.mutation import UndoneByPytest
 from tests.server.storage.crashes import check_power_losses, crash_points
 from tests.server.storage.damage import check_every_flip
 from tests.server.storage.logs import FIRST_MODEL, append, create, held, reopen
@@ -61,49 +60,24 @@ async def check_failing_sync() -> None:
 Check = Callable[[], Awaitable[None]]
 
 
-def w1_checksum_not_checked(patch: Patch) -> None:
-    """W1: the records' checksum is not verified."""
+def of_the_lab(name: str) -> Callable[[Patch], None]:
+    """Return a mutant that the simulator's checks are measured with too."""
+    [mutant] = [one for one in lab_storage.MUTANTS if one.id == name]
 
-    def believe(data: bytes, offset: int, marker: bytes) -> Batch:
-        batch = decode_batch_header(data, offset, marker)
-        if batch.end > len(data):
-            raise BadFrame("a batch runs beyond its segment")
-        return batch
+    def apply(patch: Patch) -> None:
+        mutant.apply(UndoneByPytest(patch))
 
-    patch.setattr(recovery, "decode_batch", believe)
-
-
-def w2_damage_taken_for_a_torn_tail(patch: Patch) -> None:
-    """W2: whatever follows a bad batch is dropped."""
-    patch.setattr(recovery, "_proves_durable", lambda *_: False)
-
-
-def w3_torn_tail_is_fatal(patch: Patch) -> None:
-    """W3: a torn tail is treated as corruption."""
-    patch.setattr(recovery, "_proves_durable", lambda *_: True)
+    apply.__name__ = name
+    return apply
 
 
 def w4_directory_not_synced(patch: Patch) -> None:
-    """W4: a new segment's name is not made durable."""
+    """W4: a new segment's name is not made durable, not even the first one's."""
 
     async def forget(*_: Any) -> None:
         return None
 
     patch.setattr(SimDisk, "sync_directory", forget)
-
-
-def w6_sync_error_ignored(patch: Patch) -> None:
-    """W6: a failed write or fsync is treated as a success."""
-    write = Wal._write
-
-    async def ignore(self: Wal, segment: Segment, data: bytes) -> None:
-        try:
-            await write(self, segment, data)
-        except StorageError:
-            self._failure = None
-            segment.offset += len(data)
-
-    patch.setattr(Wal, "_write", ignore)
 
 
 def w6_sync_tried_again(patch: Patch) -> None:
@@ -124,33 +98,11 @@ def w6_sync_tried_again(patch: Patch) -> None:
 
 def e2_vote_not_stored(patch: Patch) -> None:
     """E2: a batch does not hold the vote."""
-    _store_instead(patch, lambda header: header.hard_state._replace(vote=0))
 
-
-def e3_term_not_stored(patch: Patch) -> None:
-    """E3: a batch does not hold the term."""
-    _store_instead(patch, lambda header: header.hard_state._replace(term=1))
-
-
-def _store_instead(patch: Patch, change: Callable[[BatchHeader], Any]) -> None:
     def encode(marker: bytes, header: BatchHeader, payload: bytes) -> tuple[bytes, int]:
-        return encode_batch(marker, header._replace(hard_state=change(header)), payload)
+        return encode_batch(marker, header._replace(hard_state=header.hard_state._replace(vote=0)), payload)
 
     patch.setattr(wal, "encode_batch", encode)
-
-
-def e4_term_and_vote_in_two_writes(patch: Patch) -> None:
-    """E4: the term is stored first, the vote by a write of its own."""
-
-    async def twice(self: Wal, change: Any) -> None:
-        hard_state = change.state.hard_state
-        term_only = hard_state._replace(vote=0)
-        if hard_state[:2] not in (self.hard_state[:2], term_only[:2]):
-            await append_change(self, Delta([], 0, self._state._replace(hard_state=term_only)))
-        await append_change(self, change)
-
-    append_change = Wal._append
-    patch.setattr(Wal, "_append", twice)
 
 
 def a1_truncation_and_entries_in_two_writes(patch: Patch) -> None:
@@ -267,15 +219,15 @@ def s1_snapshot_throws_away_newer_entries(patch: Patch) -> None:
 
 
 MUTANTS: list[tuple[Callable[[Patch], None], Check, str]] = [
-    (w1_checksum_not_checked, check_every_flip, "damage was not seen|FormatTooNew"),
-    (w2_damage_taken_for_a_torn_tail, check_every_flip, "damage was not seen"),
-    (w3_torn_tail_is_fatal, check_crashes, "StorageCorrupt"),
+    (of_the_lab("W1"), check_every_flip, "damage was not seen|FormatTooNew"),
+    (of_the_lab("W2"), check_every_flip, "damage was not seen"),
+    (of_the_lab("W3"), check_crashes, "StorageCorrupt"),
     (w4_directory_not_synced, check_crashes, "the segment is missing|a created log is gone"),
-    (w6_sync_error_ignored, check_failing_sync, "an acknowledged save is gone"),
+    (of_the_lab("W6"), check_failing_sync, "an acknowledged save is gone"),
     (w6_sync_tried_again, check_failing_sync, "damaged at offset"),
     (e2_vote_not_stored, check_crashes, "neither acknowledged nor submitted"),
-    (e3_term_not_stored, check_crashes, "neither acknowledged nor submitted"),
-    (e4_term_and_vote_in_two_writes, check_crashes, "neither acknowledged nor submitted"),
+    (of_the_lab("E3"), check_crashes, "neither acknowledged nor submitted"),
+    (of_the_lab("E4"), check_crashes, "neither acknowledged nor submitted"),
     (a1_truncation_and_entries_in_two_writes, check_crashes, "neither acknowledged nor submitted"),
     (l9_save_not_synced, check_crashes, "neither acknowledged nor submitted|a boot number came twice"),
     (s8_renamed_before_synced, check_crashes, "the segment header is missing"),

@@ -1,0 +1,71 @@
+"""Moving a member's WAL to ``--wal-dir``, and linking ``member/wal`` to it.
+
+The WAL is called ``member/wal.moving`` until the link exists. After a crash, a start with the flag finishes
+the move, and one without it is refused. Every step is durable before the next, and can be repeated.
+"""
+
+import shutil
+from pathlib import Path
+
+from raftkv.errors import ConfigError
+from raftkv.platform import files
+from raftkv.server.datadir.layout import DataDir
+from raftkv.server.storage.disk import Disk
+from raftkv.server.storage.segments import parse_segment_name
+
+
+async def link_wal(directory: DataDir, target: Path, disk: Disk) -> None:
+    """Make ``member/wal`` a link to ``target``, and move the WAL there if it is in the data directory.
+
+    Raises ConfigError if links cannot be made, StorageError and OSError.
+    """
+    await disk.make_directories(directory.member)
+    await disk.make_directories(str(target))
+    _move(Path(directory.wal), Path(directory.moving_wal), target)
+
+
+def remove_moved_wal(directory: DataDir) -> None:
+    """Delete what a move has left in the data directory. Call this once the WAL is open."""
+    shutil.rmtree(directory.moving_wal, ignore_errors=True)
+
+
+def _move(link: Path, moving: Path, target: Path) -> None:
+    """Rename the WAL to ``moving``, copy its segments to ``target``, and then link to ``target``.
+
+    ``link`` is ``member/wal``, which is still a real directory when a move begins.
+    """
+    if link.is_dir() and not link.is_symlink():
+        _link(link / "probe", target)  # where links cannot be made, fail while the WAL is still in place
+        (link / "probe").unlink()
+        files.replace(link, moving)
+        files.sync_directory(link.parent)
+    if not link.is_symlink():  # otherwise an earlier move was complete, and ``moving`` is out of date
+        for source in sorted(moving.glob("*")):
+            if parse_segment_name(source.name) is not None:
+                _copy_durably(source, target / source.name)
+    files.sync_directory(target)
+    new_link = link.with_suffix(".link")
+    _link(new_link, target)
+    if not files.CAN_RENAME_BUSY_DIRECTORY:  # Windows cannot rename over a link to a directory
+        link.unlink(missing_ok=True)
+    files.replace(new_link, link)
+    files.sync_directory(link.parent)
+
+
+def _copy_durably(source: Path, target: Path) -> None:
+    with source.open("rb") as old, open(target, "wb", opener=files.open_file) as new:
+        shutil.copyfileobj(old, new)
+        new.flush()
+        files.sync_all(new.fileno())
+
+
+def _link(link: Path, target: Path) -> None:
+    link.unlink(missing_ok=True)
+    try:
+        link.symlink_to(target, target_is_directory=True)
+        link.readlink()  # Wine reports success without making a link
+    except OSError as error:
+        raise ConfigError(
+            f"--wal-dir needs a symbolic link in {link.parent}: {error.strerror or error}. Start without the "
+            f"flag, or allow links; on Windows, Developer Mode does"
+        ) from error
