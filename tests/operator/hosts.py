@@ -14,6 +14,7 @@ from importlib import import_module
 import aiohttp
 
 from raftkv.lab.sim.world.loop import Incarnation
+from tests.operator import etcdutl
 from tests.operator.network import Connector, NetworkLoop
 from tests.release import check_out_release
 
@@ -27,6 +28,8 @@ class Version:
 
     def __init__(self, package):
         self.package = package
+        self.has_wal_dir = package != "raftkv_0_2_0"
+        """Whether it has ``--wal-dir`` and imports. The operator makes mistakes only with such a version."""
 
     def __call__(self, module):
         return import_module(f"{self.package}.{module}")
@@ -74,6 +77,8 @@ def new_loop(patch, versions):
     patch.setattr(time, "time_ns", lambda: int((1e9 + loop.now) * 1e9))
     for name in ("fsync", "fdatasync"):  # no power fails here
         patch.setattr(f"os.{name}", lambda _: None, raising=False)
+    patch.setattr("raftkv.server.runtime.sockets._try_binding", loop.try_binding)
+    patch.setattr("raftkv.server.runtime.sockets.bind_unix", lambda path: path)
     for version in versions:
         patch.setattr(version("thread_pool").ThreadPool, "submit", _run_now)
         patch.setattr(version("server.storage.disk"), "MAX_INLINE_BYTES", -1, raising=False)
@@ -84,13 +89,18 @@ def new_loop(patch, versions):
 
 
 class Host:
-    """One machine. ``refusal`` is the message with which its last process stopped by itself, or ""."""
+    """One machine, whose files are below ``home``.
+
+    ``refusal`` is the message with which its last process stopped by itself, or "". ``was_excluded`` means
+    that the cluster refused or removed that process.
+    """
 
     def __init__(self, name, loop, root, version):
-        self.name, self.url, self.path = name, f"http://{name}:2380", root / name
+        self.name, self.url, self.home = name, f"http://{name}:2380", root / name
+        self.path, self.wal_dir = self.home / "data", None
         self.version = version
         self.flags = {}
-        self.refusal = ""
+        self.refusal, self.was_excluded = "", False
         self.log = io.StringIO()
         self._loop = loop
         self._process = self._task = self._server = None
@@ -101,6 +111,20 @@ class Host:
     @property
     def is_running(self):
         return self._task is not None and not self._task.done()
+
+    @property
+    def has_exited_by_itself(self):
+        return not self.is_running and bool(self.refusal or self.was_excluded)
+
+    @property
+    def member_directory(self):
+        """The directory of raftkv's member, which may be inside one that etcdutl restored."""
+        imported = self.path / "member/raftkv/member"
+        return imported if imported.exists() else self.path / "member"
+
+    @property
+    def wal(self):
+        return (self.member_directory / "wal").resolve()
 
     @property
     def node(self):
@@ -114,19 +138,21 @@ class Host:
 
     def config(self, **flags):
         urls = (self.url,)
-        return self.version("server.config").Config(
-            name=self.name,
-            data_dir=str(self.path),
-            listen_peer_urls=urls,
-            initial_advertise_peer_urls=urls,
-            heartbeat_interval=int(HEARTBEAT_SECONDS * 1000),
-            election_timeout=int(ELECTION_SECONDS * 1000),
-            **self.flags | flags,
-        )
+        usual = {
+            "name": self.name,
+            "data_dir": str(self.path),
+            "listen_peer_urls": urls,
+            "initial_advertise_peer_urls": urls,
+            "heartbeat_interval": int(HEARTBEAT_SECONDS * 1000),
+            "election_timeout": int(ELECTION_SECONDS * 1000),
+            **({"wal_dir": str(self.wal_dir)} if self.wal_dir else {}),
+        }
+        return self.version("server.config").Config(**usual | self.flags | flags)
 
     def start(self, **flags):
         """Start the process, and return once it has a node or was refused."""
         self.refusal, self._server, self._process = "", None, Incarnation(self.name)
+        self.was_excluded = False
         built = self._loop.create_future()
         self._task = self._loop.spawn(self._process, self._serve(self.config(**flags), built), self.name)
         self._loop.run_until_complete(built)
@@ -140,8 +166,9 @@ class Host:
                 built.set_result(None)
             await self._server.run()
         except* errors.MemberRemoved:
-            pass
+            self.was_excluded = True
         except* errors.RaftKvError as group:
+            self.was_excluded = group.subgroup(errors.MemberRefused) is not None
             self.refusal = "; ".join(map(str, main.leaves(group)))
 
     def check_for_bugs(self):
@@ -159,10 +186,23 @@ class Host:
         """Send SIGKILL. The process cleans up unplugged, and then its files are put back as they were."""
         if self.is_running:
             self._loop.unplug(self._process)
-            copy = shutil.copytree(self.path, self.path.with_suffix(".killed"))
+            copy = shutil.copytree(self.home, self.home.with_suffix(".killed"), symlinks=True)
             self.stop()
-            shutil.rmtree(self.path)
-            copy.rename(self.path)
+            shutil.rmtree(self.home)
+            copy.rename(self.home)
+            self.refusal, self.was_excluded = "", False
+
+    def erase(self):
+        shutil.rmtree(self.home, ignore_errors=True)
+        self.was_excluded = False
+
+    def bring_wal_home(self):
+        """Move the WAL back into the data directory by hand, and drop ``--wal-dir``."""
+        link = self.member_directory / "wal"
+        if link.is_symlink():
+            link.unlink()
+            self.wal_dir.rename(link)
+        self.wal_dir = None
 
     def call(self, request, seconds):
         """Await ``request(node)`` in the process. Return its result; None after an error or a timeout."""
@@ -206,8 +246,11 @@ class Host:
             )
         shutil.rmtree(copy)
 
-    def restore(self, path):
-        """Run ``raftkv snapshot restore`` with this host's flags."""
+    def restore(self, path, tool):
+        """Run ``TOOL snapshot restore`` with this host's flags."""
+        if tool == "etcdutl":
+            etcdutl.restore_backup(path, self.config(), self.path / "member")
+            return
         backup = self.version("server.backup")
         machine, described = backup.open_backup(path)
         self._loop.run_until_complete(backup.restore(machine, self.config(), described.digest))

@@ -6,6 +6,7 @@ that page until the cluster is healthy.
 """
 
 import asyncio
+import re
 import shutil
 from collections import Counter
 from dataclasses import dataclass, field
@@ -14,7 +15,7 @@ from tempfile import mkdtemp
 
 import pytest
 
-from tests.operator.hosts import ELECTION_SECONDS, HEARTBEAT_SECONDS, Host, new_loop
+from tests.operator.hosts import CURRENT, ELECTION_SECONDS, HEARTBEAT_SECONDS, Host, new_loop
 
 NAMES = ("a", "b", "c", "d", "e")
 
@@ -42,7 +43,10 @@ class Cluster:
 
 @dataclass(eq=False)
 class Directory:
-    """A data directory. One that ``is_mistake`` founds ``cluster`` a second time."""
+    """A data directory. One that ``is_mistake`` founds ``cluster`` a second time.
+
+    It ``is_excluded`` once a process on it has stopped because the cluster refused or removed it.
+    """
 
     cluster: Cluster
     has_data: bool
@@ -50,6 +54,7 @@ class Directory:
     is_lost: bool = False
     is_named: bool = False
     has_top_level: bool = False
+    is_excluded: bool = False
 
 
 def is_majority(part, whole):
@@ -63,6 +68,8 @@ class Operator:
         self._patch, self._root = pytest.MonkeyPatch(), Path(mkdtemp(prefix="raftkv-operator-"))
         self._loop, self._newest = new_loop(self._patch, (first, newest)), newest
         self.hosts = {name: Host(name, self._loop, self._root, first) for name in NAMES}
+        if first is CURRENT:  # the releases connect to peers only over TCP
+            self.hosts["b"].url, self.hosts["d"].url = "unix://b:2380", "unix://d:2380"
         self.backups, self.seen = [], Counter()
         self._directories = {}
         self._meant_for = {}  # the cluster that each host's flags are for
@@ -87,7 +94,12 @@ class Operator:
         host = self.hosts[name]
         if host.is_running or not host.flags:
             return
+        self._observe(name)
         host.start()
+        if name in self._directories and self._directories[name].is_excluded:
+            assert host.read(serializable=True) is None, (
+                f"{name} serves again after it was refused or removed"
+            )
         if name not in self._directories and host.last_node is not None:
             cluster = self._meant_for[name]
             if host.flags["initial_cluster_state"] == "existing":
@@ -115,7 +127,7 @@ class Operator:
 
     def wipe(self, name):
         self.kill(name)
-        shutil.rmtree(self.hosts[name].path, ignore_errors=True)
+        self.hosts[name].erase()
         if (directory := self._directories.pop(name, None)) is not None:
             directory.is_lost = True
             if directory.has_data and not directory.is_mistake:
@@ -176,7 +188,7 @@ class Operator:
         return name in self.members() and self._change("remove", ID=self.members()[name].id)
 
     def replace(self, name):
-        """The manual's procedure for a lost member, up to the start of the new one."""
+        """Replace a lost member by a voter, without the manual's learner, up to the start of the new one."""
         self.stop(name)
         self._settle()
         return self.remove(name) and self.add(name)
@@ -207,20 +219,37 @@ class Operator:
             host.save_backup(path)
             self.backups.append((path, host.read()))
 
-    def restore(self, backup, founders, names):
+    def restore(self, backup, founders, names, tool="raftkv"):
         """Restore a backup on the hosts ``names``, as members of ``founders``. Others keep running."""
         path, keys = self.backups[backup]
         for name in names:
+            if tool == "etcdutl":
+                self._restore_over_an_import(name, path, keys)
             self.wipe(name)
-        cluster = self._restores.get((backup, founders))
+        cluster = self._restores.get((backup, founders, tool))
         if not any(directory.cluster is cluster for directory in self._directories.values()):
-            cluster = self._restores[backup, founders] = Cluster({key: set() for key in keys})
+            cluster = self._restores[backup, founders, tool] = Cluster({key: set() for key in keys})
         self._found(cluster, founders, names)
         for name in names:
             self.hosts[name].version = self._newest
-            self.hosts[name].restore(path)
+            self.hosts[name].restore(path, tool)
             self._add_founder(name, cluster, is_right=True)
-        self.seen["restore"] += 1
+        self.seen[f"restore with {tool}"] += 1
+
+    def _restore_over_an_import(self, name, path, keys):
+        """Replace only ``member/snap`` and ``member/wal``. The member must serve the backup, or refuse."""
+        host = self.hosts[name]
+        if host.member_directory == host.path / "member" or self._directories[name].is_excluded:
+            return
+        self.kill(name)
+        host.restore(path, "etcdutl")
+        host.start()
+        self._wait(4 * HEARTBEAT_SECONDS)
+        if host.last_node is None:
+            assert "To serve the new restore" in host.refusal, host.refusal
+        else:
+            assert host.read(serializable=True) == keys, f"{name} ignores a second restore"
+        self.seen["restore over an import"] += 1
 
     def force(self, name):
         """Start a member once with ``--force-new-cluster``. Other hosts keep running."""
@@ -228,6 +257,7 @@ class Operator:
         if old is None or old.is_mistake:
             return False
         self.stop(name)
+        host.bring_wal_home()  # the flag is refused with --wal-dir
         host.start(force_new_cluster=True)
         self._wait(HEARTBEAT_SECONDS)
         host.stop()
@@ -317,6 +347,8 @@ class Operator:
     def _observe(self, name):
         """Note what a directory holds, from its latest node."""
         host, directory = self.hosts[name], self._directories.get(name)
+        if directory is not None and host.version.has_wal_dir:
+            directory.is_excluded |= host.was_excluded
         if directory is None or directory.is_mistake or (node := host.node) is None:
             return
         cluster = directory.cluster
@@ -373,6 +405,7 @@ class Operator:
         wanted = [name for name in NAMES if self._meant_for.get(name) is self.cluster]
         self.run_only(wanted)
         self.check()
+        self._readmit(wanted)
         for name in self.members():
             is_new = name in self.newcomers() and name not in self.cluster.founders
             if is_new or "that raftkv member list shows" in self.hosts[name].refusal:
@@ -398,12 +431,27 @@ class Operator:
                 assert self.remove(name), f"{name} cannot be removed"
         for name, refusal in refusals.items():
             assert way_out in refusal, f"the way out is {way_out}, but {name} said: {refusal}"
+        for name, member in self.members().items():  # there can be only one learner at a time
+            assert not member.is_learner or self.promote(name), f"{name} cannot be promoted"
         for name in missing:
-            assert self.add(name), f"{name} cannot be added"
+            assert self.add(name, learner=True), f"{name} cannot be added"
             self.start(name)
+            assert self.promote(name), f"{name} cannot be promoted"
             self.check()
         assert sorted(host.name for host in self._serving()) == sorted(self.members())
         self.seen[f"recovered with {way_out}" if missing else "healthy without repair"] += 1
+
+    def _readmit(self, names):
+        """Follow the advice for right directories that members of an earlier cluster have refused."""
+        for name in names:
+            host, directory = self.hosts[name], self._directories.get(name)
+            advice = re.search(r"If the refusal was a mistake, .* delete (.+)", host.refusal)
+            if advice and directory is not None and not directory.is_mistake:
+                Path(advice[1]).unlink()
+                directory.is_excluded = host.was_excluded = False
+                self.seen["readmitted"] += 1
+        self.run_only(names)
+        self.check()
 
     def _check_quorum_is_lost(self):
         voters = [name for name, member in self.members().items() if not member.is_learner]
@@ -421,7 +469,7 @@ class Operator:
 
 
 def _host_of(member):
-    return member.peer_urls[0].removeprefix("http://").partition(":")[0]
+    return member.peer_urls[0].partition("://")[2].partition(":")[0]
 
 
 def _has_recorded(node, name):

@@ -5,10 +5,12 @@ import errno
 import socket
 from contextvars import copy_context
 from types import SimpleNamespace
+from urllib.parse import urlsplit
 
 import aiohttp
 
 from raftkv.lab.sim.world.loop import OWNER, SimLoop
+from raftkv.text.urls import unix_path
 
 LATENCY_SECONDS = 0.001
 
@@ -76,13 +78,32 @@ class NetworkLoop(SimLoop):
             if end.context[OWNER] is process:
                 end.close()
 
-    async def create_server(self, protocol_factory, host, port):
+    async def try_binding(self, url):
+        """Stands in for the function of this name in ``raftkv.server.runtime.sockets``."""
+        parts = urlsplit(url)
+        if path := unix_path(url):
+            self._check_free(path, None)
+        else:
+            self._check_free(parts.hostname, parts.port)
+        return []
+
+    def _check_free(self, host, port):
+        if (host, port) in self._listeners:
+            raise OSError(errno.EADDRINUSE, "Address already in use")
+
+    async def create_server(self, protocol_factory, host=None, port=None, *, sock=None, backlog=None):
+        """A unix socket's ``sock`` is its path, which stands for a host without a port."""
+        host = sock or host
+        self._check_free(host, port)
         self._listeners[host, port] = protocol_factory, copy_context()
         bound = SimpleNamespace(family=socket.AF_INET, getsockname=lambda: (host, port), fileno=lambda: -1)
         return SimpleNamespace(sockets=[bound], close=lambda: self._listeners.pop((host, port), None))
 
     def remove_reader(self, descriptor):
         pass
+
+    async def create_unix_connection(self, protocol_factory, path):
+        return await self.create_connection(protocol_factory, path, None)
 
     async def create_connection(self, protocol_factory, host, port):
         await asyncio.sleep(LATENCY_SECONDS)

@@ -1,9 +1,10 @@
 """Whatever an operator does, no write is lost, no second cluster serves, and the manual leads out.
 
-``OPERATE=0.2.0 pytest tests/operator --long`` runs a release in place of this version.
+``OPERATE=0.3.0 pytest tests/operator --long`` runs a release in place of this version.
 """
 
 import os
+import re
 import subprocess
 from contextlib import closing
 
@@ -17,8 +18,10 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
+from raftkv.server.api.ops.health import HealthEndpoints
 from tests.operator.hosts import CURRENT, Version
-from tests.operator.model import NAMES, Operator
+from tests.operator.mistakes import MISTAKES, CarelessOperator
+from tests.operator.model import NAMES
 from tests.release import RELEASES
 
 pytestmark = pytest.mark.slow
@@ -27,17 +30,26 @@ INDEX = st.integers(0, 11)
 """Selects one of the hosts that an action makes sense for."""
 
 
+def unpack(version, directory):
+    try:
+        return Version.released(version, directory)
+    except subprocess.CalledProcessError:  # ALLOWED_SKIP in tests/conftest.py
+        pytest.skip(f"git does not have commit {RELEASES[version]}")
+
+
 @pytest.fixture(scope="module")
 def released(tmp_path_factory):
-    try:
-        return Version.released("0.2.0", tmp_path_factory.mktemp("released"))
-    except subprocess.CalledProcessError:  # ALLOWED_SKIP in tests/conftest.py
-        pytest.skip(f"git does not have commit {RELEASES['0.2.0']}")
+    return unpack("0.2.0", tmp_path_factory.mktemp("released"))
 
 
 @pytest.fixture(scope="module")
-def newest(released):
-    return {"": CURRENT, "0.2.0": released}[os.environ.get("OPERATE", "")]
+def third_release(tmp_path_factory):
+    return unpack("0.3.0", tmp_path_factory.mktemp("released"))
+
+
+@pytest.fixture(scope="module")
+def newest(released, third_release):
+    return {"": CURRENT, "0.2.0": released, "0.3.0": third_release}[os.environ.get("OPERATE", "")]
 
 
 class Generated(RuleBasedStateMachine):
@@ -52,7 +64,7 @@ class Generated(RuleBasedStateMachine):
         founders=st.sampled_from(["abc", "a", "ab", "abc"]), old=st.sampled_from([False, False, False, True])
     )
     def found(self, founders, old):
-        self.operator = Operator(self.released if old else self.newest, self.newest, founders)
+        self.operator = CarelessOperator(self.released if old else self.newest, self.newest, founders)
         self.do("run_only", founders)
 
     def do(self, action, *arguments, check=True, **options):
@@ -94,6 +106,22 @@ class Generated(RuleBasedStateMachine):
     def one_member(self, index, action):
         self.do(action, self.pick(index))
 
+    @rule(index=INDEX, other=INDEX, mistake=st.sampled_from(MISTAKES), with_wal_dir=st.booleans())
+    def wrong_flag(self, index, other, mistake, with_wal_dir):
+        name = self.pick(index)
+        if with_wal_dir:
+            self.do("move_wal", name, check=False)
+        others = [one for one, host in self.operator.hosts.items() if host.flags and one != name] or ["e"]
+        self.do("start_wrongly", name, mistake, others[other % len(others)])
+
+    @rule(index=INDEX, how=st.sampled_from(["move", "replace", "delete"]))
+    def files_taken_away(self, index, how):
+        self.do("take_files_away", self.pick(index), how)
+
+    @rule()
+    def supervisor(self):
+        self.do("supervise")
+
     @rule(down=st.lists(INDEX, max_size=2), then_lose=st.none() | INDEX)
     def outage(self, down, then_lose):
         self.run_all_but(*down, then_lose=then_lose)
@@ -132,9 +160,10 @@ class Generated(RuleBasedStateMachine):
         founders=st.sampled_from(["a", "abc", "bcd", "e"]),
         left_out=st.sampled_from(["", "", "", "a", "bc", "c"]),
         others_stop=st.booleans(),
+        tool=st.sampled_from(["raftkv", "etcdutl"]),
         grows=st.integers(0, 2),
     )
-    def start_over(self, *, backup, index, founders, left_out, others_stop, grows):
+    def start_over(self, *, backup, index, founders, left_out, others_stop, tool, grows):
         """Restore a backup on some or all hosts, or force a new cluster; then add members to it."""
         before, names = self.operator.cluster, "".join(name for name in founders if name not in left_out)
         if backup == "force":
@@ -142,7 +171,9 @@ class Generated(RuleBasedStateMachine):
         elif backup != "old":
             self.do("back_up", check=False)
         if backup in ("new", "old") and names and (saved := len(self.operator.backups)):
-            self.do("restore", index % saved if backup == "old" else saved - 1, founders, names, check=False)
+            number = index % saved if backup == "old" else saved - 1
+            tool = tool if self.newest.has_wal_dir else "raftkv"
+            self.do("restore", number, founders, names, tool, check=False)
         if others_stop and self.operator.cluster is not before:
             self.do("run_only", names)
         else:
@@ -221,12 +252,79 @@ FOUND = {
 def test_a_sequence_that_the_release_fails(name, released):
     founders, script, failure = FOUND[name]
     with pytest.raises(AssertionError, match=failure):
-        play(Operator(released, released, founders), script)
-    play(Operator(CURRENT, CURRENT, founders), script)
+        play(CarelessOperator(released, released, founders), script)
+    play(CarelessOperator(CURRENT, CURRENT, founders), script)
+
+
+FOUND_IN_THE_THIRD_RELEASE = {
+    "one start with a foreign WAL deletes the only snapshot": (
+        "a",
+        "run_only a, back_up, restore 0 a a, start a, move_wal a, start_wrongly a foreign-wal e",
+        "the right start of a fails",
+    ),
+    "a supervisor restarts a founder that was refused": (
+        "a",
+        "run_only a, add b, start b, wipe a, start a, supervise",
+        "a serves again after it was refused",
+    ),
+    "a member's files are moved away": ("a", "run_only a, take_files_away a move", "a still runs"),
+    "etcdutl restores into an imported directory": (
+        "a",
+        "run_only a, back_up, restore 0 a a etcdutl, start a, restore 0 a a etcdutl",
+        "a ignores a second restore",
+    ),
+    "a start that is refused forces a new cluster": (
+        "abc",
+        "run_only abc, start_wrongly a forced-on-a-busy-port b",
+        "a refused start has changed",
+    ),
+}
+"""Founders, actions, and how release 0.3.0 fails."""
+
+
+@pytest.mark.parametrize("name", FOUND_IN_THE_THIRD_RELEASE)
+def test_a_sequence_that_the_third_release_fails(name, third_release):
+    founders, script, failure = FOUND_IN_THE_THIRD_RELEASE[name]
+    with pytest.raises(AssertionError, match=failure):
+        play(CarelessOperator(third_release, third_release, founders), script)
+    play(CarelessOperator(CURRENT, CURRENT, founders), script)
+
+
+@pytest.mark.parametrize("prepare", ["move_wal a", "upgrade a, move_wal a", "upgrade a"])
+def test_every_mistake_is_harmless(prepare, third_release):
+    """With a WAL that release 0.3.0 or this version has moved, and with one in the data directory."""
+    upgrade = "upgrade a, upgrade b, upgrade c"
+    mistakes = ", ".join(f"start_wrongly a {mistake} b" for mistake in MISTAKES)
+    operator = CarelessOperator(third_release, CURRENT, "abc")
+    play(operator, f"run_only abc, {prepare}, {upgrade}, {mistakes}")
+    assert sum(count for name, count in operator.seen.items() if name.endswith(": refused")) >= 8
 
 
 def test_an_upgraded_cluster_is_protected(released):
     founders, script, _ = next(iter(FOUND.values()))
-    operator = Operator(released, CURRENT, founders)
+    operator = CarelessOperator(released, CURRENT, founders)
     play(operator, f"run_only abc, upgrade a, upgrade b, upgrade c, {script}")
     assert operator.cluster.is_protected and not operator.cluster.is_exposed
+
+
+def test_a_dropped_vote_is_explained_once_in_the_log_and_until_an_election_in_health():
+    def health(host):
+        return host.call(lambda node: HealthEndpoints(node)._failure_reason((), serializable=False), 1)
+
+    with closing(CarelessOperator(CURRENT, CURRENT, "abc")) as operator:
+        operator.run_only("abc")
+        operator.check()
+        operator.replace("c")
+        survivor, leader = sorted(
+            (operator.hosts[name] for name in "ab"), key=lambda one: one.node.is_leader()
+        )
+        operator.run_only(survivor.name + "c")
+        operator.check()
+        explanations = [line for line in survivor.log.getvalue().splitlines() if "is not counted" in line]
+        assert len(explanations) == 1 and "--force-new-cluster" in explanations[0]
+        assert re.match(
+            "RAFT NO LEADER: the vote of .* is not counted.*--force-new-cluster", health(survivor)
+        )
+        operator.start(leader.name)
+        operator.check()
+        assert (health(survivor), survivor.node.handshake.dropped_votes) == ("", [])

@@ -1,0 +1,141 @@
+"""An operator's slips with flags and files, and what must hold after them.
+
+- A start that is refused changes no file.
+- After a mistaken start, the right start serves everything that the member had.
+- A member whose files are taken away stops within seconds.
+- A supervisor cannot bring back a member that was refused or removed; ``Operator.start`` checks that.
+"""
+
+import shutil
+
+from tests.operator.hosts import HEARTBEAT_SECONDS, Host
+from tests.operator.model import Operator
+from tests.refused_start import assert_unchanged, describe_files
+
+MISTAKES = (
+    *("other-data", "other-wal", "foreign-wal", "old-wal", "empty-wal", "empty-data"),
+    *("other-name", "other-url", "other-token", "forced-on-a-busy-port"),
+)
+
+NOTICE_SECONDS = 3
+
+
+class CarelessOperator(Operator):
+    def move_wal(self, name):
+        """Give a member a WAL directory of its own from now on. This is no mistake."""
+        host = self.hosts[name]
+        had = self._keys_of(name)
+        if host.version.has_wal_dir and not host.wal_dir and had is not None:
+            self.stop(name)
+            host.wal_dir = host.home / "wal"
+            self._start_again(name, had, "its WAL was moved")
+
+    def start_wrongly(self, name, mistake, other):
+        """Start a member once with one of ``MISTAKES``, and then rightly. Some need the host ``other``."""
+        involved = [name, other] if mistake in ("other-data", "other-wal") else [name]
+        hosts = [self.hosts[one] for one in involved]
+        can_be_made = name != other and all(host.version.has_wal_dir for host in hosts)
+        had = {one: self._keys_of(one) for one in involved}
+        if not can_be_made or None in had.values():
+            return
+        members = self.members()
+        for one in involved:
+            self.stop(one)
+        host = hosts[0]
+        flags = self._flags_for(mistake, host, self.hosts[other], is_other_a_member=other in members)
+        homes = [self._root / "foreign", *(one.home for one in hosts)]
+        before = after = describe_files(*homes)
+        if flags is not None:
+            host.start(**flags)
+            self._wait(4 * HEARTBEAT_SECONDS)
+            host.stop()
+            host.check_for_bugs()
+            was_refused = host.last_node is None
+            after = describe_files(*homes) if was_refused else before
+            self.seen[f"{mistake}: {'refused' if was_refused else 'started'}"] += 1
+        for one, keys in had.items():
+            self._start_again(one, keys, f"{name} was started with the mistake {mistake}")
+        assert_unchanged(before, after)
+        shutil.rmtree(host.home / "typo", ignore_errors=True)
+
+    def take_files_away(self, name, how):
+        """Delete a running member's files, move them away and back, or replace them with a copy."""
+        host = self.hosts[name]
+        if not host.version.has_wal_dir or (had := self._keys_of(name)) is None:
+            return
+        aside = host.home.rename(host.home.with_suffix(".aside"))
+        if how == "replace":
+            shutil.copytree(aside, host.home, symlinks=True)
+        self._wait(NOTICE_SECONDS)
+        shutil.rmtree(host.home, ignore_errors=True)
+        aside.rename(host.home)
+        assert not host.is_running, f"{name} still runs after its files were taken away"
+        host.check_for_bugs()
+        if how == "delete":
+            self.wipe(name)
+        else:
+            self._start_again(name, had, "its files were put back")
+
+    def supervise(self):
+        """Restart every member that has exited by itself, twice, as ``Restart=always`` does."""
+        for _ in range(2):
+            for name, host in self.hosts.items():
+                if host.has_exited_by_itself:
+                    self.start(name)
+            self._wait(4 * HEARTBEAT_SECONDS)
+
+    def _keys_of(self, name):
+        """Return the keys of a running member on its right directory; None for any other host."""
+        self._observe(name)
+        directory = self._directories.get(name)
+        if directory is None or directory.is_mistake or directory.cluster is not self.cluster:
+            return None
+        return self.hosts[name].read(serializable=True) if self.hosts[name].read() is not None else None
+
+    def _start_again(self, name, had, after):
+        host = self.hosts[name]
+        self.start(name)
+        host.call(lambda node: node.recovered(), HEARTBEAT_SECONDS)
+        keys = host.read(serializable=True)
+        assert keys is not None, f"after {after}, the right start of {name} fails: {host.refusal}"
+        assert keys >= had, f"after {after}, {name} has lost {had - keys}"
+
+    def _flags_for(self, mistake, host, other, *, is_other_a_member):
+        """Return the wrong flags, or None if the mistake cannot be made now."""
+        if mistake == "foreign-wal":
+            return {"wal_dir": str(self._foreign_wal(host))}
+        if mistake == "old-wal":
+            return {"wal_dir": str(self._old_copy_of_wal(host))}
+        typo = str(host.home / "typo")
+        is_protected = self.cluster.is_protected and self._directories[host.name].is_named
+        is_possible, flags = {
+            "other-data": (True, {"data_dir": str(other.path)}),
+            "other-wal": (True, {"wal_dir": str(other.wal)}),
+            "empty-wal": (bool(host.wal_dir), {"wal_dir": typo}),  # otherwise the WAL is moved there
+            "empty-data": (is_protected, {"data_dir": typo}),  # otherwise it is a documented limit
+            "other-name": (is_other_a_member, {"name": other.name}),
+            "other-url": (is_other_a_member, {"initial_advertise_peer_urls": (other.url,)}),
+            "other-token": (True, {"initial_cluster_token": "other"}),
+            "forced-on-a-busy-port": (
+                other.is_running,
+                {"force_new_cluster": True, "listen_peer_urls": (other.url,)},
+            ),
+        }[mistake]
+        return flags if is_possible else None
+
+    def _foreign_wal(self, host):
+        """Return the WAL of a member with this host's name in another cluster."""
+        stranger = Host(host.name, self._loop, self._root / "foreign", host.version)
+        if not stranger.home.exists():
+            stranger.url, stranger.wal_dir = "http://foreign:2380", stranger.home / "wal"
+            stranger.start(initial_cluster={host.name: (stranger.url,)})
+            stranger.stop()
+            assert stranger.last_node is not None, stranger.refusal
+        return stranger.home / "wal"
+
+    def _old_copy_of_wal(self, host):
+        """Copy a stopped member's WAL, and let the member run once more."""
+        copy = shutil.copytree(host.wal, host.home / "typo")
+        host.start()
+        host.stop()
+        return copy
