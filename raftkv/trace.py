@@ -23,6 +23,19 @@ class Started(NamedTuple):
     client_urls: str
 
 
+class NotReady(NamedTuple):
+    """The member has started, but cannot serve writes and linearizable reads yet."""
+
+    waiting_for: str
+
+
+class ReadyToServe(NamedTuple):
+    """The member has joined a majority and caught up, for the first time since it started."""
+
+    term: int
+    applied_index: int
+
+
 class Stopped(NamedTuple):
     """The member stopped. ``failed`` is true if an error stopped it."""
 
@@ -87,6 +100,14 @@ class SnapshotOffered(NamedTuple):
     snapshot_index: int
 
 
+class SnapshotSent(NamedTuple):
+    """A peer fetched the last chunk of a snapshot of ``size`` bytes."""
+
+    peer: int
+    snapshot_index: int
+    size: int
+
+
 class SnapshotInstalled(NamedTuple):
     """A snapshot of ``size`` bytes from ``source`` replaced this member's state and log."""
 
@@ -149,6 +170,16 @@ class PeerLostEntries(NamedTuple):
     last_index: int
 
 
+class VoteNotCounted(NamedTuple):
+    """The voting rule dropped a vote from ``voter``, because it does not know the directory of ``unnamed``.
+
+    ``unnamed`` is the voter or the candidate itself.
+    """
+
+    voter: int
+    unnamed: int
+
+
 class DiskStalled(NamedTuple):
     """This leader's write to its log has taken ``seconds`` so far, so it transfers leadership."""
 
@@ -186,6 +217,18 @@ class CertificatesRead(NamedTuple):
 
 class CertificateRefused(NamedTuple):
     """A certificate file is unusable. ``reason`` names the file and the remedy."""
+
+    reason: str
+
+
+class ClientRefused(NamedTuple):
+    """A client's TLS handshake failed, for example because its certificate was refused."""
+
+    reason: str
+
+
+class StaleRevocationList(NamedTuple):
+    """A revocation list is past its date, and stays in use. ``reason`` names the file and the date."""
 
     reason: str
 
@@ -238,6 +281,8 @@ class NewClusterForced(NamedTuple):
 
 Event = (
     Started
+    | NotReady
+    | ReadyToServe
     | Stopped
     | TornTailCut
     | RoleChanged
@@ -246,6 +291,7 @@ Event = (
     | LogTruncated
     | SnapshotTaken
     | SnapshotOffered
+    | SnapshotSent
     | SnapshotInstalled
     | SnapshotFailed
     | SnapshotDamaged
@@ -253,6 +299,7 @@ Event = (
     | PeerDown
     | PeerRefused
     | PeerLostEntries
+    | VoteNotCounted
     | DiskStalled
     | SlowStep
     | LooseEnd
@@ -261,6 +308,8 @@ Event = (
     | ConnectionsFull
     | CertificatesRead
     | CertificateRefused
+    | ClientRefused
+    | StaleRevocationList
     | FaultsAllowed
     | FaultSet
     | FlagMismatch
@@ -273,14 +322,8 @@ Emit = Callable[[Event], None]
 def describe(event: Event, name: Callable[[int], str]) -> str:
     """Return an event as one line of text; ``name`` gives a member's name for its id."""
     match event:
-        case Started():
-            return (
-                f"started as {event.name} ({event.member_id:x}) of cluster {event.cluster_id:x}, "
-                f"term {event.term}, log to {event.log_index}, clients at {event.client_urls}"
-                f"; ready to serve client requests"  # launchers wait for these words of etcd
-            )
-        case Stopped():
-            return f"stopped: {event.reason}"
+        case Started() | NotReady() | ReadyToServe() | Stopped():
+            return _describe_lifecycle(event)
         case RoleChanged():
             return f"became {event.role} in term {event.term}"
         case LeaderChanged(leader=0):
@@ -293,12 +336,21 @@ def describe(event: Event, name: Callable[[int], str]) -> str:
             return f"{answer} {name(event.candidate)} its {what} for term {event.term}"
         case LogTruncated():
             return f"truncated its log at index {event.index} to match the leader of term {event.term}"
-        case FaultsAllowed() | FaultSet() | OpenToAll() | CertificatesRead() | CertificateRefused():
+        case (
+            FaultsAllowed()
+            | FaultSet()
+            | OpenToAll()
+            | CertificatesRead()
+            | CertificateRefused()
+            | ClientRefused()
+            | StaleRevocationList()
+        ):
             return _describe_security(event)
         case (
             PeerUp()
             | PeerDown()
             | PeerRefused()
+            | SnapshotSent()
             | ConnectionsFull()
             | SlowStep()
             | LooseEnd()
@@ -307,6 +359,37 @@ def describe(event: Event, name: Callable[[int], str]) -> str:
             return _describe_runtime(event, name)
         case _:
             return _describe_storage(event, name)
+
+
+def _describe_lifecycle(event: Started | NotReady | ReadyToServe | Stopped) -> str:
+    match event:
+        case Started():
+            return (
+                f"started as {event.name} ({event.member_id:x}) of cluster {event.cluster_id:x}, "
+                f"term {event.term}, log to {event.log_index}, clients at {event.client_urls}"
+            )
+        case NotReady():
+            return f"not ready yet: waiting for {event.waiting_for}"
+        case ReadyToServe():
+            return "ready to serve client requests"  # launchers wait for these words of etcd
+        case Stopped():
+            return f"stopped: {event.reason}"
+
+
+def _describe_lost_data(event: PeerLostEntries | VoteNotCounted, name: Callable[[int], str]) -> str:
+    match event:
+        case PeerLostEntries():
+            return (
+                f"peer {name(event.peer)} had acknowledged entry {event.acknowledged} but restarted with a "
+                f"log that ends at {event.last_index}: its disk lost data; replicating again"
+            )
+        case VoteNotCounted():
+            return (
+                f"the vote of {name(event.voter)} is not counted: the cluster has not recorded the data "
+                f"directory that {name(event.unnamed)} runs on, so that member may have lost votes or "
+                f"entries. If no leader is elected, start the voters that are down. If they are lost, stop "
+                f"all members and start the one with the longest log once with --force-new-cluster"
+            )
 
 
 def _describe_install(event: SnapshotOffered | SnapshotInstalled, source: str) -> str:
@@ -327,6 +410,7 @@ _StorageEvent = (
     | FlagMismatch
     | NewClusterForced
     | PeerLostEntries
+    | VoteNotCounted
     | DiskStalled
 )
 
@@ -343,11 +427,8 @@ def _describe_storage(event: _StorageEvent, name: Callable[[int], str]) -> str:
                 f"cluster {event.cluster_id:x}, with all log entries up to {event.log_index}. Remove the "
                 f"flag. The previous files are in {event.old_data}; delete them when you no longer need them"
             )
-        case PeerLostEntries():
-            return (
-                f"peer {name(event.peer)} had acknowledged entry {event.acknowledged} but restarted with a "
-                f"log that ends at {event.last_index}: its disk lost data; replicating again"
-            )
+        case PeerLostEntries() | VoteNotCounted():
+            return _describe_lost_data(event, name)
         case DiskStalled():
             return f"a write to the log has been in flight for {event.seconds:.1f} s; transferring leadership"
         case TornTailCut():
@@ -369,7 +450,14 @@ def _describe_storage(event: _StorageEvent, name: Callable[[int], str]) -> str:
 
 
 def _describe_runtime(
-    event: PeerUp | PeerDown | PeerRefused | ConnectionsFull | SlowStep | LooseEnd | RecordEnded,
+    event: PeerUp
+    | PeerDown
+    | PeerRefused
+    | SnapshotSent
+    | ConnectionsFull
+    | SlowStep
+    | LooseEnd
+    | RecordEnded,
     name: Callable[[int], str],
 ) -> str:
     match event:
@@ -381,6 +469,11 @@ def _describe_runtime(
             return f"recording of the core stopped after {event.records} calls: {event.reason}"
         case SlowStep():
             return f"the step {event.step} blocked the event loop for {event.milliseconds:.0f} ms"
+        case SnapshotSent():
+            return (
+                f"sent database snapshot at index {event.snapshot_index} to {name(event.peer)}, "
+                f"{event.size} bytes"
+            )
         case PeerUp():
             return f"peer {name(event.peer)} is up"
         case PeerDown():
@@ -392,13 +485,23 @@ def _describe_runtime(
 
 
 def _describe_security(
-    event: FaultsAllowed | FaultSet | OpenToAll | CertificatesRead | CertificateRefused,
+    event: FaultsAllowed
+    | FaultSet
+    | OpenToAll
+    | CertificatesRead
+    | CertificateRefused
+    | ClientRefused
+    | StaleRevocationList,
 ) -> str:
     match event:
         case CertificatesRead():
             return f"reloaded certificates from {event.paths}"
         case CertificateRefused():
             return f"a certificate is unusable: {event.reason}"
+        case ClientRefused():
+            return f"rejected a client's TLS connection: {event.reason}"
+        case StaleRevocationList():
+            return f"{event.reason}. Until then, the certificates that it lists are still refused"
         case OpenToAll(port="members"):
             return (
                 f"the peer port {event.urls} is open to the network, so any host can act as a member: "

@@ -425,7 +425,11 @@ class Raft(RenamedMethods):
             self._count_vote(message.source, granted=message.granted)
 
     def on_vote_reply(self, message: RequestVoteReply) -> None:
-        """Count a vote, and become leader with votes from a majority (paper §5.2, thesis §3.4)."""
+        """Count a vote, and become leader with votes from a majority (paper §5.2, thesis §3.4).
+
+        Raft assumes that a voter never loses its disk. In a real member, ``raftkv/server/node/voting.py``
+        drops the votes of one that may have, so that they never arrive here.
+        """
         if self.role is Role.CANDIDATE:
             self._count_vote(message.source, granted=message.granted)
 

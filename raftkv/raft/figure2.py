@@ -319,7 +319,7 @@ class Figure2:
 
     def _next_write(self) -> Write | None:
         hard_state = HardState(self.current_term, self.voted_for, self.commit_index)
-        changed = hard_state[:2] != self._stored[:2]
+        changed = hard_state.term_and_vote != self._stored.term_and_vote
         if not (changed or self._outbox or self.log.has_unwritten):
             return None
         self._write_number += 1

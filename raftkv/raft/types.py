@@ -51,6 +51,11 @@ class HardState(NamedTuple):
     vote: int = NO_NODE
     commit: int = 0
 
+    @property
+    def term_and_vote(self) -> tuple[int, int]:
+        """The part that safety depends on."""
+        return self.term, self.vote
+
 
 class Configuration(NamedTuple):
     """The cluster's membership (paper §6, thesis §4). Each tuple holds member ids in ascending order.

@@ -32,6 +32,10 @@ from raftkv.raft import (
 )
 from raftkv.server.auth.tokens import SimpleTokens, Tokens
 from raftkv.server.config import Config, cluster_id, member_id
+from raftkv.server.node.applier import Applier, Turn
+from raftkv.server.node.clock import Clock
+from raftkv.server.node.inbox import Inbox
+from raftkv.server.node.known_leader import KnownLeader
 from raftkv.server.node.leader_rpc import (
     ChangeMembers,
     HashAt,
@@ -69,7 +73,7 @@ from raftkv.server.state.auth.store import ANONYMOUS, MEMBER, Principal
 from raftkv.server.state.membership import MemberChange, MemberInfo, encode_change
 from raftkv.server.state.mvcc.slicing import SLICE_KEYS
 from raftkv.server.state.watch.watchers import Watches
-from raftkv.server.storage.disk import File
+from raftkv.server.storage.disk import ReadableFile
 from raftkv.server.storage.snapshot_format import SnapshotRef
 from raftkv.server.storage.wal import Wal
 from raftkv.trace import Emit
@@ -140,19 +144,20 @@ class Node:
         self._wire_requests(identity)
         self._wire_peers(identity, restored)
         self._wire_leader_duties()
-        self._wire_ready_loop(restored)
+        self._wire_applier(restored)
+        self._wire_ready_loop()
 
     # ---------------------------------------------------------------- for services
 
     @property
     def applied_index(self) -> int:
         """Index of the last entry that this member has applied."""
-        return self.ready_loop.applied.index
+        return self.applier.applied.index
 
     @property
     def term(self) -> int:
         """This member's current term."""
-        return self.ready_loop.term
+        return self.known_leader.term
 
     def status(self) -> Status:
         """Return the status of the consensus core."""
@@ -334,7 +339,7 @@ class Node:
     @property
     def is_learner(self) -> bool:
         """Whether this member has applied its addition as a learner, and no promotion is in its log."""
-        if self.member_id not in self.ready_loop.applied.configuration.learners:
+        if self.member_id not in self.applier.applied.configuration.learners:
             return False
         return self.member_id in self.status().configuration.learners
 
@@ -370,20 +375,21 @@ class Node:
         """Return the snapshots that this member keeps, oldest first."""
         return self._store.kept
 
-    def open_snapshot(self, ref: SnapshotRef) -> AbstractAsyncContextManager[File]:
+    def open_snapshot(self, ref: SnapshotRef) -> AbstractAsyncContextManager[ReadableFile]:
         """Open the file of a kept snapshot for reading. Raises StorageError."""
         return self._store.opened(ref)
 
     # ---------------------------------------------------------------- for the transport
 
     def receive(self, message: Message) -> None:
-        self.ready_loop.receive(message)
+        self.inbox.receive(message)
 
     def stream_opened(self, peer: int, introduction: Introduction) -> None:
-        self.ready_loop.stream_opened(peer, restarted=self.handshake.introduce(peer, introduction))
+        restarted = self.handshake.introduce(peer, introduction, self._transport.has_stream_from)
+        self.inbox.stream_opened(peer, restarted=restarted)
 
     def peer_event(self, peer: int, event: PeerEvent) -> None:
-        self.ready_loop.peer_event(peer, event)
+        self.inbox.peer_event(peer, event)
 
     def peer_access(self, peer: int) -> PeerAccess:
         return self._peers.access(peer)
@@ -397,8 +403,11 @@ class Node:
     # ---------------------------------------------------------------- lifecycle
 
     async def run(self) -> None:
-        """Run until cancelled, or until a task fails: then raise its exception."""
-        if self._recovered_index <= self.ready_loop.applied.index:
+        """Run until cancelled, or until a task fails: then raise its exception.
+
+        The caller closes the WAL and the snapshot directory, after it has ended the calls that use them.
+        """
+        if self._recovered_index <= self.applier.applied.index:
             self._recovered.set()
         self._transport.start(self)
         self._peers.connect()
@@ -406,13 +415,12 @@ class Node:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self.ready_loop.run(), name="ready loop")
                 tasks.create_task(self._writer.run(), name="writer")
-                tasks.create_task(self.ready_loop.run_clock(), name="clock")
+                tasks.create_task(self._clock.run(), name="clock")
                 for task in self._tasks:
                     tasks.create_task(task.run(self), name=task.name)
         finally:
             self.stop()
             await self._transport.close()
-            await self._store.close()
 
     def stop(self) -> None:
         """Reject new requests and fail those in flight. The tasks end when ``run`` is cancelled."""
@@ -601,8 +609,8 @@ class Node:
             timeout=self.config.election_timeout / 1000,
         )
 
-    def _wire_ready_loop(self, restored: Restored) -> None:
-        """Create the Ready loop, and the parts that take and install snapshots for it."""
+    def _wire_applier(self, restored: Restored) -> None:
+        """Create the parts that apply entries, and that take and install snapshots."""
         self.compactor = PhysicalCompactor(self.machine, self.latency)
         self.snapshotter = Snapshotter(
             self.cluster_id,
@@ -612,7 +620,7 @@ class Node:
             store=self._store,
             wal=self.wal,
             writer=self._writer,
-            applied=lambda: self.ready_loop.applied,
+            applied=lambda: self.applier.applied,
             installing=lambda: self.installer.fetcher.is_fetching,
             wake=self._wake.set,
             latency=self.latency,
@@ -630,24 +638,72 @@ class Node:
             latency=self.latency,
             emit=self._emit,
         )
-        self.ready_loop: ReadyLoop = ReadyLoop(
-            self.config,
+        self.applier: Applier = Applier(
             self._core,
             restored,
-            wake=self._wake,
             peers=self._peers,
-            outbound=self._outbound,
-            writer=self._writer,
             proposals=self._proposals,
             waiters=self._waiters,
             barrier=self._barrier,
             snapshotter=self.snapshotter,
             installer=self.installer,
+            wake=self._wake.set,
             observer=self,
             steps=self.observer,
             latency=self.latency,
             metrics=self.metrics,
             emit=self._emit,
+        )
+
+    def _wire_ready_loop(self) -> None:
+        """Create the Ready loop, and the parts that feed it."""
+        core, wake = self._core, self._wake.set
+        self.known_leader = KnownLeader(
+            core,
+            proposals=self._proposals,
+            barrier=self._barrier,
+            wake=wake,
+            observer=self,
+            steps=self.observer,
+            metrics=self.metrics,
+        )
+        self.inbox = Inbox(
+            core,
+            wake=self._wake,
+            leader=self.known_leader,
+            peers=self._peers,
+            outbound=self._outbound,
+            writer=self._writer,
+            proposals=self._proposals,
+            barrier=self._barrier,
+            installer=self.installer,
+            observer=self,
+            steps=self.observer,
+        )
+        self._clock = Clock(
+            self.config,
+            core,
+            leader=self.known_leader,
+            proposals=self._proposals,
+            wake=wake,
+            observer=self,
+            steps=self.observer,
+            latency=self.latency,
+            metrics=self.metrics,
+        )
+        self.ready_loop = ReadyLoop(
+            member_id=self.member_id,
+            core=core,
+            inbox=self.inbox,
+            clock=self._clock,
+            outbound=self._outbound,
+            writer=self._writer,
+            applier=self.applier,
+            barrier=self._barrier,
+            leader=self.known_leader,
+            peers=self._peers,
+            installer=self.installer,
+            turn=Turn(self.applier, self.latency),
         )
 
 

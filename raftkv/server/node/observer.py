@@ -1,10 +1,31 @@
-"""The steps of a node that code outside it may observe. The simulator's step checks are built on them."""
+"""The events of the Ready loop: those that its node acts on, and the steps that code outside may observe."""
+
+from typing import Protocol
 
 from raftkv.raft import Entry, Message, Snapshot
 
 
+class Observer(Protocol):
+    """Passes the events of the loop and the clock to the rest of a node. ``Node`` implements this."""
+
+    def on_applied(self, applied: Snapshot) -> None:
+        """Handle the progress of the state machine up to ``applied.index``."""
+
+    def on_leader_change(self, leader: int, term: int) -> None:
+        """Handle a change of leader or term. ``leader`` may be ``NO_NODE``."""
+
+    def on_peer_connected(self) -> None:
+        """Handle a new stream to or from a peer."""
+
+    def on_tick(self) -> None:
+        """Advance the timers by one heartbeat interval."""
+
+
 class StepObserver:
-    """Hooks that do nothing. Each is called in the middle of a step, and must not change the node."""
+    """Hooks that do nothing, on which the simulator's step checks are built.
+
+    Each is called in the middle of a step, and must not change the node.
+    """
 
     def received(self, message: Message) -> None:
         """Observe a peer's message, before the core gets it."""

@@ -6,21 +6,26 @@
   forget what that peer acknowledged, and finds the end of its log again.
 - **A directory of another cluster** is refused by the transport. If a majority of its voters refuse a member,
   it can never take part, and stops.
+
+The server stores such a refusal in the data directory, so that a restart does not forget it.
 """
+
+from collections.abc import Callable
 
 from raftkv.errors import MemberRefused
 from raftkv.raft import NO_NODE, Consensus, Message, PeerEvent
+from raftkv.raft.messages import PreVoteReply, RequestVoteReply
 from raftkv.raft.quorum import is_majority
 from raftkv.server.node.transport import REJOIN, Introduction
 from raftkv.server.node.voting import VotingRule
-from raftkv.trace import Emit, PeerLostEntries
+from raftkv.trace import Emit, PeerLostEntries, VoteNotCounted
 
 MAX_INTRODUCTIONS = 256
-"""Introductions kept; beyond this, those of peers that are not members are dropped."""
+"""Introductions kept; beyond this, only those of members and of open streams stay."""
 
 _LEFT_OVER = (
     "But if this directory is the right one, a member of an earlier cluster at these addresses is still "
-    "running: stop that one, and start this member again"
+    "running: stop that one"
 )
 
 _NOBODY = Introduction()
@@ -45,6 +50,7 @@ class PeerGate:
         self._restarted: dict[int, Introduction] = {}
         self._refusals: dict[int, str] = {}
         self._reason_to_stop = ""
+        self._dropped_votes: dict[int, VoteNotCounted] = {}
 
     # ---------------------------------------------------------------- for the transport
 
@@ -83,14 +89,19 @@ class PeerGate:
 
     # ---------------------------------------------------------------- for the node
 
-    def introduce(self, peer: int, introduction: Introduction) -> bool:
+    def introduce(
+        self, peer: int, introduction: Introduction, has_stream_from: Callable[[int], bool]
+    ) -> bool:
         """Record the introduction of a new stream; return whether the peer has restarted since its last one.
 
         An older release does not identify its process, so each of its streams counts as a restart.
         """
         if len(self._peers) >= MAX_INTRODUCTIONS:
+            # A connected peer may be a member that this log does not show yet.
             members = self._core.status().configuration.members
-            self._peers = {known: one for known, one in self._peers.items() if known in members}
+            self._peers = {
+                known: one for known, one in self._peers.items() if known in members or has_stream_from(known)
+            }
         before = self._peers.get(peer)
         self._peers[peer] = introduction
         restarted = before is not None and (before != introduction or not introduction.started)
@@ -100,7 +111,17 @@ class PeerGate:
 
     def admits(self, message: Message) -> bool:
         """Return whether the voting rule lets the core have a message from its sender's current stream."""
-        return self._rule.admits(message, self._peers.get(message.source, _NOBODY).storage_id)
+        storage_id = self._peers.get(message.source, _NOBODY).storage_id
+        if self._rule.admits(message, storage_id):
+            return True
+        if isinstance(message, PreVoteReply | RequestVoteReply) and message.granted:
+            self._report_dropped_vote(message.source, storage_id)
+        return False
+
+    @property
+    def dropped_votes(self) -> list[VoteNotCounted]:
+        """The votes that the rule has dropped since this member last knew a leader, one for each voter."""
+        return list(self._dropped_votes.values())
 
     def is_replaced(self, peer: int) -> bool:
         """Return whether a peer connected before this member learned that its directory is the wrong one."""
@@ -146,8 +167,18 @@ class PeerGate:
             self._reason_to_stop = _wrong_storage(self._member_id)
         if self._reason_to_stop:
             raise MemberRefused(self._reason_to_stop)
-        if self._refusals and self._core.leader == NO_NODE:
+        if self._core.leader != NO_NODE:
+            self._dropped_votes.clear()
+        elif self._refusals:
             self._check_refusals()
+
+    def _report_dropped_vote(self, voter: int, storage_id: int) -> None:
+        """Log it once for each voter and time without a leader: the election is repeated again and again."""
+        is_voter = voter in self._core.status().configuration.voters
+        if is_voter and voter not in self._dropped_votes and self._core.leader == NO_NODE:
+            unnamed = self._member_id if self._rule.counts(voter, storage_id) else voter
+            self._dropped_votes[voter] = VoteNotCounted(voter, unnamed)
+            self._emit(self._dropped_votes[voter])
 
     def _check_refusals(self) -> None:
         voters = self._core.status().configuration.voters

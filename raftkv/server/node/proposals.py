@@ -30,9 +30,6 @@ from raftkv.server.state.machine import Applied
 from raftkv.server.state.mvcc.txn import OpenTxn
 from raftkv.server.storage.wal import Wal
 
-FULL_BATCH = 16
-"""Number of proposals at which a batch is written and sent without waiting for more."""
-
 
 class Proposals:
     """Submits proposals to the core, and resubmits those that may have been lost.
@@ -64,7 +61,12 @@ class Proposals:
         self._retry_seconds = retry_seconds
         self._wake = wake
         self.unbatched = 0
-        """Number of proposals submitted since the last ``wait_for_batch``."""
+        """Number of proposals submitted since the Ready loop last woke up."""
+
+    @property
+    def in_flight(self) -> int:
+        """Number of proposals that wait for their result."""
+        return len(self._waiters)
 
     def check_capacity(self) -> None:
         """Raise TooManyRequests if too many proposals are in flight, or NoSpace if the disk is full."""
@@ -129,19 +131,6 @@ class Proposals:
             self.submit(waiter)
         except TooManyRequests:
             waiter.proposed = False  # the next tick retries it
-
-    async def wait_for_batch(self) -> None:
-        """Yield to the event loop for as long as each iteration brings more proposals.
-
-        This is an optimization: a batch costs an fsync and a message per follower, however few entries it
-        has. Clients that got their responses together send their next requests microseconds apart. A single
-        client never waits here.
-        """
-        seen = 0
-        while len(self._waiters) > 1 and seen < self.unbatched < FULL_BATCH:
-            seen = self.unbatched
-            await asyncio.sleep(0)
-        self.unbatched = 0
 
 
 class Waiter:

@@ -97,7 +97,8 @@ class ReadBarrier:
             self._index = 0
         self._age += 1
         if self._age >= RETRY_TICKS:
-            self.slow += bool(self._in_flight and not self._index)
+            if self._in_flight and not self._index:
+                self.slow += 1
             self.retry_round()
         self.start_round()
 

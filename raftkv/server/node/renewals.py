@@ -29,6 +29,7 @@ class _Batch(NamedTuple):
     leases: list[int]
     results: list[asyncio.Future[int | None]]
     timer: asyncio.TimerHandle
+    loop: asyncio.AbstractEventLoop
 
     def fail(self, error: Exception) -> None:
         for future in self.results:
@@ -46,12 +47,13 @@ class RenewalBatcher:
 
     def renew(self, leader: int, lease: int, seconds: float) -> Awaitable[int | None]:
         """Add a renewal to the next batch. Awaiting it gives the result or the error of ``send``."""
-        loop = asyncio.get_running_loop()
         if self._open is not None and (self._open.leader != leader or self._open.seconds != seconds):
             self._flush()
         if self._open is None:
-            self._open = _Batch(leader, seconds, [], [], loop.call_later(MAX_DELAY_SECONDS, self._flush))
-        result: asyncio.Future[int | None] = loop.create_future()
+            loop = asyncio.get_running_loop()  # once for each batch: before Python 3.12 it is a system call
+            timer = loop.call_later(MAX_DELAY_SECONDS, self._flush)
+            self._open = _Batch(leader, seconds, [], [], timer, loop)
+        result: asyncio.Future[int | None] = self._open.loop.create_future()
         self._open.leases.append(lease)
         self._open.results.append(result)
         if not self._in_flight or len(self._open.leases) == MAX_BATCH_LEASES:

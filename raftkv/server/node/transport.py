@@ -157,6 +157,9 @@ class Transport(Protocol):
         ``offset``).
         """
 
+    def has_stream_from(self, peer: int) -> bool:
+        """Return whether a stream from this peer is open. The number of such streams is bounded."""
+
     def connection(self, peer: int) -> Connection | None:
         """Return the state of the stream to a peer; None if no stream is open."""
 

@@ -65,12 +65,17 @@ class VotingRule:
         """Return whether the core may get a message that came from the directory with ``storage_id``."""
         kind = type(message)
         if kind in _FOR_A_QUORUM:
-            return self._counts(message.source, storage_id) and self._counts(
-                self._member_id, self._storage_id
-            )
+            return self.counts(message.source, storage_id) and self.counts(self._member_id, self._storage_id)
         if kind in (AppendEntries, InstallSnapshot) and message.term >= self._core.current_term:
             self._is_sponsor = False
         return True
+
+    def counts(self, member: int, storage_id: int) -> bool:
+        """Return whether the directory with ``storage_id`` counts toward a quorum as ``member``."""
+        if named := self.named(member):
+            return named == storage_id
+        # Every quorum of two voters has both, so the named one remembers whatever the other forgets.
+        return self.may_name() or len(self._core.status().configuration.voters) <= 2
 
     def applied(self, term: int) -> None:
         """Report that an entry of ``term`` was applied."""
@@ -94,12 +99,6 @@ class VotingRule:
         named = [voter for voter in voters if self._machine.storage_ids.of(voter) is not None]
         if len(voters) != 2 and not is_majority(voters, named):
             raise ChangeRefused(f"only {len(named)} of the {len(voters)} voters would have caught up")
-
-    def _counts(self, member: int, storage_id: int) -> bool:
-        if named := self.named(member):
-            return named == storage_id
-        # Every quorum of two voters has both, so the named one remembers whatever the other forgets.
-        return self.may_name() or len(self._core.status().configuration.voters) <= 2
 
     def _is_in_force(self) -> bool:
         """Return whether the log has reached the level before which every founder is named."""

@@ -125,6 +125,9 @@ class LoopbackTransport:
     async def fetch_snapshot(self, peer: int, index: int, term: int, offset: int) -> SnapshotChunk:
         return await self._network.fetch((self._member, peer), index, term, offset)
 
+    def has_stream_from(self, peer: int) -> bool:
+        return peer in self._network.receivers
+
     def connection(self, peer: int) -> Connection | None:
         whole = peer in self._network.receivers and self._network.is_up((self._member, peer))
         return Connection(since=0.0, level=self._network.levels.get(peer, SUPPORTED_LEVEL)) if whole else None

@@ -33,7 +33,7 @@ async def fill(node, keys=KEYS):
 
 
 def slow_down(node):
-    node.ready_loop.slice_seconds, node.ready_loop.slice_keys, node.ready_loop.slice_pause = -1.0, 1, PAUSE
+    node.applier.slice_seconds, node.applier.slice_keys, node.applier.slice_pause = -1.0, 1, PAUSE
 
 
 async def until(condition):

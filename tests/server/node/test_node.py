@@ -177,13 +177,13 @@ async def test_member_processes_messages_while_it_replays_a_long_log(
         node = cluster.node(1)
         await asyncio.gather(*(node.propose(PutRequest(key=b"k%d" % n, value=b"v")) for n in range(puts)))
         await cluster.stop(1)
-        monkeypatch.setattr("raftkv.server.node.loop.ReadyLoop.slice_seconds", 0.0001)
+        monkeypatch.setattr("raftkv.server.node.applier.Applier.slice_seconds", 0.0001)
         node = await cluster.start(1)
         while node.applied_index < puts // 10:
             await asyncio.sleep(0)
         assert node.applied_index < puts // 2
         node.receive(RequestPreVote(2, 1, 9, puts, 9))
-        while node.ready_loop._inbox:
+        while node.inbox._messages:
             await asyncio.sleep(0)
         assert node.applied_index < puts, "the message waited until the whole log was applied"
 
@@ -211,7 +211,7 @@ async def test_leader_sends_heartbeats_while_it_applies_a_large_batch(
 
         monkeypatch.setattr(cluster.network, "deliver", noted)
         monkeypatch.setattr(node.machine, "apply_command", slow)
-        monkeypatch.setattr(node.ready_loop, "slice_seconds", -1.0)
+        monkeypatch.setattr(node.applier, "slice_seconds", -1.0)
         await asyncio.gather(*(node.propose(PutRequest(key=b"k%d" % n, value=b"v")) for n in range(50)))
         assert seen.count("a") >= 50
         assert "aaa" not in seen, "no heartbeat was sent between the entries"
@@ -321,9 +321,9 @@ async def test_leader_with_a_full_disk_accepts_forwarded_proposals_up_to_a_limit
             node._writer.waiting_bytes += waiting
             command = encode_command(RequestId(source, 999, number), PutRequest(key=b"k", value=b"v"))
             before = node.status().log.last_index
-            node.ready_loop._drain_inbox()
+            node.inbox.drain()
             node.receive(ForwardProposals(source, leader, node.status().term, (command,)))
-            node.ready_loop._drain_inbox()
+            node.inbox.drain()
             taken.append(node.status().log.last_index - before)
             node._writer.waiting_bytes -= waiting
         assert taken == [1, 0]

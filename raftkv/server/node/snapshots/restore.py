@@ -15,7 +15,7 @@ from raftkv.server.runtime import gc
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.storage.snapshot_format import SnapshotRef
-from raftkv.server.storage.snapshots import SnapshotDirectory
+from raftkv.server.storage.snapshots import DAMAGED_SUFFIX, SnapshotDirectory, SnapshotReader
 from raftkv.server.storage.wal import Recovered, Wal
 from raftkv.trace import Emit
 from raftkv.trace import SnapshotDamaged as DamageFound
@@ -30,50 +30,73 @@ class Restored(NamedTuple):
     store: SnapshotStore
 
 
-async def restore(wal: Wal, recovered: Recovered, directory: SnapshotDirectory, emit: Emit) -> Restored:
-    """Load a member's state, and delete snapshot files that are not registered in the WAL.
+class Loaded(NamedTuple):
+    """The state in a member's newest intact snapshot, or the empty state if it needs none.
 
-    Raises FormatTooNew, StorageError, or SnapshotDamaged if no snapshot is intact and the log does not start
-    at its first entry. In that last case no file is deleted or marked as corrupt.
+    ``kept`` are the snapshots up to that one, oldest first, and ``damaged`` the corrupt newer ones.
+    ``wrongly_marked`` are those that an earlier run marked as damaged, and that are intact.
     """
-    await directory.reinstate(recovered.snapshots)
-    machine, kept, damaged = await load_newest(directory, recovered.snapshots, recovered.base_index)
-    snapshot = kept[-1].snapshot if kept else None
-    base_index = snapshot.index if snapshot is not None else 0
-    for ref, error in damaged:
-        emit(DamageFound(error.path, error.reason, base_index))
-        await directory.mark_damaged(ref)
-    if damaged and kept:
-        await wal.register_snapshots(kept)
-    await directory.keep(kept)
-    return Restored(machine, snapshot, recovered.entries_after(base_index), SnapshotStore(directory, kept))
+
+    machine: Machine
+    kept: list[SnapshotRef]
+    damaged: list[tuple[SnapshotRef, SnapshotDamaged]]
+    wrongly_marked: list[SnapshotRef]
+
+    @property
+    def last_index(self) -> int:
+        """The index of the last entry that ``machine`` includes."""
+        return self.kept[-1].snapshot.index if self.kept else 0
 
 
-async def load_newest(
-    directory: SnapshotDirectory, snapshots: Sequence[SnapshotRef], base_index: int
-) -> tuple[Machine, list[SnapshotRef], list[tuple[SnapshotRef, SnapshotDamaged]]]:
+async def load_newest(files: SnapshotReader, snapshots: Sequence[SnapshotRef], base_index: int) -> Loaded:
     """Load the newest intact snapshot of a log whose entries follow ``base_index``. Writes nothing.
 
-    Returns its state, the snapshots up to it, and the corrupt newer ones. Raises as ``restore`` does.
+    Raises FormatTooNew, StorageError, or SnapshotDamaged if no snapshot is intact and the log does not start
+    at its first entry.
     """
+    wrongly_marked = await files.wrongly_marked(snapshots)
     kept = list(snapshots)
     damaged: list[tuple[SnapshotRef, SnapshotDamaged]] = []
     while kept:
+        suffix = DAMAGED_SUFFIX if kept[-1] in wrongly_marked else ""
         try:
-            return await load(directory, kept[-1]), kept, damaged
+            return Loaded(await load(files, kept[-1], suffix), kept, damaged, wrongly_marked)
         except SnapshotDamaged as found:
             damaged.append((kept.pop(), found))
     if damaged and base_index > 0:
         raise damaged[0][1]
-    return Machine(), kept, damaged
+    return Loaded(Machine(), kept, damaged, wrongly_marked)
 
 
-async def load(directory: SnapshotDirectory, ref: SnapshotRef) -> Machine:
+async def restore(
+    wal: Wal, recovered: Recovered, directory: SnapshotDirectory, emit: Emit, loaded: Loaded | None = None
+) -> Restored:
+    """Return a member's state, mark corrupt snapshots, and delete those that the WAL does not register.
+
+    ``loaded`` is the result of ``load_newest``, if the caller has it already. Raises as that function does.
+    """
+    if loaded is None:
+        loaded = await load_newest(directory, recovered.snapshots, recovered.base_index)
+    for ref in loaded.wrongly_marked:
+        await directory.reinstate(ref)
+    for ref, error in loaded.damaged:
+        emit(DamageFound(error.path, error.reason, loaded.last_index))
+        await directory.mark_damaged(ref)
+    kept = loaded.kept
+    if loaded.damaged and kept:
+        await wal.register_snapshots(kept)
+    await directory.keep(kept)
+    snapshot = kept[-1].snapshot if kept else None
+    entries = recovered.entries_after(loaded.last_index)
+    return Restored(loaded.machine, snapshot, entries, SnapshotStore(directory, kept))
+
+
+async def load(files: SnapshotReader, ref: SnapshotRef, suffix: str = "") -> Machine:
     """Load and verify a snapshot. Raises SnapshotDamaged, FormatTooNew."""
     loader = SnapshotLoader()
     with gc.gc_suspended():
         try:
-            async with aclosing(directory.read(ref)) as blocks:
+            async with aclosing(files.read(ref, suffix)) as blocks:
                 async for block in blocks:
                     loader.add(*block)
             while loader.finish_step():

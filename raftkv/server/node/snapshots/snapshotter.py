@@ -255,7 +255,7 @@ class Snapshotter:
         self._due.set()
 
     async def _verify_suspect(self) -> None:
-        """Verify a file that followers are fetching, and take a new snapshot if it is corrupt."""
+        """Verify a file that may be lost or corrupt, and take a new snapshot if it is."""
         error = await self._store.check_suspect()
         if error is not None:
             self._emit(DamageFound(error.path, error.reason, -1))

@@ -11,7 +11,7 @@ from typing import Final
 
 from raftkv.errors import SnapshotDamaged, StorageError
 from raftkv.server.node.transport import SnapshotChunk
-from raftkv.server.storage.disk import File
+from raftkv.server.storage.disk import ReadableFile
 from raftkv.server.storage.snapshot_format import SnapshotMeta, SnapshotRef
 from raftkv.server.storage.snapshots import (
     IncomingSnapshot,
@@ -149,21 +149,21 @@ class SnapshotStore:
         self._served[index, term] = asyncio.get_running_loop().time()
         if offset == 0 and (index, term) in self._sent_whole:
             # The whole file was sent before, possibly to this follower, which then found it corrupt.
-            self._report_suspect(ref)
+            self.report_suspect(ref)
         await self._throttle.take(self.chunk_bytes)
         try:
             data = await self._read(ref, offset)
         except StorageError:
             data = b""
         if not data:  # missing or truncated: without a new snapshot the follower would retry forever
-            self._report_suspect(ref)
+            self.report_suspect(ref)
             return None
         if offset + len(data) >= ref.size and (index, term) not in self._sent_whole:
             self._sent_whole.append((index, term))
         return SnapshotChunk(ref.size, ref.checksum, offset, data)
 
     @asynccontextmanager
-    async def opened(self, ref: SnapshotRef) -> AsyncIterator[File]:
+    async def opened(self, ref: SnapshotRef) -> AsyncIterator[ReadableFile]:
         """Open a snapshot file for reading. It stays readable even if it is deleted meanwhile."""
         file = await self._directory.open(ref)
         try:
@@ -171,7 +171,8 @@ class SnapshotStore:
         finally:
             await file.close()
 
-    def _report_suspect(self, ref: SnapshotRef) -> None:
+    def report_suspect(self, ref: SnapshotRef) -> None:
+        """Report that a snapshot file may be missing or corrupt, so that it is verified."""
         self._suspect = ref
         self.on_suspect()
 
@@ -246,10 +247,6 @@ class SnapshotStore:
             self._files = {key: ref for key, ref in self._files.items() if key[0] in needed} | needed_by_wal
             self._sent_whole = [key for key in self._sent_whole if key in self._files]
             await self._directory.keep([*self._files.values(), *self._pinned.values()])
-
-    async def close(self) -> None:
-        """Close the open files."""
-        await self._directory.close()
 
 
 def _key(ref: SnapshotRef) -> tuple[int, int]:

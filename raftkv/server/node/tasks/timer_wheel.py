@@ -31,8 +31,11 @@ class TimerWheel:
 
     def set(self, lease: int, deadline: float) -> None:
         """Set or replace a lease's timer."""
-        self.drop(lease)
         slot = max(self._next, ceil(deadline / BUCKET_SECONDS))
+        if self._slots.get(lease) == slot:  # common: a keepalive sets it before and after its read barrier
+            self._deadlines[lease] = deadline
+            return
+        self.drop(lease)
         self._deadlines[lease] = deadline
         self._slots[lease] = slot
         bucket = self._buckets.get(slot)

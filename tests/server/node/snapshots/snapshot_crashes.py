@@ -11,6 +11,7 @@ from raftkv.server.node.node import Node
 from raftkv.trace import SnapshotDamaged
 from tests.server.node.simulated import SimulatedCluster
 from tests.server.node.snapshots.test_snapshotter import values
+from tests.waiting import TIMEOUT_SECONDS
 
 OUTCOMES = [
     (PowerLoss.NOTHING, 0),
@@ -96,7 +97,7 @@ async def crashes(stride: int = 1) -> tuple[int, list[str]]:
         for outcome, seed in OUTCOMES:
             cases += 1
             try:
-                async with asyncio.timeout(2):
+                async with asyncio.timeout(TIMEOUT_SECONDS):
                     await run.recover(outcome, seed)
             except (AssertionError, RaftKvError, TimeoutError) as error:
                 place = f"{outcome.value}, {seed}, at call {step} ({run.disk.steps[-1]})"

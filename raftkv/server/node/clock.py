@@ -1,0 +1,76 @@
+"""A node's clock, which turns the passing of time into ticks of the core."""
+
+import asyncio
+from collections.abc import Callable
+
+from raftkv.raft import NO_NODE, Consensus, Role
+from raftkv.server.config import Config
+from raftkv.server.node.known_leader import KnownLeader
+from raftkv.server.node.observer import Observer, StepObserver
+from raftkv.server.node.proposals import Proposals
+from raftkv.server.runtime.metrics import LoopLatency, Metrics
+
+
+class Clock:
+    """Ticks the core and the node's timers once per heartbeat interval."""
+
+    def __init__(
+        self,
+        config: Config,
+        core: Consensus,
+        *,
+        leader: KnownLeader,
+        proposals: Proposals,
+        wake: Callable[[], None],
+        observer: Observer,
+        steps: StepObserver,
+        latency: LoopLatency,
+        metrics: Metrics,
+    ) -> None:
+        self._config = config
+        self._core = core
+        self._leader = leader
+        self._proposals = proposals
+        self._wake = wake
+        self._observer = observer
+        self._steps = steps
+        self._latency = latency
+        self._metrics = metrics
+        self._now = asyncio.get_running_loop().time
+        self._interval_seconds = config.heartbeat_interval / 1000
+        self._ticked_at = self._now()
+
+    async def run(self) -> None:
+        """Tick until cancelled. Ticks that are missed during a stall are not replayed."""
+        interval = self._interval_seconds
+        due = self._now() + interval
+        while True:
+            await asyncio.sleep(max(0.0, due - self._now()))
+            late = self._now() - due
+            self._latency.took("loop", late)
+            if late > interval and self._leader.is_this_member:
+                self._metrics.late_heartbeats += 1
+            due = self._now() + interval - min(late, interval)
+            self._steps.ticking()
+            self._tick()
+            self._observer.on_tick()
+            self._steps.ticked()
+            if self._leader.id != NO_NODE and self._leader.is_current:
+                self._proposals.resubmit_stale(is_leader=self._leader.is_this_member)
+            self._wake()
+
+    def catch_up(self) -> None:
+        """With lease reads (thesis §6.4.1), give the leader an overdue tick. Call this before each Ready.
+
+        The Ready's reads started before this check of the clock, so a later pause cannot make them stale.
+        """
+        if self._config.lease_reads:
+            overdue = (self._now() - self._ticked_at) * 1000 >= self._config.heartbeat_interval
+            if overdue and self._core.status().role is Role.LEADER:
+                self._tick()
+
+    def _tick(self) -> None:
+        """Tick once, with the number of intervals that really passed: a lease must not outlive a stall."""
+        passed = int((self._now() - self._ticked_at) / self._interval_seconds)
+        self._ticked_at += passed * self._interval_seconds
+        self._core.tick(passed)
