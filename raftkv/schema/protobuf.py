@@ -255,6 +255,9 @@ def _read_length(data: bytes, position: int, end: int) -> tuple[int, int]:
     if position < end and data[position] < 128:
         start = position + 1
         stop = start + data[position]
+    elif position + 1 < end and data[position + 1] < 128:  # below 16 KiB, as most values are
+        start = position + 2
+        stop = start + (data[position] & 127 | data[position + 1] << 7)
     else:
         length, start = _read_varint(data, position, end)
         if length >= _SIGN:

@@ -4,62 +4,32 @@ A put in JSON takes this path: ``listener`` accepts the connection, ``http.conne
 ``router`` looks up its path, ``http.gateway`` decodes the body, and ``routes`` calls ``KvService.put``. A
 gRPC put goes from ``listener`` through ``grpc.connection`` and ``grpc.calls`` to the same ``routes``.
 
-``http.fast_path`` is an optimization that a first reading can skip.
+``batches`` and ``http.fast_path`` are optimizations that a first reading can skip.
 """
 
-from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any
 
 from raftkv._moved import renamed
-from raftkv.server.api.debug.live import LiveFrames
-from raftkv.server.api.http import fast_path
-from raftkv.server.api.http.replies import EndpointHandler
-from raftkv.server.api.listener import ClientListener
-from raftkv.server.api.router import Router
-from raftkv.server.node.node import Node
-from raftkv.server.runtime.event_bus import EventBus
-from raftkv.server.runtime.metrics import Traffic
+from raftkv.lazy import importing
 
 __all__ = ["ClientListener", "LiveFrames", "Router", "build", "build_listeners"]
-__getattr__ = renamed(__name__)
 
-MAX_METRICS_CONNECTIONS = 64
-"""Connections to ``--listen-metrics-urls``; more are dropped. Part of ``sockets.reserved_files``."""
+_PLACES = {
+    "ClientListener": "listener",
+    "LiveFrames": "debug.live",
+    "Router": "router",
+    "build": "assembly",
+    "build_listeners": "assembly",
+}
 
+if TYPE_CHECKING:
+    from raftkv.server.api.assembly import build, build_listeners
+    from raftkv.server.api.debug.live import LiveFrames
+    from raftkv.server.api.listener import ClientListener
+    from raftkv.server.api.router import Router
+else:  # hidden from type checkers, which would accept any misspelled name
 
-def build(node: Node, clock: Callable[[], float], events: EventBus | None = None) -> ClientListener:
-    """Return a node's client listener; call ``await listener.start(urls)``, and later ``stop()``.
-
-    ``clock`` returns Unix time. ``events`` is the node's event bus; without it there is no trace endpoint.
-    """
-    return _client_listener(Router(node, clock, events))
-
-
-def build_listeners(
-    node: Node,
-    clock: Callable[[], float],
-    events: EventBus,
-    traffic: Traffic,
-    more: Mapping[str, EndpointHandler] | None = None,
-    *,
-    live: LiveFrames | None = None,
-) -> tuple[ClientListener, ClientListener]:
-    """Return a node's client listener and its metrics listener (``--listen-metrics-urls``).
-
-    ``traffic`` holds the peer traffic counters. ``more`` adds endpoints to the client listener. Without
-    ``live`` there is no live page.
-    """
-    router = Router(node, clock, events, traffic, more, live=live)
-    metrics_limits = router.limits._replace(connections=MAX_METRICS_CONNECTIONS, on_full=lambda _: None)
-    return _client_listener(router), ClientListener(router.handle_watched, limits=metrics_limits)
-
-
-def _client_listener(router: Router) -> ClientListener:
-    heads = fast_path.HeaderCache(fast_path.PREFIXES, router.find_call)
-    return ClientListener(
-        router.handle,
-        heads if fast_path.is_supported() else None,
-        limits=router.limits,
-        calls=router.grpc.begin,
-        budget_of=router.budget_of,
-        on_stop=router.end_streams,
-    )
+    def __getattr__(name: str) -> Any:
+        """Import on first use: the simulator runs ``routes`` where aiohttp and hpack are not installed."""
+        find = importing(__name__, _PLACES) if name in _PLACES else renamed(__name__)
+        return find(name)

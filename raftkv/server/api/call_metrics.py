@@ -6,6 +6,7 @@ from types import TracebackType
 from typing import Self
 
 from raftkv.errors import RaftKvError, TooManyBackups, TooManyRequests, TooManyStreams
+from raftkv.schema.methods import METHODS, Method
 from raftkv.server.api.status import DEADLINE_EXCEEDED, Status, status_of, unavailable
 from raftkv.server.runtime.metrics import LIMIT_OF_ERROR, Histogram, Metrics
 
@@ -43,74 +44,8 @@ MAX_VERSION_CHARS = 32
 VERSION_HEADER = "Grpc-Metadata-client-api-version"
 UNKNOWN_VERSION = "unknown"
 
-_UNARY = {
-    "etcdserverpb.KV": "Compact DeleteRange Put Range Txn",
-    "etcdserverpb.Lease": "LeaseGrant LeaseLeases LeaseRevoke LeaseTimeToLive",
-    "etcdserverpb.Cluster": "MemberAdd MemberList MemberPromote MemberRemove MemberUpdate",
-    "etcdserverpb.Maintenance": "Alarm Defragment Downgrade Hash HashKV MoveLeader Status",
-    "etcdserverpb.Auth": "AuthDisable AuthEnable AuthStatus Authenticate RoleAdd RoleDelete RoleGet"
-    " RoleGrantPermission RoleList RoleRevokePermission UserAdd UserChangePassword UserDelete UserGet"
-    " UserGrantRole UserList UserRevokeRole",
-    "grpc.health.v1.Health": "Check",
-}
-RANGE_STREAM = ("etcdserverpb.KV", "RangeStream")
-METHODS = {
-    **{(service, name): "unary" for service, names in _UNARY.items() for name in names.split()},
-    RANGE_STREAM: "server_stream",
-    ("etcdserverpb.Lease", "LeaseKeepAlive"): "bidi_stream",
-    ("etcdserverpb.Maintenance", "Snapshot"): "server_stream",
-    ("etcdserverpb.Watch", "Watch"): "bidi_stream",
-    ("grpc.health.v1.Health", "Watch"): "server_stream",
-}
-"""The gRPC call type of each (service, method) that etcd counts, which excludes locks and elections."""
-
-PATHS = {
-    "/v3/kv/range": ("etcdserverpb.KV", "Range"),
-    "/v3/kv/put": ("etcdserverpb.KV", "Put"),
-    "/v3/kv/deleterange": ("etcdserverpb.KV", "DeleteRange"),
-    "/v3/kv/txn": ("etcdserverpb.KV", "Txn"),
-    "/v3/kv/compaction": ("etcdserverpb.KV", "Compact"),
-    "/v3/watch": ("etcdserverpb.Watch", "Watch"),
-    "/v3/lease/grant": ("etcdserverpb.Lease", "LeaseGrant"),
-    "/v3/lease/revoke": ("etcdserverpb.Lease", "LeaseRevoke"),
-    "/v3/kv/lease/revoke": ("etcdserverpb.Lease", "LeaseRevoke"),
-    "/v3/lease/keepalive": ("etcdserverpb.Lease", "LeaseKeepAlive"),
-    "/v3/lease/timetolive": ("etcdserverpb.Lease", "LeaseTimeToLive"),
-    "/v3/kv/lease/timetolive": ("etcdserverpb.Lease", "LeaseTimeToLive"),
-    "/v3/lease/leases": ("etcdserverpb.Lease", "LeaseLeases"),
-    "/v3/kv/lease/leases": ("etcdserverpb.Lease", "LeaseLeases"),
-    "/v3/cluster/member/add": ("etcdserverpb.Cluster", "MemberAdd"),
-    "/v3/cluster/member/remove": ("etcdserverpb.Cluster", "MemberRemove"),
-    "/v3/cluster/member/update": ("etcdserverpb.Cluster", "MemberUpdate"),
-    "/v3/cluster/member/list": ("etcdserverpb.Cluster", "MemberList"),
-    "/v3/cluster/member/promote": ("etcdserverpb.Cluster", "MemberPromote"),
-    "/v3/maintenance/alarm": ("etcdserverpb.Maintenance", "Alarm"),
-    "/v3/maintenance/status": ("etcdserverpb.Maintenance", "Status"),
-    "/v3/maintenance/defragment": ("etcdserverpb.Maintenance", "Defragment"),
-    "/v3/maintenance/hash": ("etcdserverpb.Maintenance", "Hash"),
-    "/v3/maintenance/hashkv": ("etcdserverpb.Maintenance", "HashKV"),
-    "/v3/maintenance/snapshot": ("etcdserverpb.Maintenance", "Snapshot"),
-    "/v3/maintenance/transfer-leadership": ("etcdserverpb.Maintenance", "MoveLeader"),
-    "/v3/maintenance/downgrade": ("etcdserverpb.Maintenance", "Downgrade"),
-    "/v3/auth/enable": ("etcdserverpb.Auth", "AuthEnable"),
-    "/v3/auth/disable": ("etcdserverpb.Auth", "AuthDisable"),
-    "/v3/auth/status": ("etcdserverpb.Auth", "AuthStatus"),
-    "/v3/auth/authenticate": ("etcdserverpb.Auth", "Authenticate"),
-    "/v3/auth/user/add": ("etcdserverpb.Auth", "UserAdd"),
-    "/v3/auth/user/get": ("etcdserverpb.Auth", "UserGet"),
-    "/v3/auth/user/list": ("etcdserverpb.Auth", "UserList"),
-    "/v3/auth/user/delete": ("etcdserverpb.Auth", "UserDelete"),
-    "/v3/auth/user/changepw": ("etcdserverpb.Auth", "UserChangePassword"),
-    "/v3/auth/user/grant": ("etcdserverpb.Auth", "UserGrantRole"),
-    "/v3/auth/user/revoke": ("etcdserverpb.Auth", "UserRevokeRole"),
-    "/v3/auth/role/add": ("etcdserverpb.Auth", "RoleAdd"),
-    "/v3/auth/role/get": ("etcdserverpb.Auth", "RoleGet"),
-    "/v3/auth/role/list": ("etcdserverpb.Auth", "RoleList"),
-    "/v3/auth/role/delete": ("etcdserverpb.Auth", "RoleDelete"),
-    "/v3/auth/role/grant": ("etcdserverpb.Auth", "RoleGrantPermission"),
-    "/v3/auth/role/revoke": ("etcdserverpb.Auth", "RoleRevokePermission"),
-}
-"""The gRPC service and method for each path of the JSON gateway."""
+COUNTED = tuple(method for method in METHODS if not method.is_concurrency)
+"""The methods that etcd counts."""
 
 
 def _count_error(error: RaftKvError | TimeoutError, metrics: Metrics) -> Status:
@@ -199,6 +134,10 @@ class Call:
             self.reject(error)
         elif error is not None:
             self._code = CANCELED if isinstance(error, asyncio.CancelledError) else UNKNOWN
+        self.end()
+
+    def end(self) -> None:
+        """Record the status code and the duration of a call that is not used as a context manager."""
         self._counts.handled[self._code] += 1
         self._counts.seconds.observe(self._metrics.now() - self._begin)
 
@@ -209,13 +148,12 @@ class CallMetrics:
     def __init__(self, metrics: Metrics) -> None:
         """Time calls with the clock of the node's metrics, and count rejections there."""
         self._metrics = metrics
-        self.methods = {method: CallCounts() for method in METHODS}
+        self.methods = {method: CallCounts() for method in COUNTED}
         self.versions: dict[tuple[str, str], int] = {}
 
-    def of(self, path: str) -> CallCounts:
-        """Return the counters for a path. Those of methods that etcd does not count are never exported."""
-        method = PATHS.get(path)
-        return CallCounts() if method is None else self.methods[method]
+    def of(self, method: Method) -> CallCounts:
+        """Return a method's counters. Those of methods that etcd does not count are never exported."""
+        return self.methods.get(method) or CallCounts()
 
     def reject(self, error: RaftKvError | TimeoutError) -> Status:
         """Return the status for an error that occurred before a call started."""

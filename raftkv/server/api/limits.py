@@ -35,7 +35,7 @@ class ConnectionLimits(NamedTuple):
     - ``header_bytes``, ``header_seconds``: size of a request's headers, and the time to receive them.
     - ``write_seconds``: how long a client may read nothing of a response.
     - ``on_reject``: called with the name of a limit whenever that limit rejects something.
-    - ``on_full``: gets a warning, now and then, while connections are turned away.
+    - ``warn``: gets an event, now and then, while connections are turned away or fail their TLS handshake.
     - The scheduler paces the reading of large bodies; without one they are read at full speed.
     """
 
@@ -48,7 +48,7 @@ class ConnectionLimits(NamedTuple):
     header_seconds: float = 20.0
     write_seconds: float = 60.0
     calls: int = 30_000
-    on_full: Emit = lambda _: None
+    warn: Emit = lambda _: None
 
 
 DEFAULT: Final = ConnectionLimits()

@@ -14,7 +14,6 @@ from functools import partial
 from socket import AF_INET, AF_INET6
 from ssl import SSLContext
 from typing import cast
-from urllib.parse import urlsplit
 
 from aiohttp import web
 
@@ -31,16 +30,20 @@ from raftkv.server.api.http.connection import HttpConnection
 from raftkv.server.api.http.fast_path import FastPathConnection, HeaderCache
 from raftkv.server.api.limits import DEFAULT, ConnectionLimits
 from raftkv.server.api.status import status_of
-from raftkv.server.runtime.sockets import bind_unix, listen_on_other_family, remove_unix, reserved_files
-from raftkv.text.urls import unix_path, uses_tls
+from raftkv.server.runtime.sockets import Binder, listen_on_other_family, reserved_files
+from raftkv.text.urls import uses_tls
 from raftkv.tls.acceptor import HANDSHAKE_SECONDS, TlsAcceptor, stop_accepting
+from raftkv.tls.contexts import Context
 from raftkv.tls.x509 import common_name
-from raftkv.trace import ConnectionsFull
+from raftkv.trace import ClientRefused, ConnectionsFull
 
 SWEEP_SECONDS = 1.0
 STOP_SECONDS = 1.0
 FLUSH_SECONDS = 0.1
 """Time for the last frames of an HTTP/2 connection to leave before it is aborted."""
+
+MAX_TLS_WARNINGS = 16
+"""Different reasons for failed handshakes that are logged in ``WARNING_SECONDS``; further ones are not."""
 
 WARNING_SECONDS = 60.0
 """Minimum interval between two warnings that a connection was turned away."""
@@ -54,7 +57,6 @@ A uvloop server accepts only one, so each socket gets this many servers. Otherwi
 would wait one iteration for each client before it, and some iterations are long.
 """
 
-HTTP_PORT = 80
 
 Accept = Callable[[], asyncio.Protocol]
 
@@ -152,7 +154,9 @@ class ClientListener:
         self._next_warning = 0.0
         self._handshake_seconds = min(limits.header_seconds, HANDSHAKE_SECONDS)
         self._servers: list[asyncio.Server] = []
-        self._socket_files: list[str] = []
+        self._binder = Binder()
+        self._tls_failures: set[str] = set()  # the reasons that were logged recently
+        self._forget_tls_failures_at = 0.0
         self._undecided: dict[ProtocolDetector, None] = {}
         self._http: web.Server | None = None
         self._calls = calls
@@ -201,7 +205,7 @@ class ClientListener:
         for name, url, serves in wanted:
             accept = self._acceptor(serves, tls if uses_tls(url) else None)
             try:
-                server = await self._bind(url, accept)
+                server = await self._binder.bind(url, accept, BACKLOG)
                 await self._add(server, accept)
             except OSError as error:
                 await self.stop()
@@ -216,18 +220,24 @@ class ClientListener:
         if tls is None:
             return partial(self._new_detector, serves)
         begin = partial(self._admit_before_tls, serves)
-        self._acceptors.append(TlsAcceptor(tls, begin, self._handshake_failed, self._handshake_seconds))
+        context = partial(self._reporting_context, tls)
+        self._acceptors.append(TlsAcceptor(context, begin, self._handshake_failed, self._handshake_seconds))
         return self._acceptors[-1]
 
-    async def _bind(self, url: str, accept: Accept) -> asyncio.Server:
-        loop = asyncio.get_running_loop()
-        if path := unix_path(url):
-            bound = bind_unix(path)
-            self._socket_files.append(path)
-            return await loop.create_server(accept, sock=bound, backlog=BACKLOG)
-        parts = urlsplit(url)
-        port = HTTP_PORT if parts.port is None else parts.port
-        return await loop.create_server(accept, parts.hostname, port, backlog=BACKLOG)
+    def _reporting_context(self, tls: Callable[[], SSLContext]) -> SSLContext:
+        context = tls()
+        if isinstance(context, Context):
+            context.on_failure = self._log_tls_failure
+        return context
+
+    def _log_tls_failure(self, reason: str) -> None:
+        """Log why a handshake failed: each reason once in ``WARNING_SECONDS``, since clients retry."""
+        if (now := asyncio.get_running_loop().time()) >= self._forget_tls_failures_at:
+            self._tls_failures.clear()
+            self._forget_tls_failures_at = now + WARNING_SECONDS
+        if reason not in self._tls_failures and len(self._tls_failures) < MAX_TLS_WARNINGS:
+            self._tls_failures.add(reason)
+            self._limits.warn(ClientRefused(reason))
 
     async def _add(self, server: asyncio.Server, accept: Accept) -> None:
         loop = asyncio.get_running_loop()
@@ -238,8 +248,7 @@ class ClientListener:
 
     async def stop(self, seconds: float = STOP_SECONDS) -> None:
         """Stop accepting, give requests in flight up to ``seconds`` to finish, then close all connections."""
-        while self._socket_files:  # first, so that it cannot delete the socket of a successor
-            remove_unix(self._socket_files.pop())
+        self._binder.remove_files()
         await stop_accepting(self._servers)
         if self._sweeper is not None:
             self._sweeper.cancel()
@@ -284,7 +293,7 @@ class ClientListener:
             self._limits.on_reject("max-connections")
             if (now := asyncio.get_running_loop().time()) >= self._next_warning:
                 self._next_warning = now + WARNING_SECONDS
-                self._limits.on_full(ConnectionsFull(self._max_connections, self._limited_by))
+                self._limits.warn(ConnectionsFull(self._max_connections, self._limited_by))
             return False
         self._undecided[connection] = None
         return True

@@ -5,7 +5,6 @@ endpoints are listed by hand. The document uses OpenAPI 3.0, which more tools su
 """
 
 import json
-import sys
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
@@ -13,6 +12,7 @@ from aiohttp import web
 
 import raftkv
 from raftkv.schema.json_schema import Schema, description_of, reference, schemas_of
+from raftkv.schema.methods import response_of
 from raftkv.server.api.debug.endpoints import PREFIX
 from raftkv.server.api.http import replies
 from raftkv.server.api.http.replies import Query
@@ -141,12 +141,6 @@ def _object(summary: str, **types: str) -> Schema:
         "description": summary,
         "properties": {name: {"type": kind} for name, kind in types.items()},
     }
-
-
-def response_of(request: type) -> type:
-    """Return the response class for a request class: ``PutResponse`` for ``PutRequest``."""
-    cls: type = getattr(sys.modules[request.__module__], request.__name__.replace("Request", "Response"))
-    return cls
 
 
 def _post_operation(path: str, route: AnyRoute) -> Schema:

@@ -11,14 +11,14 @@ from urllib.parse import parse_qs, quote, unquote, urlsplit
 
 from aiohttp import web
 
-from raftkv.errors import RaftKvError, RequestError, TooManyStreamBytes
+from raftkv.errors import RaftKvError, RequestError
 from raftkv.server.api import openapi
 from raftkv.server.api.debug.endpoints import PREFIX, DebugEndpoints, error_response
 from raftkv.server.api.debug.live import HomePage, LiveEndpoint, LiveFrames
 from raftkv.server.api.debug.trace import TraceEndpoint
+from raftkv.server.api.decoding import BodyBudget, budgets_of
 from raftkv.server.api.grpc.calls import GrpcCalls
 from raftkv.server.api.http import replies
-from raftkv.server.api.http.body import FREE_BYTES, BodyBudget, Budgets
 from raftkv.server.api.http.connection import RequestHead
 from raftkv.server.api.http.cors import OriginPolicy, still_authorized
 from raftkv.server.api.http.fast_path import PreparedCall, prepare_call
@@ -92,11 +92,8 @@ class Router:
         """Build the routes. The endpoints in ``more`` check the HTTP method themselves."""
         self._node = node
         self._routes = Routes(node, clock)
-        config, seconds = node.config, node.config.max_message_seconds
-        budgets = self._budgets = Budgets(
-            BodyBudget(config.max_unfinished_bytes, seconds=seconds),
-            BodyBudget(config.max_stream_bytes, FREE_BYTES, seconds, TooManyStreamBytes),
-        )
+        config = node.config
+        budgets = self._budgets = budgets_of(config)
         self._json = JsonGateway(node, self._routes, budgets)
         self.grpc = GrpcCalls(node, self._routes, budgets)
         health = HealthEndpoints(node)
@@ -111,7 +108,7 @@ class Router:
         self._more: dict[str, EndpointHandler] = {METRICS_PATH: self._metrics, **(more or {})}
         self.limits = limits_of(node.config, node.metrics, node.scheduler)
         if events is not None:
-            self.limits = self.limits._replace(on_full=events.emit)
+            self.limits = self.limits._replace(warn=events.emit)
         self._origins = OriginPolicy(node.config.host_whitelist, node.config.cors, self._client_urls)
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:

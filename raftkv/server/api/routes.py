@@ -1,25 +1,17 @@
-"""The table that maps each API call to a service method, shared by the JSON gateway and gRPC.
+"""The routes from each API call to its service method, shared by the JSON gateway and gRPC.
 
 ``Routes.answer`` authenticates the caller, runs the checks that apply to every call, and calls the method.
+``Routes.start`` does the same without a task. Neither depends on a transport or on a third-party library.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine
 from contextlib import aclosing
+from functools import partial
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
-from raftkv.errors import InvalidAuthToken, NodeStopped, NoLeader, RaftKvError
-from raftkv.schema import auth as schema
-from raftkv.schema.cluster import (
-    MemberAddRequest,
-    MemberListRequest,
-    MemberPromoteRequest,
-    MemberRemoveRequest,
-    MemberUpdateRequest,
-)
-from raftkv.schema.election import CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest
+from raftkv.errors import InvalidAuthToken, LoginRequired, NodeStopped, NoLeader, RaftKvError
 from raftkv.schema.kv import (
-    CompactionRequest,
     DeleteRangeRequest,
     DeleteRangeResponse,
     PutRequest,
@@ -31,74 +23,50 @@ from raftkv.schema.kv import (
     TxnResponse,
 )
 from raftkv.schema.lease import (
-    LeaseGrantRequest,
     LeaseKeepAliveRequest,
-    LeaseLeasesRequest,
     LeaseLeasesResponse,
-    LeaseRevokeRequest,
-    LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
 )
-from raftkv.schema.lock import LockRequest, UnlockRequest
-from raftkv.schema.maintenance import (
-    AlarmRequest,
-    DefragmentRequest,
-    DowngradeRequest,
-    HashKVRequest,
-    HashRequest,
-    MoveLeaderRequest,
-    SnapshotRequest,
-    StatusRequest,
-)
-from raftkv.schema.watch import WatchRequest
-from raftkv.server.api.call_metrics import RANGE_STREAM, CallCounts, CallMetrics
-from raftkv.server.api.call_options import CallOptions, check_deadline
+from raftkv.schema.methods import BLOCKING_REQUESTS, BY_PATH, METHODS, Kind, Method
+from raftkv.server.api.batches import BatchedCall, Batches, OnDone
+from raftkv.server.api.call_metrics import CallCounts, CallMetrics
+from raftkv.server.api.call_options import MIN_TIMEOUT_SECONDS, CallOptions, check_deadline
 from raftkv.server.api.status import CallFailed, status_of
 from raftkv.server.auth.principal import Caller, acting_as, with_client_address
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.streams import OpenStreams
-from raftkv.server.service import (
-    AuthService,
-    ClusterService,
-    ElectionService,
-    Events,
-    KvService,
-    LeaseService,
-    LockService,
-    MaintenanceService,
-    WatchService,
-)
 from raftkv.server.service.checks import NEEDS_NO_TOKEN, authorize, check_learner
+from raftkv.server.service.kv import is_key_read
+from raftkv.server.service.services import MemberServices
 from raftkv.server.state.auth.store import ANONYMOUS, Principal
 
 R = TypeVar("R")
-Unary: TypeAlias = Callable[[R], Awaitable[object]]
+Answering: TypeAlias = Coroutine[Any, Any, object]
+Unary: TypeAlias = Callable[[R], Answering]
 """A service method that takes a request of class ``R`` and returns one response."""
 
 ServerStream: TypeAlias = Callable[[R], AsyncGenerator[object, None]]
 """A service method that takes a request of class ``R`` and yields many responses."""
 
-CONCURRENCY_REQUESTS = (
-    LockRequest,
-    UnlockRequest,
-    CampaignRequest,
-    ProclaimRequest,
-    LeaderRequest,
-    ResignRequest,
-)
+CONCURRENCY_REQUESTS = tuple(method.request for method in METHODS if method.is_concurrency)
 
-SNAPSHOT_PATH = "/v3/maintenance/snapshot"
+BATCHED_REQUESTS = (PutRequest, RangeRequest, DeleteRangeRequest, TxnRequest)
+"""The frequent calls, whose service methods keep to the rules in ``batches``."""
 
 SMALL_RESPONSE_ITEMS = 16
 """A response with at most this many items is encoded in one piece, and a larger one in time slices."""
 
 
 class Route(NamedTuple, Generic[R]):
-    """A unary call: its request class, its service method and its counters."""
+    """A unary call: its request class, its service method and its counters.
+
+    ``is_batched`` means that ``Routes.start`` can serve it.
+    """
 
     request: type[R]
     call: Unary[R]
     counts: CallCounts = CallCounts()
+    is_batched: bool = False
 
 
 class StreamRoute(NamedTuple):
@@ -127,117 +95,89 @@ AnyRoute: TypeAlias = Route[Any] | StreamRoute | DuplexRoute
 
 
 class Routes:
-    """A member's routes, keyed by their path in etcd's JSON gateway.
+    """A member's routes: ``by_path`` for the JSON gateway, and ``by_grpc_path`` for gRPC.
 
-    ``clock`` returns Unix time. ``calls`` holds the call metrics. The route of ``SNAPSHOT_PATH`` streams a
-    backup in raftkv's format, and ``etcd_snapshot`` one in etcd's. ``range_stream`` has no path.
+    ``clock`` returns Unix time. ``calls`` holds the call metrics. The gateway's snapshot route streams a
+    backup in raftkv's format. ``etcd_snapshot``, which is also gRPC's route, streams one in etcd's.
     """
 
     def __init__(self, node: Node, clock: Callable[[], float]) -> None:
         self._node = node
+        self.services = MemberServices(node, clock)
+        self._batches = Batches(self._read_barrier)
+        self._read_key = self.services.kv.read_key
         self.calls = CallMetrics(node.metrics)
-        kv, lease = KvService(node), LeaseService(node)
-        maintenance = MaintenanceService(node)
-        routes = self._plain(kv, lease, ClusterService(node, clock), maintenance)
-        routes |= self._concurrency(kv, lease) | self._auth(AuthService(node))
-        for name in ("revoke", "timetolive", "leases"):
-            routes[f"/v3/kv/lease/{name}"] = routes[f"/v3/lease/{name}"]
-        self.by_path = {path: route._replace(counts=self.calls.of(path)) for path, route in routes.items()}
-        self.etcd_snapshot = StreamRoute(
-            SnapshotRequest, maintenance.etcd_snapshot, self.calls.of(SNAPSHOT_PATH)
+        routes = {method: self._route_of(method) for method in METHODS}
+        self.by_path = {path: routes[method] for path, method in BY_PATH.items()}
+        self.by_grpc_path = {method.grpc_path: route for method, route in routes.items()}
+        backup = BY_PATH["/v3/maintenance/snapshot"]
+        self.etcd_snapshot = self.by_grpc_path[backup.grpc_path] = StreamRoute(
+            backup.request, self.services.maintenance.etcd_snapshot, self.calls.of(backup)
         )
-        self.range_stream = StreamRoute(RangeRequest, kv.range_stream, self.calls.methods[RANGE_STREAM])
 
-    def _plain(
-        self, kv: KvService, lease: LeaseService, cluster: ClusterService, maintenance: MaintenanceService
-    ) -> dict[str, AnyRoute]:
-        return {
-            "/v3/kv/range": Route(RangeRequest, kv.range),
-            "/v3/kv/put": Route(PutRequest, kv.put),
-            "/v3/kv/deleterange": Route(DeleteRangeRequest, kv.delete_range),
-            "/v3/kv/txn": Route(TxnRequest, kv.txn),
-            "/v3/kv/compaction": Route(CompactionRequest, kv.compact),
-            "/v3/lease/grant": Route(LeaseGrantRequest, lease.grant),
-            "/v3/lease/revoke": Route(LeaseRevokeRequest, lease.revoke),
-            "/v3/lease/timetolive": Route(LeaseTimeToLiveRequest, lease.time_to_live),
-            "/v3/lease/leases": Route(LeaseLeasesRequest, lease.leases),
-            "/v3/lease/keepalive": DuplexRoute(
-                LeaseKeepAliveRequest,
-                lease.keep_alive,
-                once=lease.keep_alive_shared,
-                batched=lease.keep_alive_batches,
-            ),
-            "/v3/cluster/member/list": Route(MemberListRequest, cluster.member_list),
-            "/v3/cluster/member/add": Route(MemberAddRequest, cluster.member_add),
-            "/v3/cluster/member/remove": Route(MemberRemoveRequest, cluster.member_remove),
-            "/v3/cluster/member/update": Route(MemberUpdateRequest, cluster.member_update),
-            "/v3/cluster/member/promote": Route(MemberPromoteRequest, cluster.member_promote),
-            "/v3/maintenance/alarm": Route(AlarmRequest, maintenance.alarm),
-            "/v3/maintenance/status": Route(StatusRequest, maintenance.status),
-            "/v3/maintenance/defragment": Route(DefragmentRequest, maintenance.defragment),
-            "/v3/maintenance/hash": Route(HashRequest, maintenance.hash),
-            "/v3/maintenance/hashkv": Route(HashKVRequest, maintenance.hash_kv),
-            "/v3/maintenance/transfer-leadership": Route(MoveLeaderRequest, maintenance.move_leader),
-            "/v3/maintenance/downgrade": Route(DowngradeRequest, maintenance.downgrade),
-            SNAPSHOT_PATH: StreamRoute(SnapshotRequest, maintenance.snapshot),
-            "/v3/watch": DuplexRoute(WatchRequest, WatchService(self._node).watch),
-        }
+    def _route_of(self, method: Method) -> AnyRoute:
+        request, call, counts = method.request, self.services.handler_of(method), self.calls.of(method)
+        if request is LeaseKeepAliveRequest:
+            lease = self.services.lease
+            return DuplexRoute(
+                request, call, counts, once=lease.keep_alive_shared, batched=lease.keep_alive_batches
+            )
+        if method.kind is Kind.BIDI_STREAM:
+            return DuplexRoute(request, call, counts)
+        if method.kind is Kind.SERVER_STREAM:
+            return StreamRoute(request, _concurrency_stream(call) if method.is_concurrency else call, counts)
+        if request in BLOCKING_REQUESTS:
+            return Route(request, _blocking_call(call, self._node.streams), counts)
+        if method.is_concurrency:
+            return Route(request, _concurrency_call(call), counts)
+        return Route(request, call, counts, is_batched=request in BATCHED_REQUESTS)
 
-    def _concurrency(self, kv: KvService, leases: LeaseService) -> dict[str, AnyRoute]:
-        events, streams = Events(self._node), self._node.streams
-        lock, election = LockService(kv, leases, events), ElectionService(kv, leases, events)
-        return {
-            "/v3/lock/lock": Route(LockRequest, _blocking_call(lock.lock, streams)),
-            "/v3/lock/unlock": Route(UnlockRequest, _concurrency_call(lock.unlock)),
-            "/v3/election/campaign": Route(CampaignRequest, _blocking_call(election.campaign, streams)),
-            "/v3/election/proclaim": Route(ProclaimRequest, _concurrency_call(election.proclaim)),
-            "/v3/election/leader": Route(LeaderRequest, _concurrency_call(election.leader)),
-            "/v3/election/observe": StreamRoute(LeaderRequest, _concurrency_stream(election.observe)),
-            "/v3/election/resign": Route(ResignRequest, _concurrency_call(election.resign)),
-        }
+    def answer(self, route: Route[R], message: R, options: CallOptions) -> Answering:
+        """Call a unary route in the current task; await the result immediately.
 
-    def _auth(self, auth: AuthService) -> dict[str, AnyRoute]:
-        calls: dict[str, AnyRoute] = {
-            "enable": Route(schema.AuthEnableRequest, auth.enable),
-            "disable": Route(schema.AuthDisableRequest, auth.disable),
-            "status": Route(schema.AuthStatusRequest, auth.status),
-            "authenticate": Route(schema.AuthenticateRequest, auth.authenticate),
-            "user/add": Route(schema.AuthUserAddRequest, auth.user_add),
-            "user/get": Route(schema.AuthUserGetRequest, auth.user_get),
-            "user/list": Route(schema.AuthUserListRequest, auth.user_list),
-            "user/delete": Route(schema.AuthUserDeleteRequest, auth.user_delete),
-            "user/changepw": Route(schema.AuthUserChangePasswordRequest, auth.user_change_password),
-            "user/grant": Route(schema.AuthUserGrantRoleRequest, auth.user_grant_role),
-            "user/revoke": Route(schema.AuthUserRevokeRoleRequest, auth.user_revoke_role),
-            "role/add": Route(schema.AuthRoleAddRequest, auth.role_add),
-            "role/get": Route(schema.AuthRoleGetRequest, auth.role_get),
-            "role/list": Route(schema.AuthRoleListRequest, auth.role_list),
-            "role/delete": Route(schema.AuthRoleDeleteRequest, auth.role_delete),
-            "role/grant": Route(schema.AuthRoleGrantPermissionRequest, auth.role_grant_permission),
-            "role/revoke": Route(schema.AuthRoleRevokePermissionRequest, auth.role_revoke_permission),
-        }
-        return {f"/v3/auth/{name}": route for name, route in calls.items()}
+        Raises RaftKvError or TimeoutError.
+        """
+        return _within(options.seconds, self._begin(route, message, options))
 
-    def answer(self, route: Route[R], message: R, options: CallOptions) -> Awaitable[object]:
-        """Call a unary route; await the result immediately. Raises RaftKvError or TimeoutError.
+    def start(self, route: Route[R], message: R, options: CallOptions, on_done: OnDone) -> BatchedCall:
+        """Like ``answer``, in the next batch. ``on_done`` takes the outcome from ``BatchedCall.result``."""
+        assert route.is_batched, f"{route.request.__name__} needs a task"
+        if isinstance(message, RangeRequest) and is_key_read(message) and self._needs_no_check(options):
+            return self._batches.after_barrier(self._read_key, message, options.seconds, on_done)
+        return self._batches.start(partial(self._begin, route, message, options), options.seconds, on_done)
+
+    def _needs_no_check(self, options: CallOptions) -> bool:
+        """Return whether ``_begin`` would pass any request with these options straight to its service."""
+        node = self._node
+        if node.machine.auth.enabled or node.is_learner or (options.needs_leader and not node.has_leader):
+            return False
+        return options.seconds is None or options.seconds >= MIN_TIMEOUT_SECONDS
+
+    async def _read_barrier(self) -> None:
+        await self._node.read_barrier()
+
+    def _begin(self, route: Route[R], message: R, options: CallOptions) -> Answering:
+        """Return the coroutine of a unary call, which the caller has to cancel at its deadline.
 
         This is deliberately not a coroutine: each coroutine in the chain costs time whenever the call
         suspends and resumes.
         """
         if self._node.machine.auth.enabled and not isinstance(message, NEEDS_NO_TOKEN):
             return self._answer_user(route, message, options)
+        if not route.is_batched and route.request in BLOCKING_REQUESTS:
+            return self._answer_user(route, message, options)  # authentication may be enabled while it waits
         if options.address:
             return self._answer_login(route, message, options)
-        return self.invoke(route.call, message, options)
+        return self._checked(route.call, message, options)
 
     async def _answer_user(self, route: Route[R], message: R, options: CallOptions) -> object:
         caller, options = await self._caller_for(message, options)
         with acting_as(caller):
-            return await self.invoke(route.call, message, options)
+            return await self._checked(route.call, message, options)
 
     async def _answer_login(self, route: Route[R], message: R, options: CallOptions) -> object:
         with with_client_address(options.address):
-            return await self.invoke(route.call, message, options)
+            return await self._checked(route.call, message, options)
 
     async def _caller_for(self, message: object, options: CallOptions) -> tuple[Caller, CallOptions]:
         """Like ``caller_of``, but a lock or election call reports an invalid token with code Unknown."""
@@ -248,12 +188,16 @@ class Routes:
                 raise _as_unknown(error) from error
             raise
 
-    def invoke(self, call: Unary[R], message: R, options: CallOptions) -> Awaitable[object]:
+    def invoke(self, call: Unary[R], message: R, options: CallOptions) -> Answering:
         """Check a request and pass it to ``call``, under its timeout. The caller is already authenticated."""
+        return _within(options.seconds, self._checked(call, message, options))
+
+    def _checked(self, call: Unary[R], message: R, options: CallOptions) -> Answering:
         self.check(message)
         if options.needs_leader and not self._node.has_leader:
             raise NoLeader
-        return call(message) if options.seconds is None else _within(options.seconds, call, message)
+        check_deadline(options.seconds)
+        return call(message)
 
     def check(self, message: object) -> None:
         """Raise RequestError if access is denied, or if a learner cannot serve this request."""
@@ -263,7 +207,8 @@ class Routes:
     async def caller_of(self, options: CallOptions) -> tuple[Caller, CallOptions]:
         """Authenticate a call. Return a function that gives its principal, and options with the time left.
 
-        The function checks the token again whenever the auth store has changed, which matters for long calls.
+        The function uses the token again each time, so that a simple token lives as long as its stream is
+        active. A long call outlives an expired token until the auth store changes.
         Raises InvalidAuthToken and the errors of ``wait_for_token``.
         """
         options = await self.wait_for_token(options)
@@ -272,8 +217,11 @@ class Routes:
 
         def caller() -> Principal:
             nonlocal known
-            if known.revision != self._node.machine.auth.revision:
+            try:
                 known = self.principal_of(token, name)
+            except InvalidAuthToken:
+                if known.revision != self._node.machine.auth.revision:
+                    raise
             return known
 
         return caller, options
@@ -290,6 +238,9 @@ class Routes:
             return options
         if options.needs_leader and not self._node.has_leader:
             raise NoLeader
+        return await asyncio.create_task(self._catch_up(options))  # a batched call has no task for a timeout
+
+    async def _catch_up(self, options: CallOptions) -> CallOptions:
         async with asyncio.timeout(options.seconds) as limit:
             await self._node.read_barrier()
         end = limit.when()
@@ -308,10 +259,13 @@ class Routes:
         return self._node.tokens.principal_of(token, auth.revision)
 
 
-async def _within(seconds: float, call: Unary[R], message: R) -> object:
-    check_deadline(seconds)
+def _within(seconds: float | None, answering: Answering) -> Answering:
+    return answering if seconds is None else _with_timeout(seconds, answering)
+
+
+async def _with_timeout(seconds: float, answering: Answering) -> object:
     async with asyncio.timeout(seconds):
-        return await call(message)
+        return await answering
 
 
 def item_count(response: object) -> int:
@@ -383,7 +337,7 @@ def _concurrency_stream(call: ServerStream[R]) -> ServerStream[R]:
             async with aclosing(call(message)) as responses:
                 async for response in responses:
                     yield response
-        except NodeStopped:
+        except (NodeStopped, LoginRequired):
             raise
         except RaftKvError as error:
             raise _as_unknown(error) from error

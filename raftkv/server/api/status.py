@@ -27,6 +27,7 @@ class Status(NamedTuple):
     text: str
 
 
+INTERNAL_ERROR = Status(UNKNOWN_CODE, 500, "Internal Server Error")
 CANCELED = Status(1, 408, "etcdserver: request canceled")
 DEADLINE_EXCEEDED = Status(4, 504, "context deadline exceeded")
 
@@ -100,6 +101,8 @@ _FIXED: dict[type[errors.RaftKvError], Status] = {
     errors.PermissionDenied: Status(7, 403, "etcdserver: permission denied"),
     errors.AuthFailed: Status(3, 400, "etcdserver: authentication failed, invalid user ID or password"),
     errors.TooManyLogins: Status(8, 429, "raftkv: too many logins of this user are waiting, try again later"),
+    # etcd's Go clients reopen a watch stream after Unavailable, and log in before they do
+    errors.LoginRequired: Status(14, 503, "raftkv: authentication was enabled, log in and resume the stream"),
     errors.PasswordNotWanted: Status(
         2, 500, "auth: authentication failed, password was given for no password user"
     ),

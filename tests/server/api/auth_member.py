@@ -13,10 +13,9 @@ from aiohttp import web
 
 from raftkv.lab.faults.control import FaultController
 from raftkv.lab.faults.endpoint import FaultEndpoint, Token
+from raftkv.schema.methods import BY_PATH
 from raftkv.server import api
-from raftkv.server.api.call_metrics import PATHS
 from raftkv.server.api.debug.endpoints import DebugEndpoints
-from raftkv.server.api.grpc.calls import CONCURRENCY_PATHS
 from raftkv.server.api.http.replies import Query
 from raftkv.server.auth.jwt import JwtOptions, JwtTokens
 from raftkv.server.config import Config
@@ -36,9 +35,7 @@ SECRET: Final = b"what signs the tokens of this member, and of no other one"
 FAULTS: Final = "Bearer of-whoever-started-the-member"
 """The token of the fault-injection API."""
 
-GRPC_NAMES: Final = {
-    path: f"/{service}/{name}" for path, (service, name) in {**PATHS, **CONCURRENCY_PATHS}.items()
-}
+GRPC_NAMES: Final = {path: method.grpc_path for path, method in BY_PATH.items()}
 
 
 class Frames:

@@ -319,8 +319,8 @@ async def test_wrong_passwords_do_not_starve_logins_from_another_address(
     logins: list[asyncio.Task[dict[str, Any]]] = []
     await post(port, "auth/authenticate", {"name": "root", "password": "r"})  # the first one takes longer
     monkeypatch.setattr("raftkv.server.service.auth._in_thread", look)
-    for _ in range(20):
-        await log_in("10.0.0.1", "x")
+    for guess in range(20):
+        await log_in("10.0.0.1", str(guess))
     await log_in("10.0.0.2", "r")
     go_on.set()
     *guesses, honest = await asyncio.gather(*logins)
@@ -342,8 +342,8 @@ async def test_logins_over_the_queue_limit_are_rejected_and_counted(
     monkeypatch.setattr("raftkv.server.service.auth._in_thread", look)
     most = node.config.max_waiting_logins
     logins = [
-        asyncio.create_task(post(port, "auth/authenticate", {"name": "root", "password": "r"}))
-        for _ in range(most + 2)
+        asyncio.create_task(post(port, "auth/authenticate", {"name": "root", "password": str(guess)}))
+        for guess in range(most + 1)
     ]
     done, waiting = await asyncio.wait(logins, return_when=asyncio.FIRST_COMPLETED)
     assert [login.result()["error"] for login in done] == [
@@ -351,7 +351,22 @@ async def test_logins_over_the_queue_limit_are_rejected_and_counted(
     ]
     assert node.metrics.refused["max-waiting-logins"] == 1
     go_on.set()
-    assert all("token" in answer for answer in await asyncio.gather(*waiting))
+    assert all("invalid user ID" in answer["error"] for answer in await asyncio.gather(*waiting))
+
+
+async def test_burst_of_valid_logins_shares_one_password_check(port, node, monkeypatch):
+    burst, barriers, checks = 3 * node.config.max_waiting_logins, node.barriers, []
+
+    async def after_the_burst(call, *arguments):
+        while node.barriers < barriers + burst:
+            await asyncio.sleep(0)
+        checks.append(call.__name__)
+        return call(*arguments)
+
+    monkeypatch.setattr("raftkv.server.service.auth._in_thread", after_the_burst)
+    logins = (post(port, "auth/authenticate", {"name": "root", "password": "r"}) for _ in range(burst))
+    assert len({answer["token"] for answer in await asyncio.gather(*logins)}) == burst
+    assert checks.count("_verify") == 1
 
 
 async def test_login_is_attributed_to_the_clients_address(port: int, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -442,3 +457,16 @@ async def test_debug_endpoint_waits_for_a_token_that_is_not_applied_yet(port: in
         "HTTP/1.1 503 Service Unavailable",
         {"error": "etcdserver: no leader"},
     )
+
+
+async def test_active_stream_keeps_its_token_alive(port, node):
+    """As in etcd, where every request on a stream uses the token again."""
+    now = 0.0
+    node.tokens._now = lambda: now
+    token = (await post(port, "auth/authenticate", {"name": "root", "password": "r"}))["token"]
+    caller, _ = await Routes(node, lambda: 1e9).caller_of(CallOptions(None, False, token, {}))
+    for _ in range(3):
+        now += node.tokens._ttl / 2
+        caller()
+    await node.propose(AuthRoleAddRequest("unrelated"), MEMBER)
+    assert caller().user == "root"

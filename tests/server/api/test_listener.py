@@ -11,7 +11,7 @@ from aiohttp import web
 from raftkv.errors import ConfigError
 from raftkv.platform.network import loop_factory
 from raftkv.server import api
-from raftkv.server.api import listener
+from raftkv.server.api import assembly, listener
 from raftkv.server.api.grpc.frames import PREFACE, FrameType, read_frame_header
 from raftkv.server.api.http import connection
 from raftkv.server.api.limits import ConnectionLimits
@@ -131,7 +131,7 @@ async def test_metrics_listener_cannot_use_up_the_file_descriptors(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If it allowed as many connections as the client listener, the two would leave none for the WAL."""
-    monkeypatch.setattr(api, "MAX_METRICS_CONNECTIONS", 1)
+    monkeypatch.setattr(assembly, "MAX_METRICS_CONNECTIONS", 1)
     events = EventBus(discard, lambda: 0.0)
     _, watched = api.build_listeners(node, lambda: 1e9, events, Traffic())  # type: ignore[arg-type]
     await watched.start(["http://127.0.0.1:0"])

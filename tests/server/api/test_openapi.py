@@ -8,8 +8,9 @@ import pytest
 
 from raftkv.errors import RaftKvError
 from raftkv.schema.kv import KeyValue, PutResponse, RangeResponse, RequestOp, ResponseHeader
+from raftkv.schema.methods import response_of
 from raftkv.server import api
-from raftkv.server.api.openapi import ENDPOINTS, document, response_of
+from raftkv.server.api.openapi import ENDPOINTS, document
 from raftkv.server.api.routes import DuplexRoute, Route, Routes
 from raftkv.server.runtime.event_bus import EventBus
 from tests.server.api.http.client import call

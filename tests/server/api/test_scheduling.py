@@ -13,7 +13,7 @@ from raftkv.errors import TooManyRequests
 from raftkv.schema import protobuf
 from raftkv.schema.kv import PutRequest, RequestOp, TxnRequest
 from raftkv.server import api
-from raftkv.server.api.http.body import (
+from raftkv.server.api.decoding import (
     INLINE_DECODE_BYTES,
     INLINE_DECODE_PARTS,
     QUEUED_CALL_BYTES,

@@ -19,8 +19,9 @@ from raftkv.server import api
 from raftkv.server.api.grpc.frames import FrameType, frame
 from raftkv.server.config import Config
 from raftkv.server.runtime.streams import OpenStreams
-from tests.server.api.grpc.http2_client import connected, until
+from tests.server.api.grpc.http2_client import connected
 from tests.server.api.grpc.raw import HEADERS, framed
+from tests.waiting import until
 
 WATCH = "/etcdserverpb.Watch/Watch", WatchRequest(WatchCreateRequest(b"a"))
 OBSERVE = "/v3electionpb.Election/Observe", LeaderRequest(b"a")

@@ -4,6 +4,7 @@ import asyncio
 import ssl
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
@@ -23,11 +24,19 @@ from raftkv.schema.kv import PutRequest, RangeRequest
 from raftkv.server import api
 from raftkv.server.api.limits import ConnectionLimits
 from raftkv.server.config import Config
+from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.state.auth.store import MEMBER
 from raftkv.tls.config import TlsConfig
-from raftkv.tls.contexts import Allowed, Context, Files, server_context
+from raftkv.tls.contexts import Allowed, Context, Files, server_context, utc_now
 from raftkv.tls.reload import ReloadingContext
-from raftkv.trace import CertificateRefused, CertificatesRead, Event
+from raftkv.trace import (
+    CertificateRefused,
+    CertificatesRead,
+    ClientRefused,
+    Event,
+    StaleRevocationList,
+    discard,
+)
 from tests.authority import Authority
 from tests.server.api.grpc import http2_client
 from tests.server.api.grpc.client import call, connected
@@ -49,8 +58,8 @@ def files(authority: Authority) -> Files:
 
 
 @asynccontextmanager
-async def serving(node: FakeNode, tls: Callable[[], ssl.SSLContext]) -> AsyncIterator[int]:
-    clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
+async def serving(node: FakeNode, tls: Callable[[], ssl.SSLContext], emit=discard) -> AsyncIterator[int]:
+    clients = api.build(node, lambda: 1e9, EventBus(emit, utc_now))  # type: ignore[arg-type]
     await clients.start(["https://127.0.0.1:0"], tls=tls)
     try:
         yield clients.addresses[0][1]
@@ -213,6 +222,43 @@ async def test_renewed_certificate_is_used_without_a_restart(node: FakeNode, tmp
         Path(files.key).write_text("half a ke")
         assert await put(port, authority.calling()) == b"HTTP/1.1 200 OK", "the old one stays in use"
     assert [type(event) for event in told[1:]] == [CertificatesRead, CertificateRefused]
+
+
+async def test_each_reason_for_refusing_a_client_is_logged_once(node: FakeNode, tmp_path: Path) -> None:
+    authority, told = Authority(tmp_path), list[Event]()
+    files = authority.issue("server", "127.0.0.1")._replace(revoked=authority.revoke(days=-1))
+    context, alice = server_context(files), authority.calling(authority.issue("alice"))
+    async with serving(node, lambda: context, told.append) as port:
+        for client in (alice, alice, authority.calling()):
+            await refused(port, client)
+    assert told == [
+        ClientRefused("certificate verify failed: CRL has expired"),
+        ClientRefused("peer did not return a certificate"),
+    ]
+
+
+@pytest.mark.parametrize("days", [-1, 1], ids=["at the start", "later"])
+async def test_allowed_expired_crl_refuses_only_what_it_did_before(node, tmp_path, monkeypatch, days) -> None:
+    (tmp_path / "other").mkdir()
+    authority, other, told = Authority(tmp_path), Authority(tmp_path / "other"), list[Event]()
+    alice, bob, old = authority.issue("alice"), authority.issue("bob"), authority.issue("old", days=-1)
+    unlisted = other.issue("carol")._replace(authorities=authority.path)
+    both = tmp_path / "both.pem"
+    both.write_text(Path(authority.path).read_text() + Path(other.path).read_text())
+    files = authority.issue("server", "127.0.0.1")
+    files = files._replace(authorities=str(both), revoked=authority.revoke(alice, days=days))
+    side = TlsConfig("", files, client_cert_auth=True, allowed=Allowed(), auto=False, allow_expired_crl=True)
+    renewed = ReloadingContext(side.server, [files.revoked], told.append, [files.revoked])
+    async with serving(node, renewed) as port:
+        for later in (0, 2, 3):
+            now = utc_now() + timedelta(days=later)
+            for module in ("contexts", "reload"):
+                monkeypatch.setattr(f"raftkv.tls.{module}.utc_now", lambda now=now: now)
+            assert await put(port, authority.calling(bob)) == b"HTTP/1.1 200 OK"
+            for client in (alice, old, unlisted):
+                await refused(port, authority.calling(client))
+    assert [type(event) for event in told] == [StaleRevocationList] * (3 if days < 0 else 2)
+    assert node.machine.store.revision == 4
 
 
 async def test_revocation_takes_effect_without_a_restart(node: FakeNode, tmp_path: Path) -> None:

@@ -8,6 +8,7 @@ from aiohttp import web
 
 from raftkv.server.api.http import replies, streams
 from raftkv.server.api.http.replies import EndpointHandler, Query
+from raftkv.server.api.stream_scope import ClientGone
 from raftkv.server.node.display import configuration_json, entry_json, ids, member_json
 from raftkv.server.node.node import Node
 from raftkv.server.storage.snapshot_format import SnapshotRef
@@ -155,10 +156,10 @@ class DebugEndpoints:
                 while sent < ref.size:
                     piece = await file.read(sent, READ_BYTES)
                     if not piece:  # the file has shrunk; abort, so that the download does not look complete
-                        raise streams.ClientGone
+                        raise ClientGone
                     await streams.write_chunk(request, reply.write, piece)
                     sent += len(piece)
-            except streams.ClientGone:
+            except ClientGone:
                 streams.drop(request)
             return reply
 

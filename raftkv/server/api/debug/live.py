@@ -37,6 +37,7 @@ from raftkv.server.api.debug.message_tap import MessageTap
 from raftkv.server.api.http import replies, streams
 from raftkv.server.api.http.cors import still_authorized
 from raftkv.server.api.http.replies import Query
+from raftkv.server.api.stream_scope import ClientGone
 from raftkv.server.node.display import (
     MessageWeights,
     entry_row,
@@ -265,7 +266,7 @@ class LiveEndpoint:
                 if not is_allowed():
                     break
                 await streams.write_chunk(request, reply.write, frame)
-        except streams.ClientGone:
+        except ClientGone:
             streams.drop(request)
         finally:
             self._leave(queue)

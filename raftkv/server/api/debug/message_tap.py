@@ -52,6 +52,9 @@ class MessageTap:
     async def fetch_snapshot(self, peer: int, index: int, term: int, offset: int) -> SnapshotChunk:
         return await self._transport.fetch_snapshot(peer, index, term, offset)
 
+    def has_stream_from(self, peer: int) -> bool:
+        return self._transport.has_stream_from(peer)
+
     def connection(self, peer: int) -> Connection | None:
         return self._transport.connection(peer)
 

@@ -10,6 +10,7 @@ from raftkv.server.api.debug.endpoints import error_response
 from raftkv.server.api.http import replies, streams
 from raftkv.server.api.http.cors import still_authorized
 from raftkv.server.api.http.replies import Query
+from raftkv.server.api.stream_scope import ClientGone
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.event_bus import EventBus, Subscription, TimedEvent
 from raftkv.trace import describe
@@ -52,7 +53,7 @@ class TraceEndpoint:
                 )
                 while (data := await self._next(listener, woken)) and still_authorized.get()():
                     await streams.write_chunk(request, reply.write, data)
-            except streams.ClientGone:
+            except ClientGone:
                 streams.drop(request)
             return reply
 

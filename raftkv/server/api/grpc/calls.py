@@ -1,10 +1,12 @@
 """gRPC calls: the same services as the JSON gateway, with protobuf messages.
 
 Error codes and texts follow grpc-go, in the version that etcd 3.5.30 is built with.
+
+The simulator enters here, so this module must not import aiohttp or hpack, even indirectly.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping
 from contextlib import aclosing
 from functools import partial
 from itertools import chain
@@ -13,21 +15,17 @@ from typing import Any, Final
 from raftkv.errors import InvalidRequest, RaftKvError
 from raftkv.schema import protobuf
 from raftkv.schema.auth import AuthenticateRequest
-from raftkv.schema.health import HealthCheckRequest
 from raftkv.schema.watch import WatchRequest
-from raftkv.server.api.call_metrics import PATHS, VERSION_HEADER, Call, is_overloaded
+from raftkv.server.api.batches import BatchedCall
+from raftkv.server.api.call_metrics import VERSION_HEADER, Call, is_overloaded
 from raftkv.server.api.call_options import CallOptions, address_of, check_deadline, options_of
+from raftkv.server.api.decoding import PARTS_PER_OPERATION, Budgets, RequestDecoder, decode_small
 from raftkv.server.api.grpc import replies
-from raftkv.server.api.grpc.headers import Headers, PreparedCall
-from raftkv.server.api.grpc.key_reads import KeyReads
 from raftkv.server.api.grpc.message_reader import ENCODINGS, Compressed, MessageReader, decompress, prefix
-from raftkv.server.api.grpc.receivers import Start, StreamCall, UnaryCall, start_task
+from raftkv.server.api.grpc.receivers import Running, StreamCall, UnaryCall, report_bug, start_task
 from raftkv.server.api.grpc.sender import Sender
-from raftkv.server.api.grpc.stream import DiscardReceiver, Receiver, StartCall, Stream
+from raftkv.server.api.grpc.stream import DiscardReceiver, PreparedCall, Receiver, StartCall, Stream
 from raftkv.server.api.grpc.watch_messages import WatchMessages
-from raftkv.server.api.http import streams
-from raftkv.server.api.http.body import Budgets, RequestDecoder
-from raftkv.server.api.http.gateway import PARTS_PER_OPERATION
 from raftkv.server.api.routes import (
     SMALL_RESPONSE_ITEMS,
     AnyRoute,
@@ -38,28 +36,21 @@ from raftkv.server.api.routes import (
     item_count,
 )
 from raftkv.server.api.status import (
+    CANCELED,
     INTERNAL_CODE,
+    INTERNAL_ERROR,
     UNIMPLEMENTED_CODE,
     CallFailed,
     Status,
     unavailable,
 )
+from raftkv.server.api.stream_scope import ClientGone, stream_scope
 from raftkv.server.auth.principal import acting_as
 from raftkv.server.node.node import Node
 from raftkv.server.node.renewals import MAX_BATCH_LEASES
 from raftkv.server.runtime.scheduler import Scheduler
-from raftkv.server.service import health
 from raftkv.server.service.checks import MESSAGE_OVERHEAD_BYTES, NEEDS_NO_TOKEN
 
-CONCURRENCY_PATHS: Final = {
-    "/v3/lock/lock": ("v3lockpb.Lock", "Lock"),
-    "/v3/lock/unlock": ("v3lockpb.Lock", "Unlock"),
-    "/v3/election/campaign": ("v3electionpb.Election", "Campaign"),
-    "/v3/election/proclaim": ("v3electionpb.Election", "Proclaim"),
-    "/v3/election/leader": ("v3electionpb.Election", "Leader"),
-    "/v3/election/observe": ("v3electionpb.Election", "Observe"),
-    "/v3/election/resign": ("v3electionpb.Election", "Resign"),
-}
 METADATA: Final = {
     "grpc-timeout": "Grpc-Timeout",
     "hasleader": "Grpc-Metadata-hasleader",
@@ -68,8 +59,6 @@ METADATA: Final = {
     "client-api-version": VERSION_HEADER,
 }
 UNMARSHAL: Final = "failed to unmarshal the received message:"
-RANGE: Final = "/etcdserverpb.KV/Range"
-HEALTH: Final = "grpc.health.v1.Health"
 CONTENT_TYPE: Final = "application/grpc"
 
 NOT_READING: Final = unavailable("raftkv: the client did not read its stream in time")
@@ -89,26 +78,11 @@ class GrpcCalls:
         self._write_seconds = node.config.max_write_seconds
         self._max_parts = max(protobuf.MAX_PARTS, PARTS_PER_OPERATION * node.config.max_txn_ops)
         self._decoder = RequestDecoder(node.scheduler, budgets.calls, self._max_parts)
-        self._watch = WatchMessages(lambda: node.machine.store, self._limit)
-        paths = {**PATHS, **CONCURRENCY_PATHS}
-        self.methods: dict[str, AnyRoute] = {
-            f"/{service}/{name}": routes.by_path[path]
-            for path, (service, name) in paths.items()
-            if path in routes.by_path
-        }
-        self.methods["/etcdserverpb.Maintenance/Snapshot"] = routes.etcd_snapshot
-        self.methods["/etcdserverpb.KV/RangeStream"] = routes.range_stream
-        counts = routes.calls.methods
-        self.methods[f"/{HEALTH}/Check"] = Route(HealthCheckRequest, health.check, counts[HEALTH, "Check"])
-        self.methods[f"/{HEALTH}/Watch"] = StreamRoute(
-            HealthCheckRequest, health.watch, counts[HEALTH, "Watch"]
-        )
-        ranges = self.methods[RANGE]
-        assert isinstance(ranges, Route)
-        self._key_reads = KeyReads(node, routes, ranges, self._plain(ranges))
+        self.watch_messages = WatchMessages(lambda: node.machine.store, self._limit)
+        self.methods = routes.by_grpc_path
         self._services = {path.split("/")[1] for path in self.methods}
 
-    def begin(self, headers: Headers, name: str | None = None) -> StartCall:
+    def begin(self, headers: Mapping[str, str], name: str | None = None) -> StartCall:
         """Return a reusable function that starts a call with these headers on a stream.
 
         ``name`` is the common name of the client's certificate.
@@ -129,7 +103,7 @@ class GrpcCalls:
         reader = partial(MessageReader, limit=self._limit, encoding=encoding)
         if isinstance(route, Route):
             held = partial(reader, budget=self._budgets.calls)
-            start = self._key_reads.start if route is self.methods[RANGE] else self._plain(route)
+            start = partial(self._start_unary, route)
             return PreparedCall(partial(UnaryCall, held, start), options)
         held = partial(reader, budget=self._budgets.streams)
         return PreparedCall(partial(StreamCall, held, partial(self._stream, route)), options)
@@ -144,8 +118,31 @@ class GrpcCalls:
 
     # ---------------------------------------------------------------- unary calls
 
-    def _plain(self, route: Route[Any]) -> Start:
-        return partial(start_task, partial(self._unary, route))
+    def _start_unary(self, route: Route[Any], receiver: UnaryCall, data: bytes | RaftKvError) -> Running:
+        """Start a call: in the next batch if it is a small one, else in a task."""
+        options = receiver.options
+        if route.is_batched and isinstance(data, bytes):
+            request = decode_small(protobuf.decode, route.request, data)
+            if request is not None:
+                call = self._routes.calls.begin(route.counts, options.headers)
+                call.count_request(len(data))
+                return self._routes.start(route, request, options, partial(self._end_batched, receiver, call))
+        return start_task(partial(self._unary, route, options), receiver.stream, data)
+
+    def _end_batched(self, receiver: UnaryCall, call: Call, done: BatchedCall) -> None:
+        stream = receiver.stream
+        try:
+            unsent = self._send_now(call, stream, done.result(), is_small=True)
+            if unsent is not None:
+                receiver.running = start_task(partial(self._send_in_pieces, call), stream, unsent)
+        except (RaftKvError, TimeoutError) as error:
+            stream.end(replies.trailers_only(call.reject(error)))
+        except asyncio.CancelledError:
+            call.fail(CANCELED)
+        except Exception:  # noqa: BLE001 - the other calls are still served
+            call.fail(INTERNAL_ERROR)
+            report_bug(stream)
+        call.end()
 
     async def _unary(
         self, route: Route[Any], options: CallOptions, stream: Stream, data: bytes | RaftKvError
@@ -166,20 +163,34 @@ class GrpcCalls:
             except (RaftKvError, TimeoutError) as error:
                 stream.end(replies.trailers_only(call.reject(error)))
                 return
-            if item_count(response) <= SMALL_RESPONSE_ITEMS:
-                if is_small:
-                    self._node.scheduler.record_small_request(response)
-                message = protobuf.encode(response)
-                call.count_response(len(message))
-                if stream.answer(replies.HEADERS, prefix(len(message)) + message, replies.OK):
-                    return
-                size, pieces = len(message), iter((message,))
-            else:
-                size, pieces = await _in_pieces(response, self._node.scheduler)
-                call.count_response(size)
-            stream.begin(replies.HEADERS)
-            await stream.send(chain((prefix(size),), pieces), self._write_seconds, self._node.scheduler.next)
-            stream.end(replies.OK)
+            unsent = self._send_now(call, stream, response, is_small=is_small)
+            if unsent is not None:
+                await self._send_in_pieces(call, stream, unsent)
+
+    def _send_now(self, call: Call, stream: Stream, response: object, *, is_small: bool) -> object | None:
+        """Send a response if that needs no waiting. Else return it, as bytes if it has been encoded.
+
+        ``is_small`` describes the request.
+        """
+        if item_count(response) > SMALL_RESPONSE_ITEMS:
+            return response
+        if is_small:
+            self._node.scheduler.record_small_request(response)
+        message = protobuf.encode(response)
+        size = len(message)
+        call.count_response(size)
+        return None if stream.answer(replies.HEADERS, prefix(size) + message, replies.OK) else message
+
+    async def _send_in_pieces(self, call: Call, stream: Stream, response: object) -> None:
+        """Send what ``_send_now`` has returned."""
+        if isinstance(response, bytes):
+            size, pieces = len(response), iter((response,))
+        else:
+            size, pieces = await _in_pieces(response, self._node.scheduler)
+            call.count_response(size)
+        stream.begin(replies.HEADERS)
+        await stream.send(chain((prefix(size),), pieces), self._write_seconds, self._node.scheduler.next)
+        stream.end(replies.OK)
 
     async def _decode(self, route: AnyRoute, data: bytes | RaftKvError, stream: Stream) -> Any:
         """Decompress and decode a request, or raise ``data`` if it is an error."""
@@ -202,34 +213,33 @@ class GrpcCalls:
         """Serve a streaming call. Responses may start while requests are still arriving."""
         with self._routes.calls.begin(route.counts, options.headers, stream=True) as call:
             sender = Sender(stream, call, None if route.request is WatchRequest else self._write_seconds)
-            requests = self._requests(route, reader, stream, call)
+            batched = route.batched if isinstance(route, DuplexRoute) else None
+            requests = (self._batches if batched else self._requests)(route, reader, stream, call)
             try:
                 check_deadline(options.seconds)
                 caller, options = await self._routes.caller_of(
                     options._replace(token="") if route.request in NEEDS_NO_TOKEN else options
                 )
-                scope = streams.stream_scope(
+                scope = stream_scope(
                     self._node, options.seconds, stream.transport, needs_leader=options.needs_leader
                 )
                 if isinstance(route, StreamRoute):
                     responses = self._responses(route, requests)
-                elif route.batched is not None:
-                    responses = route.batched(_batches(requests, reader))
                 else:
-                    responses = route.call(requests)
+                    responses = (batched or route.call)(requests)
                 with acting_as(caller):
                     async with aclosing(requests), scope, aclosing(responses):
                         async for response in responses:
-                            if type(response) is tuple:  # a batch, which has had to wait
-                                await sender.send(([protobuf.encode(one)] for one in response), yields=False)
-                            else:
+                            if batched is None:
                                 await sender.send(self._messages(response))
+                            elif unsent := sender.send_now(map(protobuf.encode, response)):
+                                await sender.flush([unsent])
             except (RaftKvError, TimeoutError) as error:
                 if is_overloaded(error):
                     reader.close()
                     await asyncio.sleep(BACKOFF_SECONDS)
                 sender.end(call.interrupt(error))
-            except streams.ClientGone:
+            except ClientGone:
                 sender.end(call.fail(NOT_READING))
             else:
                 sender.end(None)
@@ -261,23 +271,32 @@ class GrpcCalls:
             call.count_request(len(data))
             yield request
 
+    async def _batches(
+        self, route: AnyRoute, reader: MessageReader, stream: Stream, call: Call
+    ) -> AsyncGenerator[Any, None]:
+        """Like ``_requests``, in lists of those that have already arrived."""
+        while True:
+            if reader.is_waiting:
+                await reader.wait()
+            batch: list[Any] = []
+            try:
+                while len(batch) < MAX_BATCH_LEASES and (data := reader.next()) is not None:
+                    request: Any = decode_small(protobuf.decode, route.request, data)
+                    batch.append(request or await self._decode(route, data, stream))
+                    call.count_request(len(data))
+            except RaftKvError:
+                if batch:  # those before an invalid request are still answered
+                    yield batch
+                raise
+            if batch:
+                yield batch
+            elif reader.is_over:
+                return
+
     def _messages(self, response: Any) -> Iterable[list[bytes] | None]:
         if isinstance(response, list):
-            return self._watch.messages(response)
+            return self.watch_messages.messages(response)
         return ([protobuf.encode(response)],)
-
-
-async def _batches(requests: AsyncIterator[Any], reader: MessageReader) -> AsyncGenerator[list[Any], None]:
-    """Group the requests that have already arrived. Those before an invalid one are still yielded."""
-    async for first in requests:
-        batch = [first]
-        try:
-            while reader.has_next and len(batch) < MAX_BATCH_LEASES:
-                batch.append(await anext(requests))
-        except RaftKvError:
-            yield batch
-            raise
-        yield batch
 
 
 async def _in_pieces(response: Any, scheduler: Scheduler) -> tuple[int, Iterator[bytes]]:
@@ -302,13 +321,13 @@ def _rejecting(status: Status) -> StartCall:
     return reject
 
 
-def is_grpc(headers: Headers) -> bool:
+def is_grpc(headers: Mapping[str, str]) -> bool:
     """Return whether an HTTP/2 request is a gRPC call."""
     content_type = headers.get("content-type", "") if headers.get(":method") == "POST" else ""
     return content_type == CONTENT_TYPE or content_type.startswith((f"{CONTENT_TYPE}+", f"{CONTENT_TYPE};"))
 
 
-def _options_of(headers: Headers) -> CallOptions:
+def _options_of(headers: Mapping[str, str]) -> CallOptions:
     """Parse the call options in gRPC metadata, by mapping it to the JSON gateway's header names."""
     options = options_of({name: headers[ours] for ours, name in METADATA.items() if ours in headers})
     if options.seconds is None and headers.get("grpc-timeout"):

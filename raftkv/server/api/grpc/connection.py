@@ -148,6 +148,7 @@ class Http2Connection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """Cancel all calls."""
         streams, self._streams = self._streams, {}
+        self._outgoing.clear()  # uvloop raises on a write to a closed transport
         self._charge(-self._cost)
         for stream in streams.values():
             stream.receiver.lost()
@@ -248,7 +249,10 @@ class Http2Connection(asyncio.Protocol):
             payload = frames.without_padding(payload)
         if flags & Flag.PRIORITY:
             payload = payload[5:]
-        self._add_header_fragment(flags, stream_id, payload)
+        if flags & Flag.END_HEADERS and stream_id > self._last_stream:  # the common case
+            self._open_stream(flags, stream_id, self._headers.read(payload))
+        else:
+            self._add_header_fragment(flags, stream_id, payload)
 
     def _on_continuation(self, flags: int, stream_id: int, payload: bytes) -> None:
         if not self._block:
@@ -274,30 +278,25 @@ class Http2Connection(asyncio.Protocol):
                 raise Http2Error(ErrorCode.PROTOCOL_ERROR, f"stream {stream_id} is already open")
             self._end_input(stream)  # request trailers, which gRPC does not use
         elif stream_id > self._last_stream:
-            self._open_stream(stream_id, begin, is_ended=bool(flags & Flag.END_STREAM))
+            self._open_stream(flags, stream_id, begin)
         # otherwise the frame was in flight when the stream closed
 
-    def _open_stream(self, stream_id: int, begin: StartCall, *, is_ended: bool) -> None:
+    def _open_stream(self, flags: int, stream_id: int, begin: StartCall) -> None:
         self._last_stream = stream_id
-        limit = self._reached_limit()
-        if limit:
-            self._limits.on_reject(limit)
-        if self._is_draining or limit:
-            self.send(frames.reset(stream_id, ErrorCode.REFUSED_STREAM))
-            return
-        self._charge(self._headers.cost)
-        stream = self._streams[stream_id] = Stream(self, stream_id, self._headers.cost)
-        stream.receiver = begin(stream)
-        if is_ended:
-            self._end_input(stream)
-
-    def _reached_limit(self) -> str:
-        """Return the name of the limit that prevents a new stream, or the empty string."""
+        cost = self._headers.cost
+        total = self._cost + cost
         if len(self._streams) >= self._limits.streams:
-            return "max-concurrent-streams"
-        return (
-            "max-calls" if self._cost + self._headers.cost > max(self._quota.left, GUARANTEED_CALLS) else ""
-        )
+            self._limits.on_reject("max-concurrent-streams")
+        elif total > self._quota.left and total > GUARANTEED_CALLS:
+            self._limits.on_reject("max-calls")
+        elif not self._is_draining:
+            self._charge(cost)
+            stream = self._streams[stream_id] = Stream(self, stream_id, cost)
+            stream.receiver = begin(stream)
+            if flags & Flag.END_STREAM:
+                self._end_input(stream)
+            return
+        self.send(frames.reset(stream_id, ErrorCode.REFUSED_STREAM))
 
     def _charge(self, cost: int) -> None:
         """Take ``cost`` from the stream quota; a negative cost returns it."""
@@ -424,6 +423,14 @@ class Http2Connection(asyncio.Protocol):
         if not self._outgoing:
             self._loop.call_soon(self._flush)
         self._outgoing.append(self._with_size_update(data) if self._owes_size_update else data)
+
+    def send_last(self, data: bytes) -> None:
+        """Like ``send``, but write immediately if no other stream could add frames in this iteration."""
+        if len(self._streams) > 1 or self._outgoing:
+            self.send(data)
+        else:
+            self.transport.write(data)
+            self._keepalive.sent()
 
     def _with_size_update(self, data: bytes) -> bytes:
         """Start the first header block after the client lowered its table with an update (RFC 7541 §4.2)."""

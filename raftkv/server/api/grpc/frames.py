@@ -100,6 +100,11 @@ def frame_header(size: int, kind: int, flags: int, stream: int) -> bytes:
     return _FRAME_HEADER.pack(size << 8 | kind, flags, stream)
 
 
+def data_frame(stream: int, data: bytes) -> bytes:
+    """Return a DATA frame that does not end its stream."""
+    return _FRAME_HEADER.pack(len(data) << 8 | _DATA, 0, stream) + data
+
+
 def response(stream: int, headers: bytes, data: bytes, trailers: bytes) -> bytes:
     """Return the three frames of a complete response. Each part must fit into one frame."""
     pack = _FRAME_HEADER.pack

@@ -8,7 +8,6 @@ lead to the same call.
 import re
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from dataclasses import dataclass
 from itertools import chain
 from typing import Final
 
@@ -16,9 +15,9 @@ from hpack import Decoder, HPACKError, OversizedHeaderListError
 from hpack.table import HeaderTable
 
 from raftkv.errors import InvalidRequest
-from raftkv.server.api.call_options import CallOptions, seconds_of
+from raftkv.server.api.call_options import seconds_of
 from raftkv.server.api.grpc.frames import ErrorCode, Http2Error
-from raftkv.server.api.grpc.stream import Receiver, StartCall, Stream
+from raftkv.server.api.grpc.stream import PreparedCall, StartCall
 from raftkv.server.api.limits import ConnectionLimits
 
 MAX_CACHED_BLOCKS: Final = 64
@@ -44,18 +43,6 @@ _INDEXED_FIELDS: Final = re.compile(rb"[\x81-\xfe]{0,32}(?![\x20-\x3f])")
 """Fields of one byte, which is an index into the table (RFC 7541 §6.1), unless a size update follows."""
 
 Field = tuple[bytes, bytes]
-
-
-@dataclass(slots=True)
-class PreparedCall:
-    """A ``StartCall`` for a gRPC method, whose options can be replaced."""
-
-    start: Callable[[CallOptions, Stream], Receiver]
-    options: CallOptions
-
-    def __call__(self, stream: Stream) -> Receiver:
-        """Start the call."""
-        return self.start(self.options, stream)
 
 
 class Headers(dict[str, str]):

@@ -19,15 +19,15 @@ from multidict import CIMultiDict, CIMultiDictProxy
 from yarl import URL
 
 from raftkv.errors import TooManyRequests
+from raftkv.server.api.decoding import FREE_BYTES, BodyBudget
 from raftkv.server.api.grpc import frames
 from raftkv.server.api.grpc.frames import ErrorCode
 from raftkv.server.api.grpc.headers import Headers
 from raftkv.server.api.grpc.stream import DiscardReceiver, Receiver, StartCall, Stream
 from raftkv.server.api.http import replies
-from raftkv.server.api.http.body import FREE_BYTES, BodyBudget
-from raftkv.server.api.http.streams import ClientGone
 from raftkv.server.api.limits import ConnectionLimits
 from raftkv.server.api.status import Status
+from raftkv.server.api.stream_scope import ClientGone
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 

@@ -1,13 +1,14 @@
 """Splitting of a stream's data into length-prefixed gRPC messages ("gRPC over HTTP2", Requests)."""
 
 import asyncio
+import struct
 import zlib
 from collections import deque
 from typing import Final
 
 from raftkv.errors import MessageTooLarge, MessageTooSlow, RaftKvError
+from raftkv.server.api.decoding import BodyBudget
 from raftkv.server.api.grpc.stream import Stream
-from raftkv.server.api.http.body import BodyBudget
 from raftkv.server.api.status import EXHAUSTED_CODE, INTERNAL_CODE, CallFailed
 
 PREFIX_BYTES: Final = 5
@@ -25,14 +26,18 @@ GZIP_WBITS: Final = 16 + zlib.MAX_WBITS
 """The ``wbits`` value that selects zlib's gzip format."""
 
 
+_PREFIX: Final = struct.Struct("!BI")  # whether the message is compressed, and its size
+
+
 def prefix(size: int) -> bytes:
     """Return the prefix of an uncompressed message of ``size`` bytes."""
-    return b"\0" + size.to_bytes(4)
+    return _PREFIX.pack(0, size)
 
 
 def is_single_message(data: bytes) -> bool:
     """Return whether ``data`` is exactly one uncompressed message."""
-    return data[0] == 0 and int.from_bytes(data[1:PREFIX_BYTES]) == len(data) - PREFIX_BYTES
+    size = len(data) - PREFIX_BYTES
+    return size >= 0 and _PREFIX.unpack_from(data) == (0, size)
 
 
 def decompress(data: bytes, limit: int) -> bytes:
@@ -59,6 +64,7 @@ class MessageReader:
 
     def __init__(self, stream: Stream, *, limit: int, budget: BodyBudget, encoding: str) -> None:
         self._stream = stream
+        self._loop = asyncio.get_running_loop()
         self._limit = limit
         self._budget = budget
         self._encoding = encoding
@@ -79,12 +85,11 @@ class MessageReader:
             if self._partial:
                 self._partial += data
                 del self._partial[: self._split(self._partial)]
-            elif taken := self._split(data):
+            elif (taken := self._split(data)) < len(data):
                 self._partial += data[taken:]
-            else:
-                self._partial += data
             self._charge(len(self._partial) + self._queued)
-            self._update_timer()
+            if self._partial or self._timer is not None:
+                self._update_timer()
         except RaftKvError as error:
             self._fail(error)
         self._open_window()
@@ -95,14 +100,14 @@ class MessageReader:
         position = 0
         while len(data) - position >= PREFIX_BYTES:
             start = position + PREFIX_BYTES
-            size = int.from_bytes(data[position + 1 : start])
+            is_compressed, size = _PREFIX.unpack_from(data, position)
             if size > self._limit:
                 raise MessageTooLarge(size, self._limit)
             if start + size > len(data):
                 break
-            message, is_compressed = bytes(data[start : start + size]), data[position]
+            message = bytes(data[start : start + size])
             self._queue.append(self._compressed(message) if is_compressed else message)
-            self._queued += len(self._queue[-1]) + MESSAGE_OVERHEAD_BYTES
+            self._queued += size + MESSAGE_OVERHEAD_BYTES
             position = start + size
         return position
 
@@ -126,7 +131,7 @@ class MessageReader:
         if not self._partial:
             self._stop_timer()
         elif self._timer is None:
-            self._timer = asyncio.get_running_loop().call_later(self._budget.seconds, self._on_timeout)
+            self._timer = self._loop.call_later(self._budget.seconds, self._on_timeout)
 
     def _on_timeout(self) -> None:
         """Fail the call because the client took too long to finish a message."""
@@ -176,7 +181,8 @@ class MessageReader:
         if self._queue:
             message = self._queue.popleft()
             self._queued -= len(message) + MESSAGE_OVERHEAD_BYTES
-            self._charge(len(self._partial) + self._queued)
+            if self._held:
+                self._charge(len(self._partial) + self._queued)
             self._open_window()
             return message
         if self._error is not None:
@@ -184,19 +190,19 @@ class MessageReader:
         return None
 
     @property
-    def has_next(self) -> bool:
-        """Whether ``next`` would return a message."""
-        return bool(self._queue)
+    def is_waiting(self) -> bool:
+        """Whether there is no message, no error and no end yet."""
+        return not self._queue and self._error is None and not self._is_over
 
     @property
     def is_over(self) -> bool:
         """Whether the client has ended the stream."""
         return self._is_over
 
-    async def wait(self) -> None:
-        """Wait for more data, an error or the end of the stream."""
-        self._waiting = asyncio.get_running_loop().create_future()
-        await self._waiting
+    def wait(self) -> asyncio.Future[None]:
+        """Return a future that completes with more data, an error or the end of the stream."""
+        self._waiting = self._loop.create_future()
+        return self._waiting
 
     def _wake(self) -> None:
         if self._waiting is not None and not self._waiting.done():

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine
+from functools import partial
 from typing import Any, Protocol, TypeVar
 
 from raftkv.errors import RaftKvError
@@ -11,31 +12,34 @@ from raftkv.server.api.grpc import replies
 from raftkv.server.api.grpc.frames import ErrorCode
 from raftkv.server.api.grpc.message_reader import PREFIX_BYTES, MessageReader, is_single_message
 from raftkv.server.api.grpc.stream import Stream
-from raftkv.server.api.http.streams import ClientGone
 from raftkv.server.api.status import CallFailed, Status
+from raftkv.server.api.stream_scope import ClientGone
 
 _log = logging.getLogger("raftkv.api")
 
 T = TypeVar("T")
-Answer = Callable[[CallOptions, Stream, T], Coroutine[Any, Any, None]]
+Answer = Callable[[Stream, T], Coroutine[Any, Any, None]]
 """Serves a call, given its input: a request, or the reader of a stream of them."""
 
 
 class Running(Protocol):
-    """A call in progress: usually its task."""
+    """A call in progress: its task, or its place in a batch."""
 
     def cancel(self) -> object:
         """Abandon the call."""
 
 
-Start = Callable[[CallOptions, Stream, bytes | RaftKvError], Running]
+Start = Callable[["UnaryCall", bytes | RaftKvError], Running]
 """Starts a unary call, given its request or the error in receiving it. It sends nothing before it returns."""
 
 
 class UnaryCall:
-    """Receiver for a unary call. It passes the request, or the error in receiving it, to ``start``."""
+    """Receiver for a unary call. It passes the request, or the error in receiving it, to ``start``.
 
-    __slots__ = ("_make_reader", "_options", "_reader", "_start", "_stream", "_task")
+    ``running`` is cancelled if the stream is lost.
+    """
+
+    __slots__ = ("_make_reader", "_reader", "_start", "options", "running", "stream")
 
     def __init__(
         self,
@@ -44,40 +48,40 @@ class UnaryCall:
         options: CallOptions,
         stream: Stream,
     ) -> None:
-        self._stream = stream
+        self.stream = stream
         self._start = start
-        self._options = options
+        self.options = options
         self._make_reader = reader
         self._reader: MessageReader | None = None
-        self._task: Running | None = None
+        self.running: Running | None = None
 
     def data_received(self, data: bytes) -> None:
-        if self._task is not None:
+        if self.running is not None:
             return  # anything after the request is ignored
         if self._reader is None:
             if is_single_message(data):  # the common case, which needs no MessageReader
                 self._begin(data[PREFIX_BYTES:])
                 return
-            self._reader = self._make_reader(self._stream)
+            self._reader = self._make_reader(self.stream)
         self._reader.data_received(data)
         self._take(self._reader)
 
     def ended(self) -> None:
-        if self._task is None:
+        if self.running is None:
             if self._reader is not None:
                 self._take(self._reader)
-            if self._task is None:
+            if self.running is None:
                 self._begin(CallFailed("unexpected EOF"))
 
     def lost(self) -> None:
         if self._reader is not None:
             self._reader.release()
-        if self._task is not None:
-            self._task.cancel()
+        if self.running is not None:
+            self.running.cancel()
 
     def interrupt(self, status: Status) -> None:
         self.lost()
-        _fail(self._stream, status)
+        _fail(self.stream, status)
 
     def _take(self, reader: MessageReader) -> None:
         request: bytes | RaftKvError | None
@@ -91,7 +95,7 @@ class UnaryCall:
     def _begin(self, request: bytes | RaftKvError) -> None:
         if self._reader is not None:
             self._reader.release()
-        self._task = self._start(self._options, self._stream, request)
+        self.running = self._start(self, request)
 
 
 class StreamCall:
@@ -100,13 +104,13 @@ class StreamCall:
     def __init__(
         self,
         reader: Callable[[Stream], MessageReader],
-        answer: Answer[MessageReader],
+        answer: Callable[[CallOptions, Stream, MessageReader], Coroutine[Any, Any, None]],
         options: CallOptions,
         stream: Stream,
     ) -> None:
         self._stream = stream
         self._reader = reader(stream)
-        self._task = start_task(answer, options, stream, self._reader)
+        self._task = start_task(partial(answer, options), stream, self._reader)
         self._task.add_done_callback(lambda _: self._reader.release())
 
     def data_received(self, data: bytes) -> None:
@@ -127,16 +131,16 @@ def _fail(stream: Stream, status: Status) -> None:
     stream.end(replies.trailers(status) if stream.headers_sent else replies.trailers_only(status))
 
 
-def start_task(answer: Answer[T], options: CallOptions, stream: Stream, given: T) -> asyncio.Task[None]:
+def start_task(answer: Answer[T], stream: Stream, given: T) -> asyncio.Task[None]:
     """Serve a call in a task of its own."""
-    return asyncio.get_running_loop().create_task(_guarded(answer, options, stream, given))
+    return asyncio.get_running_loop().create_task(_guarded(answer, stream, given))
 
 
-async def _guarded(answer: Answer[T], options: CallOptions, stream: Stream, given: T) -> None:
+async def _guarded(answer: Answer[T], stream: Stream, given: T) -> None:
     """Run a call, and reset its stream if the client stops reading or an internal error occurs."""
     try:
         # created here, so a call cancelled before it starts leaves no coroutine unawaited
-        await answer(options, stream, given)
+        await answer(stream, given)
     except ClientGone:
         stream.reset(ErrorCode.CANCEL)
     except Exception:  # noqa: BLE001 - as aiohttp's server: log it and serve the other calls

@@ -22,11 +22,17 @@ class Sender:
         self._call = call
         self._write_seconds = write_seconds
 
-    async def send(self, messages: Iterable[list[bytes] | None], *, yields: bool = True) -> None:
-        """Send messages, batching small ones. A None among them yields to the event loop.
+    def send_now(self, messages: Iterable[bytes]) -> bytes:
+        """Send short messages if that needs no waiting. Else return them, for ``flush``."""
+        pieces: list[bytes] = []
+        for message in messages:
+            pieces += (prefix(len(message)), message)
+            self._call.count_response(len(message))
+        data = b"".join(pieces)
+        return b"" if data and self._stream.send_now(data) else data
 
-        A caller that suspends between two calls anyway can clear ``yields``.
-        """
+    async def send(self, messages: Iterable[list[bytes] | None]) -> None:
+        """Send messages, batching small ones. A None among them yields to the event loop."""
         waiting: list[bytes] = []
         size = 0
         is_first = not self._stream.headers_sent
@@ -39,16 +45,17 @@ class Sender:
             self._call.count_response(message_size)
             size += message_size
             if size >= BATCH_BYTES:
-                await self._flush(waiting)
+                await self.flush(waiting)
                 waiting, size = [], 0
         if waiting:
-            await self._flush(waiting)
+            await self.flush(waiting)
         # Sending never blocks for a fast reader, so yield to the event loop explicitly. The first response is
         # exempt: if it is the only one, it then shares a socket write with the trailers.
-        if yields and not (is_first and self._stream.headers_sent):
+        if not (is_first and self._stream.headers_sent):
             await asyncio.sleep(0)
 
-    async def _flush(self, pieces: list[bytes]) -> None:
+    async def flush(self, pieces: list[bytes]) -> None:
+        """Send messages that have their prefixes, as flow control allows."""
         if not self._stream.headers_sent:
             self._stream.begin(replies.HEADERS)
         if len(pieces) > 1 and sum(map(len, pieces)) <= 2 * BATCH_BYTES:

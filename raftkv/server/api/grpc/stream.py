@@ -3,12 +3,14 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from typing import Final, Protocol
 
+from raftkv.server.api.call_options import CallOptions
 from raftkv.server.api.grpc import frames
 from raftkv.server.api.grpc.frames import ErrorCode, Flag, FrameType
-from raftkv.server.api.http.streams import ClientGone
 from raftkv.server.api.status import Status
+from raftkv.server.api.stream_scope import ClientGone
 from raftkv.server.runtime.scheduler import give_way
 
 STREAM_WINDOW: Final = 256 * 1024
@@ -50,6 +52,9 @@ class DiscardReceiver:
         """See ``Receiver``."""
 
 
+_ANSWERED: Final = DiscardReceiver()
+
+
 class StreamConnection(Protocol):
     """The part of ``Http2Connection`` that a stream uses."""
 
@@ -64,6 +69,9 @@ class StreamConnection(Protocol):
 
     def send(self, data: bytes) -> None:
         """Send frames."""
+
+    def send_last(self, data: bytes) -> None:
+        """Send frames after which their stream has nothing to send for now."""
 
     def end(self, stream: "Stream", data: bytes, *, is_reset: bool = False) -> None:
         """Send a stream's last frames, and close the stream."""
@@ -143,13 +151,24 @@ class Stream:
             return False
         connection.window -= size  # the stream's own window no longer matters
         connection.end(self, frames.response(self.id, headers, data, trailers))
-        self.receiver = DiscardReceiver()  # breaks a cycle, which would leave work for the collector
+        self.receiver = _ANSWERED  # breaks a cycle, which would leave work for the collector
         return True
 
     def begin(self, headers: bytes) -> None:
         """Send the response headers."""
         self.headers_sent = True
         self._connection.send(frames.header_block(self.id, headers))
+
+    def send_now(self, data: bytes) -> bool:
+        """Send one DATA frame. Return False if the headers are missing, or flow control does not allow it."""
+        size = len(data)
+        connection = self._connection
+        if not self.headers_sent or size > self.window or not connection.can_send(size):
+            return False
+        self._window_delta -= size
+        connection.window -= size
+        connection.send_last(frames.data_frame(self.id, data))
+        return True
 
     async def send(
         self,
@@ -173,7 +192,7 @@ class Stream:
                 self._window_delta -= count
                 connection.window -= count
                 data = piece[position : position + count]
-                connection.send(frames.frame(FrameType.DATA, 0, self.id, data))
+                connection.send(frames.data_frame(self.id, data))
                 position += count
                 sent += count
                 if sent >= YIELD_AFTER_BYTES:
@@ -218,3 +237,15 @@ class Stream:
 
 StartCall = Callable[[Stream], Receiver]
 """Starts a call on a stream, and returns the receiver of the stream's data."""
+
+
+@dataclass(slots=True)
+class PreparedCall:
+    """A ``StartCall`` for a gRPC method, whose options can be replaced."""
+
+    start: Callable[[CallOptions, Stream], Receiver]
+    options: CallOptions
+
+    def __call__(self, stream: Stream) -> Receiver:
+        """Start the call."""
+        return self.start(self.options, stream)

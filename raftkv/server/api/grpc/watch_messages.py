@@ -20,7 +20,7 @@ class WatchMessages:
 
     def __init__(self, store: Callable[[], Store], limit: int) -> None:
         self._store = store
-        self._limit = limit
+        self.limit = limit
 
     def messages(self, replies: list[WatchReply]) -> Messages:
         """Yield the messages of ``replies``."""
@@ -44,7 +44,7 @@ class WatchMessages:
 
     def _fragments(self, reply: WatchReply) -> Messages:
         """Split a response into fragments, all but the last with the ``fragment`` flag set."""
-        sizes = FragmentSizes(reply.response, self._limit)
+        sizes = FragmentSizes(reply.response, self.limit)
         events: list[bytes] = []
         for part in event_batches(reply.events(self._store)):
             for event in part:

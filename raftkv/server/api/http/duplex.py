@@ -17,11 +17,13 @@ from raftkv.errors import InvalidRequest, MessageTooSlow, RaftKvError
 from raftkv.schema import json_decode
 from raftkv.server.api.call_metrics import Call, CallMetrics
 from raftkv.server.api.call_options import CallOptions, check_deadline
+from raftkv.server.api.decoding import BodyBudget
 from raftkv.server.api.http import replies, streams
-from raftkv.server.api.http.body import BodyBudget, BodyTooSlow, PartialMessage, body_values
+from raftkv.server.api.http.body import BodyTooSlow, PartialMessage, body_values
 from raftkv.server.api.http.json_stream import JsonSplitter
 from raftkv.server.api.routes import DuplexRoute
 from raftkv.server.api.status import CANCELED, UNKNOWN_CODE, Status
+from raftkv.server.api.stream_scope import ClientGone, StreamScope, stream_scope
 from raftkv.server.auth.principal import Caller, acting_as
 from raftkv.server.node.node import Node
 
@@ -90,7 +92,7 @@ class DuplexCalls:
         check_deadline(options.seconds)
         token = options.token or (_bearer(request) if upgrade else "")
         caller, options = await self._caller_of(options._replace(token=token))
-        scope = streams.stream_scope(
+        scope = stream_scope(
             self._node, options.seconds, request.transport, needs_leader=options.needs_leader
         )
         with self._calls.begin(route.counts, request.headers, stream=True) as call, acting_as(caller):
@@ -99,7 +101,7 @@ class DuplexCalls:
             return await self._serve_body(request, route, scope, call)
 
     async def _serve_body(
-        self, request: web.BaseRequest, route: DuplexRoute, scope: streams.StreamScope, call: Call
+        self, request: web.BaseRequest, route: DuplexRoute, scope: StreamScope, call: Call
     ) -> web.StreamResponse:
         """Serve the requests in an HTTP body while the body is still arriving."""
         values = body_values(request, self._limit, self._message_limit, self._budget)
@@ -150,7 +152,7 @@ class DuplexCalls:
         return request
 
     async def _serve_socket(
-        self, request: web.BaseRequest, route: DuplexRoute, scope: streams.StreamScope, call: Call
+        self, request: web.BaseRequest, route: DuplexRoute, scope: StreamScope, call: Call
     ) -> web.StreamResponse:
         """Serve the call over a WebSocket, one response per message."""
         socket = web.WebSocketResponse(
@@ -170,7 +172,7 @@ class DuplexCalls:
             if last is not None:
                 await streams.write_chunk(request, partial(socket.send_frame, opcode=WSMsgType.TEXT), last)
             await streams.write_chunk(request, lambda _: socket.close(), b"")
-        except (streams.ClientGone, ConnectionError):
+        except (ClientGone, ConnectionError):
             call.fail(CANCELED)
             streams.drop(request)
         except asyncio.CancelledError:
@@ -179,7 +181,7 @@ class DuplexCalls:
         return socket
 
     async def _send_responses(
-        self, socket: web.WebSocketResponse, route: DuplexRoute, scope: streams.StreamScope, call: Call
+        self, socket: web.WebSocketResponse, route: DuplexRoute, scope: StreamScope, call: Call
     ) -> bytes | None:
         """Send responses until the call ends, and return its error body, if any. Raises ClientGone."""
         encode = self._encode(route)
@@ -211,10 +213,10 @@ class DuplexCalls:
                     yield value
                     pending.completed()
                 pending.update(values.held)
-            end(streams.ClientGone())
+            end(ClientGone())
         except BodyTooSlow:
             self._calls.reject(MessageTooSlow())
-            end(streams.ClientGone())
+            end(ClientGone())
         finally:
             pending.release()
 

@@ -2,8 +2,8 @@
 
 A client sends the same head (request line and headers) with every request of one kind, except for the body's
 length. ``HeaderCache`` lets aiohttp's parser read each head once and remembers the call that it leads to.
-``FastPathConnection`` passes later requests with the same head straight to ``JsonGateway.answer_unary`` and
-writes the response itself.
+``FastPathConnection`` passes later requests with the same head straight to their route, a small one as part
+of a batch, and writes the response itself.
 
 There is still only one parser. A head that it rejects, and every request that is not an ordinary call with
 a small body, takes the plain path of ``HttpConnection``. Clients get the same responses on both paths.
@@ -13,7 +13,7 @@ import asyncio
 import re
 from collections.abc import Callable, Mapping
 from contextvars import Context
-from functools import lru_cache
+from functools import lru_cache, partial
 from http import HTTPStatus
 from itertools import chain
 from typing import Any, Final, NamedTuple
@@ -24,14 +24,17 @@ from multidict import CIMultiDict
 
 from raftkv.errors import InvalidRequest, RaftKvError
 from raftkv.schema import json_decode
-from raftkv.server.api.call_metrics import VERSION_HEADER
+from raftkv.server.api.batches import BatchedCall
+from raftkv.server.api.call_metrics import VERSION_HEADER, Call
 from raftkv.server.api.call_options import CallOptions, check_deadline, options_of
+from raftkv.server.api.decoding import decode_small
 from raftkv.server.api.http import replies, streams
 from raftkv.server.api.http.connection import END_OF_HEAD, IDLE_SECONDS, HttpConnection, RequestHead
 from raftkv.server.api.http.gateway import Answer, JsonGateway
 from raftkv.server.api.limits import ConnectionLimits
 from raftkv.server.api.routes import DuplexRoute, Route, StreamRoute
-from raftkv.server.api.status import UNKNOWN_CODE, Status
+from raftkv.server.api.status import CANCELED, INTERNAL_ERROR, UNKNOWN_CODE, Status
+from raftkv.server.api.stream_scope import ClientGone
 from raftkv.server.auth.principal import acting_as
 
 TESTED_VERSIONS: Final = re.compile(r"3\.14\.([4-9]|\d\d+)")
@@ -201,7 +204,8 @@ class FastPathConnection(HttpConnection):
         super().__init__(manager, loop, limits)
         self._heads = heads
         self._is_closing = False
-        self._call: asyncio.Task[None] | None = None  # the fast-path request in flight
+        self._call: asyncio.Task[None] | BatchedCall | None = None  # the fast-path request in flight
+        self._ended: asyncio.Future[None] | None = None  # ``shutdown`` waits here for that request
         self._held = b""  # received, but not yet assigned to either path
         self._idle_since: float | None = None  # set while aiohttp's own idle timer is off
 
@@ -244,16 +248,20 @@ class FastPathConnection(HttpConnection):
 
     async def shutdown(self, timeout: float | None = 15.0) -> None:  # noqa: ASYNC109 - aiohttp's signature
         """Give a request in flight up to ``timeout`` seconds to finish, then close."""
+        if self._call is not None:
+            self._ended = self._loop.create_future()
+            await asyncio.wait({self._ended}, timeout=timeout)
         if (call := self._call) is not None:
-            await asyncio.wait({call}, timeout=timeout)
             call.cancel()
-            await asyncio.wait({call})
+            if isinstance(call, asyncio.Task):
+                await asyncio.wait({call})
         await super().shutdown(timeout)
 
     def connection_lost(self, exc: BaseException | None) -> None:
         """Cancel the request in flight."""
         if self._call is not None:
             self._call.cancel()
+            self._release()  # a task that has not started yet would never do so
         super().connection_lost(exc)
 
     def _take_plain_path(self, data: bytes) -> None:
@@ -265,30 +273,104 @@ class FastPathConnection(HttpConnection):
         self._held = data[request.end :]
         body = data[request.start : request.end]
         # asyncio reads in the context of the call that last resumed reading, which holds its principal
-        self._call = self._loop.create_task(self._serve(request, body), context=Context())
+        self._call = Context().run(self._start_call, request, body)
+
+    def _start_call(self, request: CachedRequest, body: bytes) -> asyncio.Task[None] | BatchedCall:
+        """Start a call: in the next batch if it is a small one, else in a task."""
+        route, options, routes = request.call.route, request.call.options, request.call.gateway.routes
+        if isinstance(route, Route) and route.is_batched:
+            message = decode_small(json_decode.decode, route.request, body)
+            if message is not None:
+                call = routes.calls.begin(route.counts, options.headers)
+                call.count_request(len(body))
+                return routes.start(route, message, options, partial(self._end_batched, request, call))
+        return self._loop.create_task(self._serve(request, body))
+
+    def _end_batched(self, request: CachedRequest, call: Call, done: BatchedCall) -> None:
+        try:
+            answer = request.call.gateway.encode(done.result(), call, is_small=True)
+        except (RaftKvError, TimeoutError) as error:
+            answer = Answer.failure(call.reject(error))
+        except asyncio.CancelledError:
+            call.fail(CANCELED)
+            self._give_up()
+            return
+        except Exception as error:  # noqa: BLE001
+            call.fail(INTERNAL_ERROR)
+            self._report_bug(request, error)
+            return
+        finally:
+            call.end()
+        self._reply(request, answer)
 
     async def _serve(self, request: CachedRequest, body: bytes) -> None:
-        call, is_last, is_sent = request.call, request.is_last, False
+        call = request.call
         try:
-            try:
-                match call.route:
-                    case Route():
-                        answer = await call.gateway.answer_unary(call.route, call.options, body)
-                    case DuplexRoute():
-                        answer = await _answer_once(call.gateway, call.route, call.options, body)
-            except Exception as error:  # noqa: BLE001 - an internal error, reported as aiohttp does it
-                self.log_exception("Error handling request", exc_info=error)
-                answer, is_last = Answer(500, b"500 Internal Server Error"), True
-            head = _raw_head(answer.status, call.origin, is_last=is_last)
-            await self._send(head, answer, is_stream=call.body_pattern is not None and answer.status == 200)
-            is_sent = True
-        except streams.ClientGone:
-            pass
-        finally:
-            self._call = None
-            self._idle_since = self.now()
-            if not is_sent:
-                self._abort()  # no response may follow one that is partial or missing
+            match call.route:
+                case Route():
+                    answer = await call.gateway.answer_unary(call.route, call.options, body)
+                case DuplexRoute():
+                    answer = await _answer_once(call.gateway, call.route, call.options, body)
+        except asyncio.CancelledError:
+            self._give_up()
+            raise
+        except Exception as error:  # noqa: BLE001
+            self._report_bug(request, error)
+        else:
+            self._reply(request, answer)
+
+    def _report_bug(self, request: CachedRequest, error: Exception) -> None:
+        """Log an internal error and answer with status 500, as aiohttp does."""
+        self.log_exception("Error handling request", exc_info=error)
+        self._reply(request._replace(is_last=True), Answer(500, b"500 Internal Server Error"))
+
+    def _reply(self, request: CachedRequest, answer: Answer) -> None:
+        """Send a response. Only a long one, or one to a client that is slow to read, needs a task."""
+        if self.transport is None:
+            self._give_up()
+            return
+        head = _raw_head(answer.status, request.call.origin, is_last=request.is_last)
+        if answer.more is not None:
+            self.transport.write(_raw_stream(head))
+        elif request.call.body_pattern is not None and answer.status == 200:
+            self.transport.write(_raw_line(head, answer.body))
+        else:
+            self.transport.write(_raw_message(head, answer.body))
+        if answer.more is None and not self.writing_paused:
+            self._finish(is_last=request.is_last)
+        else:
+            self._call = self._loop.create_task(self._send_rest(answer, is_last=request.is_last))
+
+    async def _send_rest(self, answer: Answer, *, is_last: bool) -> None:
+        writer = http.StreamWriter(self, self._loop)
+        try:
+            if answer.more is not None:
+                writer.enable_chunking()
+                for chunk in chain((answer.body,), answer.more):
+                    await streams.write_in_time(self.limits, writer.write, chunk)
+                    await answer.turn()
+            await streams.write_in_time(self.limits, lambda _: writer.write_eof(), b"")
+        except ClientGone:
+            self._give_up()
+        except BaseException:
+            self._give_up()
+            raise
+        else:
+            self._finish(is_last=is_last)
+
+    def _give_up(self) -> None:
+        self._abort()  # no response may follow one that is partial or missing
+        self._finish(is_last=True)
+
+    def _release(self) -> None:
+        self._call = None
+        if self._ended is not None and not self._ended.done():
+            self._ended.set_result(None)
+
+    def _finish(self, *, is_last: bool) -> None:
+        """End the request in flight, and go on with any that the client has pipelined."""
+        self._release()
+        self._idle_since = self.now()
         if is_last or self._is_closing:
             self.force_close()
         elif self._held:
@@ -296,24 +378,6 @@ class FastPathConnection(HttpConnection):
             if self.transport is not None:
                 self.transport.resume_reading()
             self._take_plain_path(held)  # aiohttp limits how far a client may pipeline
-
-    async def _send(self, head: bytes, answer: Answer, *, is_stream: bool) -> None:
-        transport = self.transport
-        if transport is None:
-            raise streams.ClientGone
-        if answer.more is None:
-            serialize = _raw_line if is_stream else _raw_message
-            transport.write(serialize(head, answer.body))
-            if not self.writing_paused:
-                return
-        writer = http.StreamWriter(self, self._loop)
-        if answer.more is not None:
-            transport.write(_raw_stream(head))
-            writer.enable_chunking()
-            for chunk in chain((answer.body,), answer.more):
-                await streams.write_in_time(self.limits, writer.write, chunk)
-                await answer.turn()
-        await streams.write_in_time(self.limits, lambda _: writer.write_eof(), b"")
 
 
 async def _answer_once(gateway: JsonGateway, route: DuplexRoute, options: CallOptions, body: bytes) -> Answer:

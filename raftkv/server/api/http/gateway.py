@@ -19,8 +19,9 @@ from raftkv.schema.maintenance import SnapshotRequest
 from raftkv.schema.watch import WatchRequest
 from raftkv.server.api.call_metrics import Call
 from raftkv.server.api.call_options import CallOptions, address_of, check_deadline, options_of
+from raftkv.server.api.decoding import PARTS_PER_OPERATION, Budgets, RequestDecoder
 from raftkv.server.api.http import replies, streams
-from raftkv.server.api.http.body import BodyTooSlow, Budgets, RequestDecoder, read_body
+from raftkv.server.api.http.body import BodyTooSlow, read_body
 from raftkv.server.api.http.duplex import DuplexCalls, is_upgrade
 from raftkv.server.api.http.watch_json import WatchJson
 from raftkv.server.api.routes import (
@@ -34,14 +35,12 @@ from raftkv.server.api.routes import (
     item_count,
 )
 from raftkv.server.api.status import DEADLINE_EXCEEDED, Status
+from raftkv.server.api.stream_scope import ClientGone, stream_scope
 from raftkv.server.auth.principal import acting_as
 from raftkv.server.node.node import Node
-from raftkv.server.runtime.scheduler import Scheduler, give_way
+from raftkv.server.runtime.scheduler import give_way
 from raftkv.server.service.checks import MESSAGE_OVERHEAD_BYTES
 from raftkv.tls.x509 import common_name
-
-PARTS_PER_OPERATION = 16
-"""JSON members and array elements allowed per txn operation; a body with more fails with TooManyOps."""
 
 
 @dataclass(slots=True)
@@ -158,7 +157,24 @@ class JsonGateway:
                 response = await self.routes.answer(route, message, options)
             except (RaftKvError, TimeoutError) as error:
                 return Answer.failure(call.reject(error))
-            return _encode(response, call, self._node.scheduler, is_small=is_small)
+            return self.encode(response, call, is_small=is_small)
+
+    def encode(self, response: object, call: Call, *, is_small: bool) -> Answer:
+        """Encode a response, in chunks if it is large. Report a small call to the scheduler."""
+        scheduler = self._node.scheduler
+        if item_count(response) <= SMALL_RESPONSE_ITEMS:
+            if is_small:
+                scheduler.record_small_request(response)
+            body = json_encode.encode(response)
+            call.count_response(len(body))
+            return Answer(200, body)
+        chunks = json_encode.encode_chunks(response)
+        first = next(chunks)
+        call.count_response(len(first))
+        second = next(chunks, None)
+        return Answer(
+            200, first, None if second is None else _counted(chain((second,), chunks), call), scheduler.next
+        )
 
     def _answer_first(self, route: StreamRoute) -> Callable[[AsyncIterator[Any]], AsyncGenerator[Any, None]]:
         """Adapt a server-streaming route to a WebSocket: serve the first request and ignore the rest."""
@@ -183,27 +199,10 @@ class JsonGateway:
             return replies.error(call.fail(DEADLINE_EXCEEDED))
         except RaftKvError as error:
             return streams.error_response(call.reject(error))
-        scope = streams.stream_scope(
+        scope = stream_scope(
             self._node, options.seconds, request.transport, needs_leader=options.needs_leader
         )
         return await streams.answer_stream(request, route.call(message), scope, call)
-
-
-def _encode(response: object, call: Call, scheduler: Scheduler, *, is_small: bool) -> Answer:
-    """Encode a response, in chunks if it is large. Report small calls to the scheduler as foreground work."""
-    if item_count(response) <= SMALL_RESPONSE_ITEMS:
-        if is_small:
-            scheduler.record_small_request(response)
-        body = json_encode.encode(response)
-        call.count_response(len(body))
-        return Answer(200, body)
-    chunks = json_encode.encode_chunks(response)
-    first = next(chunks)
-    call.count_response(len(first))
-    second = next(chunks, None)
-    return Answer(
-        200, first, None if second is None else _counted(chain((second,), chunks), call), scheduler.next
-    )
 
 
 def _counted(chunks: Iterator[bytes], call: Call) -> Iterator[bytes]:
@@ -224,6 +223,6 @@ async def _reply(request: web.BaseRequest, answer: Answer) -> web.StreamResponse
         for chunk in answer.more:
             await streams.write_chunk(request, reply.write, chunk)
             await answer.turn()
-    except streams.ClientGone:
+    except ClientGone:
         streams.drop(request)
     return reply

@@ -1,11 +1,11 @@
 """Streamed responses: one line of JSON per message, as etcd's gateway sends them."""
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable
-from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
+from contextlib import aclosing
 from functools import partial
 from http import HTTPStatus
-from typing import Any, TypeAlias
+from typing import Any
 
 from aiohttp import web
 from aiohttp.abc import AbstractStreamWriter
@@ -15,26 +15,17 @@ from raftkv.errors import RaftKvError
 from raftkv.schema import json_encode
 from raftkv.schema.json_encode import quote
 from raftkv.server.api.call_metrics import Call
-from raftkv.server.api.call_options import address_of
 from raftkv.server.api.http import replies
 from raftkv.server.api.limits import ConnectionLimits
 from raftkv.server.api.status import CANCELED, Status
-from raftkv.server.node.node import Node
+from raftkv.server.api.stream_scope import ClientGone, StreamScope
 
 MAX_CHUNK_BYTES = 4 << 20
 """Each line is one HTTP chunk, because some clients treat chunks as messages. A longer line is split."""
 
 
-StreamScope: TypeAlias = AbstractAsyncContextManager[Callable[[Exception], None]]
-"""The context manager that ``stream_scope`` returns."""
-
-
 BATCH_BYTES = 64 * 1024
 """Short lines are batched until they reach this many bytes."""
-
-
-class ClientGone(Exception):
-    """The client closed the connection or stopped reading."""
 
 
 def _limits_of(request: web.BaseRequest) -> ConnectionLimits:
@@ -95,37 +86,6 @@ def drop_later(request: web.BaseRequest, transport: asyncio.Transport | None) ->
 def one_line(response: Any) -> Iterable[bytes]:
     """Encode a response as one ``{"result":...}`` line."""
     return (b'{"result":%s}\n' % json_encode.encode(response),)
-
-
-@asynccontextmanager
-async def stream_scope(
-    node: Node, seconds: float | None, transport: asyncio.BaseTransport | None, *, needs_leader: bool
-) -> AsyncIterator[Callable[[Exception], None]]:
-    """Register an open stream, and interrupt the block when the stream must end.
-
-    Yields a function that ends the stream with a given error. Raises that error, NoLeader, NodeStopped,
-    TooManyStreams, or TimeoutError after ``seconds``. ``transport`` identifies the client.
-    """
-    ended: list[Exception] = []
-    try:
-        async with asyncio.timeout(seconds) as limit:
-
-            def end(error: Exception) -> None:
-                ended.append(error)
-                if not limit.expired():
-                    limit.reschedule(0.0)
-
-            node.streams.add(end, needs_leader=needs_leader, address=address_of(transport))
-            try:
-                if needs_leader and not node.has_leader:
-                    await node.streams.wait_for_leader(lambda: node.has_leader)
-                yield end
-            finally:
-                node.streams.remove(end)
-    except TimeoutError:
-        if ended:
-            raise ended[0] from None
-        raise
 
 
 async def answer_stream(

@@ -53,7 +53,8 @@ def histograms(name: str, text: str, found: Iterable[tuple[Labels, Histogram]]) 
     """Return a histogram for each set of labels."""
     lines: list[str] = []
     for labels, one in found:
-        below, begin = 0, f"{name}_bucket{{{_inside({**labels, 'le': ''})[:-1]}"
+        others = f"{_inside(labels)}," if labels else ""
+        below, begin = 0, f'{name}_bucket{{{others}le="'
         for bound, count in zip((*one.bounds, float("inf")), one.buckets, strict=True):
             below += count
             lines.append(f'{begin}{_number(bound)}"}} {below}')
@@ -68,7 +69,8 @@ def _line(name: str, labels: Labels, value: float) -> str:
 
 
 def _inside(labels: Labels) -> str:
-    return ",".join([f'{label}="{text.translate(_ESCAPES)}"' for label, text in labels.items()])
+    """Format labels in alphabetical order, as etcd does: scripts search the text for whole lines."""
+    return ",".join([f'{label}="{text.translate(_ESCAPES)}"' for label, text in sorted(labels.items())])
 
 
 def _number(value: float) -> str:

@@ -25,6 +25,7 @@ from raftkv.server.api.http import replies
 from raftkv.server.api.http.replies import EndpointHandler, Query
 from raftkv.server.api.status import status_of
 from raftkv.server.node.node import Node
+from raftkv.trace import describe
 
 Check = Callable[[], Awaitable[str]]
 """A health check. It returns the reason for a failure, or the empty string on success."""
@@ -83,9 +84,18 @@ class HealthEndpoints:
         if serializable:
             return ""
         if not self._node.has_leader:
-            return "RAFT NO LEADER"
+            return self._why_no_leader()
         text = "" if unwritable else await self._linearizable_read()
         return f"RANGE ERROR:{text}" if text else ""
+
+    def _why_no_leader(self) -> str:
+        """Return etcd's words, followed by the cause if the voting rule has dropped a vote."""
+        names = {member.id: member.name for member in self._node.members()}
+        causes = [
+            describe(vote, lambda member: names.get(member) or f"{member:x}")
+            for vote in self._node.handshake.dropped_votes[:1]
+        ]
+        return ": ".join(["RAFT NO LEADER", *causes])
 
     # ---------------------------------------------------------------- livez, readyz
 

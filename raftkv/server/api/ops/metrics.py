@@ -12,7 +12,7 @@ from aiohttp import web
 from raftkv.platform import limits
 from raftkv.raft import NO_NODE, Role
 from raftkv.schema.maintenance import AlarmType
-from raftkv.server.api.call_metrics import CODE_NAMES, METHODS, CallMetrics
+from raftkv.server.api.call_metrics import CODE_NAMES, CallMetrics
 from raftkv.server.api.http import replies
 from raftkv.server.api.http.replies import Query
 from raftkv.server.api.ops.exposition import (
@@ -257,8 +257,8 @@ def peer_metrics(member: int, traffic: Traffic) -> Iterator[Metric]:
 def call_metrics(calls: CallMetrics, *, extensive: bool) -> Iterator[Metric]:
     """Yield the call counters for every method and status code, including those that are zero."""
     methods = [
-        ({"grpc_type": kind, "grpc_service": service, "grpc_method": name}, calls.methods[service, name])
-        for (service, name), kind in sorted(METHODS.items())
+        ({"grpc_type": method.kind.value, "grpc_service": method.service, "grpc_method": method.name}, counts)
+        for method, counts in sorted(calls.methods.items())
     ]
     name = "grpc_server_"
     yield counters(f"{name}started_total", "Calls started.", [(of, found.started) for of, found in methods])

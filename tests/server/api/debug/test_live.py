@@ -13,8 +13,9 @@ import pytest
 from raftkv.server.api.debug import live as live_page
 from raftkv.server.api.debug.live import sources_of
 from raftkv.server.config import Config
-from tests.lab.faults.running import SECONDS, Member, configs, leader_of, running, until
+from tests.lab.faults.running import SECONDS, Member, configs, leader_of, running
 from tests.server.api.http.client import call
+from tests.waiting import until
 
 Frame = dict[str, Any]
 

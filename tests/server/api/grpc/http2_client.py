@@ -107,13 +107,6 @@ class Client:
         return (await self.next(stream, StreamReset)).error_code
 
 
-async def until(condition):
-    """Wait for a state of the server that it does not report to the client."""
-    async with asyncio.timeout(SECONDS):
-        while not condition():
-            await asyncio.sleep(0.001)
-
-
 @asynccontextmanager
 async def connected(port, tls=None):
     reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=tls)

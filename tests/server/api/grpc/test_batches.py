@@ -1,18 +1,28 @@
-"""Reads and keepalives that arrive together share a read barrier, and still get their own responses."""
+"""Calls and keepalives that arrive together are served in a batch, and still get their own responses."""
 
 import asyncio
 import gzip
 from collections import defaultdict
 from collections.abc import AsyncIterator
+from unittest.mock import Mock
 
 import pytest
 from h2.events import DataReceived, ResponseReceived, StreamEnded, StreamReset, TrailersReceived
+from h2.settings import SettingCodes
 
 from raftkv.errors import RequestTimedOut
 from raftkv.raft import NO_NODE
 from raftkv.schema import protobuf
-from raftkv.schema.kv import PutRequest, RangeRequest, RangeResponse
+from raftkv.schema.kv import (
+    DeleteRangeRequest,
+    PutRequest,
+    RangeRequest,
+    RangeResponse,
+    RequestOp,
+    TxnRequest,
+)
 from raftkv.schema.lease import LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse
+from raftkv.server.api.grpc.connection import Http2Connection
 from raftkv.server.node.renewals import MAX_BATCH_LEASES
 from raftkv.server.service import KvService
 from raftkv.server.state.auth.store import MEMBER, Principal
@@ -85,7 +95,7 @@ async def client(port: int) -> AsyncIterator[Client]:
 
 async def counted(port: int, code: str) -> int:
     page = (await exchange(port, b"GET /metrics HTTP/1.0\r\n\r\n")).decode()
-    labels = f'grpc_code="{code}",grpc_type="unary",grpc_service="etcdserverpb.KV",grpc_method="Range"'
+    labels = f'grpc_code="{code}",grpc_method="Range",grpc_service="etcdserverpb.KV",grpc_type="unary"'
     return int(page.partition(f"grpc_server_handled_total{{{labels}}} ")[2].split()[0])
 
 
@@ -122,13 +132,23 @@ async def test_failed_barrier_fails_every_read(client: Client, node: FakeNode) -
 
 
 async def test_bug_in_one_read_resets_only_its_stream(client: Client, monkeypatch, caplog) -> None:
-    read_key = KvService.read_key
-    monkeypatch.setattr(KvService, "read_key", lambda kv, one: read_key(kv, one) if one == KEY else 1 / 0)
+    monkeypatch.setattr(KvService, "_authorize_read", lambda _, one: one == KEY or 1 / 0)
     assert await client.results(await client.read(RangeRequest(b"b"), KEY)) == ["reset", "0"]
     assert "ZeroDivisionError" in caplog.text
 
 
-async def test_batch_is_cancelled_with_its_last_read(client: Client, node: FakeNode, port: int) -> None:
+async def test_reset_cancels_only_its_own_read(client: Client, node: FakeNode, port: int) -> None:
+    node.hold.clear()
+    first, second = await client.read(KEY, KEY)
+    await client.sync()
+    client.h2.reset_stream(first)
+    await client.sync()
+    node.hold.set()
+    assert await client.results([second]) == ["0"]
+    assert await counted(port, "Canceled") == 1
+
+
+async def test_barrier_is_abandoned_with_its_last_read(client: Client, node: FakeNode) -> None:
     node.hold.clear()
     for number in await client.read(KEY, KEY):
         await client.sync()
@@ -136,7 +156,6 @@ async def test_batch_is_cancelled_with_its_last_read(client: Client, node: FakeN
         client.h2.reset_stream(number)
     await client.sync()
     assert node.cancelled.is_set()
-    assert await counted(port, "Canceled") == 2
 
 
 async def test_read_is_served_after_a_batch_that_was_cancelled_before_it_began(client: Client) -> None:
@@ -144,11 +163,29 @@ async def test_read_is_served_after_a_batch_that_was_cancelled_before_it_began(c
     assert await client.results(await client.read(KEY)) == ["0"]
 
 
-async def test_only_reads_with_a_distant_deadline_are_batched(client: Client, node: FakeNode) -> None:
-    assert await client.results(await client.read(KEY, KEY, headers=[("grpc-timeout", "30S")])) == ["0"] * 2
-    assert node.barriers == 1
+@pytest.mark.parametrize(
+    ("method", "request_"),
+    [
+        ("Range", KEY),
+        ("Range", RangeRequest(b"a", b"b")),
+        ("Put", PutRequest(b"a")),
+        ("DeleteRange", DeleteRangeRequest(b"a")),
+        ("Txn", TxnRequest(success=[RequestOp(request_put=PutRequest(b"%d" % key)) for key in range(20)])),
+    ],
+)
+async def test_calls_keep_their_deadlines_without_a_task(client: Client, node, method, request_) -> None:
+    await client.sync()
     node.hold.clear()
-    assert await client.results(await client.read(KEY, headers=[("grpc-timeout", "1m")])) == ["4"]
+    tasks = asyncio.all_tasks()
+    patient, hasty = (
+        client.add(f"KV/{method}", raw.framed(request_), ("grpc-timeout", timeout))
+        for timeout in ("1H", "1m")
+    )
+    await client.flush()
+    assert await client.results([hasty]) == ["4"]
+    assert asyncio.all_tasks() <= tasks
+    node.hold.set()
+    assert await client.results([patient]) == ["0"]
 
 
 async def test_read_is_checked_as_on_the_plain_path(client: Client, node: FakeNode) -> None:
@@ -170,7 +207,7 @@ async def test_read_is_denied_if_auth_is_enabled_while_it_waits(client: Client, 
     assert await client.results(numbers) == ["3"]
 
 
-@pytest.mark.parametrize("request_", [KEY, RangeRequest(b"a", b"b")], ids=["batched", "plain"])
+@pytest.mark.parametrize("request_", [KEY, RangeRequest(b"a", b"b")], ids=["key", "range"])
 async def test_read_does_not_act_as_the_user_of_another_call(client: Client, node, request_) -> None:
     """A compressed request pauses reading, and asyncio resumes it in the context of that request's call."""
     data = gzip.compress(protobuf.encode(LeaseKeepAliveRequest(7)))
@@ -196,6 +233,35 @@ async def test_keepalives_share_a_barrier_and_keep_their_order(client: Client, n
     assert node.barriers == 1
     assert await client.renew(*[7] * (MAX_BATCH_LEASES + 2)) == ("0", [(7, 60)] * (MAX_BATCH_LEASES + 2))
     assert node.barriers == 3
+
+
+async def test_keepalives_on_an_open_stream_keep_to_the_clients_window(client: Client) -> None:
+    """The client's library fails if it gets more than its window."""
+    client.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 40})
+    await client.sync()
+    number = client.h2.get_next_available_stream_id()
+    fields = dict(raw.HEADERS) | {":path": "/etcdserverpb.Lease/LeaseKeepAlive"}
+    client.h2.send_headers(number, list(fields.items()))
+    leases = []
+    for count in (1, 1, 1, 9, 1):
+        batch = range(len(leases) + 1, len(leases) + 1 + count)
+        client.h2.send_data(number, b"".join(raw.framed(LeaseKeepAliveRequest(one)) for one in batch))
+        leases += batch
+        await client.sync()
+    client.h2.end_stream(number)
+    await client.flush()
+    assert await client.results([number]) == ["0"]
+    assert [one.ID for one in client.messages(LeaseKeepAliveResponse, number)] == leases
+
+
+async def test_nothing_is_written_to_a_lost_connection() -> None:
+    connection, transport = Http2Connection(Mock(), Mock(), lambda: 0.0), Mock()
+    connection.connection_made(transport)
+    transport.reset_mock()
+    connection.send(b"a response")
+    connection.connection_lost(None)
+    await asyncio.sleep(0)
+    transport.write.assert_not_called()
 
 
 async def test_keepalives_are_not_answered_without_their_barrier(client: Client, node: FakeNode) -> None:

@@ -232,7 +232,7 @@ async def test_grpc_calls_are_counted_like_json_calls(channel: Channel, clients:
     await call(channel, PUT, PutRequest(b"a"), metadata={"client-api-version": "3.5"})
     await failure(channel, PUT, PutRequest())
     page = (await exchange(clients.addresses[0][1], b"GET /metrics HTTP/1.0\r\n\r\n")).decode()
-    of = 'grpc_type="unary",grpc_service="etcdserverpb.KV",grpc_method="Put"'
+    of = 'grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"'
     for code in ("OK", "InvalidArgument"):
         assert f'grpc_server_handled_total{{grpc_code="{code}",{of}}} 1\n' in page
-    assert 'etcd_server_client_requests_total{type="unary",client_api_version="3.5"} 1' in page
+    assert 'etcd_server_client_requests_total{client_api_version="3.5",type="unary"} 1' in page

@@ -7,7 +7,8 @@ from hypothesis import strategies as st
 
 from raftkv.server.api.call_options import CallOptions, seconds_of
 from raftkv.server.api.grpc.frames import Http2Error
-from raftkv.server.api.grpc.headers import MAX_CACHED_CALLS, HeaderDecoder, PreparedCall
+from raftkv.server.api.grpc.headers import MAX_CACHED_CALLS, HeaderDecoder
+from raftkv.server.api.grpc.stream import PreparedCall
 from raftkv.server.api.limits import DEFAULT
 
 FIELDS = [(":method", "POST"), (":path", "/etcdserverpb.KV/Range"), ("token", "alice")]

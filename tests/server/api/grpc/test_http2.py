@@ -14,13 +14,15 @@ from hpack import Encoder
 from raftkv.schema.kv import PutRequest
 from raftkv.schema.lease import LeaseGrantRequest
 from raftkv.server import api
+from raftkv.server.api import assembly
 from raftkv.server.api.grpc import frames
 from raftkv.server.api.grpc.frames import ErrorCode, Flag, FrameType, Setting
 from raftkv.server.api.grpc.http2 import MAX_ENDPOINT_REQUESTS, MAX_FIELDS
 from raftkv.server.config import Config
-from tests.server.api.grpc.http2_client import SECONDS, connected, until
+from tests.server.api.grpc.http2_client import SECONDS, connected
 from tests.server.api.grpc.raw import HEADERS, framed
 from tests.server.api.http import client as http_client
+from tests.waiting import until
 
 KEY = b'{"key":"YQ=="}'
 WATCH = b'{"create_request":{"key":"YQ=="}}'
@@ -43,7 +45,7 @@ async def router(node):
 
 @pytest.fixture
 async def port(router):
-    async with serving(api._client_listener(router)) as port:
+    async with serving(assembly._client_listener(router)) as port:
         yield port
 
 

@@ -19,7 +19,7 @@ from raftkv.schema.kv import (
     SortOrder,
     SortTarget,
 )
-from raftkv.server.api.call_metrics import CANCELED, RANGE_STREAM
+from raftkv.server.api.call_metrics import CANCELED
 from raftkv.server.service import KvService, kv
 from tests.schema.declared import google_classes
 from tests.server.api.auth_member import member
@@ -27,7 +27,7 @@ from tests.server.api.grpc.client import connected, streamed
 from tests.server.api.http.client import exchange
 from tests.server.service.fake_node import MEMBER
 
-METHOD = "/".join(RANGE_STREAM)
+METHOD = "etcdserverpb.KV/RangeStream"
 ALL = RangeRequest(b"a", b"b")
 
 
@@ -119,7 +119,7 @@ async def test_only_a_linearizable_stream_waits_for_a_barrier_and_learners_serve
 async def test_client_that_does_not_read_holds_the_stream_back(channel, node, clients):
     """The client's window of 4 MiB takes 16 chunks of the 200."""
     fill(node, 200, bytes(kv.RANGE_CHUNK_BYTES))
-    counts = clients._handler.__self__._routes.calls.methods[RANGE_STREAM]
+    counts = clients._handler.__self__._routes.by_grpc_path[f"/{METHOD}"].counts
     async with streamed(channel, METHOD) as stream:
         await stream.send_message(ALL, end=True)
         await stream.recv_message()
@@ -131,7 +131,7 @@ async def test_client_that_does_not_read_holds_the_stream_back(channel, node, cl
         while not counts.handled[CANCELED]:
             await asyncio.sleep(0)
     page = (await exchange(clients.addresses[0][1], b"GET /metrics HTTP/1.0\r\n\r\n")).decode()
-    labels = 'grpc_type="server_stream",grpc_service="etcdserverpb.KV",grpc_method="RangeStream"'
+    labels = 'grpc_method="RangeStream",grpc_service="etcdserverpb.KV",grpc_type="server_stream"'
     assert f'grpc_server_handled_total{{grpc_code="Canceled",{labels}}} 1\n' in page
 
 

@@ -8,7 +8,8 @@ from aiohttp import StreamReader
 from aiohttp.base_protocol import BaseProtocol
 
 from raftkv.errors import MessageTooLarge, TooManyRequests
-from raftkv.server.api.http.body import BodyBudget, BodyTooSlow, _read_pieces, body_values
+from raftkv.server.api.decoding import BodyBudget
+from raftkv.server.api.http.body import BodyTooSlow, _read_pieces, body_values
 
 
 def stream(*pieces: bytes, ends: bool = True) -> StreamReader:

@@ -3,7 +3,7 @@
 import asyncio
 import base64
 import json
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import aclosing
 from typing import Any
 
@@ -22,6 +22,7 @@ from tests.server.api.http.test_streams import stream_error
 from tests.server.api.http.websocket import ACCEPT, BINARY, CLOSE, PING, PONG, TEXT, Socket
 from tests.server.service.fake_node import CLUSTER, MEMBER, FakeNode
 from tests.server.state.requests import put
+from tests.waiting import until
 
 WATCH = "/v3/watch"
 HEADER = b'"header":{"cluster_id":"%d","member_id":"%d","revision":"%%d","raft_term":"2"}' % (CLUSTER, MEMBER)
@@ -94,12 +95,6 @@ class Stream:
 
 async def write(node: FakeNode, key: bytes = b"k", value: bytes = b"v") -> None:
     await node.propose(PutRequest(key, value))
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(5):
-        while not condition():
-            await asyncio.sleep(0.001)
 
 
 async def whole(port: int, body: bytes, chunks: int, headers: str = "") -> list[bytes]:

@@ -13,7 +13,7 @@ from raftkv.raft import NO_NODE
 from raftkv.schema.kv import PutRequest
 from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
 from raftkv.server import api
-from raftkv.server.api.call_metrics import CODE_NAMES, METHODS, PATHS, RANGE_STREAM
+from raftkv.server.api.call_metrics import CODE_NAMES, COUNTED
 from raftkv.server.api.ops.exposition import counters, gauge, histogram, render
 from raftkv.server.config import Config
 from raftkv.server.runtime.event_bus import EventBus
@@ -107,23 +107,19 @@ async def test_every_metric_of_etcds_alerts_and_dashboard_exists() -> None:
 
 async def test_every_method_and_code_is_exported_before_any_call(port: int) -> None:
     page = await scrape(port)
-    for (service, name), kind in METHODS.items():
-        of = {"grpc_service": service, "grpc_method": name, "grpc_type": kind}
+    for method in COUNTED:
+        of = {"grpc_service": method.service, "grpc_method": method.name, "grpc_type": method.kind}
         for metric in ("started_total", "msg_received_total", "msg_sent_total"):
             assert page(f"grpc_server_{metric}", **of) == 0
         assert [page("grpc_server_handled_total", grpc_code=code, **of) for code in CODE_NAMES] == [0] * 17
     assert "grpc_server_handling_seconds" not in page.types
 
 
-def test_every_call_has_a_method() -> None:
-    assert {*PATHS.values(), RANGE_STREAM} == {
-        method for method in METHODS if not method[0].startswith("grpc.health")
-    }
-
-
 async def test_the_routes_that_etcd_counts_are_counted(node: FakeNode) -> None:
-    routes = api.Router(node, lambda: 1e9)._routes.by_path  # type: ignore[arg-type]
-    assert {path for path in routes if not path.startswith(("/v3/lock/", "/v3/election/"))} <= set(PATHS)
+    routes = api.Router(node, lambda: 1e9)._routes  # type: ignore[arg-type]
+    exported = routes.calls.methods.values()
+    for path, route in routes.by_path.items():
+        assert (route.counts in exported) != path.startswith(("/v3/lock/", "/v3/election/")), path
 
 
 # ---------------------------------------------------------------- calls

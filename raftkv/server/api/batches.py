@@ -1,0 +1,233 @@
+"""Runner for short calls, which serves them in batches and without a task for each (decision 019).
+
+A task and a timer for its deadline cost about as much as a put itself. So the calls that arrive in one
+iteration of the event loop start together, share one timer, and are resumed directly by the futures that they
+await. Each is the ordinary coroutine of its service, and ends independently of the others.
+
+Such a coroutine may await any future, and is cancelled as in a task. It must not use what needs the current
+task, such as ``asyncio.timeout``, unless it wraps that part in a task of its own.
+
+A call that waits for nothing but a read barrier needs no coroutine either: the batch waits once for all such
+calls. It takes no more calls once it has started, so that wait begins after each of them has arrived.
+"""
+
+import asyncio
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Coroutine
+from contextvars import copy_context
+from math import inf
+from typing import Any, TypeAlias
+
+Begin: TypeAlias = Callable[[], Coroutine[Any, Any, object]]
+"""Returns a call's coroutine, or raises the error that the call ends with."""
+
+OnDone: TypeAlias = Callable[["BatchedCall"], None]
+
+
+class Batches:
+    """Collects the calls of one iteration of the event loop, from all connections."""
+
+    def __init__(self, barrier: Begin) -> None:
+        self._barrier = barrier
+        self._newest: _Batch | None = None
+
+    def start(self, begin: Begin, seconds: float | None, on_done: OnDone) -> "BatchedCall":
+        """Run a call in the next batch, in a copy of the current context and for at most ``seconds``.
+
+        ``on_done`` is called exactly once, and never from within ``start`` or ``BatchedCall.cancel``.
+        """
+        batch = self._newest
+        if batch is None or batch.has_started:
+            batch = self._newest = _Batch()
+        call = _CoroutineCall(batch, begin, on_done)
+        batch.unstarted.append(call)
+        batch.timeouts[call] = inf if seconds is None else seconds
+        return call
+
+    def after_barrier(
+        self, answer: Callable[[Any], object], request: object, seconds: float | None, on_done: OnDone
+    ) -> "BatchedCall":
+        """Like ``start``, for a call that is answered by ``answer(request)`` once the barrier has passed.
+
+        ``answer`` runs in the context of the batch's first such call.
+        """
+        batch = self._newest
+        if batch is None or batch.has_started:
+            batch = self._newest = _Batch()
+        if batch.barrier is None:
+            batch.barrier = self.start(self._barrier, None, batch.pass_barrier)
+        call = _BarrierCall(batch, answer, request, on_done)
+        batch.timeouts[call] = inf if seconds is None else seconds
+        batch.at_barrier[call] = None
+        return call
+
+
+class _Batch:
+    """Calls that start together. ``timeouts`` holds the unfinished ones, with their timeouts in seconds."""
+
+    def __init__(self) -> None:
+        self.loop = asyncio.get_running_loop()
+        self.timeouts: dict[BatchedCall, float] = {}
+        self.unstarted: list[_CoroutineCall] = []
+        self.at_barrier: dict[_BarrierCall, None] = {}
+        self.barrier: BatchedCall | None = None
+        self.has_started = False
+        self._timer: asyncio.TimerHandle | None = None
+        self._own_timers: list[asyncio.TimerHandle] = []
+        self.loop.call_soon(self._start)
+
+    def _start(self) -> None:
+        self.has_started = True
+        now = self.loop.time()
+        calls, self.unstarted = self.unstarted, []
+        for call in calls:
+            call.context.run(call.step)
+        shortest = min(self.timeouts.values(), default=inf)
+        if shortest < inf:
+            self._timer = self.loop.call_at(now + shortest, self._time_each_call, now)
+
+    def _time_each_call(self, started: float) -> None:
+        """Give every call its own timer. Few batches live until their first deadline, and need this."""
+        self._own_timers = [
+            self.loop.call_at(started + seconds, call.expire)
+            for call, seconds in self.timeouts.items()
+            if seconds < inf
+        ]
+
+    def pass_barrier(self, barrier: "BatchedCall") -> None:
+        calls, self.at_barrier, self.barrier = self.at_barrier, {}, None
+        for call in calls:
+            call.end(barrier.error)
+
+    def cancel_timers(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        for timer in self._own_timers:
+            timer.cancel()
+
+
+class BatchedCall(ABC):
+    """One call of a batch."""
+
+    __slots__ = ("_batch", "_on_done", "error")
+
+    _batch: _Batch
+    _on_done: OnDone
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether the call's outcome has been reported."""
+        return self not in self._batch.timeouts
+
+    @abstractmethod
+    def result(self) -> object:
+        """Return the response, or raise the call's error, TimeoutError or CancelledError.
+
+        Only ``on_done`` may call this, and only once.
+        """
+
+    @abstractmethod
+    def cancel(self) -> None:
+        """Abandon the call, unless it has ended."""
+
+    @abstractmethod
+    def expire(self) -> None:
+        """Abandon the call because its deadline has passed, unless it has ended."""
+
+    def end(self, error: BaseException | None) -> None:
+        """Leave the batch, and report the outcome."""
+        self.error = error
+        batch = self._batch
+        del batch.timeouts[self]
+        if not batch.timeouts:
+            batch.cancel_timers()
+        try:
+            self._on_done(self)
+        except Exception as bug:  # noqa: BLE001 - the other calls of the batch must still be served
+            batch.loop.call_exception_handler({"message": "Error ending a call", "exception": bug})
+        # These would form cycles, and keep the request in memory until the next garbage collection.
+        del self._on_done, self.error, error
+
+
+class _BarrierCall(BatchedCall):
+    __slots__ = ("_answer", "_request")
+
+    def __init__(
+        self, batch: _Batch, answer: Callable[[Any], object], request: object, on_done: OnDone
+    ) -> None:
+        self._batch = batch
+        self._answer = answer
+        self._request = request
+        self._on_done = on_done
+
+    def result(self) -> object:
+        if self.error is not None:
+            raise self.error.with_traceback(None)  # the calls share it, so its traceback would grow
+        return self._answer(self._request)
+
+    def cancel(self) -> None:
+        self._leave(asyncio.CancelledError())
+
+    def expire(self) -> None:
+        self._leave(TimeoutError())
+
+    def _leave(self, error: BaseException) -> None:
+        batch = self._batch
+        if self in batch.at_barrier:
+            del batch.at_barrier[self]
+            batch.loop.call_soon(self.end, error)
+            if batch.has_started and not batch.at_barrier and batch.barrier is not None:
+                batch.barrier.cancel()
+
+
+class _CoroutineCall(BatchedCall):
+    __slots__ = ("_awaited", "_begin", "_coroutine", "_has_expired", "_must_cancel", "_response", "context")
+
+    def __init__(self, batch: _Batch, begin: Begin, on_done: OnDone) -> None:
+        self.context = copy_context()
+        self._batch = batch
+        self._begin = begin
+        self._on_done = on_done
+        self._coroutine: Coroutine[Any, Any, object] | None = None
+        self._awaited: asyncio.Future[Any] | None = None
+        self._must_cancel = self._has_expired = False
+        self._response: object = None
+
+    def result(self) -> object:
+        if self.error is not None:
+            raise self.error
+        return self._response
+
+    def cancel(self) -> None:
+        if self._awaited is None or not self._awaited.cancel():
+            self._must_cancel = True  # its next step is already scheduled
+
+    def expire(self) -> None:
+        self._has_expired = True
+        self.cancel()
+
+    def step(self, _: object = None) -> None:
+        """Run the coroutine until it waits or ends."""
+        self._awaited = None
+        try:
+            if self._coroutine is None:
+                self._coroutine = self._begin()
+            if self._must_cancel:
+                self._must_cancel = False
+                self._awaited = self._coroutine.throw(asyncio.CancelledError())
+            else:
+                self._awaited = self._coroutine.send(None)
+        except StopIteration as end:
+            self._response = end.value
+            self.end(None)
+        except asyncio.CancelledError as error:
+            self.end(TimeoutError() if self._has_expired else error)
+        except Exception as error:  # noqa: BLE001 - ``result`` raises it
+            self.end(error)
+        else:
+            if self._awaited is None:  # as from ``asyncio.sleep(0)``
+                self._batch.loop.call_soon(self.step, context=self.context)
+            else:
+                # asyncio's protocol between a future and whatever runs the coroutine that awaits it
+                self._awaited._asyncio_future_blocking = False  # noqa: SLF001
+                self._awaited.add_done_callback(self.step, context=self.context)

@@ -1,0 +1,134 @@
+"""Decoding of requests within limits on memory and time, shared by the JSON gateway and gRPC."""
+
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
+from typing import NamedTuple, TypeVar
+
+from raftkv.errors import RaftKvError, TooManyCallBytes, TooManyOps, TooManyRequests, TooManyStreamBytes
+from raftkv.server.config import Config
+from raftkv.server.runtime.scheduler import Scheduler
+
+M = TypeVar("M")
+PauseReading = Callable[[], AbstractContextManager[None]]
+
+PARTS_PER_OPERATION = 16
+"""JSON members and array elements allowed per txn operation; a body with more fails with TooManyOps."""
+
+FREE_BYTES = 4096
+"""Bytes that each stream may buffer outside the shared budget, enough for a typical request.
+
+The total stays bounded because the number of streams is limited.
+"""
+
+
+class BodyBudget:
+    """Memory budget for partly received request bodies, shared by all connections.
+
+    The first ``free`` bytes of each body are not counted. A request fails if its body is incomplete after
+    ``seconds``. Exceeding ``limit`` bytes raises ``error``.
+    """
+
+    def __init__(
+        self,
+        limit: int,
+        free: int = 0,
+        seconds: float = 60.0,
+        error: type[TooManyRequests] = TooManyCallBytes,
+    ) -> None:
+        self.limit = limit
+        self.seconds = seconds
+        self.held = 0
+        self._free = free
+        self._error = error
+
+    def counted(self, size: int) -> int:
+        """Return how many of a body's ``size`` buffered bytes count against the budget."""
+        return size - self._free if size > self._free else 0
+
+    def reserve(self, size: int) -> None:
+        """Reserve ``size`` more bytes. Raises TooManyRequests if that would exceed the limit."""
+        if self.held + size > self.limit:
+            raise self._error(f"{self.held} bytes of incomplete requests are already buffered")
+        self.held += size
+
+
+INLINE_DECODE_BYTES = 64 * 1024
+INLINE_DECODE_PARTS = 100
+"""A request within both limits is decoded immediately, in 0.1 to 0.2 ms. A larger one is queued."""
+
+QUEUED_CALL_BYTES = 4096
+"""Memory that a queued call uses in addition to its request."""
+
+
+def decode_small(decode: Callable[[type[M], bytes, int], M], cls: type[M], data: bytes) -> M | None:
+    """Return a request that is small and valid. For any other return None: it needs a ``RequestDecoder``."""
+    if type(data) is not bytes or len(data) > INLINE_DECODE_BYTES:  # a subclass is still compressed
+        return None
+    try:
+        return decode(cls, data, INLINE_DECODE_PARTS)
+    except RaftKvError:
+        return None
+
+
+class RequestDecoder:
+    """Request decoder that handles small requests immediately and queues large ones, one per time slice.
+
+    While a request is queued, ``reading_paused`` stops reading from its client, which bounds the queue.
+    """
+
+    def __init__(self, scheduler: Scheduler, budget: BodyBudget, max_parts: int) -> None:
+        self._scheduler = scheduler
+        self._budget = budget
+        self._max_parts = max_parts
+        self.was_inline = False
+        """Whether the last request was decoded immediately. Valid only until the caller's next ``await``."""
+
+    async def read(
+        self,
+        decode: Callable[[type[M], bytes, int], M],
+        cls: type[M],
+        data: bytes,
+        reading_paused: PauseReading = nullcontext,
+    ) -> M:
+        """Decode ``data`` with ``decode``. Raises that function's errors and TooManyRequests."""
+        if len(data) <= INLINE_DECODE_BYTES:
+            try:
+                message = decode(cls, data, INLINE_DECODE_PARTS)
+            except TooManyOps:
+                pass  # few bytes, but too many fields to decode immediately
+            else:
+                self.was_inline = True
+                return message
+        await self.wait_turn(len(data), reading_paused)
+        return decode(cls, data, self._max_parts)
+
+    async def wait_turn(self, size: int, reading_paused: PauseReading) -> None:
+        """Queue a request of ``size`` bytes for a time slice. Raises TooManyRequests if the queue is full."""
+        size += QUEUED_CALL_BYTES
+        self._budget.reserve(size)
+        try:
+            with reading_paused():
+                await self._scheduler.next()
+        finally:
+            self._budget.held -= size
+            self.was_inline = False
+
+
+class Budgets(NamedTuple):
+    """Memory budgets for requests that are incomplete or have not been read yet.
+
+    Streams have their own budget: a client can keep a stream's requests buffered indefinitely, and that must
+    not starve unary calls.
+    """
+
+    calls: BodyBudget
+    streams: BodyBudget
+
+
+def budgets_of(config: Config) -> Budgets:
+    """Return empty budgets with the limits of a member's configuration."""
+    seconds = config.max_message_seconds
+    return Budgets(
+        BodyBudget(config.max_unfinished_bytes, seconds=seconds),
+        BodyBudget(config.max_stream_bytes, FREE_BYTES, seconds, TooManyStreamBytes),
+    )

@@ -1,0 +1,47 @@
+"""The lifetime of a streaming call, shared by the JSON gateway and gRPC."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from typing import TypeAlias
+
+from raftkv.server.api.call_options import address_of
+from raftkv.server.node.node import Node
+
+StreamScope: TypeAlias = AbstractAsyncContextManager[Callable[[Exception], None]]
+"""The context manager that ``stream_scope`` returns."""
+
+
+class ClientGone(Exception):
+    """The client closed the connection or stopped reading."""
+
+
+@asynccontextmanager
+async def stream_scope(
+    node: Node, seconds: float | None, transport: asyncio.BaseTransport | None, *, needs_leader: bool
+) -> AsyncIterator[Callable[[Exception], None]]:
+    """Register an open stream, and interrupt the block when the stream must end.
+
+    Yields a function that ends the stream with a given error. Raises that error, NoLeader, NodeStopped,
+    TooManyStreams, or TimeoutError after ``seconds``. ``transport`` identifies the client.
+    """
+    ended: list[Exception] = []
+    try:
+        async with asyncio.timeout(seconds) as limit:
+
+            def end(error: Exception) -> None:
+                ended.append(error)
+                if not limit.expired():
+                    limit.reschedule(0.0)
+
+            node.streams.add(end, needs_leader=needs_leader, address=address_of(transport))
+            try:
+                if needs_leader and not node.has_leader:
+                    await node.streams.wait_for_leader(lambda: node.has_leader)
+                yield end
+            finally:
+                node.streams.remove(end)
+    except TimeoutError:
+        if ended:
+            raise ended[0] from None
+        raise
