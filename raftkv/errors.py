@@ -411,6 +411,10 @@ class AuthFailed(RequestError):
     """The user does not exist, or the password is wrong."""
 
 
+class LoginRequired(RequestError):
+    """Authentication was enabled after a watch began. Its client may log in and resume it."""
+
+
 class TooManyLogins(RequestError):
     """Too many logins for one user from one address are queued."""
 

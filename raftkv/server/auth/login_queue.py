@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
 from contextlib import asynccontextmanager
 
 from raftkv.errors import TooManyLogins
@@ -19,6 +19,33 @@ class LoginQueue:
         self._max_waiting = max_waiting
         self._is_taken = False
         self._waiting: dict[str, dict[str, deque[asyncio.Future[None]]]] = {}
+        self._checks: dict[tuple[str, str], dict[Hashable, asyncio.Task[bool]]] = {}
+
+    async def check(
+        self, address: str, user: str, attempt: Hashable, verify: Callable[[], Awaitable[bool]]
+    ) -> bool:
+        """Run ``verify`` in its turn, once for all concurrent logins with an equal ``attempt``.
+
+        So workers that share a password take one place in the queue. Joining their check must not be a cheap
+        way to test a guess. Therefore a full queue refuses even a login that could join, and a check runs
+        even if its callers have left. Raises TooManyLogins.
+        """
+        checks = self._checks.setdefault((address, user), {})
+        if len(checks) >= self._max_waiting:
+            raise TooManyLogins
+
+        async def verify_in_turn() -> bool:
+            try:
+                async with self.turn(address, user):
+                    return await verify()
+            finally:
+                del checks[attempt]
+                if not checks:
+                    del self._checks[address, user]
+
+        if attempt not in checks:
+            checks[attempt] = asyncio.create_task(verify_in_turn(), name="password-check")
+        return await asyncio.shield(checks[attempt])
 
     @asynccontextmanager
     async def turn(self, address: str, user: str) -> AsyncIterator[None]:

@@ -9,6 +9,8 @@ import secrets
 import string
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
+from hashlib import sha256
 from typing import Any, Final, TypeVar
 
 from raftkv.errors import (
@@ -38,6 +40,22 @@ MAX_PASSWORD_BYTES: Final = 72
 """bcrypt ignores the bytes of a password beyond this length."""
 
 
+class Secrets:
+    """The parts of authentication that need a thread or real randomness. The simulator replaces them."""
+
+    async def hash(self, password: bytes, cost: int) -> str:
+        """Return a password's bcrypt hash."""
+        return await _in_thread(_bcrypt, password, cost)
+
+    async def verify(self, password: bytes, hashed: str) -> bool:
+        """Return whether a password has this hash."""
+        return await _in_thread(_verify, password, hashed.encode())
+
+    def new_token(self) -> str:
+        """Return the random part of a simple token."""
+        return "".join(secrets.choice(string.ascii_letters) for _ in range(TOKEN_CHARS))
+
+
 class AuthService:
     """The Auth service of one member.
 
@@ -47,6 +65,7 @@ class AuthService:
 
     def __init__(self, node: Node) -> None:
         self._node = node
+        self.secrets = Secrets()
         self._cost = node.config.bcrypt_cost
         # Hash one password at a time: each takes 50 ms of CPU, and password guessing must not use every core.
         self._hashing = LoginQueue(node.config.max_waiting_logins)
@@ -84,7 +103,7 @@ class AuthService:
 
     async def _grant(self, user: Principal) -> str:
         """Create a simple token and replicate it to all members."""
-        text = "".join(secrets.choice(string.ascii_letters) for _ in range(TOKEN_CHARS))
+        text = self.secrets.new_token()
         response: schema.AuthenticateResponse = await self._node.propose(GrantToken(user.user, text), user)
         return response.token
 
@@ -94,12 +113,20 @@ class AuthService:
         user = self._auth.users.get(name)
         if user is not None and user.no_password:
             raise PasswordNotWanted
-        self._dummy_hash = self._dummy_hash or await self._hash("")
-        hashed = self._dummy_hash if user is None else user.hashed
-        async with self._hashing.turn(address(), "" if user is None else name):
-            matches = await _in_thread(_verify, _truncate(password), hashed.encode())
-        if user is None or not matches:
+        secret, hashed = _truncate(password), None if user is None else user.hashed
+        attempt = (sha256(name.encode()).digest(), secret, hashed)  # a queued check keeps no oversized name
+        queue = "" if user is None else name
+        if not await self._hashing.check(address(), queue, attempt, partial(self._matches, secret, hashed)):
             raise AuthFailed
+
+    async def _matches(self, password: bytes, hashed: str | None) -> bool:
+        """Return whether a password has this hash. None stands for an unknown user, and takes as long."""
+        if not self._dummy_hash:
+            self._dummy_hash = await self.secrets.hash(b"", self._cost)
+        if hashed is None:
+            await self.secrets.verify(password, self._dummy_hash)
+            return False
+        return await self.secrets.verify(password, hashed)
 
     async def user_add(self, request: schema.AuthUserAddRequest) -> schema.AuthUserAddResponse:
         """Add a user."""
@@ -209,7 +236,7 @@ class AuthService:
     async def _hash(self, password: str) -> str:
         """Hash a password in a thread, because bcrypt is slow by design."""
         async with self._hashing.turn(address(), ""):
-            return await _in_thread(_bcrypt, _truncate(password), self._cost)
+            return await self.secrets.hash(_truncate(password), self._cost)
 
 
 def _is_valid_range(permission: schema.Permission) -> bool:

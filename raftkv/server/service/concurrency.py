@@ -10,7 +10,15 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing, suppress
 from typing import NamedTuple
 
-from raftkv.errors import Compacted, PermissionDenied, RaftKvError
+from raftkv.errors import (
+    AuthOldRevision,
+    Compacted,
+    InvalidAuthToken,
+    LoginRequired,
+    PermissionDenied,
+    RaftKvError,
+    UserEmpty,
+)
 from raftkv.schema.kv import (
     Compare,
     CompareResult,
@@ -33,7 +41,7 @@ from raftkv.server.auth.principal import acting_as
 from raftkv.server.node.node import Node
 from raftkv.server.service.kv import KvService
 from raftkv.server.service.lease import LeaseService
-from raftkv.server.service.watch import DENIED, WatchService
+from raftkv.server.service.watch import WatchService, error_of
 from raftkv.server.state.auth.store import MEMBER
 from raftkv.server.state.mvcc.slicing import SLICE_KEYS
 
@@ -84,14 +92,14 @@ class Events:
     ) -> AsyncGenerator[tuple[ResponseHeader, Event], None]:
         """Yield each event in a range from a revision on, with the header of its watch response.
 
-        Never returns. Raises Compacted, PermissionDenied.
+        Never returns. Raises Compacted, LoginRequired, and the errors of a caller who may not read the range.
         """
         create = WatchRequest(WatchCreateRequest(key, range_end, start_revision))
         async with aclosing(self._service.watch(_only(create))) as stream:
             async for replies in stream:
                 for reply in replies:
                     if reply.response.canceled:
-                        raise PermissionDenied if reply.response.cancel_reason == DENIED else Compacted
+                        raise error_of(reply.response)
                     header = header_of(reply.response)
                     for count, event in enumerate(reply.events(lambda: self._node.machine.store), 1):
                         yield header, event
@@ -140,12 +148,20 @@ class WaitQueue:
             while view.older is not None:
                 await self._wait_deleted(view.older.key, view.header.revision + 1)
                 view = await self._read(ticket)
+        except (AuthOldRevision, InvalidAuthToken, PermissionDenied, UserEmpty):
+            # After these errors a client may log in and return with the same lease. That is safe only if
+            # the key is certainly gone, so the error of a failed withdrawal takes their place.
+            await self._leave(ticket)
+            raise
         except (asyncio.CancelledError, RaftKvError):
-            # Act as the member itself: the caller's token or permissions may be gone by now.
-            with suppress(RaftKvError), acting_as(lambda: MEMBER):
-                await self.withdraw(ticket.key, ticket.revision)
+            with suppress(RaftKvError):
+                await self._leave(ticket)
             raise
         return WaitResult(view.header, view.is_queued)
+
+    async def _leave(self, ticket: Ticket) -> None:
+        with acting_as(lambda: MEMBER):  # the caller's token or permissions may be gone by now
+            await self.withdraw(ticket.key, ticket.revision)
 
     async def withdraw(self, key: bytes, revision: int) -> TxnResponse:
         """Delete ``key`` if it was created at ``revision``."""
@@ -170,7 +186,7 @@ class WaitQueue:
         return RangeRequest(self.prefix, self.end, limit=1, sort_order=order, sort_target=SortTarget.CREATE)
 
     async def _wait_deleted(self, key: bytes, revision: int) -> None:
-        with suppress(Compacted):  # the caller reads the queue again
+        with suppress(Compacted, LoginRequired):  # the caller reads the queue again
             async with aclosing(self._events.of(key, b"", revision)) as events:
                 async for _, event in events:
                     if event.type == EventType.DELETE:

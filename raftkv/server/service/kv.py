@@ -34,7 +34,7 @@ from raftkv.schema.kv import (
 )
 from raftkv.server.auth.principal import current_principal
 from raftkv.server.node.node import Node
-from raftkv.server.service.checks import check_message, check_proposal
+from raftkv.server.service.checks import MESSAGE_OVERHEAD_BYTES, check_message, check_proposal
 from raftkv.server.service.header import fill_header, new_header
 from raftkv.server.service.txn_cost import check_keys, estimate_cost
 from raftkv.server.state.auth.permissions import check_request
@@ -216,6 +216,13 @@ class KvService:
         auth = self._node.machine.auth
         if auth.enabled and (ranges := auth.ranges_of(current_principal())) is not None:
             check_request(ranges, request, self._store)
+
+
+def is_key_read(request: RangeRequest) -> bool:
+    """Return whether a range is certainly valid, and needs only a read barrier and then ``read_key``."""
+    if request.range_end or request.serializable or request.sort_target:
+        return False
+    return 0 < len(request.key) < MESSAGE_OVERHEAD_BYTES // 2
 
 
 async def wait_for_compaction(node: Node, revision: int) -> None:

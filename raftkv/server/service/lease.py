@@ -125,9 +125,11 @@ class LeaseService:
         leases = await self._node.leases_by_deadline()
         listed: list[LeaseStatus] = []
         for start in range(0, len(leases), LIST_SLICE_LEASES):
-            for lease in leases[start : start + LIST_SLICE_LEASES] if self._node.machine.auth.enabled else ():
-                await self._check_keys(self._node.machine.store.table.attachments.unsorted_keys_of(lease))
-            listed += [LeaseStatus(lease) for lease in leases[start : start + LIST_SLICE_LEASES]]
+            part = leases[start : start + LIST_SLICE_LEASES]
+            if self._node.machine.auth.enabled:
+                for lease in part:
+                    await self._check_keys(self._node.machine.store.table.attachments.unsorted_keys_of(lease))
+            listed += [LeaseStatus(lease) for lease in part]
             await asyncio.sleep(0)
         return LeaseLeasesResponse(current_header(self._node), listed)
 

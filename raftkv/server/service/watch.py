@@ -8,6 +8,7 @@ consumes the stream.
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import suppress
 from itertools import islice
 from typing import TypeAlias
 
@@ -15,7 +16,9 @@ from raftkv.errors import (
     AuthOldRevision,
     Compacted,
     InvalidAuthToken,
+    LoginRequired,
     NotSupportedForLearner,
+    PermissionDenied,
     RequestError,
     UserEmpty,
 )
@@ -31,10 +34,10 @@ from raftkv.server.auth.principal import current_principal
 from raftkv.server.node.node import Node
 from raftkv.server.service.header import new_header
 from raftkv.server.service.watch_replies import WatchReply
-from raftkv.server.state.auth.store import AuthStore, Principal
+from raftkv.server.state.auth.store import ANONYMOUS, AuthStore, Principal
 from raftkv.server.state.mvcc.bounds import FROM_KEY, Bounds, bounds
 from raftkv.server.state.mvcc.store import Store
-from raftkv.server.state.mvcc.versions import KEY, VALUE
+from raftkv.server.state.mvcc.versions import KEY, MOD, VALUE
 from raftkv.server.state.watch.watchers import EventBatch, Watcher
 
 MAX_QUEUED_REPLIES = 128
@@ -81,9 +84,13 @@ GOLDEN_RATIO = 0.6180339887498949
 
 
 class Watch(Watcher):
-    """One watch on a stream. ``quiet`` is true if it has had no event since the last progress tick."""
+    """One watch on a stream. ``quiet`` is true if it has had no event since the last progress tick.
 
-    __slots__ = ("fragment", "id", "is_compacted", "notified", "prev_kv", "quiet", "stream")
+    ``has_position`` means that its client knows exactly where to resume: it has chosen the start revision, or
+    has been sent an event.
+    """
+
+    __slots__ = ("fragment", "has_position", "id", "is_compacted", "notified", "prev_kv", "quiet", "stream")
 
     def __init__(
         self, stream: "WatchStream", watch_id: int, request: WatchCreateRequest, start_revision: int
@@ -100,6 +107,7 @@ class Watch(Watcher):
         self.fragment = request.fragment
         self.notified = request.progress_notify
         self.quiet = True
+        self.has_position = bool(request.start_revision)
         self.is_compacted = False
 
     def take(self, changes: EventBatch) -> bool:
@@ -122,8 +130,8 @@ class WatchService:
     async def watch(self, requests: AsyncIterator[WatchRequest]) -> AsyncGenerator[list[WatchReply], None]:
         """Serve one stream: yield each batch of replies as soon as it is available, until closed.
 
-        The stream stays open after ``requests`` ends. Raises NotSupportedForLearner, and any error from
-        ``requests``.
+        The stream stays open after ``requests`` ends. Raises NotSupportedForLearner, LoginRequired, and any
+        error from ``requests``.
         """
         if self._node.member_id in self._node.status().configuration.learners:
             raise NotSupportedForLearner
@@ -165,7 +173,8 @@ class WatchStream:
         self._has_space: asyncio.Future[None] | None = None
         self._ticking: asyncio.TimerHandle | None = None
         self._error: BaseException | None = None
-        self._user = ""
+        self._principal = ANONYMOUS
+        self._began_anonymous = False
         self._checked_auth = self._auth_state()
 
     @property
@@ -231,7 +240,9 @@ class WatchStream:
                 return AUTH_FAILURES.get(type(error), DENIED)
             if not _may_read(auth, principal, (start, end)):
                 return DENIED
-            self._user = principal.user
+            self._principal = principal
+        elif not self._principal.user:
+            self._began_anonymous = True
         if end is not None and end <= start:
             return EMPTY_RANGE
         return DUPLICATE_ID if request.watch_id and request.watch_id in self._watches else ""
@@ -327,7 +338,7 @@ class WatchStream:
     async def replies(self) -> list[WatchReply]:
         """Wait for replies and return all that are ready.
 
-        Raises the error that ended the requests, if any.
+        Raises LoginRequired, or the error that ended the requests.
         """
         while True:
             if self._error is not None:
@@ -340,7 +351,7 @@ class WatchStream:
                 found += self._catch_up()
             if found:
                 return found
-            if not self._unsynced:
+            if not self._unsynced and self._error is None:
                 self._waiting = self._loop.create_future()
                 await self._waiting
 
@@ -370,8 +381,15 @@ class WatchStream:
             return
         self._checked_auth = state
         auth = self._node.machine.auth
-        principal = Principal(self._user, auth.revision)
+        could_log_in = self._began_anonymous and auth.enabled
+        if could_log_in:
+            self._began_anonymous = False
+            self._identify_user()
+        principal = auth.brought_up_to_date(self._principal)
         denied = [watch for watch in self._watches.values() if not _may_read(auth, principal, watch.bounds)]
+        if denied and could_log_in:
+            self._require_login()
+            return
         for watch in denied:
             self._node.watches.remove(self._watches.pop(watch.id))
             self._unsynced.pop(watch, None)
@@ -379,6 +397,38 @@ class WatchStream:
         for watch in denied:
             response = WatchResponse(watch_id=watch.id, canceled=True, cancel_reason=DENIED)
             self._respond(self._store.revision, response)
+
+    def _identify_user(self) -> None:
+        """Take the user from the stream's certificate or token, which had no meaning when it began."""
+        with suppress(RequestError):
+            principal = current_principal()
+            self._node.machine.auth.check_user(principal)
+            self._principal = principal
+
+    def _require_login(self) -> None:
+        """End a stream that began before its client could log in, without sending another event.
+
+        The client resumes each watch from the last revision that it has heard of. That revision may be
+        compacted by now, and etcd's Go clients resume a watch without a position one revision too early. In
+        both cases the watch first gets a progress notification.
+        """
+        sent_up_to = {
+            watch: self._node.watches.delivered
+            for watch in self._watches.values()
+            if self._is_up_to_date(watch)
+        }
+        for item in reversed(self._queue):
+            if not isinstance(item, WatchResponse):
+                watch, changes = item
+                sent_up_to[watch] = changes.versions[0][MOD] - 1
+        self._withhold_unreadable(ANONYMOUS)
+        self._unsynced.clear()
+        for watch, revision in sent_up_to.items():
+            is_addressable = self._watches.get(watch.id) is watch and watch.id != NO_WATCH
+            may_be_compacted = watch.start_revision <= self._store.compact_revision
+            if is_addressable and (may_be_compacted or not watch.has_position):
+                self._respond(revision, WatchResponse(watch_id=watch.id))
+        self._error = LoginRequired()
 
     def _withhold_unreadable(self, principal: Principal) -> None:
         """Drop the queued events that the user may not read, also those of watches that it has canceled.
@@ -407,6 +457,7 @@ class WatchStream:
         ]
 
     def _with_events(self, watch: Watch, changes: EventBatch) -> WatchReply:
+        watch.has_position = True
         self._node.metrics.events += len(changes.versions)
         response = WatchResponse(self._header(changes.revision), watch.id)
         return WatchReply(response, changes, watch.prev_kv, watch.fragment)
@@ -440,6 +491,14 @@ class WatchStream:
     def _wake(self) -> None:
         if self._waiting is not None and not self._waiting.done():
             self._waiting.set_result(None)
+
+
+def error_of(canceled: WatchResponse) -> RequestError:
+    """Return the error for which the member has refused or canceled a valid watch."""
+    for error, reason in AUTH_FAILURES.items():
+        if canceled.cancel_reason == reason:
+            return error()
+    return PermissionDenied() if canceled.cancel_reason == DENIED else Compacted()
 
 
 def _may_read(auth: AuthStore, principal: Principal, keys: Bounds) -> bool:

@@ -38,7 +38,9 @@ class WatchReply:
         It is a function because a snapshot may replace the store between two events, and the old one is then
         freed.
         """
-        for version in self.changes.versions if self.changes is not None else ():
+        if self.changes is None:
+            return
+        for version in self.changes.versions:
             yield to_event(version, store().previous(version) if self.prev_kv else None)
 
     def message(self, store: Store) -> WatchResponse:

@@ -198,6 +198,7 @@ _ENVELOPE: list[type] = [int, int, int, int, int, str, int]
 # Embedded members share it across threads, which is safe only with the compiled packer.
 _pack = msgpack.packb if msgpack.Packer.__module__ == "msgpack.fallback" else msgpack.Packer().pack
 
+# Bytes that every encoded command of these kinds contains. ``cluster_record_in`` searches for them.
 _LEVEL_TAG, _STORAGE_TAG = (
     b"".join(map(_pack, (int(kind), *ANONYMOUS)))
     for kind in (CommandKind.RAISE_LEVEL, CommandKind.RECORD_STORAGE)

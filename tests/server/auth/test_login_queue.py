@@ -73,3 +73,27 @@ async def test_the_limit_applies_per_user_and_address() -> None:
         waiting += [asyncio.create_task(take(queue, "b")), asyncio.create_task(take(queue, "a", "y"))]
         await asyncio.sleep(0)
     await asyncio.gather(*waiting)
+
+
+async def test_sharing_a_check_is_no_cheap_way_to_test_a_guess():
+    queue, go_on, verified = LoginQueue(3), asyncio.Event(), []
+
+    async def log_in(password):
+        async def verify():
+            await go_on.wait()
+            verified.append(password)
+            return password == "right"
+
+        return await queue.check("host", "alice", password, verify)
+
+    honest, abandoned, last = (asyncio.create_task(log_in(one)) for one in ("right", "a", "b"))
+    await asyncio.sleep(0)
+    abandoned.cancel()
+    await asyncio.wait({abandoned})
+    for guess in ("c", "right"):
+        with pytest.raises(TooManyLogins):
+            await log_in(guess)
+    go_on.set()
+    assert (await honest, await last) == (True, False)
+    assert verified == ["right", "a", "b"]
+    assert not queue._checks

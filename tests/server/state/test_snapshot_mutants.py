@@ -15,7 +15,7 @@ from raftkv.server.state.mvcc.dump import StoreDump
 from raftkv.server.state.mvcc.load import StoreLoader
 from raftkv.server.state.mvcc.store import FIRST_REVISION, Store
 from raftkv.server.state.mvcc.version_table import IndexEntry, VersionTable
-from raftkv.server.state.mvcc.versions import ChangeLog, Version
+from raftkv.server.state.mvcc.versions import KEY, MOD, ChangeLog, Version
 from raftkv.server.state.sections import Block, CopiedDump, pack_block
 from raftkv.server.state.snapshot import INDEX_SECTION, SnapshotView
 from tests.server.state.snapshots import check_random_run
@@ -88,7 +88,7 @@ def s7_revision_of_the_newest_version(patch: Patch) -> None:
         if not more:
             entries = self.table.walk(b"", None)
             self.revision = max(
-                (version[0] for e in entries for version in as_list(e)), default=FIRST_REVISION
+                (version[MOD] for e in entries for version in as_list(e)), default=FIRST_REVISION
             )
         return more
 
@@ -173,7 +173,7 @@ def change_log_left_unsorted(patch: Patch) -> None:
     def unsorted(self: StoreLoader) -> bool:
         more = finish(self)
         changes = [change for block in self._table.changes._blocks for change in block]
-        self._table.changes._blocks = [sorted(changes, key=lambda version: version[5])]
+        self._table.changes._blocks = [sorted(changes, key=lambda version: version[KEY])]
         return more
 
     finish = StoreLoader.finish_step

@@ -80,6 +80,9 @@ class AuthStore:
         self.tokens: dict[str, str] = {}
         """Maps simple tokens to their users. Each member expires tokens by its own clock."""
 
+        self._added_at: dict[str, int] = {}
+        """The auth revision at which each user was added. Only open streams need it, so it is not stored."""
+
         self._ranges: dict[str, Ranges] = {}
         """Cache of each user's merged permissions, cleared on every change."""
 
@@ -118,6 +121,12 @@ class AuthStore:
         self.check_user(principal)
         if self.enabled and principal != MEMBER and not self.is_root(principal.user):
             raise errors.PermissionDenied
+
+    def brought_up_to_date(self, principal: Principal) -> Principal:
+        """Return a stream's principal at the current revision; ANONYMOUS if a new user has taken its name."""
+        if self._added_at.get(principal.user, 0) > principal.revision:
+            return ANONYMOUS
+        return Principal(principal.user, self.revision)
 
     def is_root(self, user: str) -> bool:
         """Return whether a user has the root role."""
@@ -177,12 +186,14 @@ class AuthStore:
         no_password = request.options is not None and request.options.no_password
         self.users[request.name] = User("" if no_password else request.hashedPassword, (), no_password)
         self._changed()
+        self._added_at[request.name] = self.revision
 
     def _delete_user(self, request: AuthUserDeleteRequest) -> None:
         if self.enabled and request.name == ROOT:
             raise errors.InvalidAuthManagement
         self._user(request.name)
         del self.users[request.name]
+        self._added_at.pop(request.name, None)
         self._revoke_tokens(request.name)
         self._changed()
 
