@@ -38,71 +38,29 @@ DEFAULT_QUOTA_BYTES = 2 * 1024 * 1024 * 1024
 
 MIN_PROGRESS_SECONDS = 0.1
 
-NUMBERS = frozenset(
-    {
-        "auth_token_ttl",
-        "bcrypt_cost",
-        "heartbeat_interval",
-        "election_timeout",
-        "max_backups",
-        "max_calls",
-        "max_concurrent_streams",
-        "max_connections",
-        "max_header_bytes",
-        "max_header_seconds",
-        "max_learners",
-        "max_leases",
-        "max_message_seconds",
-        "max_pending_writes",
-        "max_request_bytes",
-        "max_stream_bytes",
-        "max_streams",
-        "max_uncommitted_bytes",
-        "max_unfinished_bytes",
-        "max_waiting_logins",
-        "max_watch_queue_bytes",
-        "max_write_seconds",
-        "max_txn_ops",
-        "snapshot_count",
-        "quota_backend_bytes",
-        "self_signed_cert_validity",
-    }
+POSITIVE = (
+    "max_request_bytes",
+    "max_txn_ops",
+    "max_concurrent_streams",
+    "max_streams",
+    "max_header_bytes",
+    "max_header_seconds",
+    "max_message_seconds",
+    "max_write_seconds",
+    "max_watch_queue_bytes",
+    "max_uncommitted_bytes",
+    "max_pending_writes",
+    "max_unfinished_bytes",
+    "max_stream_bytes",
+    "max_backups",
+    "max_calls",
+    "max_waiting_logins",
+    "max_leases",
+    "snapshot_count",
+    "auth_token_ttl",
+    "self_signed_cert_validity",
 )
-"""Fields that hold a whole number."""
-
-LISTS = frozenset(
-    {
-        "cipher_suites",
-        "client_cert_allowed_cn",
-        "client_cert_allowed_hostname",
-        "cors",
-        "host_whitelist",
-        "log_outputs",
-        "peer_cert_allowed_cn",
-        "peer_cert_allowed_hostname",
-    }
-)
-"""Fields that hold a comma-separated list."""
-
-SWITCHES = frozenset(
-    {
-        "auto_tls",
-        "chaos",
-        "check_rules",
-        "client_cert_auth",
-        "enable_raftkv_api",
-        "experimental_enable_lease_checkpoint",
-        "experimental_enable_lease_checkpoint_persist",
-        "experimental_initial_corrupt_check",
-        "force_new_cluster",
-        "lease_reads",
-        "peer_auto_tls",
-        "peer_client_cert_auth",
-        "strict_reconfig_check",
-        "unsafe_no_fsync",
-    }
-)
-"""Boolean fields."""
+"""Fields that must be above 0."""
 
 DEFAULT_IF_EMPTY = frozenset(
     {
@@ -138,7 +96,7 @@ OWN = "own"
 METRICS = ("basic", "extensive")
 BCRYPT_COSTS = range(4, 32)
 LOG_LEVELS = ("debug", "info", "warning", "error")
-LOG_FORMATS = ("text", "json")
+LOG_FORMATS = ("text", "json", "zap")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -163,6 +121,7 @@ class Config:
     client_cert_allowed_cn: tuple[str, ...] = ()
     client_cert_allowed_hostname: tuple[str, ...] = ()
     client_crl_file: str = ""
+    allow_expired_crl: bool = False
     auto_tls: bool = False
     peer_cert_file: str = ""
     peer_key_file: str = ""
@@ -264,30 +223,9 @@ class Config:
             raise ConfigError(f"--max-request-bytes {self.max_request_bytes}: at most {MAX_REQUEST_BYTES}")
         if self.max_pending_writes > MAX_PENDING_WRITES:
             raise ConfigError(f"--max-pending-writes {self.max_pending_writes}: at most {MAX_PENDING_WRITES}")
-        for flag, value in (
-            ("max-request-bytes", self.max_request_bytes),
-            ("max-txn-ops", self.max_txn_ops),
-            ("max-concurrent-streams", self.max_concurrent_streams),
-            ("max-streams", self.max_streams),
-            ("max-header-bytes", self.max_header_bytes),
-            ("max-header-seconds", self.max_header_seconds),
-            ("max-message-seconds", self.max_message_seconds),
-            ("max-write-seconds", self.max_write_seconds),
-            ("max-watch-queue-bytes", self.max_watch_queue_bytes),
-            ("max-uncommitted-bytes", self.max_uncommitted_bytes),
-            ("max-pending-writes", self.max_pending_writes),
-            ("max-unfinished-bytes", self.max_unfinished_bytes),
-            ("max-stream-bytes", self.max_stream_bytes),
-            ("max-backups", self.max_backups),
-            ("max-calls", self.max_calls),
-            ("max-waiting-logins", self.max_waiting_logins),
-            ("max-leases", self.max_leases),
-            ("snapshot-count", self.snapshot_count),
-            ("auth-token-ttl", self.auth_token_ttl),
-            ("self-signed-cert-validity", self.self_signed_cert_validity),
-        ):
-            if value <= 0:
-                raise ConfigError(f"--{flag} {value}: it must be above 0")
+        for name in POSITIVE:
+            if (value := getattr(self, name)) <= 0:
+                raise ConfigError(f"--{name.replace('_', '-')} {value}: it must be above 0")
 
     @classmethod
     def from_flags(cls, given: Mapping[str, str]) -> "Config":
@@ -401,6 +339,7 @@ class Config:
             auto=self.auto_tls and not self.cert_file,
             suites=self.cipher_suites,
             versions=(self.tls_min_version, self.tls_max_version),
+            allow_expired_crl=self.allow_expired_crl,
         )
 
     @property
@@ -422,6 +361,7 @@ class Config:
             suites=self.cipher_suites,
             versions=(self.tls_min_version, self.tls_max_version),
             outgoing=(self.peer_client_cert_file, self.peer_client_key_file),
+            allow_expired_crl=self.allow_expired_crl,
         )
 
     def _check_urls(self) -> None:
@@ -442,14 +382,14 @@ class Config:
             for url in urls:
                 if side is not None:
                     side.check_scheme(flag, url)
-                (check_url if "peer" in flag else check_client_url)(flag, url)
+                check_url(flag, url)
         for flag, urls in (
             ("listen-client-http-urls", self.listen_client_http_urls),
             ("listen-metrics-urls", self.listen_metrics_urls),
         ):
             for url in urls:
                 clients.check_scheme(flag, url)
-                check_client_url(flag, url)
+                check_url(flag, url)
         for url in self.listen_client_urls:
             plain = url.replace("https:", "http:", 1)
             if plain != url and plain in self.listen_client_urls and not url.endswith(":0"):
@@ -523,16 +463,18 @@ def _means_default(name: str, text: str) -> bool:
 
 
 def _parse_field(name: str, text: str) -> object:
+    """Parse a flag's text as its field's annotation says. Even a ``float`` is given as a whole number."""
     if name == "initial_cluster":
         return parse_initial_cluster(text)
     if name.endswith("_urls"):
         urls = parse_urls(text)
         return tuple(dict.fromkeys(urls)) if name.startswith("listen_") else urls
-    if name in LISTS:
+    annotation = Config.__dataclass_fields__[name].type
+    if annotation == tuple[str, ...]:
         return tuple(part for part in text.split(",") if part)
-    if name in NUMBERS:
+    if annotation in (int, float):
         return _parse_number(name, text)
-    if name in SWITCHES:
+    if annotation is bool:
         if (value := parse_switch(text)) is None:
             raise ConfigError(f"--{name.replace('_', '-')} {text!r}: use true or false")
         return value
@@ -553,17 +495,16 @@ def _parse_number(name: str, text: str) -> int:
     raise ConfigError(f"--{name.replace('_', '-')} {text!r}: it must be {wanted}")
 
 
-def check_client_url(flag: str, url: str) -> None:
-    """Raise ConfigError unless ``url`` is a unix socket's, or passes ``check_url``."""
+def check_url(flag: str, url: str) -> None:
+    """Raise ConfigError unless ``url`` is http(s)://HOST:PORT or unix(s)://PATH."""
     path = unix_path(url)
     if not path:
-        check_url(flag, url)
+        _check_tcp_url(flag, url)
     elif not (path.isascii() and path.isprintable()) or {"[", "]"} & {*path}:
         raise ConfigError(f"--{flag} {url!r}: use printable ASCII without brackets for the socket's path")
 
 
-def check_url(flag: str, url: str) -> None:
-    """Raise ConfigError unless ``url`` is http://HOST:PORT or https://HOST:PORT."""
+def _check_tcp_url(flag: str, url: str) -> None:
     try:
         parts = urlsplit(url)
         fits = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port is not None

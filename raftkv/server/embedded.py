@@ -26,12 +26,15 @@ from raftkv.platform import network
 from raftkv.server.config import Config
 from raftkv.server.hooks import Hooks
 from raftkv.server.logs.events import EventLog, level_of
-from raftkv.server.main import POLL_SECONDS, Server, build, leaves
+from raftkv.server.main import Server, build, leaves
 from raftkv.server.runtime import gc
 from raftkv.tls.trust import Tls
 from raftkv.trace import Event, Started, Stopped
 
 HOST = "127.0.0.1"
+
+POLL_SECONDS = 0.005
+"""Seconds between checks whether the member has started and, if it has no peers, elected itself."""
 
 NO_PEER_URL = f"http://{HOST}:0"
 """The peer URL of a member without peers. It binds a free port, and stays the same across restarts."""

@@ -1,8 +1,9 @@
 """The entry point of a member, and the only module that wires concrete classes together.
 
-``build`` reads from top to bottom: it opens the data directory, restores the state machine and the core, and
-creates the transport, the node and the client listeners. ``run`` is ``raftkv serve``: it adds the process
-around that (signals, the event loop, logging, the exit code).
+``build`` reads from top to bottom. It first checks the flags and reads the data directory, and may refuse to
+start. Only then does it open the directory for writing, and create the core, the transport, the node and the
+client listeners. ``run`` is ``raftkv serve``: it adds the process around that (signals, the event loop,
+logging, the exit code).
 """
 
 import asyncio
@@ -12,14 +13,15 @@ import sys
 import time
 import traceback
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, ExitStack
 from pathlib import Path
 from random import SystemRandom
 from ssl import SSLContext
+from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
-from raftkv.errors import ConfigError, MemberRemoved, RaftKvError
+from raftkv.errors import ConfigError, MemberRefused, MemberRemoved, RaftKvError, StorageError
 from raftkv.platform import limits, signals
 from raftkv.platform.network import loop_factory
 from raftkv.raft import Consensus
@@ -28,29 +30,35 @@ from raftkv.server.api.debug.message_tap import MessageTap
 from raftkv.server.auth.jwt import JwtTokens, parse_token_options
 from raftkv.server.config import Config, is_local_url
 from raftkv.server.datadir.bootstrap import bootstrap_members
-from raftkv.server.datadir.identity import check_identity, update_peer_urls
-from raftkv.server.datadir.layout import DataDir
-from raftkv.server.datadir.opening import check_flags, open_log, prepare_directory
+from raftkv.server.datadir.drafts import remove_force_guard
+from raftkv.server.datadir.identity import recorded_members, update_peer_urls, warn_of_differences
+from raftkv.server.datadir.layout import CERTIFICATES, DataDir, locked
+from raftkv.server.datadir.monitor import FileMonitor
+from raftkv.server.datadir.opening import open_member, record_exclusion
+from raftkv.server.datadir.ownership import WalIdentity
+from raftkv.server.datadir.planning import Plan, check_flags, plan_start
 from raftkv.server.hooks import LOG, SNAPSHOTS, Hooks
 from raftkv.server.logs.events import EventLog
 from raftkv.server.logs.sink import log_streams
+from raftkv.server.logs.zap import plain_stderr
 from raftkv.server.node.background import standard_tasks
-from raftkv.server.node.node import Identity, Node
-from raftkv.server.node.snapshots.restore import Restored, restore
+from raftkv.server.node.node import BackgroundTask, Identity, Node
+from raftkv.server.node.snapshots.restore import Restored
 from raftkv.server.node.tasks.publisher import is_published
 from raftkv.server.peer.transport import PeerTransport
+from raftkv.server.readiness import wait_until_ready
 from raftkv.server.runtime.event_bus import EventBus
-from raftkv.server.runtime.sockets import notify_ready
+from raftkv.server.runtime.sockets import check_bindable, notify_ready
 from raftkv.server.service.maintenance import VERSIONS
-from raftkv.server.storage.disk import FileDisk
+from raftkv.server.storage.disk import Disk, FileDisk
 from raftkv.server.storage.records import Metadata
 from raftkv.server.storage.snapshots import SnapshotDirectory
-from raftkv.server.storage.wal import Recovered
-from raftkv.text.urls import unix_path, uses_tls
+from raftkv.server.storage.wal import Recovered, Wal
+from raftkv.text.urls import UNIX_HOST, unix_path, uses_tls
 from raftkv.tls.config import TlsConfig, TlsContexts
 from raftkv.tls.contexts import Context
 from raftkv.tls.reload import ReloadingContext
-from raftkv.trace import Emit, FlagMismatch, LooseEnd, OpenToAll, Started, Stopped
+from raftkv.trace import Emit, FlagMismatch, LooseEnd, OpenToAll, ReadyToServe, Started, Stopped, discard
 
 __all__ = ["EventLog", "Server", "build", "run"]
 
@@ -62,16 +70,11 @@ and values, which are most of the memory, cannot be part of a cycle. With five t
 txn took a quarter more CPU time.
 """
 
-"""Limit on open files (connections, WAL segments and others) that the process requests from the system."""
-
 TRANSFER_SECONDS = 0.5
 """Seconds that a stopping leader waits for its leadership transfer."""
 
 STOP_SECONDS = 0.5
 """Seconds that requests in flight get to finish when the member stops, and again to be cancelled."""
-
-POLL_SECONDS = 0.005
-"""Seconds between checks whether a member without peers has elected itself."""
 
 
 class Server:
@@ -88,6 +91,8 @@ class Server:
         """Peer URLs that replace the recorded ones before clients are served; empty to keep those."""
         self.notifies_systemd = False
         """Whether to send READY=1. It speaks for the whole process, so an embedded member must not."""
+        self.directory: DataDir
+        self.disk: Disk
         self.node: Node
         self.transport: PeerTransport
         self.clients: api.ClientListener
@@ -99,22 +104,22 @@ class Server:
 
     async def run(self) -> None:
         """Serve until ``stop`` is called. If the node fails, raise its exception."""
-        node = asyncio.create_task(self.node.run(), name="node")
+        node = asyncio.create_task(self._run_node(), name="node")
         stopping = asyncio.create_task(self._stop.wait(), name="stop")
         try:
             await self.metrics_listener.start(
                 self.config.listen_metrics_urls, "listen-metrics-urls", tls=self.client_tls
             )
-            if await self._unless_stopped(self._ready(), node, stopping):
+            if await self._unless_stopped(self._recover(), node, stopping):
                 urls, http_urls = self.config.listen_client_urls, self.config.listen_client_http_urls
                 await self.clients.start(urls, tls=self.client_tls, http_urls=http_urls)
                 if not self.config.force_new_cluster:
-                    DataDir(self.config.data_folder).remove_force_guard()
+                    remove_force_guard(self.directory)
                 self.log.emit(self._started())
                 self._warn_if_open()
                 self._warn_of_unsafe_flags()
-                if self.notifies_systemd:
-                    await self._unless_stopped(self._notify_ready(), node, stopping)
+                if await self._unless_stopped(wait_until_ready(self.node, self.log.emit), node, stopping):
+                    self._announce_readiness()
                 await asyncio.wait({node, stopping}, return_when=asyncio.FIRST_COMPLETED)
         finally:
             stopping.cancel()
@@ -145,7 +150,26 @@ class Server:
             self._internal_error = error
             self.stop()
 
-    async def _ready(self) -> None:
+    async def _run_node(self) -> None:
+        """Run the node. If its cluster refuses or removes it, store that, so that it never serves again."""
+        try:
+            await self.node.run()
+        except ExceptionGroup as group:
+            for error in leaves(group):
+                if isinstance(error, MemberRefused | MemberRemoved):
+                    await self._exclude(error)
+            raise
+
+    async def _exclude(self, error: MemberRefused | MemberRemoved) -> None:
+        try:
+            await record_exclusion(self.disk, self.directory, self.node.wal.storage_id, error)
+        except StorageError as failure:
+            error.add_note(f"Do not start it again: this could not be stored ({failure})")
+        else:
+            if isinstance(error, MemberRefused):
+                error.add_note(self.directory.how_to_readmit)
+
+    async def _recover(self) -> None:
         """Wait until clients may be served. A ``member add`` must already see this member's new address."""
         await self.node.ready()
         if self.new_peer_urls and not await update_peer_urls(self.node, self.new_peer_urls):
@@ -181,11 +205,10 @@ class Server:
         if plain and self.config.client_side.requires_certificate:
             self.log.emit(FlagMismatch(f"clients of {','.join(plain)} are served without a certificate"))
 
-    async def _notify_ready(self) -> None:
-        clock = asyncio.get_running_loop().time
-        deadline = clock() + self.config.request_timeout  # on a full disk it serves reads, but cannot publish
-        while self.is_about_to_lead() and clock() < deadline:  # noqa: ASYNC110 - two sources, at start-up only
-            await asyncio.sleep(POLL_SECONDS)
+    def _announce_readiness(self) -> None:
+        self.log.emit(ReadyToServe(self.node.term, self.node.applied_index))
+        if not self.notifies_systemd:
+            return
         try:
             notify_ready()
         except OSError as error:
@@ -206,35 +229,32 @@ class Server:
 async def build(config: Config, log: EventLog, make_hooks: type[Hooks] = Hooks) -> Server:
     """Build a member from its configuration and its data directory.
 
-    Raises StorageError (the directory is unusable or belongs to another member) or ConfigError. No Raft
-    message is sent before ``Server.run``.
+    Raises StorageError (the directory is unusable or belongs to another member), ConfigError, MemberRefused
+    or MemberRemoved. No Raft message is sent before ``Server.run``.
     """
     assert make_hooks is not Hooks or not config.needs_lab, "use raftkv.lab.member for these options"
     check_flags(config)
-    await prepare_directory(config, log.emit)  # before --auto-tls writes certificates into it
     hooks = make_hooks(config)
     log.now = hooks.now
     events = EventBus(log.emit, hooks.now)
-    tls = read_certificates(config, events.emit)
+    tokens = signed_tokens(config, hooks.time)
+    server = Server(config, log)
     async with AsyncExitStack() as resources:
-        disk = hooks.disk(LOG, FileDisk(durable=not config.unsafe_no_fsync))
-        resources.push_async_callback(disk.close)
-        wal, recovered = await open_log(
-            config, disk, resources, tls.peers, events.emit, segment_bytes=hooks.segment_bytes
+        with locked(config.data_folder):
+            plan = await decide_start(config)
+            make_core = hooks.core_factory(events.emit, resources)
+            # Nothing in the data directory has changed so far.
+            tls = read_certificates(config, Path(config.data_folder, CERTIFICATES), events.emit)
+            wal, recovered, restored = await open_storage(server, plan, hooks, resources, events.emit)
+        monitor = open_monitor(
+            server, WalIdentity.of(recovered.metadata, wal.storage_id), wal, restored, resources
         )
-        if recovered.torn is not None:
-            log.emit(recovered.torn)
-        metadata = recovered.metadata
-        directory = await open_snapshots(config, hooks, resources)
-        restored = await restore(wal, recovered, directory, events.emit)
-        server = Server(config, log)
-        server.new_peer_urls = check_identity(config, recovered, restored, events.emit)
-        machine = restored.machine
+        metadata, machine = recovered.metadata, restored.machine
+        members = recorded_members(machine, restored.entries)
+        server.new_peer_urls = warn_of_differences(config, metadata, members, events.emit)
         named = {member.id: member.name for member in bootstrap_members(config)}
         log.member_names = lambda: named | {m.id: m.name for m in machine.membership.members() if m.name}
-        core = build_core(
-            hooks.core_factory(events.emit, resources), config, recovered, restored, events.emit
-        )
+        core = build_core(make_core, config, recovered, restored, events.emit)
         server.client_tls = tls.clients
         server.transport = build_transport(server, metadata, events.emit, tls.peers)
         resources.push_async_callback(server.transport.close)
@@ -247,9 +267,9 @@ async def build(config: Config, log: EventLog, make_hooks: type[Hooks] = Hooks) 
             wal=wal,
             restored=restored,
             transport=tap,
-            tasks=standard_tasks(),
+            tasks=[*standard_tasks(), BackgroundTask("file monitor", lambda _: monitor.run())],
             emit=events.emit,
-            tokens=signed_tokens(config, hooks.time),
+            tokens=tokens,
             stopwatch=time.perf_counter,
         )
         server.node.metrics.dropped_log_lines = log.dropped_lines
@@ -261,6 +281,36 @@ async def build(config: Config, log: EventLog, make_hooks: type[Hooks] = Hooks) 
         await listen_for_peers(server.transport, config.listen_peer_urls)
         server.resources = resources.pop_all()
     return server
+
+
+async def decide_start(config: Config) -> Plan:
+    """Check the certificates, the data directory and the addresses, without changing anything."""
+    with ExitStack() as stack:
+        self_signed = Path()
+        if config.client_side.auto or config.peer_side.auto:  # the lasting ones go into the data directory
+            self_signed = Path(stack.enter_context(TemporaryDirectory(prefix="raftkv-")))
+        plan = await plan_start(config, read_certificates(config, self_signed, discard).peers)
+    await check_bindable(
+        {
+            "listen-peer-urls": config.listen_peer_urls,
+            "listen-client-urls": config.listen_client_urls,
+            "listen-client-http-urls": config.listen_client_http_urls,
+            "listen-metrics-urls": config.listen_metrics_urls,
+        }
+    )
+    return plan
+
+
+async def open_storage(
+    server: Server, plan: Plan, hooks: Hooks, resources: AsyncExitStack, emit: Emit
+) -> tuple[Wal, Recovered, Restored]:
+    """Give a server its disks, and carry out the plan on them."""
+    config, size = server.config, hooks.segment_bytes
+    server.directory = plan.directory
+    server.disk = hooks.disk(LOG, FileDisk(durable=not config.unsafe_no_fsync))
+    resources.push_async_callback(server.disk.close)
+    snapshots = open_snapshots(config, plan.directory, hooks, resources)
+    return await open_member(config, plan, server.disk, snapshots, resources, emit=emit, segment_bytes=size)
 
 
 async def listen_for_peers(transport: PeerTransport, urls: Sequence[str]) -> None:
@@ -301,24 +351,24 @@ class Certificates(NamedTuple):
     peers: Callable[[], TlsContexts] | None
 
 
-def read_certificates(config: Config, emit: Emit) -> Certificates:
-    """Read or generate the certificates. Raises ConfigError."""
-    clients = with_self_signed(config.client_side, config, "client", config.all_client_urls)
-    peers = with_self_signed(config.peer_side, config, "peer", config.listen_peer_urls)
+def read_certificates(config: Config, self_signed: Path, emit: Emit) -> Certificates:
+    """Read the certificates, or generate them below the directory ``self_signed``. Raises ConfigError."""
+    clients = with_self_signed(config.client_side, config, self_signed / "client", config.all_client_urls)
+    peers = with_self_signed(config.peer_side, config, self_signed / "peer", config.listen_peer_urls)
+    lenient = [config.client_crl_file, config.peer_crl_file] if config.allow_expired_crl else []
     return Certificates(
-        ReloadingContext(clients.server, clients.files.paths(), emit) if clients.serves else None,
-        ReloadingContext(peers.both, peers.paths(), emit) if peers.paths() else None,
+        ReloadingContext(clients.server, clients.files.paths(), emit, lenient) if clients.serves else None,
+        ReloadingContext(peers.both, peers.paths(), emit, lenient) if peers.paths() else None,
     )
 
 
-def with_self_signed(side: TlsConfig, config: Config, name: str, urls: Sequence[str]) -> TlsConfig:
+def with_self_signed(side: TlsConfig, config: Config, directory: Path, urls: Sequence[str]) -> TlsConfig:
     """Generate a self-signed certificate if ``--auto-tls`` or ``--peer-auto-tls`` asks for one."""
     if not side.auto:
         return side
     from raftkv.tls.generate import self_signed
 
-    hosts = sorted({"localhost" if unix_path(url) else urlsplit(url).hostname or "" for url in urls})
-    directory = Path(config.data_folder) / "fixtures" / name
+    hosts = sorted({UNIX_HOST if unix_path(url) else urlsplit(url).hostname or "" for url in urls})
     certificate, key = self_signed(directory, hosts, config.self_signed_cert_validity)
     return side._replace(files=side.files._replace(certificate=certificate, key=key))
 
@@ -335,13 +385,26 @@ def names_of(node: Node, named: Mapping[int, str]) -> dict[int, str]:
     return {member.id: member.name or named.get(member.id, "") for member in members} or dict(named)
 
 
-async def open_snapshots(config: Config, hooks: Hooks, resources: AsyncExitStack) -> SnapshotDirectory:
+def open_snapshots(
+    config: Config, data: DataDir, hooks: Hooks, resources: AsyncExitStack
+) -> SnapshotDirectory:
     """Open the snapshot directory with its own disk thread, so that the WAL never waits for large files."""
     disk = hooks.disk(SNAPSHOTS, FileDisk(durable=not config.unsafe_no_fsync))
     resources.push_async_callback(disk.close)
-    directory = SnapshotDirectory(disk, DataDir(config.data_folder).snap)
+    directory = SnapshotDirectory(disk, data.snap)
     resources.push_async_callback(directory.close)
     return directory
+
+
+def open_monitor(
+    server: Server, identity: WalIdentity, wal: Wal, restored: Restored, resources: AsyncExitStack
+) -> FileMonitor:
+    """Create the monitor of the member's files. Its disk has no injected faults, and never delays the WAL."""
+    disk = FileDisk(durable=not server.config.unsafe_no_fsync)
+    resources.push_async_callback(disk.close)
+    monitor = FileMonitor(server.directory, disk, identity, wal, restored.store)
+    resources.push_async_callback(monitor.close)
+    return monitor
 
 
 def build_core(
@@ -374,8 +437,8 @@ def run(config: Config, make_hooks: type[Hooks] = Hooks) -> int:
         log = EventLog(config, *streams)
         stopped = _run_until_stopped(config, log, make_hooks)
         log.emit(stopped)
-        if stopped.failed and sys.stderr not in streams:
-            EventLog(config, sys.stderr).emit(stopped)
+        if stopped.failed and plain_stderr() not in streams:
+            EventLog(config, plain_stderr()).emit(stopped)
     return 1 if stopped.failed else 0
 
 
@@ -385,7 +448,7 @@ def _run_until_stopped(config: Config, log: EventLog, make_hooks: type[Hooks]) -
         try:
             runner.run(_main(config, log, make_hooks))
         except* MemberRemoved as group:
-            reason = str(next(leaves(group)))  # not a failure: a supervisor must not restart it
+            reason = _with_advice(next(leaves(group)))  # not a failure: a supervisor must not restart it
         except* (RaftKvError, OSError) as group:
             reason, failed = "; ".join(map(_with_advice, leaves(group))), True
         except* KeyboardInterrupt:
@@ -393,7 +456,7 @@ def _run_until_stopped(config: Config, log: EventLog, make_hooks: type[Hooks]) -
         except* (Exception, SystemExit) as group:  # noqa: BLE001 - Python's own report could block on stderr
             errors = list(leaves(group))
             for error in errors:
-                traceback.print_exception(error)
+                sys.stderr.write("".join(traceback.format_exception(error)))
             reason, failed = make_hooks.describe_bugs(config, errors), True
     return Stopped(reason, failed)
 

@@ -50,6 +50,7 @@ class TlsConfig(NamedTuple):
     suites: Sequence[str] = ()
     versions: tuple[str, str] = ("TLS1.2", "")
     outgoing: tuple[str, str] = ("", "")
+    allow_expired_crl: bool = False
 
     def paths(self) -> list[str]:
         """Return the paths of all files."""
@@ -115,4 +116,6 @@ class TlsConfig(NamedTuple):
         if maximum:
             context.maximum_version = VERSIONS[maximum]
         suites.choose(context, self.suites)
+        if self.allow_expired_crl:
+            context.allow_expired_crl(self.files)
         return context

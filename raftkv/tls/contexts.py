@@ -13,7 +13,15 @@ from typing import Any, Final, NamedTuple
 
 from raftkv.errors import ConfigError
 from raftkv.platform.files import temporary_file
-from raftkv.tls.x509 import Certificate, common_name, crl_to_pem, matches_host, not_after
+from raftkv.tls.x509 import (
+    Certificate,
+    Revocations,
+    common_name,
+    crl_to_pem,
+    matches_host,
+    not_after,
+    read_revocations,
+)
 
 PROTOCOLS: Final = ("h2", "http/1.1")
 """Protocols offered by ALPN (RFC 7301). The listener detects the actual one from the first bytes."""
@@ -26,6 +34,7 @@ PLAIN_HTTP: Final = b"HTTP/1.0 400 Bad Request\r\nContent-Length: %d\r\n\r\n%s" 
 """The response to a client that uses http:// on a TLS port."""
 
 ADVICE: Final = "'raftkv certs' generates certificates"
+_CRL_ADVICE: Final = "'openssl ca -gencrl' generates revocation lists"
 
 
 class Files(NamedTuple):
@@ -77,6 +86,7 @@ class _Handshake(ssl.SSLObject):
     """
 
     outgoing: ssl.MemoryBIO
+    expired_lists: Revocations | None = None
     _failure: ssl.SSLError | None = None
 
     def do_handshake(self) -> None:
@@ -96,9 +106,14 @@ class _Handshake(ssl.SSLObject):
                 raise
             self._failure = error
             raise ssl.SSLWantReadError(ssl.SSL_ERROR_WANT_READ, "sending the alert to the client") from None
-        if rejection := context.allowed.rejection(self.getpeercert() or {}):
+        if rejection := self._revocation() or context.allowed.rejection(self.getpeercert() or {}):
             context.on_failure(rejection)
             raise ssl.SSLCertVerificationError(1, rejection)
+
+    def _revocation(self) -> str:
+        if self.expired_lists is None:
+            return ""
+        return self.expired_lists.rejection(self.getpeercert(binary_form=True) or b"")
 
 
 def _ignore_failure(reason: str) -> None:
@@ -110,16 +125,32 @@ class Context(ssl.SSLContext):
 
     sslobject_class = _Handshake
     allowed = ALLOW_ALL
+    _revocations: Revocations | None = None
     on_failure: Callable[[str], None] = staticmethod(_ignore_failure)
 
     def __repr__(self) -> str:
         """Return "True", since aiohttp includes this in its error messages."""
         return "True"
 
+    def allow_expired_crl(self, files: Files) -> None:
+        """Keep using the revocation lists after their date, when OpenSSL would refuse every certificate.
+
+        The handshake then looks the certificate up itself. Raises ConfigError.
+        """
+        if self.verify_flags & ssl.VERIFY_CRL_CHECK_LEAF:
+            try:
+                self._revocations = read_revocations(_pem_text(files.revoked))
+            except (OSError, ValueError, IndexError) as error:
+                raise ConfigError(f"{files.flags[3]} {files.revoked}: {error}") from error
+
     def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, *more: Any, **options: Any) -> Any:
+        if self._revocations is not None and utc_now() >= self._revocations.expires:
+            self.verify_flags &= ~ssl.VERIFY_CRL_CHECK_LEAF
         made = super().wrap_bio(incoming, outgoing, *more, **options)
         assert isinstance(made, _Handshake)
         made.outgoing = outgoing
+        if not self.verify_flags & ssl.VERIFY_CRL_CHECK_LEAF:
+            made.expired_lists = self._revocations
         return made
 
 
@@ -186,7 +217,8 @@ def _trust(context: Context, files: Files, purpose: ssl.Purpose) -> None:
     else:
         context.load_default_certs(purpose)
     if files.revoked:
-        if "CERTIFICATE-----" in _check(revoked, files.revoked, "X509 CRL-----", "revocation list"):
+        text = _check(revoked, files.revoked, "X509 CRL-----", "revocation list", _CRL_ADVICE)
+        if "CERTIFICATE-----" in text:
             raise ConfigError(
                 f"{revoked} {files.revoked}: the file also contains a certificate, which would become trusted"
             )
@@ -223,14 +255,14 @@ def _pem_text(path: str) -> str:
     return crl_to_pem(data) or data.decode("ascii", "replace")
 
 
-def _check(flag: str, path: str, mark: str, what: str) -> str:
+def _check(flag: str, path: str, mark: str, what: str, advice: str = ADVICE) -> str:
     """Return a PEM file's text. Raises ConfigError naming the file, where OpenSSL would give only a code."""
     try:
         text = _pem_text(path)
     except OSError as error:
-        raise ConfigError(f"{flag} {path}: {error.strerror}; {ADVICE}") from error
+        raise ConfigError(f"{flag} {path}: {error.strerror}; {advice}") from error
     if mark not in text:
-        raise ConfigError(f"{flag} {path}: the file contains no PEM {what}; {ADVICE}")
+        raise ConfigError(f"{flag} {path}: the file contains no PEM {what}; {advice}")
     return text
 
 
@@ -242,12 +274,13 @@ def expiry_warning(path: str, now: datetime) -> str:
     """Return a message if the certificate or revocation list has expired, else the empty string."""
     try:
         text = _pem_text(path)
-        end = not_after(text)
+        is_list = "X509 CRL-----" in text and "CERTIFICATE-----" not in text
+        end = read_revocations(text).expires if is_list else not_after(text)
     except (OSError, ValueError, IndexError):
         return ""  # unreadable files are reported when they are loaded
     if now < end:
         return ""
-    what = "revocation list" if "X509 CRL-----" in text else "certificate"
+    what = "revocation list" if is_list else "certificate"
     return f"{path}: this {what} expired on {end:%Y-%m-%d %H:%M} UTC; renew it"
 
 

@@ -1,12 +1,16 @@
 """Reloading of certificates that are renewed while a member runs."""
 
 from collections.abc import Callable, Sequence
+from datetime import timedelta
 from pathlib import Path
 from typing import Generic, TypeVar
 
 from raftkv.errors import ConfigError
 from raftkv.tls.contexts import expiry_warning, utc_now
-from raftkv.trace import CertificateRefused, CertificatesRead, Emit
+from raftkv.trace import CertificateRefused, CertificatesRead, Emit, StaleRevocationList
+
+REMINDER_INTERVAL = timedelta(minutes=10)
+"""After this time, the next handshake looks for expired files again, and repeats the warning."""
 
 Stamp = tuple[int, int, int]
 T = TypeVar("T")
@@ -19,8 +23,14 @@ class ReloadingContext(Generic[T]):
     If the new files are unusable, it emits an event and keeps the previous contexts.
     """
 
-    def __init__(self, make: Callable[[], T], paths: Sequence[str], emit: Emit) -> None:
-        """``make`` builds the contexts from the files at ``paths``. Raises ConfigError."""
+    def __init__(
+        self, make: Callable[[], T], paths: Sequence[str], emit: Emit, lenient: Sequence[str] = ()
+    ) -> None:
+        """``make`` builds the contexts from the files at ``paths``. Raises ConfigError.
+
+        ``lenient`` names the revocation lists that stay in use after their date.
+        """
+        self._lenient = lenient
         self._make = make
         self._paths = paths
         self._emit = emit
@@ -40,6 +50,8 @@ class ReloadingContext(Generic[T]):
             else:
                 self._emit(CertificatesRead(", ".join(self._paths)))
                 self._warn()
+        if utc_now() >= self._remind_at:
+            self._warn()
         return self._value
 
     def _stat_files(self) -> list[Stamp]:
@@ -50,9 +62,12 @@ class ReloadingContext(Generic[T]):
 
         They do not prevent startup, since a renewed file takes effect immediately.
         """
+        self._remind_at = utc_now() + REMINDER_INTERVAL
         for path in self._paths:
             if problem := expiry_warning(path, utc_now()):
-                self._emit(CertificateRefused(problem))
+                self._emit(
+                    StaleRevocationList(problem) if path in self._lenient else CertificateRefused(problem)
+                )
 
 
 def _stamp(path: str) -> Stamp:

@@ -1,12 +1,13 @@
-"""Reading a certificate's common name, host names and expiry time (RFC 5280)."""
+"""Reading a certificate's common name, host names and expiry time, and revocation lists (RFC 5280)."""
 
 import re
 from base64 import b64decode, encodebytes
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
 from ipaddress import ip_address
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
+INTEGER: Final = 0x02
 SEQUENCE: Final = 0x30
 UTC_TIME: Final = 0x17
 GENERALIZED_TIME: Final = 0x18
@@ -50,20 +51,72 @@ def _same_address(one: str, other: str) -> bool:
 
 
 def not_after(pem: str) -> datetime:
-    """Return the expiry time of the first certificate or revocation list in ``pem``.
+    """Return the expiry time of the first certificate in ``pem``. Raises ValueError or IndexError.
 
-    The ``ssl`` module exposes this only for the peer's certificate, so the DER is read here. The result is
-    the second time value in a certificate's validity field (RFC 5280 §4.1), or among a list's top-level
-    fields (§5.1). Raises ValueError if there is neither, and IndexError for a list without ``nextUpdate``.
+    The ``ssl`` module exposes this only for the peer's certificate, so the DER is read here (RFC 5280 §4.1).
     """
     found = _PEM.search(pem)
     if found is None:
         raise ValueError("no PEM certificate found")
-    (_, whole), *_ = _parts(b64decode(found[2]))
+    _serial, _algorithm, _issuer, (_, validity), *_ = _signed_fields(b64decode(found[2]))
+    _, end = _parts(validity)
+    return _time(*end)
+
+
+Name = tuple[tuple[bytes, bytes], ...]
+"""The type and text of each attribute of a distinguished name."""
+
+
+class Revocations(NamedTuple):
+    """The revoked serial numbers by issuer, and the time at which the first of their lists expires."""
+
+    serials: dict[Name, set[bytes]]
+    expires: datetime
+
+    def rejection(self, certificate: bytes) -> str:
+        """Return the reason why a certificate in DER is refused, or the empty string."""
+        try:
+            (_, serial), _, (_, issuer), *_ = _signed_fields(certificate)
+            revoked = self.serials.get(_name(issuer))
+        except (ValueError, IndexError):
+            return "the certificate is not in DER"
+        if revoked is None:
+            return "there is no revocation list from the certificate's CA"
+        return f"certificate revoked (serial number {serial.hex()})" if serial in revoked else ""
+
+
+def read_revocations(pem: str) -> Revocations:
+    """Read all revocation lists in ``pem`` (RFC 5280 §5.1). Raises ValueError or IndexError."""
+    serials: dict[Name, set[bytes]] = {}
+    expires = datetime.max.replace(tzinfo=UTC)
+    for found in _PEM.finditer(pem):
+        fields = [part for part in _signed_fields(b64decode(found[2])) if part[0] != INTEGER]
+        _algorithm, (_, issuer), _this_update, *optional = fields
+        revoked = serials.setdefault(_name(issuer), set())
+        for kind, content in optional:
+            if kind == SEQUENCE:
+                for _, entry in _parts(content):
+                    (_, serial), *_ = _parts(entry)
+                    revoked.add(serial)
+            else:
+                expires = min(expires, _time(kind, content))
+    return Revocations(serials, expires)
+
+
+def _name(content: bytes) -> Name:
+    """Read a name without its string types: a CA may use different ones in certificates and in lists."""
+    attributes = (_parts(attribute) for _, group in _parts(content) for _, attribute in _parts(group))
+    return tuple(sorted((kind, text) for (_, kind), (_, text) in attributes))
+
+
+def _signed_fields(data: bytes) -> list[tuple[int, bytes]]:
+    """Return the signed fields, without the version of a certificate or the extensions of a list."""
+    (_, whole), *_ = _parts(data)
     (_, signed), *_ = _parts(whole)
-    parts = [part for part in _parts(signed) if part[0] != VERSION]
-    times = [part for part in parts if part[0] in (UTC_TIME, GENERALIZED_TIME)] or [*_parts(parts[3][1])]
-    kind, text = times[1]
+    return [part for part in _parts(signed) if part[0] != VERSION]
+
+
+def _time(kind: int, text: bytes) -> datetime:
     written = text.decode("ascii")
     if kind == UTC_TIME:  # a two-digit year, from 1950 to 2049
         written = ("19" if written >= "50" else "20") + written

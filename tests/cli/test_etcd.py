@@ -179,6 +179,33 @@ def test_a_bad_value_is_traced_to_its_variable_or_line(capsys, monkeypatch, tmp_
     assert "raftkv: etcd.yml, line 2: --snapshot-count 'many'" in error
 
 
+def test_notices_and_errors_have_the_format_of_the_log(capsys, monkeypatch, tmp_path):
+    monkeypatch.setenv("ETCD_UNKNOWN", "1")
+    assert main(["--max-wals=5", "--name="]) == 1
+    lines = capsys.readouterr().err.splitlines()
+    assert [json.loads(line)["level"] for line in lines] == ["warn", "warn", "error"]
+    (tmp_path / "etcd.yml").write_text("log-format: console\nsnapshot-count: many\n")
+    assert main(["--config-file=etcd.yml"]) == 1
+    assert [line.split()[0] for line in capsys.readouterr().err.splitlines()] == ["raftkv:"] * 2
+
+
+@pytest.mark.e2e
+def test_the_log_and_an_expired_crl_have_etcds_defaults(etcd, tmp_path):
+    authority, url = Authority(tmp_path), f"https://127.0.0.1:{free_ports(1)[0]}"
+    server, alice, bob = (authority.issue(name, "127.0.0.1") for name in ("server", "alice", "bob"))
+    with etcd(
+        *(f"--listen-client-urls={url}", "--listen-peer-urls=unix://peer:1", "--max-wals=5"),
+        *("--cert-file", server.certificate, "--key-file", server.key, "--trusted-ca-file", authority.path),
+        f"--client-crl-file={authority.revoke(alice, days=-1)}",
+    ):
+        check_put_and_get(url, Tls(authority.path, *bob[:2]))
+        with pytest.raises(RaftKvError):
+            check_put_and_get(url, Tls(authority.path, *alice[:2]))
+    lines = [json.loads(line) for line in (tmp_path / "output").read_text().splitlines()]
+    assert all(line.keys() >= {"level", "ts", "caller", "msg"} for line in lines)
+    assert {"StaleRevocationList", "ReadyToServe", "ClientRefused"} <= {line.get("event") for line in lines}
+
+
 def test_serve_warns_about_etcds_variables_and_does_not_read_them(tmp_path):
     done = Here(tmp_path)("serve", "--max-wals=5", "--name=", ETCD_NAME="a", ETCD_WAL_DIR="w")
     assert done.stderr.splitlines() == [
@@ -301,7 +328,7 @@ def test_a_configuration_file_with_separate_ports_for_grpc_and_http(etcd, tmp_pa
             grpc_status(f"127.0.0.1:{http_port}")
     assert (tmp_path / "a.etcd/member/wal").is_dir()
     log = (tmp_path / "a.log").read_text()
-    assert "a: stopped" in log
+    assert json.loads(log.splitlines()[-1])["msg"] == "stopped: shutdown requested"
     assert (tmp_path / "output").read_text().endswith(log)
 
 
@@ -333,3 +360,16 @@ def test_unix_sockets_and_tls_versions(etcd, tmp_path, short_directory):
             old.wrap_socket(raw, server_hostname="localhost")
     assert f"clients of unix://{plain} are served without a certificate" in (tmp_path / "output").read_text()
     assert [path.name for path in short_directory.iterdir()] == ["notify"]
+
+
+@pytest.mark.e2e
+@pytest.mark.parametrize("exists", [False, True])
+def test_unix_sockets_can_be_inside_a_new_data_directory(etcd, short_directory, exists):
+    data = short_directory / "data"
+    if exists:
+        data.mkdir()
+    url = f"unix://{data}/client"
+    with etcd(f"--data-dir={data}", f"--listen-client-urls={url}", f"--listen-peer-urls=unix://{data}/peer"):
+        assert ETCD_VERSION.encode() in grpc_status(url)
+        assert (data / "peer").is_socket()
+    assert not any(map(Path.is_socket, data.iterdir()))

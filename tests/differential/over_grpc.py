@@ -12,7 +12,7 @@ from typing import Any
 import grpc
 
 from raftkv.schema import json_decode, json_encode, protobuf
-from raftkv.server.api.call_metrics import PATHS
+from raftkv.schema.methods import BY_PATH
 from raftkv.server.api.http.json_stream import JsonSplitter
 from tests.differential.steps import Call
 from tests.differential.systems import SECONDS, Stream, System
@@ -99,7 +99,7 @@ def _how(path: str) -> tuple[type, type, str]:
     """Return the classes of request and response, and the method, for a path of the JSON gateway."""
     name = REQUESTS[path]
     classes = message_classes()
-    return classes[name], classes[name.replace("Request", "Response")], f"/{'/'.join(PATHS[path])}"
+    return classes[name], classes[name.replace("Request", "Response")], BY_PATH[path].grpc_path
 
 
 def _bytes(body: str | bytes) -> bytes:

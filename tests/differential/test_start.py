@@ -73,7 +73,6 @@ VALUES = {
 DIFFERENT = {
     "name=": "an empty name marks a member that has never started",
     "force-new-cluster=true": "an empty directory is then most likely the wrong one",
-    "listen-peer-urls=unix://localhost:{port}": "peers connect only over TCP",
 }
 """Settings with which only etcd starts, and the reasons. docs/replace-etcd.md lists them."""
 

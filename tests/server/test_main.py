@@ -13,10 +13,11 @@ import pytest
 
 from raftkv.errors import ConfigError, DataDirInUse, DataDirMismatch, StorageError
 from raftkv.lab.cluster import free_ports
-from raftkv.lab.member import build
 from raftkv.server.config import Config
-from raftkv.server.main import EventLog, Server
+from raftkv.server.main import EventLog
 from raftkv.trace import RoleChanged, Stopped, TornTailCut, VoteCast
+from tests.refused_start import changes_nothing
+from tests.server.in_loop import Running, start
 
 
 def free_port() -> int:
@@ -42,24 +43,6 @@ def make_config(tmp_path: Path) -> Callable[..., Config]:
         return Config.from_flags(given | changes)
 
     return make
-
-
-class Running:
-    """A server that runs in this event loop, and its log."""
-
-    def __init__(self, server: Server, lines: io.StringIO) -> None:
-        self.server = server
-        self.lines = lines
-        self.task = asyncio.create_task(server.run())
-
-    async def stop(self) -> None:
-        self.server.stop()
-        await self.task
-
-
-async def start(config: Config) -> Running:
-    lines = io.StringIO()
-    return Running(await build(config, EventLog(config, lines)), lines)
 
 
 async def put(config: Config, key: str) -> int:
@@ -119,13 +102,12 @@ async def test_metrics_are_served_on_the_metrics_urls(make_config: Callable[...,
         probe.bind(("127.0.0.1", int(url.rsplit(":", 1)[1])))
 
 
-async def test_bind_error_names_the_flag(make_config: Callable[..., Config]) -> None:
+async def test_bind_error_names_the_flag(make_config: Callable[..., Config], tmp_path: Path) -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         url = f"http://127.0.0.1:{taken.getsockname()[1]}"
-        running = await start(make_config(listen_metrics_urls=url))
-        with pytest.raises(ConfigError, match=f"--listen-metrics-urls {url}"):
-            await running.task
+        with changes_nothing(tmp_path), pytest.raises(ConfigError, match=f"--listen-metrics-urls {url}"):
+            await start(make_config(listen_metrics_urls=url))
 
 
 async def test_a_stopped_server_leaves_no_task_and_no_port(make_config: Callable[..., Config]) -> None:
@@ -164,12 +146,9 @@ async def test_snapshots_without_a_wal_are_kept_and_the_start_is_refused(
         await put(config, "a2V5")
     await running.server.node.snapshot_now()
     await running.stop()
-    snapshots = sorted((tmp_path / "n1" / "member" / "snap").iterdir())
-    assert snapshots
     shutil.rmtree(tmp_path / "n1" / "member" / "wal")
-    with pytest.raises(DataDirMismatch, match="holds snapshots but no log"):
+    with changes_nothing(tmp_path), pytest.raises(DataDirMismatch, match="holds snapshots but no log"):
         await start(config)
-    assert sorted((tmp_path / "n1" / "member" / "snap").iterdir()) == snapshots
 
 
 async def test_second_process_on_the_data_directory_is_refused(make_config: Callable[..., Config]) -> None:
@@ -310,9 +289,11 @@ async def test_a_member_that_lost_its_data_does_not_start_as_if_new(
     assert not any("follows " in line and "follows n" not in line for line in _lines(members))
     await members[0].stop()
     shutil.rmtree(tmp_path / "n1")
-    with pytest.raises(DataDirMismatch, match="has been part of this cluster before"):
+    with (
+        changes_nothing(tmp_path / "n1"),
+        pytest.raises(DataDirMismatch, match="part of this cluster before"),
+    ):
         await start(configs[0])
-    assert not (tmp_path / "n1").exists()
     for running in members[1:]:
         await running.stop()
 
@@ -335,8 +316,7 @@ async def test_open_client_port_logs_a_warning(make_config: Callable[..., Config
     port = free_port()
     urls = f"http://127.0.0.1:{free_port()},http://0.0.0.0:{port}"
     running = await start(make_config(listen_client_urls=urls, data_dir=str(tmp_path / "wide")))
-    while "started as" not in running.lines.getvalue():
-        await asyncio.sleep(0.01)
+    await running.serving()
     await running.stop()
     assert f"warning n1: http://0.0.0.0:{port} is reachable from the network" in running.lines.getvalue()
 
@@ -351,8 +331,7 @@ async def test_open_peer_port_logs_a_warning(
     advertised = urls.partition(",")[0]
     config = make_config(listen_peer_urls=urls, initial_advertise_peer_urls=advertised, **flags)
     running = await start(config)
-    while "started as" not in running.lines.getvalue():
-        await asyncio.sleep(0.01)
+    await running.serving()
     await running.stop()
     warned = [line for line in running.lines.getvalue().splitlines() if " warning " in line]
     assert len(warned) == 1

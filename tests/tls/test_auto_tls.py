@@ -11,14 +11,13 @@ from tests.tls.test_certs import handshake
 
 def test_auto_tls_encrypts_traffic_without_certificate_files(tmp_path: Path) -> None:
     flags = {
-        "data_dir": str(tmp_path / "data"),
         "auto_tls": "true",
         "peer_auto_tls": "true",
         "listen_client_urls": "https://127.0.0.1:2379",
         "listen_peer_urls": "https://127.0.0.1:2380",
     }
-    one = read_certificates(Config.from_flags(flags), discard)
-    two = read_certificates(Config.from_flags({**flags, "data_dir": str(tmp_path / "other")}), discard)
+    one = read_certificates(Config.from_flags(flags), tmp_path / "one", discard)
+    two = read_certificates(Config.from_flags(flags), tmp_path / "two", discard)
     assert one.clients is not None
     assert one.peers is not None
     assert two.peers is not None
@@ -26,10 +25,10 @@ def test_auto_tls_encrypts_traffic_without_certificate_files(tmp_path: Path) -> 
     server = one.peers().server
     assert server is not None
     handshake(server, two.peers().client, "127.0.0.1")
-    own = tmp_path / "data" / "fixtures" / "client" / "cert.pem"
+    own = tmp_path / "one" / "client" / "cert.pem"
     assert handshake(one.clients(), client_context(Files(authorities=str(own))), "127.0.0.1")[0]
 
 
 def test_tls_is_off_by_default(tmp_path: Path) -> None:
-    assert read_certificates(Config(data_dir=str(tmp_path / "data")), discard) == (None, None)
+    assert read_certificates(Config(), tmp_path / "data", discard) == (None, None)
     assert not (tmp_path / "data").exists()

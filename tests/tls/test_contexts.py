@@ -168,3 +168,13 @@ def test_flags_that_only_appear_to_restrict_access_are_rejected(flags: dict[str,
     with pytest.raises(ConfigError) as failure:
         Config.from_flags(flags)
     assert text in str(failure.value)
+
+
+@pytest.mark.parametrize("exists", [False, True])
+def test_a_missing_or_empty_crl_file_names_a_command_that_generates_one(tmp_path, exists) -> None:
+    revoked = tmp_path / "revoked.pem"
+    if exists:
+        revoked.touch()
+    files = Authority(tmp_path).issue("server")._replace(revoked=str(revoked))
+    with pytest.raises(ConfigError, match=r"--client-crl-file .*'openssl ca -gencrl'"):
+        server_context(files)

@@ -181,9 +181,10 @@ class _ScratchPrefix:
         if self._arguments.auto_compact:
             self._client.compact(revision_of(response), physical=True)
             print_stderr(f"compacted revision {revision_of(response)}")
-        for url in endpoints(self._arguments) if self._arguments.auto_defrag else ():
-            connect(self._arguments, [url], slow=True).post_json("/v3/maintenance/defragment", {})
-            print_stderr(f"Finished defragmenting etcd member[{url}]")
+        if self._arguments.auto_defrag:
+            for url in endpoints(self._arguments):
+                connect(self._arguments, [url], slow=True).post_json("/v3/maintenance/defragment", {})
+                print_stderr(f"Finished defragmenting etcd member[{url}]")
 
 
 # ---------------------------------------------------------------- load generator

@@ -187,7 +187,7 @@ def _settings(root: Any, warn: Warn) -> Iterator[tuple[str, Any, Any]]:
 
 def _section(name: str, node: Any, warn: Warn) -> Iterator[tuple[str, Any, Any]]:
     """Like ``_settings``, for a section. An unknown key is refused if ignoring it may cost security."""
-    entries = [entry for entry in _entries(node, name) if not _is_null(entry[2])]
+    entries = [(inner, key, value) for inner, key, value in _entries(node, name) if not _is_null(value)]
     has_ca = any(inner == "trusted-ca-file" and value.value for inner, _, value in entries)
     for inner, key, value in entries:
         if inner in SECTIONS[name]:

@@ -51,8 +51,8 @@ def health(arguments: argparse.Namespace) -> int:
     print_result(
         Summary([healthy_line.format(**one) for one in results if one["health"]], results), arguments
     )
-    for one in results if arguments.write_out == "simple" else ():
-        if not one["health"]:
+    for one in results:
+        if arguments.write_out == "simple" and not one["health"]:
             print_stderr(f"{one['endpoint']} is unhealthy: failed to commit proposal: {one['error']}")
     return int(code)
 

@@ -13,8 +13,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from raftkv.cli.admin.flags import FLAGS
 from raftkv.errors import ConfigError
 from raftkv.text.switches import parse_switch
+from raftkv.text.urls import unix_path
 
 if TYPE_CHECKING:
+    from urllib.parse import SplitResult
+
     from raftkv.server.config import Config
 
 Warn = Callable[[str], None]
@@ -355,21 +358,27 @@ def _with_listed_peer_urls(config: "Config", warn: Warn) -> "Config":
 
 def _is_same_place(some: Sequence[str], others: Sequence[str]) -> bool:
     """Return whether each URL of either list shares scheme, port and an address with one of the other."""
-    import socket
     from urllib.parse import urlsplit
 
+    if any(map(unix_path, (*some, *others))):
+        return False
     sides = [[urlsplit(url) for url in urls] for urls in (some, others)]
     ports = [sorted((url.scheme, url.port) for url in side) for side in sides]
     if ports[0] != ports[1]:
         return False
     try:
-        left, right = (
-            [{(url.scheme, info[4]) for info in socket.getaddrinfo(url.hostname, url.port)} for url in side]
-            for side in sides
-        )
+        left, right = ([_addresses_of(url) for url in side] for side in sides)
     except (OSError, UnicodeError):
         return False
-    return all(one & set().union(*right) for one in left) and all(one & set().union(*left) for one in right)
+    all_left, all_right = set().union(*left), set().union(*right)
+    return all(one & all_right for one in left) and all(one & all_left for one in right)
+
+
+def _addresses_of(url: "SplitResult") -> set[tuple[str, object]]:
+    """Return the scheme with each socket address that a URL resolves to."""
+    import socket
+
+    return {(url.scheme, address) for *_, address in socket.getaddrinfo(url.hostname, url.port)}
 
 
 def _apply_feature_gates(text: str, given: dict[str, str], warn: Warn) -> None:

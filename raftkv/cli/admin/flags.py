@@ -89,12 +89,21 @@ FLAGS = (
         "client-crl-file", "(none)", "certificate revocation lists (CRLs) for client certificates, one per CA"
     ),
     Flag(
+        "allow-expired-crl",
+        "false",
+        "keep using a client or peer CRL that is past its date, instead of refusing every certificate",
+    ),
+    Flag(
         "auto-tls",
         "false",
         "serve clients with a generated self-signed certificate, which encrypts but proves no identity",
         implied="true",
     ),
-    Flag("listen-peer-urls", "http://localhost:2380", "comma-separated URLs to listen on for peers"),
+    Flag(
+        "listen-peer-urls",
+        "http://localhost:2380",
+        "comma-separated URLs to listen on for peers, written as for clients",
+    ),
     Flag(
         "peer-cert-file",
         "(none)",
@@ -179,7 +188,11 @@ FLAGS = (
         "max-stream-bytes", "67108864", "maximum total bytes of partly received or queued requests on streams"
     ),
     Flag("max-backups", "4", "maximum number of backups sent concurrently"),
-    Flag("max-waiting-logins", "100", "maximum number of queued logins per user and client address"),
+    Flag(
+        "max-waiting-logins",
+        "100",
+        "maximum number of different passwords queued per user and client address",
+    ),
     Flag("max-leases", "1000000", "maximum number of leases"),
     Flag("grpc-keepalive-min-time", "5s", "minimum interval that a gRPC client must leave between pings"),
     Flag("grpc-keepalive-interval", "2h", "idle time after which the server pings a gRPC client; 0: never"),
@@ -271,7 +284,7 @@ FLAGS = (
     ),
     Flag("chaos-token-file", "(none)", "file with the token for --chaos; must be readable only by its owner"),
     Flag("log-level", "info", "debug, info, warning or error"),
-    Flag("log-format", "text", "text or json"),
+    Flag("log-format", "text", "text, json, or zap for JSON with etcd's keys"),
     Flag("log-outputs", "stderr", "comma-separated log destinations: stderr, stdout or files to append to"),
 )
 

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
-from raftkv.cli.admin.etcd_flags import ALL_FLAGS, config_fields, usable_config
+from raftkv.cli.admin.etcd_flags import ALL_FLAGS, Warn, config_fields, usable_config
 from raftkv.cli.admin.flags import CHAOS_TOKEN, ETCD_FLAG_VARIABLES, given_twice, settings, unknown_variables
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_stderr
@@ -16,6 +16,7 @@ from raftkv.cli.version import etcd_version_text
 from raftkv.errors import ConfigError
 from raftkv.platform import signals
 from raftkv.server.logs.sink import nonblocking_stderr
+from raftkv.server.logs.zap import WARNING_PREFIX
 from raftkv.server.runtime.gc import gc_suspended
 from raftkv.text.switches import parse_switch
 
@@ -34,12 +35,12 @@ def run(arguments: argparse.Namespace) -> int:
                 if name in others:
                     raise given_twice(name, variable)
                 others[name] = value
-        return run_member(given | others, {})
+        return run_member(*with_config_file(given | others, {}, warn))
 
 
 def warn(text: str) -> None:
     """Print a warning about the configuration."""
-    print_stderr(f"raftkv: warning: {text}")
+    print_stderr(WARNING_PREFIX + text)
 
 
 def _warn_of_variables(environ: Mapping[str, str]) -> None:
@@ -63,12 +64,10 @@ def serving() -> Iterator[None]:
         yield
 
 
-def run_member(given: Mapping[str, str], origins: Mapping[str, str], *, data_dir_suffix: str = "") -> int:
-    """Run a member until it stops, and return its exit code. Raises ConfigError.
-
-    ``given`` holds the flags by their main names, and ``origins`` the source of those that are not from the
-    command line. ``data_dir_suffix`` replaces that of the default data directory, NAME.raftkv.
-    """
+def with_config_file(
+    given: Mapping[str, str], origins: Mapping[str, str], warn: Warn
+) -> tuple[dict[str, str], Mapping[str, str]]:
+    """Return the flags and their origins, from ``--config-file`` if it is among them. Raises ConfigError."""
     given = dict(given)
     if path := given.pop("config-file", ""):
         from raftkv.cli.admin.config_file import read_config_file  # importing YAML takes a while
@@ -78,10 +77,17 @@ def run_member(given: Mapping[str, str], origins: Mapping[str, str], *, data_dir
             warn(f"ignoring {names}: as in etcd, {path} replaces all flags and environment variables")
         given, lines = read_config_file(path, warn)
         origins = {name: f"{path}, line {line}" for name, line in lines.items()}
+    return given, origins
+
+
+def run_member(given: Mapping[str, str], origins: Mapping[str, str]) -> int:
+    """Run a member until it stops, and return its exit code. Raises ConfigError.
+
+    ``given`` holds the flags by their main names, and ``origins`` the source of those that are not from the
+    command line.
+    """
     try:
         fields = config_fields(given, warn)
-        if data_dir_suffix and not fields.get("data_dir"):
-            fields["data_dir"] = fields.get("name", "default") + data_dir_suffix
         if CHAOS_TOKEN in os.environ:
             fields["chaos_token"] = os.environ[CHAOS_TOKEN]
         return _run(fields)

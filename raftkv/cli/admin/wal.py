@@ -3,6 +3,7 @@
 import argparse
 import asyncio
 from collections.abc import Iterator
+from contextlib import aclosing
 from enum import IntEnum
 from pathlib import Path
 from typing import Any
@@ -15,6 +16,7 @@ from raftkv.raft.types import Entry, EntryKind
 from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, TxnRequest
 from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
 from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
+from raftkv.server.datadir.layout import DataDir
 from raftkv.server.node.entries import decode_entry, kind_name
 from raftkv.server.state.commands import (
     CheckpointLeases,
@@ -23,7 +25,7 @@ from raftkv.server.state.commands import (
     RaiseLevel,
     RecordStorage,
 )
-from raftkv.server.storage.disk import FileDisk, lock_holder
+from raftkv.server.storage.disk import ReadOnlyDisk, lock_holder
 from raftkv.server.storage.inspection import BatchFound, Inspection, inspect
 from raftkv.server.storage.records import Boot, Checkpoint, Record, Snapshots, Truncate
 from raftkv.server.storage.segments import parse_segment_name, segment_name
@@ -54,20 +56,17 @@ def run(action: str, arguments: argparse.Namespace) -> int:
 
 def find_wal_directory(directory: Path) -> Path:
     """Return the WAL directory at or below a data directory. Raises ConfigError."""
-    for candidate in (directory / "member" / "wal", directory / "wal", directory):
+    for candidate in (Path(DataDir(str(directory)).wal), directory / "wal", directory):
         if candidate.is_dir() and any(parse_segment_name(path.name) for path in candidate.iterdir()):
             return candidate
     raise ConfigError(f"{directory}: no WAL found; give a member's data directory, or its member/wal")
 
 
 async def _inspect(directory: Path, *, records: bool, written: bool) -> Inspection:
-    disk = FileDisk(writable=False)
-    try:
+    async with aclosing(ReadOnlyDisk()) as disk:
         return await inspect(
             disk, str(directory), str(directory.parent / "snap"), records=records, written=written
         )
-    finally:
-        await disk.close()
 
 
 def _keep_last(found: Inspection, limit: int) -> None:

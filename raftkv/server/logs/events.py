@@ -7,8 +7,10 @@ from typing import TextIO
 
 from raftkv.server.config import LOG_LEVELS, Config
 from raftkv.server.logs.sink import LogSink
+from raftkv.server.logs.zap import zap_fields
 from raftkv.trace import (
     CertificateRefused,
+    ClientRefused,
     ConnectionsFull,
     DiskStalled,
     Event,
@@ -26,9 +28,11 @@ from raftkv.trace import (
     SlowStep,
     SnapshotDamaged,
     SnapshotFailed,
+    StaleRevocationList,
     Stopped,
     TornTailCut,
     VoteCast,
+    VoteNotCounted,
     describe,
 )
 
@@ -36,6 +40,8 @@ LEVEL_OF: Mapping[type, str] = {
     VoteCast: "debug",
     OpenToAll: "warning",
     CertificateRefused: "warning",
+    ClientRefused: "warning",
+    StaleRevocationList: "warning",
     ConnectionsFull: "warning",
     FaultsAllowed: "warning",
     FaultSet: "warning",
@@ -52,6 +58,7 @@ LEVEL_OF: Mapping[type, str] = {
     RecordEnded: "warning",
     SlowStep: "warning",
     TornTailCut: "warning",
+    VoteNotCounted: "warning",
 }
 """Levels other than info."""
 
@@ -67,7 +74,7 @@ class EventLog:
 
     def __init__(self, config: Config, stream: TextIO | LogSink, *more: TextIO | LogSink) -> None:
         self._name = config.name
-        self._json = config.log_format == "json"
+        self._format = config.log_format
         self._threshold = LOG_LEVELS.index(config.log_level)
         self._streams = (stream, *more)
         self._failed_writes = 0
@@ -81,14 +88,18 @@ class EventLog:
             return
         text = self.describe(event)
         at = self.now().isoformat(timespec="milliseconds").replace("+00:00", "Z")
-        if self._json:
+        if self._format == "zap":
+            fields = zap_fields(level, self.now(), text)
+            fields |= {"member": self._name, "event": type(event).__name__}
+            line = json.dumps(fields | event._asdict(), separators=(",", ":"))
+        elif self._format == "json":
             fields = {"ts": at, "level": level, "member": self._name, "event": type(event).__name__}
             line = json.dumps({**fields, "msg": text, **event._asdict()})
         else:
             line = f"{at} {level:<7} {self._name}: {text}"
         for stream in self._streams:
             try:
-                print(line, file=stream, flush=True)
+                print(f"{line}\n", end="", file=stream, flush=True)  # one write, which no thread can split
             except (OSError, ValueError):  # ValueError: the stream is closed, or cannot encode the line
                 self._failed_writes += 1
 

@@ -16,6 +16,7 @@ from typing import TextIO
 
 from raftkv.errors import ConfigError
 from raftkv.platform import files
+from raftkv.server.logs.zap import plain_stderr
 
 MAX_QUEUED_BYTES = 1 << 20
 """Bytes of log lines that may wait for the destination. Further lines are dropped."""
@@ -137,11 +138,11 @@ def log_streams(targets: Sequence[str]) -> Iterator[list[TextIO | LogSink]]:
         streams: list[TextIO | LogSink] = []
         for target in dict.fromkeys("stderr" if name in STDERR_NAMES else name for name in targets):
             if target == "stderr":
-                streams.append(sys.stderr)
+                streams.append(plain_stderr())
             else:
                 descriptor = STDOUT if target == "stdout" else _open_log_file(target)
                 streams.append(stack.enter_context(LogSink(descriptor)))
-        yield streams or [sys.stderr]
+        yield streams or [plain_stderr()]
 
 
 def _open_log_file(path: str) -> int:

@@ -9,6 +9,7 @@ already been bootstrapped"). If no other member is reachable, this check cannot 
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import aclosing
 from typing import Any, Final, NamedTuple
 
 import aiohttp
@@ -17,8 +18,10 @@ from raftkv.errors import ConfigError, DataDirMismatch
 from raftkv.server.config import Config
 from raftkv.server.node.transport import REJOIN
 from raftkv.server.peer.context import client_ssl
+from raftkv.server.peer.dialer import Dialer
 from raftkv.server.peer.handshake import printable
 from raftkv.server.state.cluster_version import FIRST_LEVEL, SUPPORTED_LEVEL
+from raftkv.text.urls import uses_tls
 from raftkv.tls.config import TlsContexts
 from raftkv.tls.trust import handshake_failure
 
@@ -137,22 +140,23 @@ def _ids_in(response: MembersResponse, config: Config) -> JoinIds:
 
 
 async def _query_peers(urls: Sequence[str], tls: Tls) -> list[MembersResponse]:
-    timeout = aiohttp.ClientTimeout(total=REQUEST_SECONDS)
-    connector = aiohttp.TCPConnector(ssl=client_ssl(tls))
-    async with aiohttp.ClientSession(timeout=timeout, connector=connector) as session:
-        return await asyncio.gather(*(_members(session, url) for url in urls))
+    async with aclosing(Dialer()) as dialer:
+        return await asyncio.gather(*(_members(dialer, url, tls) for url in urls))
 
 
-async def _members(session: aiohttp.ClientSession, url: str) -> MembersResponse:
+async def _members(dialer: Dialer, url: str, tls: Tls) -> MembersResponse:
     """Return a peer's response to GET /members; an empty one if the request fails."""
     try:
-        async with session.get(f"{url}/members", allow_redirects=False) as response:
+        async with (
+            asyncio.timeout(REQUEST_SECONDS),
+            await dialer.request("GET", url, "/members", ssl=client_ssl(tls)) as response,
+        ):
             members = await response.json(content_type=None) if response.status == 200 else []
             cluster = int(response.headers.get(ETCD_CLUSTER_HEADER, "0"), 16)
             level = int(response.headers.get(CLUSTER_LEVEL_HEADER, FIRST_LEVEL))
     except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
         # A peer that does not allow the name in a certificate just disconnects, without a TLS alert.
-        hung_up = url.startswith("https:") and isinstance(error, aiohttp.ServerDisconnectedError)
+        hung_up = uses_tls(url) and isinstance(error, aiohttp.ServerDisconnectedError)
         tls_error = f"{url}: {printable(str(error), 200)}" if hung_up or handshake_failure(error) else ""
         return MembersResponse(0, [], tls_error=tls_error)
     return MembersResponse(cluster, members if isinstance(members, list) else [], level)

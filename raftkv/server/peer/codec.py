@@ -249,8 +249,9 @@ def _check_configuration(data: bytes) -> None:
     unpacker = _unpacker_of(data)
     try:
         fits = unpacker.read_array_header() == len(Configuration._fields) + 1
-        for read in (_read_integers, _read_integers, _read_integers, _read_bytes) if fits else ():
-            read(unpacker)
+        if fits:
+            for read in (_read_integers, _read_integers, _read_integers, _read_bytes):
+                read(unpacker)
     except (_Malformed, ValueError, msgpack.UnpackException, RecursionError):
         fits = False
     if not fits or unpacker.tell() != len(data):

@@ -33,8 +33,9 @@ from raftkv.server.peer.listener import Listener
 from raftkv.server.peer.rpc import PING_PATH, RPC_PATH, RpcServer, serve_ping
 from raftkv.server.peer.snapshots import SNAPSHOT_PATH, SnapshotServer
 from raftkv.server.runtime.metrics import PeerTraffic
-from raftkv.server.runtime.sockets import listen_on_other_family
+from raftkv.server.runtime.sockets import Binder, listen_on_other_family
 from raftkv.server.state.membership import MemberInfo
+from raftkv.text.urls import unix_path, uses_tls
 from raftkv.tls.acceptor import TlsAcceptor, stop_accepting
 
 MAX_STREAMS: Final = 64
@@ -66,6 +67,7 @@ class PeerServer:
         self._on_close: Callable[[int], None] = lambda peer: None
         self._listener: Listener | None = None
         self._handshakes: list[TlsAcceptor[web.RequestHandler]] = []
+        self._binder = Binder()
         self._servers: list[asyncio.Server] = []
 
     async def listen(self, urls: Sequence[str]) -> list[str]:
@@ -73,12 +75,15 @@ class PeerServer:
         self._listener = Listener(self._handle, first_request_seconds=self._context.timing.connect)
         bound, acceptors = [], []
         for url in urls:
-            parts = urlsplit(url)
-            accept = self._with_tls(self._listener) if parts.scheme == "https" else self._listener
-            server = await asyncio.get_running_loop().create_server(accept, parts.hostname, parts.port or 0)
+            accept = self._with_tls(self._listener) if uses_tls(url) else self._listener
+            server = await self._binder.bind(url, accept)
             self._servers.append(server)
             acceptors.append((server, accept))
-            bound.append(f"{parts.scheme}://{parts.hostname}:{server.sockets[0].getsockname()[1]}")
+            if unix_path(url):
+                bound.append(url)
+            else:
+                parts = urlsplit(url)
+                bound.append(f"{parts.scheme}://{parts.hostname}:{server.sockets[0].getsockname()[1]}")
         for server, accept in acceptors:
             if other := await listen_on_other_family(server, accept):
                 self._servers.append(other)
@@ -133,6 +138,7 @@ class PeerServer:
         self._receiver = None
         for task in self._streams.values():
             task.cancel()
+        self._binder.remove_files()
         await stop_accepting(self._servers)
         for handshakes in self._handshakes:
             await handshakes.end()

@@ -19,6 +19,7 @@ from aiohttp import web
 from raftkv.errors import PeerUnavailable
 from raftkv.server.node.transport import PeerAccess, Receiver
 from raftkv.server.peer.context import NOT_A_MEMBER, RefusalLog, TransportContext
+from raftkv.server.peer.dialer import Dialer
 from raftkv.server.peer.handshake import Refused, check_hello, printable, read_hello
 
 RPC_PATH: Final = "/raftkv/peer/ask/v1"
@@ -39,11 +40,7 @@ class PeerClient:
     def __init__(self, context: TransportContext) -> None:
         self._context = context
         self._tried = 0
-        self._session = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(limit=0),
-            cookie_jar=aiohttp.DummyCookieJar(),
-            auto_decompress=False,
-        )
+        self._dialer = Dialer()
 
     @asynccontextmanager
     async def request(
@@ -68,12 +65,12 @@ class PeerClient:
         try:
             async with (
                 asyncio.timeout(seconds) as whole,
-                self._session.request(
+                await self._dialer.request(
                     method,
-                    url + path,
+                    url,
+                    path,
                     headers=headers,
                     data=data,
-                    allow_redirects=False,
                     ssl=self._context.client_ssl,
                     timeout=aiohttp.ClientTimeout(connect=idle_seconds, sock_read=idle_seconds),
                 ) as response,
@@ -93,7 +90,7 @@ class PeerClient:
 
     async def close(self) -> None:
         """Close the connections."""
-        await self._session.close()
+        await self._dialer.aclose()
 
     async def _check(self, peer: int, url: str, response: aiohttp.ClientResponse) -> None:
         if response.status == 404:

@@ -17,6 +17,7 @@ from raftkv.raft.types import PeerEvent
 from raftkv.server.node.transport import Connection, Handshake
 from raftkv.server.peer.codec import encode_message
 from raftkv.server.peer.context import RefusalLog, TransportContext, check_storage
+from raftkv.server.peer.dialer import Dialer
 from raftkv.server.peer.handshake import (
     STREAM_PATH,
     UPGRADE,
@@ -53,7 +54,7 @@ class PeerSender:
         context: TransportContext,
         peer: int,
         address: PeerAddress,
-        session: aiohttp.ClientSession,
+        dialer: Dialer,
         *,
         handshake: Handshake,
         report: Callable[[int, PeerEvent], None],
@@ -63,7 +64,7 @@ class PeerSender:
         self.address = address
         self._context = context
         self._peer = peer
-        self._session = session
+        self._dialer = dialer
         self._handshake = handshake
         self._report = report
         self._on_port_closed = on_port_closed
@@ -132,11 +133,11 @@ class PeerSender:
         """Open a stream and keep it until it ends; return the reason. Raises Refused."""
         try:
             async with asyncio.timeout(self._context.timing.connect):
-                response = await self._request_stream(url + STREAM_PATH)
+                response = await self._request_stream(url)
         except TimeoutError:
             return f"{url}: no answer within {self._context.timing.connect} s"
         except aiohttp.ClientConnectorError as error:
-            if self._was_connected and isinstance(error.os_error, ConnectionRefusedError):
+            if self._was_connected and isinstance(error.os_error, ConnectionRefusedError | FileNotFoundError):
                 self._was_connected = False
                 self._on_port_closed(self._peer)
             return f"{url}: {_error_text(error)}"
@@ -164,7 +165,7 @@ class PeerSender:
         urls = () if self.address.is_remote else self._context.urls()
         headers = self._context.stream_hello(self._peer, self._handshake, urls).headers()
         tls = self._context.client_ssl
-        return await self._session.post(url, headers=headers | UPGRADE, allow_redirects=False, ssl=tls)
+        return await self._dialer.request("POST", url, STREAM_PATH, headers=headers | UPGRADE, ssl=tls)
 
     async def _check_response(self, url: str, response: aiohttp.ClientResponse) -> Hello:
         """Return the peer's hello.
@@ -189,7 +190,7 @@ class PeerSender:
         if _TCP_USER_TIMEOUT is not None:
             milliseconds = int(self._context.timing.stall * 1000)
             connection = transport.get_extra_info("socket")
-            with contextlib.suppress(OSError):  # a kernel or sandbox without the option
+            with contextlib.suppress(OSError):  # a unix socket, or a kernel or sandbox without the option
                 connection.setsockopt(socket.IPPROTO_TCP, _TCP_USER_TIMEOUT, milliseconds)
         self._outbox = Outbox(transport, self._context.queue_bytes, self._traffic)
         self._traffic.connected = True

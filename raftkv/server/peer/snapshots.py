@@ -20,6 +20,7 @@ from raftkv.server.node.transport import PeerAccess, Receiver, SnapshotChunk
 from raftkv.server.peer.context import NOT_A_MEMBER, RefusalLog, TransportContext
 from raftkv.server.peer.handshake import Refused, check_hello, printable, read_hello
 from raftkv.server.peer.rpc import PeerClient
+from raftkv.trace import SnapshotSent
 
 SNAPSHOT_PATH: Final = "/raftkv/peer/snapshot/v1/"
 SIZE_HEADER: Final = "Raftkv-Snapshot-Size"
@@ -96,6 +97,8 @@ class SnapshotServer:
         if chunk is None:
             receiver.peer_event(hello.source, PeerEvent.SNAPSHOT_FAILED)
             return web.Response(status=404, text="there is no such snapshot here\n")
+        if chunk.offset + len(chunk.data) == chunk.size:
+            self._context.emit(SnapshotSent(hello.source, wanted.index, chunk.size))
         headers = self._context.hello(hello.source).headers() | {
             SIZE_HEADER: str(chunk.size),
             CHECKSUM_HEADER: chunk.checksum.hex(),

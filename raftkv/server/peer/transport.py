@@ -5,13 +5,12 @@ import random
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 
-import aiohttp
-
 from raftkv.errors import PeerUnavailable
 from raftkv.raft.messages import Message
 from raftkv.raft.types import PeerEvent
 from raftkv.server.node.transport import Connection, Receiver, SnapshotChunk
 from raftkv.server.peer.context import DEFAULT_TIMING, Timing, TransportContext
+from raftkv.server.peer.dialer import Dialer
 from raftkv.server.peer.handshake import Hello
 from raftkv.server.peer.outbox import DEFAULT_LIMIT_BYTES
 from raftkv.server.peer.receiver import Members, PeerServer, Version
@@ -62,7 +61,7 @@ class PeerTransport:
         self._tasks: dict[int, asyncio.Task[None]] = {}
         self._ending: set[asyncio.Task[None]] = set()
         self._receiver: Receiver | None = None
-        self._session: aiohttp.ClientSession | None = None
+        self._dialer: Dialer | None = None
         self._client: PeerClient | None = None
         self._prober: asyncio.Task[None] | None = None
 
@@ -71,14 +70,9 @@ class PeerTransport:
         return await self._server.listen(urls)
 
     def start(self, receiver: Receiver) -> None:
-        assert self._session is None, "a transport is started once"
+        assert self._dialer is None, "a transport is started once"
         self._receiver = receiver
-        self._session = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(limit=0, force_close=True),
-            timeout=aiohttp.ClientTimeout(total=None),
-            cookie_jar=aiohttp.DummyCookieJar(),
-            auto_decompress=False,
-        )
+        self._dialer = Dialer(force_close=True)
         self._client = PeerClient(self._context)
         self._prober = asyncio.get_running_loop().create_task(self._probe_all(), name="prober")
         self._prober.add_done_callback(_surface_failure)
@@ -88,7 +82,7 @@ class PeerTransport:
     def set_peers(self, peers: Mapping[int, Sequence[str]]) -> None:
         assert self._context.member_id not in peers, "a member is not its own peer"
         self._urls = {peer: tuple(urls) for peer, urls in peers.items() if urls}
-        if self._session is not None:
+        if self._dialer is not None:
             self._connect_peers()
 
     def send(self, messages: Sequence[Message]) -> None:
@@ -99,6 +93,9 @@ class PeerTransport:
     async def fetch_snapshot(self, peer: int, index: int, term: int, offset: int) -> SnapshotChunk:
         client, urls = self._client_for(peer)
         return await fetch(client, peer, urls, ChunkRequest(index, term, offset), self._context.timing.stall)
+
+    def has_stream_from(self, peer: int) -> bool:
+        return self._server.has_stream_from(peer)
 
     def connection(self, peer: int) -> Connection | None:
         sender = self._peers.get(peer)
@@ -135,10 +132,10 @@ class PeerTransport:
             await asyncio.wait({self._prober})
         await self._server.close()
         await asyncio.gather(*self._ending, return_exceptions=True)
-        session, self._session = self._session, None
+        dialer, self._dialer = self._dialer, None
         client, self._client = self._client, None
-        if session is not None:
-            await session.close()
+        if dialer is not None:
+            await dialer.aclose()
         if client is not None:
             await client.close()
 
@@ -176,13 +173,13 @@ class PeerTransport:
                 self._connect(peer, address)
 
     def _connect(self, peer: int, address: PeerAddress) -> None:
-        assert self._session is not None
+        assert self._dialer is not None
         assert self._receiver is not None
         sender = PeerSender(
             self._context,
             peer,
             address,
-            self._session,
+            self._dialer,
             handshake=self._receiver.handshake,
             report=self._receiver.peer_event,
             on_port_closed=self._on_port_closed,
@@ -212,7 +209,7 @@ class PeerTransport:
             self._receiver.peer_event(peer, PeerEvent.GONE)
 
     def _peer_left(self, peer: int) -> None:
-        if self._remotes.pop(peer, None) is not None and self._session is not None:
+        if self._remotes.pop(peer, None) is not None and self._dialer is not None:
             self._connect_peers()
 
 

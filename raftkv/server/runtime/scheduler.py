@@ -170,6 +170,11 @@ class Scheduler:
             self._start_batch()
 
 
+def _give_up(turn: asyncio.Future[None]) -> None:
+    if not turn.done():
+        turn.set_exception(TooManyWrites("other txns took too long; nothing was done"))
+
+
 class _TxnQueue:
     """A bounded first-in, first-out queue of large txns, limited by their cost."""
 
@@ -210,16 +215,15 @@ class _TxnQueue:
         self._waiting.append((cost, turn))
         self._queued_cost += cost
         self._dispatch()
+        timer = self._loop.call_later(self._timeout, _give_up, turn)  # a batched call has no task to cancel
         try:
-            async with asyncio.timeout(self._timeout):
-                try:
-                    await turn
-                except asyncio.CancelledError:
-                    if not turn.cancelled():
-                        self._release(cost)  # cancelled just after it was admitted
-                    raise
-        except TimeoutError:
-            raise TooManyWrites("other txns took too long; nothing was done") from None
+            await turn
+        except asyncio.CancelledError:
+            if not turn.cancelled() and turn.exception() is None:
+                self._release(cost)  # cancelled just after it was admitted
+            raise
+        finally:
+            timer.cancel()
 
     def _release(self, cost: int) -> None:
         self._in_flight_cost -= cost
@@ -229,7 +233,7 @@ class _TxnQueue:
         """Admit the queued txns that fit, unless a back-off is in progress."""
         while self._waiting and self._timer is None:
             cost, turn = self._waiting[0]
-            if not turn.cancelled():
+            if not turn.done():
                 if self._in_flight_cost and self._in_flight_cost + cost > MAX_IN_FLIGHT_COST:
                     return  # the next release dispatches again
                 if self._loop.time() < self._backoff_until:

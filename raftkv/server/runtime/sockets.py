@@ -4,12 +4,15 @@ import asyncio
 import errno
 import os
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+from urllib.parse import urlsplit
 
+from raftkv.errors import ConfigError
 from raftkv.platform.limits import open_file_limit
 from raftkv.platform.network import unix_socket
+from raftkv.text.urls import HTTP_PORT, unix_path
 
 _OTHER_WILDCARD = {"0.0.0.0": "::", "::": "0.0.0.0"}  # noqa: S104 - only for a URL that names a wildcard
 
@@ -21,6 +24,31 @@ def reserved_files() -> int:
     """
     files = open_file_limit()
     return min(512, 144 + files // 16, files * 5 // 8)
+
+
+class Binder:
+    """Binds the URLs of one listener, and remembers the socket files that it has created."""
+
+    def __init__(self) -> None:
+        self._files: list[str] = []
+
+    async def bind(
+        self, url: str, accept: Callable[[], asyncio.BaseProtocol], backlog: int = 100
+    ) -> asyncio.Server:
+        """Listen on a TCP address or a unix socket. Raises OSError."""
+        loop = asyncio.get_running_loop()
+        if path := unix_path(url):
+            bound = bind_unix(path)
+            self._files.append(path)
+            return await loop.create_server(accept, sock=bound, backlog=backlog)
+        parts = urlsplit(url)
+        port = HTTP_PORT if parts.port is None else parts.port
+        return await loop.create_server(accept, parts.hostname, port, backlog=backlog)
+
+    def remove_files(self) -> None:
+        """Delete the socket files. Do so before closing the sockets, or a successor's could be deleted."""
+        while self._files:
+            remove_unix(self._files.pop())
 
 
 async def listen_on_other_family(
@@ -50,11 +78,8 @@ def bind_unix(path: str) -> socket.socket:
 
     Raises OSError.
     """
-    if Path(path).is_socket():
-        with unix_socket() as probe:
-            probe.setblocking(False)  # noqa: FBT003 - takes no keyword
-            if probe.connect_ex(path) == errno.ECONNREFUSED:
-                Path(path).unlink()
+    if Path(path).is_socket() and _is_abandoned(path):
+        Path(path).unlink()
     bound = unix_socket()
     try:
         bound.bind(path)
@@ -62,6 +87,52 @@ def bind_unix(path: str) -> socket.socket:
         bound.close()
         raise
     return bound
+
+
+async def check_bindable(urls_by_flag: Mapping[str, Sequence[str]]) -> None:
+    """Raise ConfigError for a URL that the member could not listen on. This accepts no connection."""
+    flag_of: dict[tuple[object, ...], str] = {}
+    for flag, urls in urls_by_flag.items():
+        for url in urls:
+            try:
+                addresses = await _try_binding(url)
+            except OSError as error:
+                raise ConfigError(f"--{flag} {url}: {error.strerror or error}") from error
+            for address in addresses:
+                if address in flag_of:
+                    raise ConfigError(f"--{flag} {url}: the address is in use by --{flag_of[address]}")
+                flag_of[address] = flag
+
+
+async def _try_binding(url: str) -> list[tuple[object, ...]]:
+    """Bind a URL without listening, release it again, and return the fixed addresses that it takes."""
+    if path := unix_path(url):
+        _check_unix(path)
+        return [(path,)]
+    parts = urlsplit(url)
+    if not parts.port:
+        return []
+    loop = asyncio.get_running_loop()
+    server = await loop.create_server(asyncio.Protocol, parts.hostname, parts.port, start_serving=False)
+    addresses = [tuple(one.getsockname()[:2]) for one in server.sockets]
+    server.close()
+    return addresses
+
+
+def _check_unix(path: str) -> None:
+    if not Path(path).parent.exists():
+        return  # it may be the data directory, which the start creates
+    if not Path(path).is_socket():
+        bind_unix(path).close()
+        remove_unix(path)
+    elif not _is_abandoned(path):
+        raise OSError(errno.EADDRINUSE, os.strerror(errno.EADDRINUSE))
+
+
+def _is_abandoned(socket_file: str) -> bool:
+    with unix_socket() as probe:
+        probe.setblocking(False)  # noqa: FBT003 - takes no keyword
+        return probe.connect_ex(socket_file) == errno.ECONNREFUSED
 
 
 def remove_unix(path: str) -> None:

@@ -204,7 +204,7 @@ def test_feature_gates_without_effect_get_a_notice():
         ("--tls-min-version TLS1.3 --tls-max-version TLS1.2", "is above"),
         ("--tls-max-version TLS1.2 --cipher-suites TLS_AES_128_GCM_SHA256", "no suite of that version"),
         ("--peer-client-cert-file c", "must be given together"),
-        ("--listen-peer-urls unix://localhost:1", "it must be http://HOST:PORT"),
+        ("--listen-peer-urls tcp://localhost:1", "it must be http://HOST:PORT"),
         ("--listen-client-urls unix://", "it must be http://HOST:PORT"),
         ("--listen-client-urls unixs://s", "unixs needs --cert-file"),
         ("--max-learners -1", "0 or more"),

@@ -6,8 +6,7 @@ from typing import Any
 
 import jwt
 
-from raftkv.server.api.call_metrics import PATHS
-from raftkv.server.api.grpc.calls import CONCURRENCY_PATHS
+from raftkv.schema.methods import BY_PATH
 from tests.differential.calls import (
     ALL,
     b64,
@@ -358,7 +357,7 @@ CLOSED: dict[str, tuple[str, ...]] = {
 
 def calls_of(caller: str) -> Iterator[tuple[str, Call]]:
     """Yield the path and the request of each API call, made by this caller."""
-    for number, path in enumerate({**PATHS, **CONCURRENCY_PATHS}):
+    for number, path in enumerate(BY_PATH):
         short = path.removeprefix("/v3/")
         if short.startswith(NOT_ASKED) or (caller == "root" and short in NOT_FOR_ROOT):
             continue

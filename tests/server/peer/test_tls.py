@@ -14,7 +14,7 @@ from raftkv.server.peer.bootstrap import started_before
 from raftkv.server.peer.listener import connection_limit
 from raftkv.tls.config import TlsConfig, TlsContexts
 from raftkv.tls.contexts import Allowed, Files
-from raftkv.trace import PeerDown, PeerRefused
+from raftkv.trace import PeerDown, PeerRefused, SnapshotSent
 from tests.authority import Authority
 from tests.server.peer.members import PATIENT, QUICK, TIMEOUT_SECONDS, Member, heartbeat
 from tests.server.peer.test_receiver import frames, request
@@ -36,9 +36,9 @@ def with_(files: Files, *names: str) -> Callable[[], TlsContexts]:
     return lambda: both
 
 
-async def introduce(*members: Member) -> None:
+async def introduce(*members: Member, url: str = HTTPS[0]) -> None:
     for member in members:
-        await member.start(HTTPS)
+        await member.start([url.format(member.member_id)])
     for member in members:
         member.transport.set_peers({one.member_id: one.urls for one in members if one is not member})
 
@@ -56,19 +56,32 @@ async def end(*members: Member) -> None:
         await member.transport.close()
 
 
-async def test_streams_rpcs_and_fetches_work_over_tls(authority: Authority) -> None:
+async def test_a_peer_on_a_unix_socket_needs_a_certificate_for_localhost(authority, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    tls = with_(authority.issue("n1", "127.0.0.1"))
+    one = Member(1, timing=PATIENT, tls=tls)
+    await one.start(["unixs://peer"])
+    with pytest.raises(ConfigError, match=r"fix the certificates first: unixs://peer: .*Hostname mismatch"):
+        await started_before(1, {1: one.urls}, tls)
+    await end(one)
+
+
+@pytest.mark.parametrize("url", [*HTTPS, "unixs://localhost:{}", f"unixs://./{'A long name?' * 7}{{}}"])
+async def test_streams_rpcs_and_fetches_work_over_tls(authority, tmp_path, monkeypatch, url: str) -> None:
+    monkeypatch.chdir(tmp_path)
     one, two = (
-        Member(n, timing=PATIENT, tls=with_(authority.issue(f"n{n}", "127.0.0.1"), "n1", "n2"))
+        Member(n, timing=PATIENT, tls=with_(authority.issue(f"n{n}", "127.0.0.1", "localhost"), "n1", "n2"))
         for n in (1, 2)
     )
     one.snapshots[20, 3] = b"snapshot"
-    await introduce(one, two)
+    await introduce(one, two, url=url)
     await one.connected(2)
     await two.connected(1)
     one.transport.send([heartbeat(1, 2)])
     await two.until(lambda: bool(two.messages))
     assert two.messages == [heartbeat(1, 2)]
     assert (await two.transport.fetch_snapshot(1, 20, 3, 0)).data == b"snapshot"
+    assert SnapshotSent(2, 20, 8) in one.trace
     assert await one.transport.call(2, b"q", TIMEOUT_SECONDS) == b"answer to q"
     assert await started_before(1, {1: one.urls}, with_(authority.issue("n2", "127.0.0.1")))
     await end(one, two)

@@ -8,14 +8,9 @@ from aiohttp import web
 
 from raftkv.server.peer.rpc import PING_PATH
 from tests.server.peer.members import CLUSTER, PATIENT, Member, append, heartbeat, running
+from tests.waiting import until
 
 PROBING = PATIENT._replace(probe=0.01)
-
-
-async def until(condition: object) -> None:
-    async with asyncio.timeout(20):
-        while not condition():  # type: ignore[operator]
-            await asyncio.sleep(0.001)
 
 
 def trips(member: Member, peer: int) -> int:

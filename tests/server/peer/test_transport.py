@@ -443,6 +443,7 @@ async def test_remote_that_becomes_a_peer_is_sent_this_members_urls() -> None:
         one.transport.set_peers({2: two.urls})
         while two.transport.remotes() != [1]:
             await asyncio.sleep(0.01)
+        await one.connected(2)  # the receiver knows of a stream before its sender does
         one.transport.send([heartbeat(1, 2, 7)])
         await two.until(lambda: bool(two.messages))
 
