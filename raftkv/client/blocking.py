@@ -19,6 +19,7 @@ from raftkv.client.arguments import LeaseRef, duration, url_list
 from raftkv.client.client import Client
 from raftkv.client.cluster import Cluster
 from raftkv.client.election import Election, Leadership
+from raftkv.client.guarded_exit import GuardedExit
 from raftkv.client.http import CLOSED
 from raftkv.client.keys import Text
 from raftkv.client.lease import Lease
@@ -445,22 +446,6 @@ class _Block:
             await self.held.release()
 
 
-class _Exit:
-    """The ``__exit__`` of an acquisition, which releases even if Ctrl-C prevents or interrupts its call.
-
-    A signal handler can raise before the first line of a method. But a ``with`` statement looks up
-    ``__exit__`` before it calls ``__enter__``, and drops it when the block is left, so a finalizer can tell.
-    """
-
-    def __get__(self, lock: "BlockingAcquisition[Any] | None", _: type) -> Callable[..., None]:
-        if lock is None:  # as ExitStack looks it up
-            return lambda self, *_: self._leave(None)
-        block = lock._announced[threading.get_ident()] = _Block()  # noqa: SLF001
-        bound = partial(lock._leave, block)  # noqa: SLF001
-        weakref.finalize(bound, lock._abandon, block).atexit = False  # noqa: SLF001
-        return bound
-
-
 class BlockingAcquisition(Generic[B]):
     """A context manager that acquires a lock or leadership, and releases it at the end of the block.
 
@@ -493,14 +478,11 @@ class BlockingAcquisition(Generic[B]):
         self._blocks.add(block)
         return self._acquire(block)
 
-    if TYPE_CHECKING:
+    def _announce(self) -> _Block:
+        block = self._announced[threading.get_ident()] = _Block()
+        return block
 
-        def __exit__(self, *_: object) -> None: ...
-
-    else:
-        __exit__ = _Exit()
-
-    def _leave(self, block: _Block | None, *_: object) -> None:
+    def _leave(self, block: _Block | None) -> None:
         if block not in self._blocks or block is None:  # not called by a with statement
             # Web frameworks leave on any thread of their pool. Then a block that did not get a try-lock must
             # not release it for the block that did.
@@ -517,6 +499,13 @@ class BlockingAcquisition(Generic[B]):
         self._blocks.discard(block)
         if block.held is not None and not block.held.lost.is_set():
             self._session.thread.submit_if_open(block.release)
+
+    if TYPE_CHECKING:
+
+        def __exit__(self, *_: object) -> None: ...
+
+    else:
+        __exit__ = GuardedExit(_announce, _leave, _abandon)
 
     def __bool__(self) -> NoReturn:
         raise TypeError(NOT_A_BOOL)

@@ -43,11 +43,16 @@ class Endpoints:
     """A cluster's addresses. Calls start at ``first``, the index of the one that responded last.
 
     ``scheme`` is the default for URLs without one. ``suspicions`` has a callback for each ``Monitor``, which
-    gets the endpoint of every transient failure.
+    gets the endpoint of every transient failure. ``parse`` turns a URL and that scheme into an endpoint.
     """
 
-    def __init__(self, urls: str | Sequence[str], scheme: str = "http") -> None:
-        self.all = tuple(Endpoint.parse(url, scheme) for url in url_list("endpoints", urls))
+    def __init__(
+        self,
+        urls: str | Sequence[str],
+        scheme: str = "http",
+        parse: Callable[[str, str], Endpoint] = Endpoint.parse,
+    ) -> None:
+        self.all = tuple(parse(url, scheme) for url in url_list("endpoints", urls))
         if not self.all:
             raise ValueError("endpoints is empty: give at least one URL")
         self.first = 0

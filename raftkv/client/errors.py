@@ -1,4 +1,4 @@
-"""The clients' exceptions. ``raftkv.client.retry`` decides which failures are retried."""
+"""The clients' exceptions. ``raftkv.client.classification`` decides which failures are retried."""
 
 from raftkv.errors import RaftKvError
 
@@ -64,6 +64,10 @@ class KeyNotFound(Refused):
 
 class NoSpace(Refused):
     """The storage quota is exhausted: only reads, deletions and compactions are accepted."""
+
+
+class StaleToken(Refused):
+    """The request's token was missing or out of date, and the client is able to get a new one."""
 
 
 class WatchCanceled(RaftKvError):

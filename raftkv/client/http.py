@@ -5,35 +5,39 @@ import contextlib
 import json
 import math
 import socket
-from collections import defaultdict, deque
+from collections import deque
 from collections.abc import Callable, Coroutine, Iterator
+from ssl import SSLContext
 from typing import Any, Generic, TypeVar
 from weakref import WeakSet
 
 import aiohttp
 
+from raftkv.client.classification import Reaction, classify
+from raftkv.client.credentials import STALLED_LOGIN_SECONDS, Credentials, current_context, headers_for
 from raftkv.client.decoding import Lines, message, only_result, result_of
 from raftkv.client.endpoint import Endpoint, Endpoints
-from raftkv.client.errors import LeaseLost, NoAnswer, Unreachable
+from raftkv.client.errors import LeaseLost, NoAnswer, Refused, Unreachable
 from raftkv.client.responses import (
     AUTHENTICATE,
     MAX_REPLY_BYTES,
-    NOT_ENABLED,
     OK,
-    TOKEN_EXPIRED,
     json_object,
     refusal,
     too_large,
 )
-from raftkv.client.retry import CHECK_SECONDS, CONNECT_SECONDS, Call, Monitor
+from raftkv.client.retry import ATTEMPT_SECONDS, CHECK_SECONDS, CONNECT_SECONDS, Call, Monitor
+from raftkv.client.suspend import SuspendDetector
 from raftkv.errors import RaftKvError
+from raftkv.platform import clock
 from raftkv.schema import json_encode
 from raftkv.schema.kv import RangeRequest, RangeResponse
 from raftkv.tls.trust import Tls, handshake_failure
 
 M = TypeVar("M")
 T = TypeVar("T")
-Read = Callable[[Endpoint, int, bytes, type[M]], M]
+Read = Callable[[Endpoint, int, bytes], M]
+"""Decodes a response from its member, HTTP status and body. Raises Refused and WrongAnswer."""
 
 CLOSED = "the client is closed"
 
@@ -42,9 +46,8 @@ _PROBE = RangeRequest(key=b"\0", count_only=True)
 _KEEPALIVE = {"TCP_KEEPIDLE": 30, "TCP_KEEPALIVE": 30, "TCP_KEEPINTVL": 10, "TCP_KEEPCNT": 3}
 """TCP keepalive options, in seconds and probes. macOS calls the idle time TCP_KEEPALIVE."""
 
-_HEADERS = {"Content-Type": "application/json"}
-_REQUIRE_LEADER = {"Grpc-Metadata-hasleader": "true"}
-"""Makes a member without a leader end its streams instead of staying silent."""
+MAX_LOGIN_SECONDS = 30.0
+"""Longest timeout of a login. Other calls wait for it, so even a call without a timeout needs one."""
 
 
 class Http:
@@ -59,9 +62,10 @@ class Http:
     ) -> None:
         """``login`` is a user name and password, and ``tls`` holds the certificates for https."""
         self._tls = tls or Tls()
-        self._login = login
-        self._token: str | None = None
-        self._logging_in: defaultdict[Endpoint, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._context: Callable[[], SSLContext] | None = None
+        self._credentials = Credentials(login, tls)
+        self._logins: dict[Endpoint, asyncio.Task[None]] = {}
+        self.suspends = SuspendDetector()
         self.endpoints = endpoints
         self.timeout = timeout
         self._session: aiohttp.ClientSession | None = None
@@ -83,9 +87,9 @@ class Http:
             raise RuntimeError(CLOSED)
         if self._session is None:
             uses_tls = any(endpoint.scheme == "https" for endpoint in self.endpoints.all)
-            context = self._tls.context() if uses_tls else True
+            self._context = current_context(self._tls) if uses_tls else None
             # no limit: each stream and each waiting lock holds a connection
-            self._session = aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0, ssl=context))
+            self._session = aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0))
             self._loop = asyncio.get_running_loop()
         if self._loop is not asyncio.get_running_loop():
             raise RuntimeError("the client is open in another event loop: create one for each loop")
@@ -126,7 +130,7 @@ class Http:
 
     def begin(self, what: str, *, repeatable: bool, seconds: float | None = None) -> Call:
         """Return the retry state of a call that may take ``seconds``, by default the client's timeout."""
-        deadline = asyncio.get_running_loop().time() + (self.timeout if seconds is None else seconds)
+        deadline = clock.now() + (self.timeout if seconds is None else seconds)
         return Call(self.endpoints, deadline, repeatable=repeatable, what=what)
 
     async def call(
@@ -141,20 +145,19 @@ class Http:
 
     async def send(self, call: Call, path: str, request: Any, reply: type[M], *, streamed: bool = False) -> M:
         """Like ``call``, with a given retry state."""
-        clock = asyncio.get_running_loop().time
         body = json_encode.encode(request)
-        read: Read[M] = only_result if streamed else message
+        read = _reader(reply, streamed=streamed)
         while True:
             try:
-                status, raw = await self._post(call.endpoint, path, body, call.attempt_timeout(clock()))
-                response = read(call.endpoint, status, raw, reply)
+                seconds = call.attempt_timeout(clock.now())
+                response = await self._post(call.endpoint, path, body, seconds, read)
             except RaftKvError as error:
-                pause = call.after(error, clock())
+                pause = call.after(error, clock.now())
                 if self.closed:
                     raise
                 await asyncio.sleep(pause)
             else:
-                call.succeeded(clock())
+                call.succeeded(clock.now())
                 return response
 
     async def ask(
@@ -169,33 +172,30 @@ class Http:
     ) -> M:
         """Send a request to one member, without retries. ``streamed`` is as for ``call``."""
         seconds = self.timeout if seconds is None else seconds
-        status, raw = await self._post(endpoint, path, json_encode.encode(request), seconds)
-        read: Read[M] = only_result if streamed else message
-        return read(endpoint, status, raw, reply)
+        read = _reader(reply, streamed=streamed)
+        return await self._post(endpoint, path, json_encode.encode(request), seconds, read)
 
     async def wait(self, path: str, request: Any, reply: type[M], lost: asyncio.Event) -> M:
         """Send a request that may block indefinitely.
 
         Raises OutcomeUnknown if the member stops serving, and LeaseLost if ``lost`` is set.
         """
-        clock = asyncio.get_running_loop().time
         body = json_encode.encode(request)
         call = self.begin(path, repeatable=False)
         while True:
             try:
-                status, raw = await self._post_and_wait(call.endpoint, path, body, lost)
-                return message(call.endpoint, status, raw, reply)
+                return await self._post_and_wait(call.endpoint, path, body, _reader(reply), lost)
             except RaftKvError as error:
-                await asyncio.sleep(call.after_wait(error, clock()))
+                await asyncio.sleep(call.after_wait(error, clock.now()))
 
     async def _post_and_wait(
-        self, endpoint: Endpoint, path: str, body: bytes, lost: asyncio.Event
-    ) -> tuple[int, bytes]:
+        self, endpoint: Endpoint, path: str, body: bytes, read: Read[M], lost: asyncio.Event
+    ) -> M:
         failure: asyncio.Future[RaftKvError] = asyncio.get_running_loop().create_future()
         unmonitor = self.monitor(
             endpoint, lambda error: None if failure.done() else failure.set_result(error)
         )
-        answer, loss = self.spawn(self._post(endpoint, path, body, None)), self.spawn(lost.wait())
+        answer, loss = self.spawn(self._post(endpoint, path, body, math.inf, read)), self.spawn(lost.wait())
         try:
             outcomes: set[asyncio.Future[Any]] = {answer, loss, failure}
             await asyncio.wait(outcomes, return_when="FIRST_COMPLETED")
@@ -223,7 +223,6 @@ class Http:
         return lambda: monitor.waits.discard(end)
 
     async def _probe(self, endpoint: Endpoint, monitor: Monitor, suspected: asyncio.Event) -> None:
-        clock = asyncio.get_running_loop().time
         while True:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(CHECK_SECONDS):
@@ -232,7 +231,7 @@ class Http:
                 self._forget(endpoint, monitor)
                 return
             try:
-                await self.send(monitor.probe(clock()), "/v3/kv/range", _PROBE, RangeResponse)
+                await self.send(monitor.probe(clock.now()), "/v3/kv/range", _PROBE, RangeResponse)
             except RaftKvError as error:
                 monitor.failed(error)
             suspected.clear()
@@ -242,92 +241,110 @@ class Http:
         if self._monitors.get(endpoint) is monitor:
             del self._monitors[endpoint]
 
-    async def _post(
-        self, endpoint: Endpoint, path: str, body: bytes, seconds: float | None
-    ) -> tuple[int, bytes]:
-        """Make one attempt, and return the status and body. Raises Unreachable, NoAnswer and WrongAnswer.
+    async def _post(self, endpoint: Endpoint, path: str, body: bytes, seconds: float, read: Read[M]) -> M:
+        """Make one attempt, and repeat it at once if the member asks for a login.
 
-        If the token has expired, log in again and resend the request once.
+        Raises Unreachable, NoAnswer, Refused and WrongAnswer.
         """
-        if self._login is not None and self._token is None:
-            await self._log_in(endpoint, seconds, None)
-        token = self._token
-        status, raw = await self._post_once(endpoint, path, body, seconds)
-        if status != OK and self._login is not None:
-            text = str(refusal(status, json_object(endpoint, status, raw)))
-            if text in TOKEN_EXPIRED:
-                await self._log_in(endpoint, seconds, token)
-                return await self._post_once(endpoint, path, body, seconds)
-        return status, raw
 
-    async def _log_in(self, endpoint: Endpoint, seconds: float | None, old: str | None) -> None:
-        """Replace the token ``old``, unless another call has already done so.
+        async def attempt() -> M:
+            token = await self._token(endpoint, seconds)
+            with self._credentials.presenting(token):
+                return read(endpoint, *await self._exchange(endpoint, path, body, seconds, token))
 
-        There is no token without a login, or while authentication is disabled. Raises Refused and
-        Unreachable; the request that needed the token was not sent.
+        try:
+            return await attempt()
+        except Refused as error:
+            if classify(error).reaction is not Reaction.LOG_IN:
+                raise
+        return await attempt()
+
+    async def _token(self, endpoint: Endpoint, seconds: float) -> str:
+        """Return the token, after a login if one is due. Raises Refused and Unreachable."""
+        while (token := self._credentials.token) is None:
+            if self._logins and endpoint not in self._logins:
+                await asyncio.wait(self._logins.values(), timeout=min(STALLED_LOGIN_SECONDS, seconds / 2))
+            if self._credentials.token is None:
+                await self._join_login(endpoint, seconds)
+        return token
+
+    async def _join_login(self, endpoint: Endpoint, seconds: float) -> None:
+        """Wait for the login at a member, and start it unless another call has.
+
+        The login outlasts a call that gives up, so that the next call keeps its place in the member's queue.
         """
-        if self._login is None:
-            return
-        async with self._logging_in[endpoint]:  # a frozen member must not hold up logins at the others
-            if self._token != old:
-                return
-            name, password = self._login
-            body = json.dumps({"name": name, "password": password}).encode()
-            try:
-                status, raw = await self._post_once(endpoint, AUTHENTICATE, body, seconds)
-            except NoAnswer as error:
-                raise Unreachable(str(error)) from error
+        if (login := self._logins.get(endpoint)) is None:
+            login = self._logins[endpoint] = self.spawn(self._log_in(endpoint, max(seconds, ATTEMPT_SECONDS)))
+            login.add_done_callback(lambda _: self._logins.pop(endpoint))
+        await asyncio.wait({login}, timeout=None if seconds == math.inf else seconds)
+        if login.cancelled() or not login.done():
+            raise Unreachable(f"{endpoint.url}: no answer to the login") from TimeoutError()
+        login.result()
+
+    async def _log_in(self, endpoint: Endpoint, seconds: float) -> None:
+        seconds = min(seconds, MAX_LOGIN_SECONDS)
+        with self._credentials.logging_in() as request:
+            body = json.dumps(request).encode()
+            status, raw = await self._exchange(endpoint, AUTHENTICATE, body, seconds, token="")
             answer = json_object(endpoint, status, raw)
-            if status != OK and str(refused := refusal(status, answer)) != NOT_ENABLED:
-                raise refused
-            self._token = str(answer.get("token", ""))
+            if status != OK:
+                raise refusal(status, answer)
+            self._credentials.token = str(answer.get("token", ""))
 
-    async def _post_once(
-        self, endpoint: Endpoint, path: str, body: bytes, seconds: float | None
+    async def _exchange(
+        self, endpoint: Endpoint, path: str, body: bytes, seconds: float, token: str
     ) -> tuple[int, bytes]:
+        """Send one request, and return the status and body of its response."""
         with _as_outcome(endpoint):
             async with asyncio.timeout(None if seconds == math.inf else seconds):
-                async with self._request(endpoint, path, body, seconds, _HEADERS) as response:
+                async with self._request(endpoint, path, body, seconds, headers_for(token)) as response:
                     return response.status, await _content(endpoint, response)
 
     async def stream(
         self, endpoint: Endpoint, path: str, request: Any, reply: type[M], seconds: float
     ) -> "Stream[M]":
         """Open a stream of responses. Raises the same errors as ``Stream.next``."""
-        body, headers = json_encode.encode(request), _HEADERS | _REQUIRE_LEADER
-        await self._log_in(endpoint, seconds, self._token)  # etcd does not report an expired token on a watch
-        with _as_outcome(endpoint):
+        token = await self._token(endpoint, seconds)
+        body, headers = json_encode.encode(request), headers_for(token, is_stream=True)
+        with self._credentials.presenting(token), _as_outcome(endpoint):
             async with asyncio.timeout(seconds):
                 response = await self._request(endpoint, path, body, seconds, headers)
                 if response.status == OK:
                     _keep_alive(response)
-                    stream = Stream(endpoint, response, reply)
+                    stream = Stream(endpoint, response, reply, self._credentials, token)
                     self._streams.add(stream)
                     return stream
                 async with response:
                     raw = await _content(endpoint, response)
-        raise refusal(response.status, json_object(endpoint, response.status, raw))
+            raise refusal(response.status, json_object(endpoint, response.status, raw))
 
     def _request(
-        self,
-        endpoint: Endpoint,
-        path: str,
-        body: bytes,
-        seconds: float | None,
-        headers: dict[str, str],
+        self, endpoint: Endpoint, path: str, body: bytes, seconds: float, headers: dict[str, str]
     ) -> Any:
-        connect = CONNECT_SECONDS if seconds is None else min(CONNECT_SECONDS, seconds * 0.9)
-        limits = aiohttp.ClientTimeout(total=None, connect=connect)
-        url = endpoint.url + path
-        if self._token and path != AUTHENTICATE:  # etcd would reject the login for an expired token
-            headers = headers | {"Authorization": self._token}
-        return self._pool().post(url, data=body, headers=headers, timeout=limits, allow_redirects=False)
+        return self._pool().post(
+            endpoint.url + path,
+            data=body,
+            headers=headers,
+            timeout=aiohttp.ClientTimeout(total=None, connect=min(CONNECT_SECONDS, seconds * 0.9)),
+            allow_redirects=False,
+            ssl=self._context() if self._context else True,
+        )
 
 
 class Stream(Generic[M]):
     """An open stream of responses from one member."""
 
-    def __init__(self, endpoint: Endpoint, response: aiohttp.ClientResponse, reply: type[M]) -> None:
+    def __init__(
+        self,
+        endpoint: Endpoint,
+        response: aiohttp.ClientResponse,
+        reply: type[M],
+        credentials: Credentials,
+        token: str,
+    ) -> None:
+        """``token`` is the one with which the stream was opened."""
+        self._credentials = credentials
+        self._token = token
         self._endpoint = endpoint
         self._response = response
         self._reply = reply
@@ -346,11 +363,21 @@ class Stream(Generic[M]):
             self._ready.extend(self._lines.feed(data) if data else self._lines.end())
             if not data and not self._ready:
                 raise NoAnswer(f"{self._endpoint.url}: the stream ended")
-        return result_of(self._endpoint, self._ready.popleft(), self._reply)
+        with self._credentials.presenting(self._token):
+            reply = result_of(self._endpoint, self._ready.popleft(), self._reply)
+        if reason := getattr(reply, "cancel_reason", ""):
+            self._credentials.note_cancellation(reason, self._token)
+        return reply
 
     def close(self) -> None:
         """Close the connection, which cancels the stream on the member."""
         self._response.close()
+
+
+def _reader(reply: type[M], *, streamed: bool = False) -> Read[M]:
+    """Return the decoder of a response. ``streamed`` means that it is a stream of one message."""
+    decode = only_result if streamed else message
+    return lambda endpoint, status, raw: decode(endpoint, status, raw, reply)
 
 
 def _keep_alive(response: aiohttp.ClientResponse) -> None:

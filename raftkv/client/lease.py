@@ -13,7 +13,7 @@ from raftkv.client.http import Http
 from raftkv.client.retry import warn
 from raftkv.client.tenure import Tenure
 from raftkv.errors import RaftKvError
-from raftkv.platform import signals
+from raftkv.platform import clock, signals
 from raftkv.schema.lease import (
     LeaseGrantRequest,
     LeaseGrantResponse,
@@ -73,9 +73,8 @@ class Lease(LeaseRef):
         self._picked = picked  # by the server, so no other lease reuses the id
         self._name = f"lease {self.id:x}"
         self._tenure = tenure = Tenure(granted.TTL, asked_at)
-        self._clock = clock = asyncio.get_running_loop().time
         self._tasks: list[asyncio.Task[None]] = []
-        self.lost = LostEvent(lambda: tenure.is_over(clock()))
+        self.lost = LostEvent(lambda: tenure.is_over(clock.now()))
 
     def keep_alive(self) -> None:
         """Start renewing the lease in the background, unless that has been done."""
@@ -94,7 +93,7 @@ class Lease(LeaseRef):
         self._end()
 
     def _end(self) -> None:
-        if self._tasks and self._tenure.is_over(self._clock()):  # the holder may have noticed it first
+        if self._tasks and self._tenure.is_over(clock.now()):  # the holder may have noticed it first
             warn(f"{self._name} is lost: {self._tenure.loss}")
         self._tenure.end("it was given up")
         self.lost.set()
@@ -140,11 +139,11 @@ class Lease(LeaseRef):
             )
 
     async def _renew_forever(self) -> None:
-        tenure, clock = self._tenure, self._clock
-        while not tenure.is_over(clock()):
+        tenure = self._tenure
+        while not tenure.is_over(clock.now()):
             with suppress(TimeoutError):
-                async with asyncio.timeout_at(tenure.deadline):
-                    await asyncio.sleep(tenure.pause(clock()))
+                async with self._http.suspends.timeout_at(tenure.deadline):
+                    await asyncio.sleep(tenure.pause(clock.now()))
                     await self._renew()
 
     async def _renew(self) -> None:
@@ -153,9 +152,9 @@ class Lease(LeaseRef):
             path = "/v3/lease/keepalive"
             reply = await self._http.send(call, path, request, LeaseKeepAliveResponse, streamed=True)
         except RaftKvError as error:
-            self._tenure.failed(error, self._clock())
+            self._tenure.failed(error, clock.now())
         else:
-            self._tenure.renewed(reply.TTL, call.sent_at, self._clock())
+            self._tenure.renewed(reply.TTL, call.sent_at, clock.now())
 
 
 def guard(lease: Lease, name: str, work: Coroutine[Any, Any, None]) -> None:

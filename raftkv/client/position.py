@@ -7,6 +7,7 @@ import math
 from dataclasses import dataclass
 from typing import Any, Generic, Protocol, TypeVar
 
+from raftkv.client.classification import PERMISSION_DENIED, Reaction, classify, text_of
 from raftkv.client.endpoint import Endpoint, Endpoints
 from raftkv.client.errors import (
     COMPACTED,
@@ -71,6 +72,7 @@ class Resumption(Generic[M, T]):
         self.established = False
         self._call = Call(endpoints, deadline, repeatable=True, rounds=rounds, what=source.name)
         self._opened_at = 0.0
+        self._has_logged_in_again = False
 
     @property
     def endpoint(self) -> Endpoint:
@@ -95,14 +97,22 @@ class Resumption(Generic[M, T]):
     def take(self, reply: M, now: float) -> list[T]:
         """Return the items in a response. Raises a client error if the response ends the stream."""
         items = self.source.take(reply)
+        self._has_logged_in_again = False
         self._note_start(now)
         return items
 
     def after(self, error: RaftKvError, now: float) -> float:
         """Return the seconds to wait before the next connection, or raise the error if it is final."""
-        if self.source.started and now - self._opened_at >= MAX_BACKOFF_SECONDS:
+        had_started, self.source.started = self.source.started, False
+        if had_started and now - self._opened_at >= MAX_BACKOFF_SECONDS:
             self._call.reset(math.inf)  # a stream that ends right after it starts gets the backoff
-        self.source.started = False
+            self._has_logged_in_again = False
+        # Older versions of etcd deny a new watch whose token has only expired.
+        was_denied = isinstance(error, WatchCanceled) and text_of(error) == PERMISSION_DENIED
+        needs_login = classify(error).reaction is Reaction.LOG_IN or (was_denied and not had_started)
+        if needs_login and not self._has_logged_in_again:
+            self._has_logged_in_again = True
+            return 0.0
         return self._call.after(error, now)
 
     def _note_start(self, now: float) -> None:
@@ -221,9 +231,9 @@ class Position:
         """
         header = reply.header or ResponseHeader()
         self._check_cluster(header)
-        self._store_revision = max(self._store_revision, header.revision)
         if reply.canceled or reply.compact_revision:
             raise _end_of(reply)
+        self._store_revision = max(self._store_revision, header.revision)
         self._fragments.extend(reply.events)
         if reply.fragment:
             return []

@@ -11,17 +11,6 @@ AUTHENTICATE = "/v3/auth/authenticate"
 WITH_PASSWORD = frozenset({AUTHENTICATE, "/v3/auth/user/add", "/v3/auth/user/changepw"})
 """Paths whose request bodies contain a password and must not be logged."""
 
-NOT_ENABLED = "etcdserver: authentication is not enabled"
-TOKEN_EXPIRED = frozenset(
-    {
-        "etcdserver: invalid auth token",
-        "etcdserver: revision of auth store is old",
-        "auth: revision in header is old",
-        "etcdserver: user name is empty",
-    }
-)
-"""Error texts that a new token fixes. The request had no effect."""
-
 MAX_REPLY_BYTES = 64 * 1024 * 1024
 """Maximum bytes of a response or of one line of a stream; a larger one raises ResponseTooLarge."""
 

@@ -5,23 +5,26 @@ apply twice. Only the caller can find out what happened, for example by reading 
 wrote, so the caller gets OutcomeUnknown.
 
 This module does no I/O: a client passes each failure and the current time to ``Call``.
+``classification`` says what a failure means.
 ``position`` has the rules for streams, and ``tenure`` those for leases and locks.
 """
 
 import math
-import re
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
-from enum import Enum
 
+from raftkv.client.classification import Effect, classify, effect_of, is_transient
 from raftkv.client.endpoint import Endpoint, Endpoints
-from raftkv.client.errors import LeaseLost, NoAnswer, OutcomeUnknown, Refused, Unreachable, WrongAnswer
+from raftkv.client.errors import LeaseLost, NoAnswer, OutcomeUnknown, Unreachable
 from raftkv.errors import RaftKvError
 
 MIN_BACKOFF_SECONDS = 0.05
 MAX_BACKOFF_SECONDS = 1.0
-"""Seconds between two rounds over the endpoints. The delay doubles from the minimum to the maximum."""
+"""Most seconds between two rounds over the endpoints. This doubles from the minimum to the maximum."""
+
+MIN_ROUND_SECONDS = 0.1
+"""No round begins closer to the deadline. Its timeout would turn a clear refusal into an unknown outcome."""
 
 CONNECT_SECONDS = 2.0
 """Connection timeout in seconds. A host that is down does not even refuse the connection."""
@@ -40,87 +43,16 @@ LOG_SECONDS = 30.0
 RENEWALS_PER_TTL = 3
 """Renewals of a lease per TTL, as in etcd's client."""
 
-_NO_EFFECT_CODES = frozenset({3, 5, 6, 7, 8, 9, 11, 12, 16})
-"""gRPC codes that prove that the server rejected the request.
-
-Canceled, Unknown, DeadlineExceeded, Aborted, Internal, Unavailable and DataLoss do not.
-"""
-
-_TRANSIENT_TEXTS = frozenset(
-    {
-        "etcdserver: no leader",
-        "etcdserver: too many requests",
-        "raft proposal dropped",
-        "etcdserver: rpc not supported for learner",
-    }
-)
-"""Errors that occur before the request is proposed, and that another member may not have."""
-
-_NO_EFFECT_TEXTS = _TRANSIENT_TEXTS | {
-    "etcdserver: not capable",
-    "etcdserver: unhealthy cluster",
-    "etcdserver: corrupt cluster",
-    "etcdserver: re-configuration failed due to not enough started members",
-    "etcdserver: requested lease not found",
-    "etcdserver: mvcc: database space exceeded",
-    "etcdserver: permission denied",
-    "election: no leader",
-    "election: not leader",
-}
-"""Errors that prove that nothing changed, whatever their code."""
-
-_INTERRUPTED = re.compile(
-    "etcdserver: (request timed out.*|leader changed|server stopped)|.*context (deadline exceeded|canceled)",
-    re.S,
-)
-"""Errors of a member in trouble. Matched by text, since lock and election errors all have code 2."""
-
-_PERMANENT_TEXTS = frozenset({"etcdserver: not capable", "etcdserver: unhealthy cluster"})
-"""Errors with the code Unavailable for which a retry does not help."""
-
-_UNAVAILABLE = 14
-
-
-class Effect(Enum):
-    """The known effect of a request after a failed attempt."""
-
-    NOT_DONE = "the request had no effect"
-    IN_DOUBT = "the request may have taken effect, or may still"
-
-
-def effect_of(failure: RaftKvError) -> Effect:
-    """Return whether a failed attempt may have taken effect."""
-    match failure:
-        case Unreachable():
-            certain = True
-        case Refused():
-            certain = failure.code in _NO_EFFECT_CODES or str(failure) in _NO_EFFECT_TEXTS
-        case WrongAnswer(status=status):
-            # 408 is a proxy's timeout; the other 4xx statuses reject the request
-            certain = 400 <= status < 500 and status != 408
-        case _:
-            certain = False
-    return Effect.NOT_DONE if certain else Effect.IN_DOUBT
-
-
-def is_transient(failure: RaftKvError) -> bool:
-    """Return whether the same request may succeed on another member, or later."""
-    match failure:
-        case Unreachable() | NoAnswer():
-            return True
-        case Refused(code=code):
-            text = str(failure)
-            interrupted = _INTERRUPTED.fullmatch(text) is not None
-            unavailable = code == _UNAVAILABLE and text not in _PERMANENT_TEXTS
-            return text in _TRANSIENT_TEXTS or interrupted or unavailable
-        case WrongAnswer(status=status):
-            return status >= 500  # from a proxy whose member is down
-    return False
-
 
 def backoff(failures: int) -> float:
-    """Return the seconds to wait after this many failed rounds."""
-    return min(MIN_BACKOFF_SECONDS * 2.0 ** min(failures, 10), MAX_BACKOFF_SECONDS)
+    """Return the seconds to wait after this many failed rounds.
+
+    The result is random, so that clients that failed together do not all return together.
+    """
+    from random import SystemRandom  # slow to import; unlike Random, it differs between forked workers
+
+    longest = min(MIN_BACKOFF_SECONDS * 2.0 ** min(failures, 10), MAX_BACKOFF_SECONDS)
+    return SystemRandom().uniform(longest / 2, longest)
 
 
 def warn(text: str) -> None:
@@ -221,13 +153,15 @@ class Call:
         """
         endpoints, transient = self._endpoints, is_transient(failure)
         endpoints.skip(self._index)
-        for suspect in tuple(endpoints.suspicions) if transient else ():
-            suspect(self.endpoint)
+        if classify(failure).is_outage:
+            for suspect in tuple(endpoints.suspicions):
+                suspect(self.endpoint)
         if effect_of(failure) is Effect.IN_DOUBT and not self._repeatable:
             raise OutcomeUnknown(f"{failure}; the write may have happened") from failure
         self._failures.append(failure)
         wait = self._wait()
-        if not transient or self._rounds == self._max_rounds or now + wait >= self._deadline:
+        needed = wait + MIN_ROUND_SECONDS if wait else 0.0
+        if not transient or self._rounds == self._max_rounds or now + needed >= self._deadline:
             raise self._final_error()
         if wait and self._deadline == math.inf:
             self._outage.note(self._final_error(), now)
@@ -256,7 +190,8 @@ class Call:
             return 0.0
         self._tried.clear()
         self._rounds += 1
-        self._silent_rounds += all(isinstance(failure, NoAnswer) for failure in self._failures)
+        if all(isinstance(failure, NoAnswer) for failure in self._failures):
+            self._silent_rounds += 1
         return backoff(self._rounds - 1)
 
     def _final_error(self) -> RaftKvError:
@@ -275,7 +210,7 @@ def _shows_an_outage(failure: BaseException | None) -> bool:
     if isinstance(failure, Unreachable | NoAnswer):
         return _shows_an_outage(failure.__cause__)
     if isinstance(failure, RaftKvError):
-        return is_transient(failure) and str(failure) != "etcdserver: too many requests"
+        return classify(failure).is_outage
     return isinstance(failure, TimeoutError)
 
 
@@ -315,8 +250,9 @@ class Monitor:
 
     def failed(self, error: RaftKvError) -> None:
         """End the waits that began before a failed probe, if it shows an outage."""
-        for end in self._probed & self.waits if _shows_an_outage(error) else ():
-            end(NoAnswer(f"{self._endpoint.url}: the member stopped serving"))
+        if _shows_an_outage(error):
+            for end in self._probed & self.waits:
+                end(NoAnswer(f"{self._endpoint.url}: the member stopped serving"))
 
     def close(self) -> None:
         """Stop listening for failures."""

@@ -13,17 +13,17 @@ import threading
 import time
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import closing, contextmanager, nullcontext, suppress
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from raftkv.client.arguments import wrong_type
+from raftkv.client.classification import Reaction, classify
+from raftkv.client.credentials import STALLED_LOGIN_SECONDS, Credentials, current_context, headers_for
 from raftkv.client.endpoint import Endpoint, Endpoints
 from raftkv.client.errors import NoAnswer, Refused, Unreachable, WrongAnswer
 from raftkv.client.keys import Text
 from raftkv.client.responses import (
     AUTHENTICATE,
     MAX_REPLY_BYTES,
-    NOT_ENABLED,
-    TOKEN_EXPIRED,
     WITH_PASSWORD,
     json_object,
     refusal,
@@ -31,19 +31,38 @@ from raftkv.client.responses import (
 )
 from raftkv.client.retry import CHECK_SECONDS, MIN_BACKOFF_SECONDS, Call, Monitor
 from raftkv.errors import RaftKvError
+from raftkv.platform.clock import now
 from raftkv.tls.trust import Tls, handshake_failure
+
+if TYPE_CHECKING:
+    from ssl import SSLContext
 
 T = TypeVar("T")
 _PROBE = {"key": "AA==", "count_only": True}
-_JSON = {"Content-Type": "application/json"}
-_REQUIRE_LEADER = {"Grpc-Metadata-hasleader": "true"}
-"""Without this header, a member that has lost its leader would keep a silent stream open."""
-
-now = time.monotonic  # noqa: TID251 - this client has no event loop
 
 
 def _no_clock() -> float:
     return 0.0
+
+
+class _LoginLock:
+    """Lets one thread log in at a time. A copied or pickled client gets a new one."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+
+    def __reduce__(self) -> tuple[type["_LoginLock"], tuple[()]]:
+        return _LoginLock, ()
+
+    @contextmanager
+    def turn(self) -> Iterator[None]:
+        """Hold the lock for a block. If another thread's login has stalled, run the block without it."""
+        is_held = self._lock.acquire(timeout=STALLED_LOGIN_SECONDS)
+        try:
+            yield
+        finally:
+            if is_held:
+                self._lock.release()
 
 
 class SyncClient:
@@ -66,17 +85,20 @@ class SyncClient:
         login: tuple[str, str] | None = None,
         tls: Tls | None = None,
     ) -> None:
-        self._endpoints = Endpoints(endpoints, "http" if tls is None else "https")
+        self._endpoints = Endpoints(endpoints, "http" if tls is None else "https", self._parse_endpoint)
         uses_tls = any(endpoint.scheme == "https" for endpoint in self._endpoints.all)
-        self._context = (tls or Tls()).context() if uses_tls else None
+        self._context = current_context(tls or Tls()) if uses_tls else None
         self._first = self._endpoints.all[0]
         self._timeout = timeout
         self._response_timeout = patience or timeout
         self._clock = clock
         self._watcher = watcher
-        self._login = login
-        self._token: str | None = None
+        self._credentials = Credentials(login, tls)
+        self._logging_in = _LoginLock()
         self._waits: set[Callable[[RaftKvError], object]] = set()
+
+    def _parse_endpoint(self, url: str, scheme: str) -> Endpoint:
+        return Endpoint.parse(url, scheme)
 
     @property
     def endpoints(self) -> Endpoints:
@@ -89,7 +111,7 @@ class SyncClient:
         return self._response_timeout
 
     def send(self, call: Call, path: str, body: dict[str, Any], *, streamed: bool = False) -> dict[str, Any]:
-        """Send a request with a given retry state, whose times are those of ``time.monotonic``.
+        """Send a request with a given retry state, whose times are those of ``raftkv.platform.clock``.
 
         ``streamed`` means that the response is a stream of one message.
         """
@@ -107,10 +129,14 @@ class SyncClient:
         self, endpoint: Endpoint, path: str, body: dict[str, Any], seconds: float | None
     ) -> dict[str, Any]:
         limit = seconds or self._response_timeout
-        with closing(self.stream_from(endpoint, path, body, limit, limit)) as stream:
-            for answer in stream:
-                return answer
-        raise NoAnswer(f"{endpoint.url}: the stream ended")
+
+        def attempt() -> dict[str, Any]:
+            with closing(self.stream_from(endpoint, path, body, limit, limit)) as stream:
+                for answer in stream:
+                    return answer
+            raise NoAnswer(f"{endpoint.url}: the stream ended")
+
+        return _repeated_after_login(attempt)
 
     def end_waits(self, error: RaftKvError) -> None:
         """Make the streams and blocked requests of other threads fail with ``error``."""
@@ -141,6 +167,7 @@ class SyncClient:
         NoAnswer if the connection is lost, or the error that ends the stream. The next stream starts at
         another member.
         """
+        self._credentials.discard(self._credentials.token)  # this stream does not resume if it has expired
         call = self._call(repeatable=True)
         while True:
             begun = False
@@ -163,14 +190,18 @@ class SyncClient:
 
         The stream has ``seconds`` to start, and may then be silent for ``silence`` seconds at a time.
         """
-        self._log_in(endpoint)
+        token = self._token(endpoint, seconds)
         raw = json.dumps(body).encode()
-        with self._exchange(endpoint, "POST", path, raw, seconds=seconds, silence=silence) as reply:
+        exchange = self._exchange(endpoint, path, raw, token, seconds=seconds, silence=silence)
+        with self._credentials.presenting(token), exchange as reply:
             while line := _read(endpoint, lambda: reply.readline(MAX_REPLY_BYTES)):
                 answer = json_object(endpoint, reply.status, line)
                 if reply.status != http.client.OK or "error" in answer:
                     raise refusal(reply.status, answer)
-                yield answer.get("result") or {}
+                result = answer.get("result") or {}
+                if isinstance(result, dict) and (reason := result.get("cancel_reason")):
+                    self._credentials.note_cancellation(str(reason), token)
+                yield result
 
     def put(self, key: Text, value: Text) -> dict[str, Any]:
         """Write one key. Raises OutcomeUnknown if the write may or may not have taken effect."""
@@ -188,20 +219,27 @@ class SyncClient:
 
     def health(self) -> tuple[bool, str]:
         """Return whether the first endpoint is healthy and, if not, the reason."""
-        status, body = self._request(self._first, "GET", "/health", None)
+        status, body = self._request(self._first, "/health", None, token="")
         answer = json_object(self._first, status, body)
         return answer.get("health") == "true", str(answer.get("reason", ""))
 
     def get_json(self, path: str) -> dict[str, Any]:
         """GET a JSON object from the first endpoint."""
-        if self._token is None:
-            self._log_in(self._first)
-        status, body = self._request(self._first, "GET", path, None)
-        return json_object(self._first, status, body)
+
+        def attempt() -> dict[str, Any]:
+            token = self._token(self._first)
+            status, body = self._request(self._first, path, None, token)
+            answer = json_object(self._first, status, body)
+            if status != http.client.OK and classify(refusal(status, answer)).reaction is Reaction.LOG_IN:
+                self._credentials.discard(token)
+            return answer
+
+        answer = attempt()
+        return attempt() if self._credentials.token is None else answer
 
     def get_text(self, path: str) -> str:
         """GET text, such as metrics, from the first endpoint. Raises WrongAnswer unless the status is 200."""
-        status, body = self._request(self._first, "GET", path, None)
+        status, body = self._request(self._first, path, None, self._credentials.token or "")
         if status != http.client.OK:
             raise WrongAnswer(f"{self._first.url}{path}: HTTP {status}", status)
         return body.decode("utf-8", "replace")
@@ -244,7 +282,7 @@ class SyncClient:
         call = self._call(repeatable=True)
         while True:
             try:
-                return self._backup(call.endpoint, path, write)
+                return _repeated_after_login(lambda: self._backup(call.endpoint, path, write))
             except Unreachable as error:  # other errors may occur after chunks were written
                 call.after(error, 0.0)
 
@@ -252,8 +290,8 @@ class SyncClient:
         from hashlib import sha256  # slow to import, and needed only here
 
         hashed, held, size = sha256(), b"", 0
-        self._log_in(endpoint)
-        with self._exchange(endpoint, "POST", path, b"{}") as reply:
+        token = self._token(endpoint)
+        with self._credentials.presenting(token), self._exchange(endpoint, path, b"{}", token) as reply:
             while line := _read(endpoint, lambda: reply.readline(MAX_REPLY_BYTES)):
                 answer = json_object(endpoint, reply.status, line)
                 if reply.status != http.client.OK or "error" in answer:
@@ -282,44 +320,36 @@ class SyncClient:
     def _post(
         self, endpoint: Endpoint, path: str, body: dict[str, Any], seconds: float | None = None
     ) -> dict[str, Any]:
-        if self._token is None:
-            self._log_in(endpoint)
-        try:
-            return self._post_once(endpoint, path, body, seconds)
-        except Refused as error:
-            if self._login is None or str(error) not in TOKEN_EXPIRED:
-                raise
-            self._log_in(endpoint)
-            return self._post_once(endpoint, path, body, seconds)
+        def attempt() -> dict[str, Any]:
+            token = self._token(endpoint, seconds)
+            with self._credentials.presenting(token):
+                return self._post_once(endpoint, path, body, token, seconds)
+
+        return _repeated_after_login(attempt)
 
     def _post_once(
-        self, endpoint: Endpoint, path: str, body: dict[str, Any], seconds: float | None = None
+        self, endpoint: Endpoint, path: str, body: dict[str, Any], token: str, seconds: float | None
     ) -> dict[str, Any]:
-        status, raw = self._request(endpoint, "POST", path, json.dumps(body).encode(), seconds)
+        status, raw = self._request(endpoint, path, json.dumps(body).encode(), token, seconds)
         answer = json_object(endpoint, status, raw)
         if status != http.client.OK:
             raise refusal(status, answer)
         return answer
 
-    def _log_in(self, endpoint: Endpoint) -> None:
-        """Get a new token, if there is a login and authentication is enabled. Raises Refused."""
-        if self._login is None:
-            return
-        name, password = self._login
-        try:
-            answer = self._post_once(endpoint, AUTHENTICATE, {"name": name, "password": password})
-        except NoAnswer as error:  # the request that needs the token was not sent
-            raise Unreachable(str(error)) from error
-        except Refused as error:
-            if str(error) != NOT_ENABLED:
-                raise
-            answer = {}
-        self._token = str(answer.get("token", ""))
+    def _token(self, endpoint: Endpoint, seconds: float | None = None) -> str:
+        """Return the token, after a login if one is due. Raises Refused and Unreachable."""
+        seconds = min(seconds or math.inf, self._response_timeout)
+        while (token := self._credentials.token) is None:
+            with self._logging_in.turn(), self._credentials.logging_in() as request:
+                if self._credentials.token is None:
+                    answer = self._post_once(endpoint, AUTHENTICATE, request, "", seconds)
+                    self._credentials.token = str(answer.get("token", ""))
+        return token
 
     def _request(
-        self, endpoint: Endpoint, method: str, path: str, body: bytes | None, seconds: float | None = None
+        self, endpoint: Endpoint, path: str, body: bytes | None, token: str, seconds: float | None = None
     ) -> tuple[int, bytes]:
-        with self._exchange(endpoint, method, path, body, seconds=seconds) as reply:
+        with self._exchange(endpoint, path, body, token, seconds=seconds) as reply:
             raw = _read(endpoint, lambda: reply.read(MAX_REPLY_BYTES + 1))
         if len(raw) > MAX_REPLY_BYTES:
             raise too_large(endpoint, 0, MAX_REPLY_BYTES)
@@ -329,9 +359,9 @@ class SyncClient:
     def _exchange(
         self,
         endpoint: Endpoint,
-        method: str,
         path: str,
         body: bytes | None,
+        token: str,
         *,
         seconds: float | None = None,
         silence: float | None = None,
@@ -343,12 +373,10 @@ class SyncClient:
         if self._watcher is not None and path not in WITH_PASSWORD:
             self._watcher(f"{endpoint.url}{path}", body or b"")
         connection = self._connection(endpoint)
-        headers = {**_JSON, **({} if silence is None else _REQUIRE_LEADER)}
-        if self._token and path != AUTHENTICATE:  # etcd would reject the login for an expired token
-            headers["Authorization"] = self._token
+        headers = headers_for(token, is_stream=silence is not None)
 
         def ask() -> http.client.HTTPResponse:
-            connection.request(method, path, body, headers)
+            connection.request("GET" if body is None else "POST", path, body, headers)
             return connection.getresponse()
 
         with closing(connection):
@@ -402,13 +430,26 @@ class SyncClient:
             monitor.close()
             suspected.set()
 
+    def _ssl_context(self) -> "SSLContext | None":
+        return self._context() if self._context else None
+
     def _connection(self, endpoint: Endpoint) -> http.client.HTTPConnection:
         """Return an unopened connection."""
         if endpoint.scheme == "http":
             return http.client.HTTPConnection(endpoint.host, endpoint.port, timeout=self._timeout)
         return http.client.HTTPSConnection(
-            endpoint.host, endpoint.port, timeout=self._timeout, context=self._context
+            endpoint.host, endpoint.port, timeout=self._timeout, context=self._ssl_context()
         )
+
+
+def _repeated_after_login(attempt: Callable[[], T]) -> T:
+    """Make an attempt, and repeat it at once if the member asks for a login."""
+    try:
+        return attempt()
+    except Refused as error:
+        if classify(error).reaction is not Reaction.LOG_IN:
+            raise
+    return attempt()
 
 
 def _set_timeout(connected: socket.socket, seconds: float) -> None:

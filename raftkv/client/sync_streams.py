@@ -11,9 +11,10 @@ from raftkv.client.decoding import decoded
 from raftkv.client.errors import LeaseLost, NoAnswer, Refused
 from raftkv.client.position import SILENCE_SECONDS, Position, Resumption, Source
 from raftkv.client.retry import Call
-from raftkv.client.sync import SyncClient, now
-from raftkv.client.tenure import Claim, Tenure
+from raftkv.client.sync import SyncClient
+from raftkv.client.tenure import SUSPEND_CHECK_SECONDS, Claim, Tenure
 from raftkv.errors import RaftKvError
+from raftkv.platform.clock import now
 from raftkv.schema import json_encode
 from raftkv.schema.kv import RangeResponse
 from raftkv.schema.watch import WatchCreateRequest
@@ -59,7 +60,7 @@ def follow(
     while True:
         endpoint = resumption.endpoint
         try:
-            _check(client, resumption)
+            _verify_before_opening(client, resumption)
             body = as_json(resumption.request(now()))
             stream = client.stream_from(
                 endpoint, source.path, body, resumption.silence(now()), SILENCE_SECONDS
@@ -72,7 +73,8 @@ def follow(
             pause(resumption.after(error, now()))
 
 
-def _check(client: SyncClient, resumption: Resumption[Any, Any]) -> None:
+def _verify_before_opening(client: SyncClient, resumption: Resumption[Any, Any]) -> None:
+    """Run the reads that must precede a stream, such as the one that detects a restored store."""
     endpoint, source = resumption.endpoint, resumption.source
     while (read := source.check()) is not None:
         deadline = now() + resumption.timeout(now())
@@ -144,7 +146,10 @@ class Session:
 
     def _renew(self) -> None:
         tenure = self._tenure
-        while not self.loss and not self.ended.wait(tenure.pause(now())):
+        while not self.loss and not self.ended.is_set():
+            if pause := tenure.pause(now()):
+                self._wait(pause)
+                continue
             call = tenure.renewal(self._client.endpoints)
             try:
                 reply = self._client.send(call, "/v3/lease/keepalive", {"ID": self.lease}, streamed=True)
@@ -156,9 +161,13 @@ class Session:
 
     def _await_deadline(self) -> None:
         """Report a loss on time, even while a renewal is stuck."""
-        while not self.loss and not self.ended.wait(self._tenure.deadline - now()):
-            continue
+        while not self.loss and not self.ended.is_set():
+            self._wait(self._tenure.deadline - now())
         self._lose(self.loss)
+
+    def _wait(self, seconds: float) -> None:
+        """Wait for at most ``seconds``, and only briefly, because the wait would not count a suspend."""
+        self.ended.wait(min(seconds, SUSPEND_CHECK_SECONDS))
 
     def _lose(self, reason: str) -> None:
         if not self.ended.is_set():

@@ -1,6 +1,7 @@
 """The rules for holding a lease or a lock: when to renew, when it is lost, and when to queue again.
 
 This module does no I/O. The asyncio client and the command line pass it responses and the current time.
+That time comes from ``raftkv.platform.clock``, because a lease also runs out while its holder is suspended.
 
 An attempt to acquire whose outcome is unknown (for example, the member that was waiting on the client's
 behalf crashed) is never retried with the same lease: when that member notices, it deletes the lease's key, on
@@ -8,11 +9,12 @@ which the second attempt might by then rely. Instead the lease is revoked, which
 harmless, and the next attempt gets a new lease.
 """
 
+from raftkv.client.classification import is_transient
 from raftkv.client.endpoint import Endpoints
 from raftkv.client.errors import LeaseLost, LeaseNotFound, OutcomeUnknown, Refused, StoreReplaced
 from raftkv.client.keys import prefix_of
 from raftkv.client.position import Position
-from raftkv.client.retry import MIN_BACKOFF_SECONDS, RENEWALS_PER_TTL, Call, Outage, backoff, is_transient
+from raftkv.client.retry import MIN_BACKOFF_SECONDS, RENEWALS_PER_TTL, Call, Outage, backoff
 from raftkv.errors import RaftKvError
 from raftkv.schema.kv import RangeRequest, RangeResponse, SortOrder, SortTarget
 from raftkv.schema.watch import FilterType, WatchCreateRequest
@@ -22,6 +24,9 @@ TRUSTED_SHARE = 0.9
 
 CLAIM_DELAY_SECONDS = 0.1
 """A holder starts to watch its key after this long, so that a short block needs no stream."""
+
+SUSPEND_CHECK_SECONDS = 0.25
+"""A holder notices within this time that its machine has woken up. No timer fires for that."""
 
 _KEY_WAS_DELETED = "mutex: session is expired"
 
@@ -91,7 +96,10 @@ class Claim:
         self._failures = 0
 
     def confirm(self, reply: RangeResponse, loss: str = "its key was deleted") -> Position:
-        """Return the watch that follows a response to ``read``. Raises LeaseLost unless the key is first."""
+        """Return the watch that follows a response to ``read``.
+
+        That response has only the queue's oldest key. Raises LeaseLost unless it is the holder's.
+        """
         revision = reply.header.revision if reply.header is not None else 0
         own = [pair for pair in reply.kvs if pair.key == self._key]
         if not own or not own[0].create_revision <= self._revision <= revision:

@@ -10,6 +10,7 @@ from itertools import count
 
 import pytest
 
+from raftkv.client.retry import Call
 from tests.client.systems import SYSTEMS
 from tests.client.threaded import CLIENTS
 
@@ -50,6 +51,21 @@ def connect(pair):
 async def client(connect, urls):
     async with connect(urls) as client:
         yield client
+
+
+@pytest.fixture
+def shorten_attempts(monkeypatch):
+    """A function that shortens the attempts at one silent member. A member that answers has all its time."""
+    attempt_timeout = Call.attempt_timeout
+
+    def shorten(url):
+        def shortened(call, now):
+            seconds = attempt_timeout(call, now)
+            return seconds / 1000 if call.endpoint.url == url else seconds
+
+        monkeypatch.setattr(Call, "attempt_timeout", shortened)
+
+    return shorten
 
 
 @pytest.fixture

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack
+from itertools import count
 
 import pytest
 
@@ -160,9 +161,11 @@ async def test_rejected_request_is_not_retried(connect, start: Start) -> None:
 async def test_silent_member_delays_a_read_and_makes_a_write_unknown(
     connect,
     start: Start,
+    shorten_attempts,
 ) -> None:
     first, second = await start(is_silent), await start(succeeds)
-    async with connect([first.url, second.url], timeout=1) as client:
+    shorten_attempts(first.url)
+    async with connect([first.url, second.url], timeout=1000) as client:
         await client.get("k")
         client._http.endpoints.first = 0
         with pytest.raises(OutcomeUnknown):
@@ -170,18 +173,20 @@ async def test_silent_member_delays_a_read_and_makes_a_write_unknown(
     assert (first.paths, second.paths) == (["/v3/kv/range", "/v3/kv/put"], ["/v3/kv/range"])
 
 
-async def test_call_gives_up_at_its_timeout(connect, start: Start) -> None:
+async def test_call_gives_up_at_its_timeout(connect, start: Start, monkeypatch) -> None:
     silent = await start(is_silent)
     async with connect([silent.url], timeout=0.3) as client:
         with pytest.raises(NoAnswer):
             await client.get("k")
+    times = count(step=100)  # from here on, time passes only when the client reads the clock
+    monkeypatch.setattr("raftkv.platform.clock.now", lambda: next(times))
     urls = [closed_url(), closed_url()]
-    async with connect(urls, timeout=0.3) as client:
+    async with connect(urls, timeout=600) as client:
         with pytest.raises(Unreachable) as raised:
             await client.put("k", "v")
     assert all(url in str(raised.value) for url in urls)
     no_leader = await start(refuses("etcdserver: no leader"))
-    async with connect([no_leader.url], timeout=0.3) as client:
+    async with connect([no_leader.url], timeout=600) as client:
         with pytest.raises(Refused, match="no leader"):
             await client.put("k", "v")
     assert len(no_leader.received) > 1

@@ -69,6 +69,7 @@ clients[0].delete("child")
 """
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize(
     "patch", ["from gevent import monkey; monkey.patch_all()", "import eventlet; eventlet.monkey_patch()"]
 )

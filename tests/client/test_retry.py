@@ -4,19 +4,19 @@ import math
 
 import pytest
 
+from raftkv import errors
 from raftkv.client import NoAnswer, OutcomeUnknown, Refused, Unreachable, WrongAnswer
+from raftkv.client.classification import Effect, class_of_text, effect_of, is_transient
 from raftkv.client.endpoint import Endpoints
 from raftkv.client.errors import Compacted, KeyNotFound, LeaseNotFound, NoSpace, refused
 from raftkv.client.retry import (
     MAX_BACKOFF_SECONDS,
     MIN_BACKOFF_SECONDS,
     Call,
-    Effect,
     Monitor,
-    effect_of,
-    is_transient,
 )
 from raftkv.errors import RaftKvError
+from raftkv.server.api import status
 
 URLS = ["http://a:1", "http://b:2", "http://c:3"]
 NOT_DONE, IN_DOUBT = Effect.NOT_DONE, Effect.IN_DOUBT
@@ -116,17 +116,29 @@ def test_read_is_retried_after_every_transient_failure(
             read.after(failure, 0.0)
 
 
+@pytest.mark.parametrize("error", status._FIXED, ids=lambda error: error.__name__)
+def test_every_server_error_has_a_class(error):
+    """Only a code that blames the request itself may decide without the text."""
+    code, http, text = status._FIXED[error]
+    assert class_of_text(text) or code in (3, 5, 9, 11, 12), "add it to raftkv/client/classification.py"
+    if "try again" in text or issubclass(error, errors.TooManyRequests | errors.TooManyStreams):
+        for failure in (Refused(http, code, text), Refused(500, 2, text)):  # the second is a lock's
+            assert (effect_of(failure), is_transient(failure)) == (NOT_DONE, TRANSIENT)
+
+
 def test_backoff_starts_after_a_full_round_and_is_capped() -> None:
     read = call(repeatable=True, deadline=math.inf, count=2)
     waits = [read.after(Unreachable("refused"), 0.0) for _ in range(20)]
     assert waits[::2] == [0.0] * 10
-    assert waits[1::2] == [min(MIN_BACKOFF_SECONDS * 2**n, MAX_BACKOFF_SECONDS) for n in range(10)]
-    assert waits[-1] == MAX_BACKOFF_SECONDS
+    for rounds, wait in enumerate(waits[1::2]):
+        longest = min(MIN_BACKOFF_SECONDS * 2**rounds, MAX_BACKOFF_SECONDS)
+        assert longest / 2 <= wait <= longest
+    assert len(set(waits[1::2])) == 10, "no jitter"
 
 
 def test_call_ends_if_the_next_attempt_would_miss_the_deadline() -> None:
     write = call(repeatable=False, deadline=5.0, count=1)
-    assert write.after(Unreachable("one"), 4.0) == MIN_BACKOFF_SECONDS
+    assert 0 < write.after(Unreachable("one"), 4.0) <= MIN_BACKOFF_SECONDS
     with pytest.raises(Unreachable, match="two"):
         write.after(Unreachable("two"), 5.0 - MIN_BACKOFF_SECONDS)
 
@@ -215,3 +227,8 @@ def test_probe_ends_waits_on_a_member_that_is_out_but_not_on_a_full_one(failure,
         monitor.probe(0).after(failure, 5 if ends_waits else 0)
     monitor.failed(raised.value)
     assert bool(ended) == ends_waits
+
+
+def test_no_round_begins_just_before_the_deadline():
+    with pytest.raises(Refused, match="no leader"):
+        call(repeatable=False, count=1).after(Refused(503, 14, "etcdserver: no leader"), 9.9)

@@ -208,7 +208,8 @@ async def test_streams_that_end_immediately_are_reopened_with_backoff(
             await asyncio.sleep(0.001)
         taking.cancel()
         await asyncio.wait({taking})
-    assert waits[:8] == [0, 0.0001, 0, 0.0002, 0, 0.0004, 0, 0.0008]
+    for wait, longest in zip(waits, [0, 0.0001, 0, 0.0002, 0, 0.0004, 0, 0.0008], strict=False):
+        assert longest / 2 <= wait <= longest
 
 
 async def test_silent_stream_is_reopened(

@@ -143,11 +143,12 @@ def test_watch_that_cannot_start_raises() -> None:
         next(watch(SyncClient([closed_url()]), {"key": "aw=="}, Pauses()))
 
 
-def test_silent_member_leaves_time_for_the_next(streamer: Any) -> None:
+def test_silent_member_leaves_time_for_the_next(streamer: Any, shorten_attempts) -> None:
     silent, good = streamer(None, None), streamer([{"count": "1"}], [created(5)])
-    client = SyncClient([silent.url, good.url], timeout=0.4)
+    shorten_attempts(silent.url)
+    client = SyncClient([silent.url, good.url], timeout=400)
     assert client.read("/v3/kv/range", {}) == {"count": "1"}
-    client = SyncClient([silent.url, good.url], timeout=0.4)
+    client = SyncClient([silent.url, good.url], timeout=400)
     assert next(client.stream("/v3/watch", {})) == created(5)["result"]
 
 

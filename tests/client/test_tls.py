@@ -112,7 +112,7 @@ async def test_write_inside_a_handler_for_a_tls_error_is_not_resent(authority: A
 @pytest.mark.parametrize("put", [put, put_without_asyncio])
 async def test_unusable_files_are_reported_before_anything_is_sent(authority: Authority, put: Put) -> None:
     for tls, reason in (
-        (Tls("none.pem"), "--cacert none.pem: No such file or directory"),
+        (Tls("none.pem"), f"--cacert {Path('none.pem').absolute()}: No such file or directory"),
         (Tls(cert=authority.path), "--cert and --key must be given together"),
         (client_tls(authority, "late", days=-1), "late.pem: this certificate expired on"),
     ):

@@ -1,0 +1,163 @@
+"""The classification of failures, which decides for every call, stream, lease and lock.
+
+A class answers two questions. What does the client do next: wait and repeat, log in again, or raise? And can
+the request have taken effect? Server errors are recognized by their text first, because the lock and election
+services give every error the code 2, and a canceled watch has no code at all.
+"""
+
+import re
+from enum import Enum
+from typing import NamedTuple
+
+from raftkv.client.errors import NoAnswer, Refused, StaleToken, Unreachable, WatchCanceled, WrongAnswer
+from raftkv.errors import RaftKvError
+
+PERMISSION_DENIED = "etcdserver: permission denied"
+OLD_AUTH_REVISION = ("etcdserver: revision of auth store is old", "auth: revision in header is old")
+
+
+class Reaction(Enum):
+    """A client's next step after a failed attempt."""
+
+    WAIT = "repeat the request at another member, or later"
+    LOG_IN = "log in again, and repeat the request"
+    RAISE = "raise the error"
+
+
+class Effect(Enum):
+    """The known effect of a request after a failed attempt."""
+
+    NOT_DONE = "the request had no effect"
+    IN_DOUBT = "the request may have taken effect, or may still"
+
+
+class FailureClass(NamedTuple):
+    """The consequences of a failure. ``is_outage`` means that the member's open streams are useless too."""
+
+    name: str
+    reaction: Reaction
+    effect: Effect
+    is_outage: bool = False
+
+
+NOT_SERVING = FailureClass("not serving", Reaction.WAIT, Effect.NOT_DONE, is_outage=True)
+INTERRUPTED = FailureClass("interrupted", Reaction.WAIT, Effect.IN_DOUBT, is_outage=True)
+DECLINED = FailureClass("declined for now", Reaction.WAIT, Effect.NOT_DONE)
+UNAUTHENTICATED = FailureClass("unauthenticated", Reaction.LOG_IN, Effect.NOT_DONE)
+REJECTED = FailureClass("rejected", Reaction.RAISE, Effect.NOT_DONE)
+FAILED = FailureClass("failed", Reaction.RAISE, Effect.IN_DOUBT)
+
+_TEXTS = {
+    NOT_SERVING: (
+        "etcdserver: no leader",
+        "etcdserver: rpc not supported for learner",
+        "raft proposal dropped",
+    ),
+    DECLINED: (
+        "etcdserver: too many requests",
+        "raftkv: too many backups are being sent, try again later",
+        "raftkv: too many logins of this user are waiting, try again later",
+        "raftkv: too many streams are open on this member",
+        "timed out waiting for the rest of a message",
+        "auth: token signing attempted with verify-only key",  # another member has the private key
+    ),
+    UNAUTHENTICATED: (
+        *OLD_AUTH_REVISION,
+        "auth: invalid auth token",
+        "auth: user name is empty",
+        "etcdserver: invalid auth token",
+        "etcdserver: user name is empty",
+        "raftkv: authentication was enabled, log in and resume the stream",
+    ),
+    REJECTED: (
+        PERMISSION_DENIED,
+        '"leader" field must be provided',
+        "auth: authentication failed, password was given for no password user",
+        "election: no leader",
+        "election: not leader",
+        "etcdserver: corrupt cluster",
+        "etcdserver: mvcc: database space exceeded",
+        "etcdserver: not capable",
+        "etcdserver: re-configuration failed due to not enough started members",
+        "etcdserver: requested lease not found",
+        "etcdserver: unhealthy cluster",
+        "etcdserver: unknown method",
+        "raftkv: there are too many leases",
+    ),
+    FAILED: (
+        "etcdserver: request canceled",
+        "mutex: session is expired",
+    ),
+}
+_BY_TEXT = {text: kind for kind, texts in _TEXTS.items() for text in texts}
+
+_INTERRUPTED_TEXT = re.compile(
+    "etcdserver: (request timed out.*|leader changed|server stopped)|.*context (deadline exceeded|canceled)",
+    re.S,
+)
+
+_REJECTING_CODES = frozenset({3, 5, 6, 7, 8, 9, 11, 12, 16})
+"""gRPC codes that prove that the server rejected the request.
+
+Canceled, Unknown, DeadlineExceeded, Aborted, Internal, Unavailable and DataLoss do not.
+"""
+
+_UNAVAILABLE_CODE = 14
+
+
+def text_of(failure: RaftKvError) -> str:
+    """Return a server error's text, without the gRPC status in which a watch's cancel reason wraps it."""
+    return re.sub(r"^rpc error: code = \w+ desc = ", "", str(failure))
+
+
+def class_of_text(text: str) -> FailureClass | None:
+    """Return the class of a server error, or None if its code has to decide."""
+    return INTERRUPTED if _INTERRUPTED_TEXT.fullmatch(text) else _BY_TEXT.get(text)
+
+
+def classify(failure: RaftKvError) -> FailureClass:
+    """Return the class of a failure. An unfamiliar one is raised, and may have taken effect."""
+    match failure:
+        case Unreachable():
+            return NOT_SERVING
+        case NoAnswer():
+            return INTERRUPTED
+        case StaleToken():
+            return UNAUTHENTICATED
+        case Refused(code=code):
+            return class_of_text(text_of(failure)) or _class_of_code(code)
+        case WatchCanceled():
+            return class_of_text(text_of(failure)) or FAILED
+        case WrongAnswer(status=status):
+            return _class_of_http_status(status)
+    return FAILED
+
+
+def effect_of(failure: RaftKvError) -> Effect:
+    """Return whether a failed attempt may have taken effect."""
+    return classify(failure).effect
+
+
+def is_transient(failure: RaftKvError) -> bool:
+    """Return whether the same request may succeed on another member, or later.
+
+    A failure that asks for a login is transient only for a client that can log in; see ``Credentials``.
+    """
+    return classify(failure).reaction is Reaction.WAIT or isinstance(failure, StaleToken)
+
+
+def _class_of_code(code: int) -> FailureClass:
+    if code == _UNAVAILABLE_CODE:
+        return INTERRUPTED
+    return REJECTED if code in _REJECTING_CODES else FAILED
+
+
+def _class_of_http_status(status: int) -> FailureClass:
+    """Classify the response of a proxy, or of a server that is no member."""
+    if status >= 500:  # the proxy's member is down
+        return INTERRUPTED
+    if status == 429:  # its rate limit
+        return DECLINED
+    if status == 408:  # its timeout
+        return FAILED
+    return REJECTED if status >= 400 else FAILED
