@@ -49,8 +49,10 @@ def describe_check(model: str, consistency: str = STRICT) -> str:
 def of_model(model: str, header: Mapping[str, Any], *, ignore_nulls: bool) -> Iterator[str]:
     """Yield the property that is checked, the initial state and the meaning of null."""
     yield describe_check(model, header.get("consistency", STRICT))
-    if model == RW_REGISTER:
-        yield "where no read reveals the order of two writes, it was harmless; list-append reveals more"
+    if model == RW_REGISTER and header.get("writes_follow_reads"):
+        yield "a write follows the version that its transaction read, at every level"
+    elif model == RW_REGISTER:
+        yield "below snapshot isolation, a write may precede the version that it read (--writes-follow-reads)"
     if model == CUSTOM:
         return
     if model == "mutex":
@@ -130,7 +132,8 @@ def gaps(log: EventLog, records: Records, model: str) -> Iterator[str]:
     for key, operation in zip(records.keys, records.operations, strict=True):
         if operation.outcome is not Outcome.OK or model in (BANK, "mvcc-kv", "mutex", CUSTOM):
             continue
-        for name, on, *_ in operation.input[1] if model in TRANSACTIONAL else [(operation.input[0], key)]:
+        steps = operation.input[1] if model in TRANSACTIONAL else [(operation.input[0], key)]
+        for name, on, *_ in steps:
             if name in ("read", "get", "r", "cas"):
                 last_read[on] = operation.call
             if name not in ("read", "get", "r") and not is_failed_comparison(operation):

@@ -1,7 +1,7 @@
 """Counter checker: each read must lie between the lowest and the highest value that was possible."""
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from raftkv.lab.checkers.etcd.revision_times import NEVER, returned
 from raftkv.lab.checkers.history import Operation, Outcome
@@ -9,13 +9,23 @@ from raftkv.lab.checkers.values import show
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict, one_of_each
 
 
+class _Sums(NamedTuple):
+    """The sums of some positive and of some negative additions."""
+
+    positive: int = 0
+    negative: int = 0
+
+    def plus(self, number: int) -> "_Sums":
+        return _Sums(self.positive + max(number, 0), self.negative + min(number, 0))
+
+
 class _Bounds:
     """Bounds on a counter's value, from the additions called and acknowledged so far."""
 
     def __init__(self, initial: int) -> None:
-        self.acknowledged = [initial, initial]
-        """Sums of the acknowledged additions: the positive ones, and the negative ones."""
-        self.called = [initial, initial]
+        self.acknowledged = _Sums()
+        """Sums of the acknowledged additions."""
+        self.called = _Sums()
         """The same sums for all additions that were called, which may have taken effect."""
         self.floor = initial
         """An earlier read's value plus the additions acknowledged since.
@@ -26,11 +36,11 @@ class _Bounds:
         """The read on which ``floor`` is based."""
 
     def call(self, operation: Operation) -> None:
-        self.called[operation.input[1] < 0] += operation.input[1]
+        self.called = self.called.plus(operation.input[1])
 
     def acknowledge(self, operation: Operation) -> None:
         number = operation.input[1]
-        self.acknowledged[number < 0] += number
+        self.acknowledged = self.acknowledged.plus(number)
         if self.seen is not None and self.seen.returned is not None and operation.call > self.seen.returned:
             self.floor += number
 
@@ -57,7 +67,7 @@ def check_counter(history: Sequence[Operation], *, initial: int = 0) -> Verdict:
     only_grows = all(one.input[0] == "read" or one.input[1] >= 0 for one in history)
     bounds = _Bounds(initial)
     anomalies: list[Anomaly] = []
-    before: dict[int, tuple[int, int, int, Operation | None]] = {}
+    before: dict[int, tuple[_Sums, int, Operation | None]] = {}
     # The time from which the counter certainly has a value.
     adds = (returned(one) for one in history if one.input[0] == "add" and one.outcome is Outcome.OK)
     created = -NEVER if initial else min(adds, default=NEVER)
@@ -66,10 +76,11 @@ def check_counter(history: Sequence[Operation], *, initial: int = 0) -> Verdict:
         if operation.input[0] == "add":
             (bounds.acknowledge if returns else bounds.call)(operation)
         elif not returns:
-            before[number] = (bounds.acknowledged[0], bounds.acknowledged[1], bounds.floor, bounds.seen)
+            before[number] = (bounds.acknowledged, bounds.floor, bounds.seen)
         else:
-            added, taken, floor, seen = before.pop(number)
-            low, high = added + bounds.called[1] - initial, bounds.called[0] + taken - initial
+            certain, floor, seen = before.pop(number)
+            low = initial + certain.positive + bounds.called.negative
+            high = initial + certain.negative + bounds.called.positive
             if operation.output is None and operation.call > created:
                 text = f"process {operation.process} read null (called at {operation.call})"
                 anomalies.append(Anomaly("lost", f"{text}, but there was a value", (operation,)))

@@ -1,5 +1,6 @@
 """Checks a history of invocations and completions: registers, stores, lists, banks, sets and counters."""
 
+import json
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
@@ -25,19 +26,20 @@ from raftkv.lab.checkers.formats.records import (
     BANK,
     COUNTER,
     LIST_APPEND,
-    RW_REGISTER,
     SET,
     TRANSACTIONAL,
     Records,
 )
 from raftkv.lab.checkers.history import HistoryError, Operation, Outcome
+from raftkv.lab.checkers.initial_values import likely_initial
 from raftkv.lab.checkers.linearizability.check import MAX_STEPS, check
 from raftkv.lab.checkers.linearizability.custom import CUSTOM
-from raftkv.lab.checkers.linearizability.models import Mutex
+from raftkv.lab.checkers.linearizability.models import KvAppend, Mutex
 from raftkv.lab.checkers.report import NOTHING_TO_CHECK, CheckOptions, CheckResult, Report, count_outcomes
 from raftkv.lab.checkers.sets import check_set, count_set
 from raftkv.lab.checkers.values import frozen, show, show_name
 from raftkv.lab.checkers.verdict import Validity, Verdict, one_of_each
+from raftkv.platform.quoting import quote
 
 STEPS_PER_OPERATION = 50
 """Search steps that each operation adds to the default budget, so that length alone never spends it."""
@@ -62,7 +64,7 @@ def report_events(text: str, name: str, given: CheckOptions, model: str) -> Repo
         flags = _lenient_flags(readings, model, given, name) if given.suggest_flags else ()
         notes = [*flags, *_type_mismatch(checked, examined.verdict)]
     if (anomalies := examined.facts.get("anomaly_types")) is not None:
-        notes = [*describe_levels(anomalies, registers=model == RW_REGISTER), *notes]
+        notes = [*describe_levels(anomalies, examined.facts["undecided"]), *notes]
     of_model = assumptions.of_model(model, checked.header, ignore_nulls=given.ignore_null_reads)
     assumed = [*of_model, order, *of_file]
     return Report(model, examined, count_outcomes(checked.operations), assumed, notes, checked.operations)
@@ -128,7 +130,7 @@ def _check(
     """Return the verdict and the model's own facts. ``place`` is that of the header."""
     operations, header, _ = records
     if model in TRANSACTIONAL:
-        return _check_transactions(records, model, place)
+        return _check_transactions(records, model, given.max_steps, place)
     if model == BANK:
         check_one = partial(
             check_bank,
@@ -150,19 +152,28 @@ def _check(
     return check(operations, specification, max_steps=max_steps), {}
 
 
-def _check_transactions(records: Records, model: str, place: str) -> tuple[Verdict, Mapping[str, Any]]:
+def _check_transactions(
+    records: Records, model: str, max_steps: int | None, place: str
+) -> tuple[Verdict, Mapping[str, Any]]:
     try:
         level = level_named(records.header.get("consistency", STRICT))
     except ValueError as error:
         raise HistoryError(place, str(error)) from None
     initial = frozen(records.header.get("initial"))
-    everything = find_anomalies(records.operations, APPEND if model == LIST_APPEND else WRITE, initial)
+    everything = find_anomalies(
+        records.operations,
+        APPEND if model == LIST_APPEND else WRITE,
+        initial,
+        writes_follow_reads=bool(_field(records.header, "writes_follow_reads", bool, place)),
+        max_steps=max_steps,
+    )
     names = [one.name for one in everything.anomalies]
-    broken = ruled_out(names)
+    broken, undecided = ruled_out(names), everything.undecided
     return at_level(level, everything), {
-        "serializable": SERIALIZABLE not in broken,
-        "strict_serializable": STRICT not in broken,
-        "satisfies": [name for name in LEVELS if name not in broken],
+        "serializable": None if SERIALIZABLE in undecided else SERIALIZABLE not in broken,
+        "strict_serializable": None if STRICT in undecided else STRICT not in broken,
+        "satisfies": [name for name in LEVELS if name not in broken and name not in undecided],
+        "undecided": undecided,
         "rules_out": broken,
         "anomaly_types": names,
     }
@@ -206,9 +217,10 @@ def _lenient_flags(readings: list[Records], model: str, given: CheckOptions, nam
     """Yield the fewest flags with which an invalid history is no longer invalid, if there are any."""
     flags: dict[str, dict[str, Any]] = {}
     operations, header, _ = readings[0]
-    unsaid = model == "cas-register" and "initial" not in {**header, **given.header}
-    if unsaid and any(map(_sees_zero, operations)):
-        flags["--initial 0"] = {"header": {**given.header, "initial": 0}}
+    is_stated = "initial" in header or "initial" in given.header
+    if not is_stated and (initial := likely_initial(operations, model)) is not None:
+        word = initial if model == KvAppend.name else json.dumps(initial)
+        flags[f"--initial {quote(str(word))}"] = {"header": {**given.header, "initial": initial}}
     if not given.ignore_null_reads and any(map(is_null_read, operations)):
         flags["--null-reads ignore"] = {"ignore_null_reads": True}
     if not given.ignore_failed_cas and any(map(assumptions.is_failed_comparison, operations)):
@@ -222,12 +234,6 @@ def _lenient_flags(readings: list[Records], model: str, given: CheckOptions, nam
         if Validity.INVALID not in verdicts:
             yield f"the verdict rests on the strict reading: with {' '.join(chosen)} it is unknown"
             return
-
-
-def _sees_zero(operation: Operation) -> bool:
-    if operation.input[0] == "cas":
-        return operation.input[2] == 0 and operation.outcome is not Outcome.FAIL
-    return operation.input[0] == "read" and operation.output == 0
 
 
 def _type_mismatch(records: Records, verdict: Verdict) -> Iterator[str]:

@@ -39,11 +39,13 @@ class NamedProcess(int):
     """A process that the file calls by a name: an integer above those in real files, printed as the name."""
 
     name: str
+    in_file: int | None
+    """The number in the file, if the name was derived from one."""
 
-    def __new__(cls, number: int, name: str) -> Self:
+    def __new__(cls, number: int, name: str, in_file: int | None = None) -> Self:
         """Make the process with the ``number``-th name in a file."""
         process = super().__new__(cls, (1 << 64) + number)
-        process.name = name
+        process.name, process.in_file = name, in_file
         return process
 
     def __getnewargs__(self) -> tuple[int, str]:  # type: ignore[override]
@@ -106,7 +108,8 @@ def pair_events(events: Iterable[Event]) -> list[Operation]:
             continue
         number = pending.pop(process, None)
         if number is None:
-            raise HistoryError(place, f"process {process} completes an operation, but has none")
+            reason = f"process {process} completes an operation whose invoke event is missing"
+            raise HistoryError(place, f"{reason}; record an invoke event before each result")
         if kind != "info":
             invoked = operations[number]
             operations[number] = Operation(process, invoked.call, time, invoked.input, output, Outcome(kind))

@@ -6,6 +6,10 @@ from typing import Any, NamedTuple, TypeAlias
 TYPES = ("invoke", "ok", "fail", "info")
 """Types of events: the first begins an operation, the others complete it."""
 
+_SEQUENCES = (list, tuple)
+_PLAIN = frozenset({int, str, type(None)})
+"""The types whose values ``frozen`` leaves as they are."""
+
 _MAX_SHOWN = 80
 """Characters of a value in a message. The rest is cut off."""
 
@@ -41,15 +45,17 @@ def boolean(value: Any) -> bool:
 
 def sequence(value: Any) -> list[Any] | tuple[Any, ...]:
     """Return a list, vector or set. Raises ``ShapeError`` for anything else."""
-    if not isinstance(value, list | tuple):
+    if not isinstance(value, _SEQUENCES):
         raise ShapeError(f"expected a list, found {show(value)}")
     return value
 
 
 def frozen(value: Any) -> Any:
     """Return a hashable copy, in which true and false differ from 1 and 0."""
-    if isinstance(value, list | tuple):
-        if set(map(type, value)) <= {int, str}:  # most lists, and the long ones
+    if type(value) in _PLAIN:
+        return value
+    if isinstance(value, _SEQUENCES):
+        if _PLAIN.issuperset(map(type, value)):  # most lists, and the long ones
             return tuple(value)
         return tuple(frozen(one) for one in value)
     if isinstance(value, dict):
@@ -67,6 +73,11 @@ def show(value: Any) -> str:
 def show_name(value: Any) -> str:
     """Return a key or a name as ``show`` does, but a string without its quotes."""
     return value if isinstance(value, str) and value and not value.startswith("#") else show(value)
+
+
+def escape_surrogates(text: str) -> str:
+    """Write each lone surrogate as its JSON escape. A JSON string can hold one, but a UTF-8 file cannot."""
+    return text.encode("utf-8", "backslashreplace").decode("utf-8")
 
 
 def _as_text(value: Any) -> str:

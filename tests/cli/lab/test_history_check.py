@@ -78,7 +78,8 @@ def test_unreadable_files_are_reported_and_the_rest_are_checked(tmp_path: Path, 
     done = capsys.readouterr()
     assert done.err.splitlines() == [
         f"raftkv: {missing}: No such file or directory",
-        f"raftkv: {broken}:1: process 1 completes an operation, but has none",
+        f"raftkv: {broken}:1: process 1 completes an operation whose invoke event is missing; "
+        "record an invoke event before each result",
         f"raftkv: {tmp_path}: no history in this directory; looked for history.edn, history.jsonl, "
         "history.json, history.txt, jepsen.log, history-cas-register.jsonl",
     ]
@@ -123,7 +124,7 @@ def test_anomalies_of_transactions_are_explained(tmp_path: Path, capsys: Output)
     assert run(str(file), model="list-append") == 1
     first, *rest = capsys.readouterr().out.splitlines()
     assert first.startswith(f"{file}: invalid (2 operations")
-    assert first.endswith("serializable, but not strictly: G-single-realtime")
+    assert first.endswith("serializable, but not strict-serializable: G-single-realtime")
     assert rest[0] == "  G-single-realtime:"
     assert "    T1 did not observe T2's append of 4 to x" in rest
     assert not any("could not be placed" in line for line in rest)

@@ -3,6 +3,7 @@
 import gzip
 import io
 import json
+import shlex
 
 import pytest
 
@@ -151,6 +152,22 @@ def test_a_register_does_not_start_at_zero_unless_stated(check):
     assert "with --initial 0 the history is valid" in report["notes"][0]
     assert "a register starts at 0" in check(as_edn(read(0)), "--initial", "0")["assumptions"]
     assert check([{"format": "history/1", "initial": 0}, *read(0)])["verdict"] == "valid"
+
+
+@pytest.mark.parametrize(
+    ("model", "events", "value"),
+    [
+        ("cas-register", read(100) + done("write", 100), "100"),
+        ("cas-register", done("cas", ["7", 1]), '"7"'),
+        ("kv-append", done("append", "x") + read("to do: x", "get"), "to do: "),
+        ("counter", read(100), "100"),
+        ("rw-register", read([["r", "x", 100]], "txn", invoked=[["r", "x", None]]), "100"),
+    ],
+)
+def test_every_model_with_an_initial_value_suggests_the_one_that_fits(check, model, events, value):
+    hint = f"with {shlex.join(['--initial', value])} the history is valid"
+    assert hint in check(events, model=model)["notes"][-1]
+    assert check(events, "--initial", value, model=model)["verdict"] == "valid"
 
 
 def test_initial_and_null_reads_flags_reproduce_knossos(check):

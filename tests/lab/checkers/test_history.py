@@ -25,12 +25,15 @@ def test_no_completion_and_an_info_are_both_an_unknown_outcome() -> None:
     assert [(one.outcome, one.returned) for one in pair_events(events)] == [(Outcome.UNKNOWN, None)] * 2
 
 
+NO_INVOKE = "completes an operation whose invoke event is missing; record an invoke event before each result"
+
+
 @pytest.mark.parametrize(
     ("kinds", "message"),
     [
-        (["ok"], "f:1: process 0 completes an operation, but has none"),
-        (["invoke", "ok", "ok"], "f:3: process 0 completes an operation, but has none"),
-        (["invoke", "info", "ok"], "f:3: process 0 completes an operation, but has none"),
+        (["ok"], f"f:1: process 0 {NO_INVOKE}"),
+        (["invoke", "ok", "ok"], f"f:3: process 0 {NO_INVOKE}"),
+        (["invoke", "info", "ok"], f"f:3: process 0 {NO_INVOKE}"),
         (["invoke", "invoke"], "f:2: process 0 starts an operation while its last one is still open"),
     ],
 )

@@ -3,6 +3,7 @@
 import json
 import random
 from collections import Counter
+from functools import cache
 from itertools import combinations, permutations
 
 import pytest
@@ -11,6 +12,7 @@ from raftkv.cli.main import main
 from raftkv.lab.checkers import HistoryError, Operation, Outcome, check_list_append, check_rw_register
 from raftkv.lab.checkers.elle.check import find_anomalies
 from raftkv.lab.checkers.elle.levels import LEVELS, STRICT, describe_levels, level_named, ruled_out
+from raftkv.lab.checkers.elle.witness import is_commit_order, is_witness
 from raftkv.lab.checkers.formats.records import write_records
 from tests.examples import scaled
 from tests.lab.checkers.lists import txns
@@ -156,33 +158,203 @@ def compare(count, *, registers, most_steps=3, final_read=True):
         verdict = find_anomalies(history, "write" if registers else "append")
         broken = set(ruled_out([one.name for one in verdict.anomalies]))
         possible = possible_levels(history, registers)
-        assert not broken & possible, (seed, verdict.reason)
+        assert not broken & possible, seed
+        assert not verdict.undecided, seed
         violated.update(SEARCHED - possible)
         missed.update(SEARCHED - possible - broken)
     assert set(violated) == SEARCHED
     return violated, missed
 
 
+@pytest.mark.slow
 def test_lists_with_a_final_read_get_exactly_the_possible_levels():
     violated, missed = compare(scaled(1200), registers=False)
     assert not missed
     assert violated["read-committed"] < violated["snapshot-isolation"] < violated["serializable"]
 
 
-def test_without_a_final_read_only_snapshot_isolation_is_inexact():
-    _, missed = compare(scaled(1200), registers=False, final_read=False)
-    assert all("snapshot" in name for name in missed)
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("registers", "most_steps", "final_read"),
+    [(False, 3, False), (True, 3, True), (True, 3, False), (True, 1, True)],
+)
+def test_open_write_orders_are_decided_exactly(registers, most_steps, final_read):
+    _, missed = compare(scaled(1200), registers=registers, most_steps=most_steps, final_read=final_read)
+    assert not missed
 
 
-def test_registers_never_rule_out_a_possible_level_and_find_most_violations():
-    violated, missed = compare(scaled(1200), registers=True)
-    assert not any("committed" in name for name in missed)
-    assert missed.total() < violated.total() / 25  # the inference is incomplete, and misses about 2 %
+def untimed(rng, count, keys, *, stale):
+    """Return concurrent transactions that only write or only read. This share of the reads is outdated."""
+    history, versions = [], {key: [None, None] for key in range(keys)}
+    for number in range(count):
+        chosen = rng.sample(range(keys), 2)
+        if rng.random() < 0.5:
+            steps = results = tuple(("w", key, number) for key in chosen)
+            for key in chosen:
+                versions[key].append(number)
+        else:
+            steps = tuple(("r", key, None) for key in chosen)
+            results = tuple(("r", key, versions[key][-2 if rng.random() < stale else -1]) for key in chosen)
+        history.append(Operation(number, rng.random(), 1 + rng.random(), ("txn", steps), results))
+    return history
 
 
-def test_single_steps_on_registers_are_checked_exactly_for_linearizability():
-    _, missed = compare(scaled(1200), registers=True, most_steps=1)
-    assert STRICT not in missed
+def has_serial_order(history):
+    """Try every order of the writers of an ``untimed`` history. A reader runs as soon as it can."""
+
+    @cache
+    def can_finish(writers, readers, state):
+        values = dict(state)
+        readers = tuple(one for one in readers if any(values.get(key) != value for _, key, value in one))
+        needed = {(key, value) for one in readers for _, key, value in one}
+        for writer in writers:
+            after = values | {key: value for _, key, value in writer}
+            loses_nothing = all((key, values.get(key)) not in needed for _, key, _ in writer)
+            if loses_nothing and can_finish(writers - {writer}, readers, frozenset(after.items())):
+                return True
+        return not readers
+
+    writers = frozenset(one.output for one in history if one.output[0][0] == "w")
+    return can_finish(writers, tuple(one.output for one in history if one.output not in writers), frozenset())
+
+
+@pytest.mark.slow
+def test_a_search_that_has_to_backtrack_agrees_with_trying_every_order():
+    verdicts = Counter()
+    for seed in range(scaled(600)):
+        history = untimed(random.Random(seed), 20, 4, stale=0.1)
+        verdict = check_rw_register(history, "serializable").validity.value
+        assert verdict == ("valid" if has_serial_order(history) else "invalid"), seed
+        verdicts[verdict] += 1
+    assert len(verdicts) == 2
+
+
+@pytest.mark.slow
+def test_a_serial_order_is_found_without_any_help_from_the_times():
+    for seed in range(scaled(120)):
+        found = find_anomalies(untimed(random.Random(seed), 120, 8, stale=0), "write")
+        assert (found.anomalies, found.undecided) == ((), []), seed
+
+
+def garbled(rng, history):
+    """Let some reads return any elements of their key, or what their transaction's earlier steps predict."""
+    for operation in history:
+        known, output = {}, []
+        for name, key, value in operation.output or ():
+            result = value
+            if name != "r" and key in known:
+                known[key] += (value,)
+            elif name == "r":
+                elements = written(history, key)
+                if rng.random() < 0.2:
+                    result = tuple(rng.sample(elements, rng.randint(0, len(elements))))
+                elif key in known:
+                    result = known[key]
+                known[key] = result
+            output.append((name, key, result))
+        yield operation._replace(output=tuple(output) or None)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("verb", "follow"), [("append", False), ("write", False), ("write", True)])
+def test_every_level_gets_a_witness_or_an_anomaly_whatever_is_read(verb, follow):
+    for seed in range(scaled(4000)):
+        rng = random.Random(seed)
+        history = list(garbled(rng, generate(rng, most_steps=5, final_read=seed % 2 == 0)))
+        history = history if verb == "append" else as_registers(history)
+        assert not find_anomalies(history, verb, writes_follow_reads=follow).undecided, seed
+
+
+def test_a_read_of_its_own_append_shows_the_order_even_if_it_was_predictable():
+    verdict = check_list_append(txns("0 0-9 x= x+1 x=1", "1 0-9 x= x+2 x=2"), "read-committed")
+    assert verdict.reason == "not read-committed: incompatible-order"
+
+
+@pytest.mark.parametrize("on_lists", [True, False])
+@pytest.mark.parametrize(
+    ("lines", "order", "level", "expected"),
+    [
+        (["0 0-9 x+1", "1 0-9 x= x=1"], [0, 1], "read-committed", True),
+        (["0 0-9 x+1", "1 0-9 x= x=1"], [1, 0], "read-committed", False),
+        (["0 0-9 x+1", "1 0-9 x= x=1"], [1, 0], "read-uncommitted", True),
+        (["0 0-9 x+1 x+2", "1 0-9 x=1"], [0, 1], "read-committed", False),
+        (["0 0-! x+1", "1 0-9 x=1"], [0, 1], "read-committed", False),
+        (["0 0-9 x+1", "1 0-9 x=1 x+2 x=1,2"], [1, 0], "read-uncommitted", False),
+        (["0 0-1 x+1", "1 2-3 x+2"], [1, 0], "strong-read-uncommitted", False),
+        (["0 0-1 x+1", "1 2-3 x+2"], [1], "read-uncommitted", False),
+    ],
+)
+def test_a_commit_order_is_replayed(lines, order, level, expected, on_lists):
+    history, initial = (txns(*lines), ()) if on_lists else (as_registers(txns(*lines)), None)
+    found = is_commit_order(
+        history, order, LEVELS[level], initial, on_lists=on_lists, writes_follow_reads=True
+    )
+    assert found is expected
+
+
+TORN = ("0 0-3 x+1 y+1", "1 1-3 x+2 y+2", "2 4-5 x=1", "3 6-7 y=2")
+
+
+def check_file(tmp_path, capsys, lines, *flags):
+    file = tmp_path / "history.jsonl"
+    file.write_text("\n".join(write_records(as_registers(txns(*lines)), "rw-register")))
+    code = main(["history", "check", "--json", *flags, str(file)])
+    return code, json.loads(capsys.readouterr().out)
+
+
+def test_a_torn_write_is_refuted_in_both_orders(tmp_path, capsys):
+    code, report = check_file(tmp_path, capsys, TORN)
+    assert (code, report["strict_serializable"], report["serializable"]) == (1, False, True)
+    [found] = report["anomalies"]
+    assert found["name"] == "no-snapshot-order-realtime"
+    assert len(found["operations"]) == 4
+
+
+def test_a_spent_budget_leaves_the_level_undecided(tmp_path, capsys):
+    code, report = check_file(tmp_path, capsys, TORN, "--max-steps", "1")
+    assert (code, report["verdict"], report["strict_serializable"]) == (7, "unknown", None)
+    assert STRICT in set(report["undecided"]) - {*report["satisfies"], *report["rules_out"]}
+
+
+@pytest.mark.parametrize(
+    ("lines", "name"),
+    [
+        (["0 0-9 x+1 y=2 y+1", "1 0-9 y+2 x=1 x+2"], "G0"),
+        (["0 0-9 x=2 x+1", "1 0-9 x=1 x+2"], "G0"),
+    ],
+)
+def test_writes_that_follow_reads_can_violate_read_uncommitted(lines, name, tmp_path, capsys):
+    level = "--consistency-models", "read-uncommitted,read-uncommitted"
+    assert check_file(tmp_path, capsys, lines, *level)[0] == 0
+    code, report = check_file(tmp_path, capsys, lines, *level, "--writes-follow-reads")
+    assert (code, report["reason"]) == (1, f"not read-uncommitted: {name}")
+
+
+def test_two_different_reads_of_a_register_are_only_internal():
+    history = as_registers(txns("0 0-9 x+1", "1 0-9 x+2", "2 0-9 x=1 x=2"))
+    assert [one.name for one in check_rw_register(history).anomalies] == ["internal"]
+
+
+def test_a_register_that_starts_at_zero_gets_a_hint(tmp_path, capsys):
+    _, report = check_file(tmp_path, capsys, ["0 0-1 x=0 x+1"])
+    assert any("with --initial 0 the history is valid" in note for note in report["notes"])
+
+
+@pytest.mark.parametrize(
+    ("lines", "events", "level", "expected"),
+    [
+        (["0 0-9 x= y+1", "1 0-9 y= x+2"], [0, 1, 0, 1], "snapshot-isolation", True),
+        (["0 0-9 x= y+1", "1 0-9 y= x+2"], [0, 1, 0, 1], "serializable", False),
+        (["0 0-9 x= y+1", "1 0-9 y= x+2"], [0, 0, 1, 1], "snapshot-isolation", False),
+        (["0 0-9 x+1", "1 0-9 x+2"], [0, 1, 0, 1], "snapshot-isolation", False),
+        (["0 0-9 x+1", "1 0-9 x+2"], [0, 0], "serializable", False),
+        (["0 0-1 x+1", "1 2-3 x="], [1, 1, 0, 0], "strong-session-serializable", True),
+        (["0 0-1 x+1", "0 2-3 x="], [1, 1, 0, 0], "strong-session-serializable", False),
+        (["0 0-1 x+1", "1 2-3 x="], [1, 1, 0, 0], STRICT, False),
+    ],
+)
+def test_a_witness_is_replayed(lines, events, level, expected):
+    assert is_witness(txns(*lines), events, LEVELS[level], ()) is expected
 
 
 @pytest.mark.parametrize(
@@ -256,8 +428,7 @@ def test_the_command_checks_a_claim_and_reports_all_levels(model, tmp_path, caps
     file.write_text("\n".join(lines).replace(",null]", "]", 2))  # the first reads are invoked without a value
     assert '["r","x"]' in file.read_text()
     assert main(["history", "check", "--consistency", "SNAPSHOT ISOLATION", str(file)]) == 0
-    caveat = "\n" if model == "list-append" else ", as far as its reads reveal"
-    assert f"satisfies strong-snapshot-isolation and every weaker level{caveat}" in capsys.readouterr().out
+    assert "satisfies strong-snapshot-isolation and every weaker level\n" in capsys.readouterr().out
     assert main(["history", "check", "--json", "--consistency", "serializable", str(file)]) == 1
     report = json.loads(capsys.readouterr().out)
     assert report["rules_out"] == ["repeatable-read", "serializable", "strong-session-serializable", STRICT]

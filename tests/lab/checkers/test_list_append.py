@@ -152,8 +152,8 @@ def test_the_shortest_cycle_is_shown() -> None:
 
 def test_the_reason_says_whether_only_real_time_is_broken() -> None:
     stale, skew = (check_list_append(txns(*FOUND[one])) for one in ("G-single-realtime", "G2-item"))
-    assert stale.reason == "serializable, but not strictly: G-single-realtime"
-    assert skew.reason == "not serializable: G2-item"
+    assert stale.reason == "serializable, but not strict-serializable: G-single-realtime"
+    assert skew.reason == "not strict-serializable: G2-item"
 
 
 def test_appending_an_element_twice_is_refused() -> None:

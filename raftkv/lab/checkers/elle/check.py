@@ -3,20 +3,63 @@
 Written values are unique, so the reads reveal which transaction observed which. Each isolation level forbids
 some cycles of these dependencies. An indeterminate transaction whose writes no read observed may never have
 happened.
+
+The cycles among the known dependencies come first. For the levels that they do not rule out, ``write_orders``
+searches the open orders of writes. Below snapshot isolation, any order that keeps the dependencies will do.
+A level is satisfied only once ``witness`` has verified such an order.
 """
 
 import re
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Collection, Hashable, Iterable, Sequence
+from functools import cached_property
+from typing import NamedTuple
 
-from raftkv.lab.checkers.elle.cycles import Cycle, find_cycles
-from raftkv.lab.checkers.elle.dependencies import PROCESS, RW, WR, WW, Edge, Graph, add_orders
-from raftkv.lab.checkers.elle.levels import LEVELS, SERIALIZABLE, STRICT, Level, level_named, ruled_out
+from raftkv.lab.checkers.elle.cycles import Cycle, find_cycles, strongly_connected
+from raftkv.lab.checkers.elle.dependencies import (
+    ON,
+    ORDER_EDGES,
+    PROCESS,
+    RW,
+    WR,
+    WW,
+    Edge,
+    Graph,
+    add_orders,
+)
+from raftkv.lab.checkers.elle.levels import (
+    CYCLIC_VERSIONS,
+    LEVELS,
+    NO_SERIAL_ORDER,
+    NO_SNAPSHOT_ORDER,
+    SERIALIZABLE,
+    STRICT,
+    SUFFIXES,
+    Level,
+    level_named,
+    ruled_out,
+)
 from raftkv.lab.checkers.elle.lists import ListOrder
 from raftkv.lab.checkers.elle.registers import RegisterOrder
 from raftkv.lab.checkers.elle.transactions import APPEND, WRITE, Transactions, anomaly, collect, participants
+from raftkv.lab.checkers.elle.witness import is_commit_order, is_witness
+from raftkv.lab.checkers.elle.write_orders import BudgetSpent, Conflict, WriteOrderSearch
 from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.values import show, show_name
-from raftkv.lab.checkers.verdict import Anomaly, Verdict, one_of_each
+from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict, one_of_each
+
+MAX_STEPS, STEPS_PER_TRANSACTION = 2_000_000, 1_000
+"""The default budget of the search for each level: a base, and what each transaction adds to it."""
+
+MAX_CASES = 8
+"""The number of cycles that the explanation of a failed search shows."""
+
+
+class Isolation(NamedTuple):
+    """Enough anomalies to rule out each violated level. The other levels hold, unless ``undecided``."""
+
+    anomalies: tuple[Anomaly, ...]
+    undecided: list[str]
+    steps: int
 
 
 class CycleAnomaly(Anomaly):
@@ -28,7 +71,9 @@ class CycleAnomaly(Anomaly):
 def check_list_append(history: Sequence[Operation], consistency: str = STRICT) -> Verdict:
     """Check transactions on lists for an isolation level. ``transactions`` describes the operations.
 
-    Steps count the graph's edges. Raises ``HistoryError`` if two transactions append the same element, and
+    Steps count the edges built and searched.
+
+    Raises ``HistoryError`` if two transactions append the same element, and
     ``ValueError`` if there is no such level.
     """
     return at_level(level_named(consistency), find_anomalies(history, APPEND))
@@ -41,41 +86,154 @@ def check_rw_register(
     return at_level(level_named(consistency), find_anomalies(history, WRITE, initial))
 
 
-def find_anomalies(history: Iterable[Operation], verb: str, initial: Hashable = None) -> Verdict:
-    """Return a verdict with enough anomalies to rule out each level that the history violates."""
-    found = collect(history, verb, initial)
-    took_part = participants(found)
-    order = (ListOrder if verb == APPEND else RegisterOrder)(found, took_part)
-    graph: Graph = [[] for _ in found.operations]
-    order.add_edges(graph)
-    add_orders(graph, found, took_part)
-    cycles, inferred = _shortest_first(graph), []
-    if verb == WRITE and cycles:  # the WW edges of registers do not hold below snapshot isolation
-        certain = [[edge for edge in edges if edge.kind != WW] for edges in graph]
-        cycles, inferred = _shortest_first(certain), cycles
-    for cycle in cycles:
-        if cycle.name not in found.anomalies:
-            found.anomalies[cycle.name] = _explained(found, cycle, order)
-    for cycle in inferred:
-        name = re.sub("^G0|^G1c", "cyclic-versions", cycle.name)
-        if ruled_out([*found.anomalies, name]) != ruled_out(found.anomalies):
-            found.anomalies[name] = _explained(found, cycle._replace(name=name), order)
-    return one_of_each(found.anomalies.values(), sum(map(len, graph)))
+def find_anomalies(
+    history: Iterable[Operation],
+    verb: str,
+    initial: Hashable = None,
+    *,
+    writes_follow_reads: bool = False,
+    max_steps: int | None = None,
+) -> Isolation:
+    """Decide every level. ``max_steps`` is the budget for each one that needs a search.
+
+    With ``writes_follow_reads``, a write of a register follows the version that its transaction read, even
+    below snapshot isolation.
+    """
+    analysis = _Analysis(history, verb, initial, writes_follow_reads=writes_follow_reads)
+    return analysis.decide(max_steps)
+
+
+class _Analysis:
+    """The dependencies of one history, and the levels that have been decided so far."""
+
+    def __init__(
+        self, history: Iterable[Operation], verb: str, initial: Hashable, *, writes_follow_reads: bool
+    ) -> None:
+        self._found = found = collect(history, verb, initial)
+        self._initial = () if verb == APPEND else initial
+        self._writes_follow_reads = writes_follow_reads
+        self._took_part = participants(found)
+        order_type = ListOrder if verb == APPEND else RegisterOrder
+        self._order = order_type(found, self._took_part)
+        self._graph: Graph = [[] for _ in found.operations]
+        self._order.add_edges(self._graph)
+        add_orders(self._graph, found, self._took_part)
+        self._versions = self._order.open_versions()
+        self._steps = sum(map(len, self._graph))
+        self._satisfied: list[Level] = []
+        self._proofs: dict[str, Conflict] = {}
+
+    def decide(self, max_steps: int | None) -> Isolation:
+        """Decide the levels, the strongest first, because its witness settles the weaker ones."""
+        found = self._found
+        budget = max_steps or MAX_STEPS + STEPS_PER_TRANSACTION * len(found.operations)
+        strict, *weaker = reversed(LEVELS.values())
+        if self._is_open(strict):
+            self._search(strict, budget)
+        if strict not in self._satisfied:
+            self._report_cycles()
+        for level in weaker:
+            if not self._is_open(level):
+                continue
+            if level.has_snapshots:
+                self._search(level, budget)
+            else:
+                self._sort(level)
+        for name, proof in self._proofs.items():
+            found.anomalies[name] = _explained_cases(found, name, proof)
+        undecided = [name for name, level in LEVELS.items() if self._is_open(level)]
+        return Isolation(one_of_each(found.anomalies.values(), self._steps).anomalies, undecided, self._steps)
+
+    def _is_open(self, level: Level) -> bool:
+        is_violated = any(map(level.forbids, [*self._found.anomalies, *self._proofs]))
+        is_satisfied = any(stronger.implies(level) for stronger in self._satisfied)
+        return not is_violated and not is_satisfied
+
+    def _search(self, level: Level, budget: int) -> None:
+        """Search the orders of the writes for a witness of a level with snapshots, or for a refutation."""
+        operations = self._found.operations
+        search = WriteOrderSearch(operations, self._graph, self._versions, level, budget)
+        if search.has_known_cycle:
+            return
+        try:
+            proof = search.run()
+        except BudgetSpent:
+            return
+        finally:
+            self._steps += search.steps
+        if proof is not None:
+            name = (NO_SERIAL_ORDER if level.is_serial else NO_SNAPSHOT_ORDER) + SUFFIXES[level.order]
+            self._proofs = {other: one for other, one in self._proofs.items() if _adds_levels(other, [name])}
+            self._proofs[name] = proof
+        elif is_witness(operations, search.events(self._took_part), level, self._initial):
+            self._satisfied.append(level)
+
+    def _sort(self, level: Level) -> None:
+        """Sort the transactions by their dependencies, as the witness of a level without snapshots."""
+        kinds = WW | ON | ORDER_EDGES[level.order]
+        if level.reads_committed:
+            kinds |= WR
+        successors = [[edge.target for edge in edges if edge.kind & kinds] for edges in self._certain_graph]
+        nodes = [node for component in reversed(strongly_connected(successors)) for node in component]
+        operations = self._found.operations
+        order = [node for node in nodes if node < len(operations) and self._took_part[node]]
+        if is_commit_order(
+            operations,
+            order,
+            level,
+            self._initial,
+            on_lists=self._found.verb == APPEND,
+            writes_follow_reads=self._writes_follow_reads,
+        ):
+            self._satisfied.append(level)
+
+    @cached_property
+    def _certain_graph(self) -> Graph:
+        """The graph without those WW edges of registers that hold only from snapshot isolation upwards."""
+        order = self._order
+        if isinstance(order, ListOrder):
+            return self._graph
+
+        def is_certain(source: int, edge: Edge) -> bool:
+            return edge.kind != WW or (self._writes_follow_reads and order.follows_read(source, edge))
+
+        return [[edge for edge in edges if is_certain(node, edge)] for node, edges in enumerate(self._graph)]
+
+    def _report_cycles(self) -> None:
+        """Report the cycles among the known dependencies."""
+        found = self._found
+        for cycle in _shortest_first(self._certain_graph):
+            if cycle.name not in found.anomalies:
+                found.anomalies[cycle.name] = _explained(found, cycle, self._order)
+        if found.verb == APPEND:
+            return
+        for cycle in _shortest_first(self._graph):
+            name = re.sub("^G0|^G1c", CYCLIC_VERSIONS, cycle.name)
+            if _adds_levels(name, found.anomalies):
+                found.anomalies[name] = _explained(found, cycle._replace(name=name), self._order)
+
+
+def _adds_levels(name: str, others: Collection[str]) -> bool:
+    """Return whether an anomaly rules out a level that the others allow."""
+    return ruled_out([*others, name]) != ruled_out(others)
 
 
 def _shortest_first(graph: Graph) -> list[Cycle]:
     return sorted(find_cycles(graph), key=lambda cycle: len(cycle.numbers))
 
 
-def at_level(level: Level, everything: Verdict) -> Verdict:
+def at_level(level: Level, everything: Isolation) -> Verdict:
     """Reduce the result of ``find_anomalies`` to the anomalies that a level forbids."""
     verdict = one_of_each((one for one in everything.anomalies if level.forbids(one.name)), everything.steps)
+    if not verdict.anomalies and level.name in everything.undecided:
+        reason = f"{level.name} is undecided: the search for an order of the writes ran out of steps"
+        return Verdict(Validity.UNKNOWN, everything.steps, reason)
     if not verdict.anomalies:
         return verdict
     summary = f"not {level.name}"
-    if level.name == STRICT:
-        is_serializable = not any(LEVELS[SERIALIZABLE].forbids(one.name) for one in verdict.anomalies)
-        summary = "serializable, but not strictly" if is_serializable else "not serializable"
+    unproven = [*ruled_out([one.name for one in verdict.anomalies]), *everything.undecided]
+    if level.name == STRICT and SERIALIZABLE not in unproven:
+        summary = f"{SERIALIZABLE}, but not {STRICT}"
     return verdict._replace(reason=f"{summary}: {verdict.reason}")
 
 
@@ -92,6 +250,30 @@ def _explained(found: Transactions, cycle: Cycle, order: ListOrder | RegisterOrd
     explained = CycleAnomaly(*anomaly(cycle.name, [*sentences, last], operations))
     explained.reasons = sentences
     return explained
+
+
+def _explained_cases(found: Transactions, name: str, proof: Conflict) -> Anomaly:
+    """Return a failed search as an anomaly, with a sentence for each case that it refuted."""
+    cases, seen = [proof], {proof}
+    for case in cases:
+        causes = [cause for cause in dict.fromkeys(case.causes) if cause not in seen]
+        seen.update(causes)
+        cases.extend(causes)
+    labels: dict[int, str] = {}
+
+    def label(number: int) -> str:
+        return labels.setdefault(number, f"T{len(labels) + 1}")
+
+    sentences = ["every order of the writes gives a cycle, in which each must come before the next:"]
+    for case in reversed(cases[:MAX_CASES]):
+        conditions = " and ".join(
+            f"{label(earlier)}'s {found.verb} to {show_name(key)} precedes {label(later)}'s"
+            for key, earlier, later in case.choices
+        )
+        sentences.append(f"if {conditions}: {' -> '.join(map(label, [*case.cycle, case.cycle[0]]))}")
+    if len(cases) > MAX_CASES:
+        sentences.append(f"and {len(cases) - MAX_CASES:,} more cases")
+    return anomaly(name, sentences, [found.operations[number] for number in labels])
 
 
 def _sentence(found: Transactions, edge: Edge, source: str, target: str, number: int) -> str:

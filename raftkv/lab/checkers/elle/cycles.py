@@ -17,10 +17,9 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from raftkv.lab.checkers.elle.dependencies import ON, PROCESS, REALTIME, RW, WR, WW, Edge, Graph
+from raftkv.lab.checkers.elle.dependencies import ON, ORDER_EDGES, PROCESS, RW, WR, WW, Edge, Graph
 from raftkv.lab.checkers.elle.levels import SUFFIXES
 
-_ORDERS = (0, PROCESS, PROCESS | REALTIME)
 _SEVERITY = {"G0": 0, "G1c": 1, "G-single": 2, "G-nonadjacent": 2, "G2-item": 3}
 """A cycle with a lower number violates more isolation levels."""
 
@@ -56,7 +55,7 @@ def find_cycles(graph: Graph) -> list[Cycle]:
     components = _nontrivial(strongly_connected([[edge.target for edge in edges] for edges in graph]))
     cyclic = {node for component in components for node in component}
     cycles: dict[int, list[Cycle]] = {}
-    for suffix, order in zip(SUFFIXES, _ORDERS, strict=True):
+    for suffix, order in zip(SUFFIXES, ORDER_EDGES, strict=True):
         edges = {
             node: [edge for edge in graph[node] if edge.target in cyclic and not edge.order & ~order]
             for node in sorted(cyclic)
@@ -174,11 +173,15 @@ def _without_adjacent_rw(subgraph: Subgraph) -> Subgraph:
 
     Node n becomes 2n, and 2n+1 when it is reached by an RW edge. Helper nodes pass that distinction on.
     """
+
+    def redirected(edge: Edge, *, is_after_rw: bool) -> Edge:
+        return edge._replace(target=2 * edge.target + 1 if is_after_rw else 2 * edge.target)
+
     doubled: dict[int, list[Edge]] = {}
     for node, edges in subgraph.items():
-        doubled[2 * node] = [edge._replace(target=2 * edge.target + (edge.kind == RW)) for edge in edges]
+        doubled[2 * node] = [redirected(edge, is_after_rw=edge.kind == RW) for edge in edges]
         doubled[2 * node + 1] = [
-            edge._replace(target=2 * edge.target + (edge.kind == ON)) for edge in edges if edge.kind != RW
+            redirected(edge, is_after_rw=edge.kind == ON) for edge in edges if edge.kind != RW
         ]
     return doubled
 
@@ -225,7 +228,7 @@ def _shortest_path(
             return _path_to(predecessors, start, goal), steps
         for edge in subgraph[node]:
             steps += 1
-            length = lengths[node] + (edge.kind != ON)
+            length = lengths[node] if edge.kind == ON else lengths[node] + 1
             target = edge.target
             if (
                 not edge.kind & (kinds | ON)

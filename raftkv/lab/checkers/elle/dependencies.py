@@ -27,6 +27,9 @@ PROCESS: Final = 8
 REALTIME: Final = 16
 ON: Final = 32
 
+ORDER_EDGES = (0, PROCESS, PROCESS | REALTIME)
+"""The kinds of edges that a level respects besides those of data, by ``Level.order``."""
+
 
 class Edge(NamedTuple):
     """A reason why one transaction precedes another. Kinds are bit flags.

@@ -11,22 +11,52 @@ from raftkv.lab.checkers.values import show
 
 STRICT, SERIALIZABLE = "strict-serializable", "serializable"
 
+ANY_ORDER, SESSION_ORDER, REAL_TIME_ORDER = range(3)
+
 SUFFIXES = ("", "-process", "-realtime")
 """The ending of an anomaly's name, by the order that its cycle needs."""
 
+NO_SNAPSHOT_ORDER, NO_SERIAL_ORDER = "no-snapshot-order", "no-serial-order"
+"""The anomalies of a history in which every order of the writes gives a forbidden cycle."""
+
+CYCLIC_VERSIONS = "cyclic-versions"
+"""The anomaly of registers whose reads, if each has a snapshot, put the writes into contradictory orders."""
+
 _UNCOMMITTED = frozenset({"G0", "duplicate-elements", "garbage-read"})
 _COMMITTED = _UNCOMMITTED | {"G1a", "G1b", "G1c", "future-read", "incompatible-order"}
-_SNAPSHOT = _COMMITTED | {"G-single", "G-nonadjacent", "cyclic-versions", "internal", "lost-update"}
-_ALL = _SNAPSHOT | {"G2-item"}
+_SNAPSHOT = _COMMITTED | {
+    "G-single",
+    "G-nonadjacent",
+    "internal",
+    "lost-update",
+    CYCLIC_VERSIONS,
+    NO_SNAPSHOT_ORDER,
+}
+_ALL = _SNAPSHOT | {"G2-item", NO_SERIAL_ORDER}
 
 
 class Level(NamedTuple):
-    """An isolation level. ``order`` is an index of ``SUFFIXES``."""
+    """An isolation level. ``order`` is ``ANY_ORDER``, ``SESSION_ORDER`` or ``REAL_TIME_ORDER``."""
 
     name: str
     anomalies: frozenset[str]
     order: int
     meaning: str
+
+    @property
+    def reads_committed(self) -> bool:
+        """Whether a transaction may read only its own writes and committed ones."""
+        return self.anomalies >= _COMMITTED
+
+    @property
+    def has_snapshots(self) -> bool:
+        """Whether all reads of a transaction must see one state."""
+        return self.anomalies >= _SNAPSHOT
+
+    @property
+    def is_serial(self) -> bool:
+        """Whether transactions must appear to run one at a time."""
+        return NO_SERIAL_ORDER in self.anomalies
 
     def forbids(self, anomaly: str) -> bool:
         """Return whether an anomaly of this name violates the level."""
@@ -70,15 +100,24 @@ def level_named(name: object) -> Level:
     return level
 
 
+def level_of_list(names: str) -> Level:
+    """Return the level that implies all those in a comma-separated list. Raises ``ValueError``."""
+    levels = [level_named(word.strip()) for word in names.split(",")]
+    for level in levels:
+        if all(map(level.implies, levels)):
+            return level
+    raise ValueError(f"consistency {names}: none of these implies the others; check one at a time")
+
+
 def ruled_out(anomalies: Collection[str]) -> list[str]:
     """Return the names of the levels that anomalies of these names violate."""
     return [name for name, level in LEVELS.items() if any(map(level.forbids, anomalies))]
 
 
-def describe_levels(anomalies: Collection[str], *, registers: bool = False) -> Iterator[str]:
+def describe_levels(anomalies: Collection[str], undecided: Collection[str] = ()) -> Iterator[str]:
     """Yield the strongest levels that a history with these anomalies satisfies, and the weakest it breaks."""
     broken = [LEVELS[name] for name in ruled_out(anomalies)]
-    kept = [level for level in LEVELS.values() if level not in broken]
+    kept = [level for level in LEVELS.values() if level not in broken and level.name not in undecided]
     strongest = [
         one.name for at, one in enumerate(kept) if not any(later.implies(one) for later in kept[at + 1 :])
     ]
@@ -88,7 +127,8 @@ def describe_levels(anomalies: Collection[str], *, registers: bool = False) -> I
         if not any(map(one.implies, broken[:at]))
     ]
     if strongest:
-        caveat = ", as far as its reads reveal the order of writes" if registers else ""
-        yield f"satisfies {', '.join(strongest)} and every weaker level{caveat}"
+        yield f"satisfies {', '.join(strongest)} and every weaker level"
+    if undecided:
+        yield f"leaves {', '.join(undecided)} undecided, because the search ran out of steps"
     if weakest:
         yield f"rules out {', '.join(weakest)} and every stronger level"

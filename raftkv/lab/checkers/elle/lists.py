@@ -10,6 +10,7 @@ from itertools import pairwise
 
 from raftkv.lab.checkers.elle.dependencies import RW, WR, WW, Edge, Graph, Targets
 from raftkv.lab.checkers.elle.transactions import Read, Transactions, format_list
+from raftkv.lab.checkers.elle.write_orders import Versions
 from raftkv.lab.checkers.values import show, show_name
 
 
@@ -39,6 +40,14 @@ class ListOrder:
                 self._add_key(graph, key, prefixes, strays)
             for read in strays:
                 self._is_unique(key, read)
+
+    def open_versions(self) -> Versions:
+        """Return the writers of the elements that no read observed."""
+        versions: dict[Hashable, dict[int, Sequence[int]]] = {}
+        for key, writers in self._found.writers.items():
+            seen = set(self._longest[key].elements if key in self._longest else ())
+            versions[key] = {by: () for one, by in writers.items() if self._took_part[by] and one not in seen}
+        return versions
 
     def _is_unique(self, key: Hashable, read: Read) -> bool:
         """Return whether a read has no element twice, and report it otherwise."""

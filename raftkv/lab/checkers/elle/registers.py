@@ -10,8 +10,8 @@ transaction writes to a key. Version a is known to precede version b if:
 - a transaction that has a returns before one that has b is called (real-time order).
 
 These rules hold from snapshot isolation upwards. The weaker levels ignore the RW edges that they yield, and
-must be checked without the WW edges. Every cycle is a real anomaly, but the rules do not find all: that
-problem is NP-complete (Papadimitriou 1979).
+must be checked without the WW edges. Every cycle is a real anomaly. ``write_orders`` searches the orders
+that the rules leave open.
 """
 
 from bisect import bisect_right
@@ -21,6 +21,7 @@ from math import inf
 
 from raftkv.lab.checkers.elle.dependencies import PROCESS, REALTIME, RW, WR, WW, Edge, Graph, Targets
 from raftkv.lab.checkers.elle.transactions import Transactions, describe_transaction
+from raftkv.lab.checkers.elle.write_orders import Versions
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.values import show
 
@@ -45,8 +46,9 @@ class RegisterOrder:
         self._took_part = took_part
         self._index_reads()
         for number, writes in enumerate(found.writes):
-            for key in writes if took_part[number] else ():
-                self._add_use(number, key, number)
+            if took_part[number]:
+                for key in writes:
+                    self._add_use(number, key, number)
 
     def _index_reads(self) -> None:
         found = self._found
@@ -58,6 +60,8 @@ class RegisterOrder:
                 if elements:
                     self._observed.append((writer, Edge(reader, WR, key, (elements[0], None))))
                     self._sources[reader][writer] = None
+                if key in self._first[reader]:
+                    continue  # a second, different read is the anomaly "internal", and orders nothing
                 if not elements or elements[0] == self._value(key, writer):
                     self._readers[key][writer].append(reader)
                     self._add_use(reader, key, writer)
@@ -92,6 +96,19 @@ class RegisterOrder:
         for key, spans in self._spans.items():
             self._add_by_time(graph, key, spans)
 
+    def open_versions(self) -> Versions:
+        """Return the versions of each register, with their readers."""
+        return {
+            key: {version: self._readers[key].get(version, ()) for version in spans}
+            for key, spans in self._spans.items()
+        }
+
+    def follows_read(self, source: int, edge: Edge) -> bool:
+        """Return whether the target of a WW edge read the source's version before it wrote that key."""
+        steps = self._found.operations[edge.target].input[1]
+        first_step = next(name for name, key, _ in steps if key == edge.key)
+        return not edge.order and first_step == "r" and self._first[edge.target][edge.key] == source
+
     def _pairs(self) -> Iterator[tuple[int, Hashable, int, int, int]]:
         """Yield a transaction, a key, two versions whose order it proves, and the order that this needs."""
         latest: dict[tuple[int, Hashable], int] = {}
@@ -110,13 +127,15 @@ class RegisterOrder:
 
     def _add_by_time(self, graph: Graph, key: Hashable, spans: dict[int, tuple[float, float]]) -> None:
         """Add the RW edges from reads of the initial state, and those that real time proves."""
-        versions = sorted(spans, key=lambda version: spans[version][1])
-        last_calls = [spans[version][1] for version in versions]
+        last_call_of = {version: last_call for version, (_, last_call) in spans.items()}
+        versions = sorted(spans, key=last_call_of.__getitem__)
+        last_calls = [last_call_of[version] for version in versions]
         targets = Targets(graph, key, {version: self._value(key, version) for version in versions})
         for version, readers in self._readers[key].items():
             start, order = 0, 0
             if version != _INITIAL:
-                start, order = bisect_right(last_calls, spans[version][0]), REALTIME
+                first_return, _ = spans[version]
+                start, order = bisect_right(last_calls, first_return), REALTIME
             for reader in readers:
                 targets.lead(reader, RW, self._value(key, version), order=order, start=start, skip=version)
 
@@ -131,7 +150,8 @@ class RegisterOrder:
         before, after = map(show, edge.elements)
         if edge.order == REALTIME:
             spans, writers = self._spans[edge.key], self._found.writers[edge.key]
-            returned, called = spans[writers[edge.elements[0]]][0], spans[edge.target][1]
+            returned, _ = spans[writers[edge.elements[0]]]
+            _, called = spans[edge.target]
             first = f"a transaction with {before} returned at {returned}"
             return f", which is later: {first}, and one with {after} was called at {called}"
         if edge.order == PROCESS:

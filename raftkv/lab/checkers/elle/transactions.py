@@ -76,10 +76,7 @@ def collect(history: Iterable[Operation], verb: str, initial: Hashable = None) -
             continue
         steps: Any = operation.output
         if verb == WRITE:
-            steps = [
-                (name, key, value if name != "r" else () if value == initial else (value,))
-                for name, key, value in steps
-            ]
+            steps = [_as_list_step(step, initial) for step in steps]
         for key, value in _collect_reads(found, number, steps):
             if (other := updaters.setdefault((key, value), number)) != number:
                 text = f"T1 and T2 both read {show_name(key)} as {found.format(value)}, and both changed it"
@@ -87,6 +84,15 @@ def collect(history: Iterable[Operation], verb: str, initial: Hashable = None) -
     for key in found.reads:
         _check_writers(found, key)
     return found
+
+
+def _as_list_step(step: tuple[str, Hashable, Any], initial: Hashable) -> tuple[str, Hashable, Any]:
+    """Return a step on a register as one on a list: a read sees no element, or the one that was written."""
+    name, key, value = step
+    if name != "r":
+        return step
+    elements = () if value == initial else (value,)
+    return name, key, elements
 
 
 def _set_writer(found: Transactions, number: int, key: Hashable, element: Hashable) -> None:
@@ -104,7 +110,7 @@ def _set_writer(found: Transactions, number: int, key: Hashable, element: Hashab
 def _collect_reads(
     found: Transactions, number: int, steps: Sequence[Step]
 ) -> Iterator[tuple[Hashable, Elements]]:
-    """Record a transaction's reads, except those that its earlier steps predict.
+    """Record a transaction's reads, except those that reveal nothing new.
 
     Yields each key that it reads and then writes, with what it read.
     """
@@ -120,9 +126,11 @@ def _collect_reads(
             if key in known:
                 known[key] = (*known[key], value) if found.verb == APPEND else (value,)
             continue
-        if known.get(key) == value:
-            continue
         written = own.get(key, ())
+        if known.get(key) == value:
+            if written and found.verb == APPEND:  # it still shows where in the list its own appends are
+                found.reads[key].append(Read(number, value, len(written)))
+            continue
         has_own = not written or value[-len(written) :] == written
         if key in known or not has_own:
             wanted = found.format(known.get(key, written))
@@ -143,7 +151,10 @@ def _check_writers(found: Transactions, key: Hashable) -> None:
     writers, name = found.writers.get(key, {}), show_name(key)
     seen: set[Hashable] = set()
     for reader, elements, own in found.reads[key]:
-        for element in () if seen.issuperset(elements) else (one for one in elements if one not in seen):
+        unseen = () if seen.issuperset(elements) else elements  # most reads repeat what is known
+        for element in unseen:
+            if element in seen:
+                continue
             seen.add(element)
             if element not in writers:
                 done = "appended" if found.verb == APPEND else "wrote"

@@ -225,10 +225,10 @@ class _Check:
         updates = [
             it for it in self._run.operations if it.input[0] == "update" and it.outcome is not Outcome.FAIL
         ]
-        writers = Counter((one.input[3], one.input[5]) for one in updates)
+        writers = Counter(map(_written_by, updates))
         resources: dict[bytes, list[tuple[int, Operation]]] = {}
         for one in updates:
-            resource, value = one.input[3], one.input[5]
+            resource, value = _written_by(one)
             revision = revisions.get((resource, value), 0) if writers[resource, value] == 1 else 0
             if _succeeded(one):
                 revision = int(output_of(one)[0])
@@ -256,6 +256,12 @@ class _Check:
                     text += " without reading it"
                     self.findings.add("lost-update", text, other, one)
                     break
+
+
+def _written_by(update: Operation) -> tuple[bytes, bytes]:
+    """Return the resource that an update writes, and its new value."""
+    _verb, _lock, _token, resource, _seen, value = update.input
+    return resource, value
 
 
 def _succeeded(operation: Operation) -> bool:

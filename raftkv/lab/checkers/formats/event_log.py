@@ -189,7 +189,7 @@ class _Processes:
             if not self._stride or process < 0:
                 return process
             generation, client = divmod(process, self._stride)
-            return NamedProcess(((client + 1) << 64) + generation, f"c{client}")
+            return NamedProcess(((client + 1) << 64) + generation, f"c{client}", process)
         if not isinstance(process, str):
             raise HistoryError(place, f"a process is an integer or a name, not {show(process)}")
         if process not in self._named:

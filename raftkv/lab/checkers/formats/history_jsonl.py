@@ -22,7 +22,7 @@ from raftkv.lab.checkers.history import HistoryError, Operation, Outcome
 from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.linearizability.models import Model
 from raftkv.lab.checkers.linearizability.mvcc_kv import Kv, MvccKv, done_requests, result_of, revision_of
-from raftkv.lab.checkers.values import ShapeError, boolean, frozen, sequence, show, whole
+from raftkv.lab.checkers.values import ShapeError, boolean, escape_surrogates, frozen, sequence, show, whole
 
 FORMAT = "history/1"
 
@@ -218,7 +218,7 @@ def _initial(model: Model) -> dict[str, Any]:
 
 
 def _line(value: dict[str, Any]) -> str:
-    return json.dumps(value, separators=(",", ":"), ensure_ascii=False)
+    return escape_surrogates(json.dumps(value, separators=(",", ":"), ensure_ascii=False))
 
 
 def event_type(operation: Operation, *, completed: bool) -> str:

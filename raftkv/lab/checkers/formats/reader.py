@@ -84,7 +84,9 @@ def _check_unique(operations: Sequence[Operation], keys: Sequence[Any], places: 
         if operation.outcome is Outcome.FAIL:
             continue
         request = operation.input
-        for name, on, element in request[1] if request[0] == "txn" else [(request[0], key, request[-1])]:
+        verb = request[0]
+        steps = request[1] if verb == "txn" else [(verb, key, request[-1])]
+        for name, on, element in steps:
             if name in ("add", "append", "w"):
                 if (on, element) in first:
                     line = first[on, element].rpartition(":")[2]

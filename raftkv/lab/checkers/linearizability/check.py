@@ -84,7 +84,9 @@ def _unwritten_value(operations: Sequence[Operation]) -> Refutation | None:
         requests = (*request[2], *request[3]) if request[0] == "txn" else (request,)
         written.update(one[1:] for one in requests if one[0] == "put")
     for operation in operations:
-        for request, kv in done_with_results(operation) if operation.outcome is Outcome.OK else ():
+        if operation.outcome is not Outcome.OK:
+            continue
+        for request, kv in done_with_results(operation):
             if request[0] == "get" and kv is not None and (request[1], kv[0]) not in written:
                 reason = f"no operation could have written {show(kv[0])} to {show(request[1])}"
                 return Refutation(reason, (), operation)
@@ -101,7 +103,9 @@ def _search_in_turns(analyses: list[Analysis], max_steps: int, deadline: Deadlin
     One part that has no order decides, however hard the others are. A part that outlasts its first portion is
     scanned for a stale read, which the search proves only by trying every order of the operations before it.
     """
-    open_searches, portion, left = [(one, Search(one)) for one in analyses], FIRST_PORTION, max_steps
+    open_searches = [(one, Search(one)) for one in analyses]
+    portion = FIRST_PORTION
+    left = max_steps
     while open_searches and left > 0:
         waiting = []
         for analysis, search in open_searches:

@@ -142,7 +142,7 @@ class MvccKv:
         """Apply one operation to the whole store."""
         held: Mapping[Hashable, Kv] = dict(state.keys)
         changes, result = apply(held.get, state.revision + 1, operation.input)
-        revision = state.revision + bool(changes)
+        revision = state.revision + 1 if changes else state.revision
         if operation.outcome is Outcome.OK:
             reported = revision_of(operation)
             if (reported is not None and reported != revision) or result_of(operation) != result:

@@ -95,7 +95,12 @@ class RegisterAnalysis(Analysis):
         count = bisect_right(writers, until, key=_call)
         if count > 1 and value not in self._ends:
             self._ends[value] = list(accumulate(map(returned, writers), max))
-        end = -NEVER if not count else returned(writers[0]) if count == 1 else self._ends[value][count - 1]
+        if count == 0:
+            end = -NEVER
+        elif count == 1:
+            end = returned(writers[0])
+        else:
+            end = self._ends[value][count - 1]
         if len(writers) == count == 1 and value != self.model.initial:
             end = min(end, max(writers[0].call, self._first_seen.get(value, NEVER)))
         later = bisect_right(self._writes, end, key=_call)

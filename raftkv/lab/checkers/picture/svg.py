@@ -36,7 +36,7 @@ def shortened(content: str, limit: int) -> str:
 
 def width_of(content: str) -> int:
     """Estimate the width of text in pixels."""
-    return round(CHAR_WIDTH * sum(1 + (east_asian_width(one) in "WF") for one in content))
+    return round(CHAR_WIDTH * sum(2 if east_asian_width(one) in "WF" else 1 for one in content))
 
 
 def box(x: int, y: int, width: int, height: int, color: str, **attributes: object) -> str:

@@ -103,13 +103,25 @@ class PictureTimeline:
         shapes += [*self._lines(), *map(self._bar, self._operations), *map(self._point, self._placed)]
         return figure(title, self.width, len(self._rows) * ROW + 4, shapes, scale)
 
+    def _style_of(self, one: Operation) -> tuple[str, str]:
+        """Return the kind of an operation's bar, and its color."""
+        if one in self._wrong:
+            return "wrong", RED
+        if one in self._order:
+            return "placed", BLUE
+        if one in self._earlier:
+            return "earlier", AMBER
+        return "other", GREY
+
     def _bar(self, one: Operation) -> str:
         left, y = self._x[_CALL, one], self._y[one]
-        groups = ("wrong", RED, self._wrong), ("placed", BLUE, self._order), ("earlier", AMBER, self._earlier)
-        kind, color = next((group[:2] for group in groups if one in group[2]), ("other", GREY))
+        kind, color = self._style_of(one)
         width = self._x[_RETURN, one] - left
         is_open = end_of(one) == inf
-        outline = {"stroke_width": 1 + (kind == "wrong"), "stroke_dasharray": "4 3" if is_open else "none"}
+        outline = {
+            "stroke_width": 2 if kind == "wrong" else 1,
+            "stroke_dasharray": "4 3" if is_open else "none",
+        }
         times = f"called at {one.call}, {'never answered' if is_open else f'answered at {one.returned}'}"
         return tag(
             "g",
