@@ -113,7 +113,7 @@ def _up(root: Path, arguments: argparse.Namespace) -> int:
 
 
 def _examples(cluster: LocalCluster) -> list[str]:
-    """Return a write and a read to paste into a shell. Those of Windows would mangle curl's JSON."""
+    """Return a write and a read to paste into a shell. The shells of Windows would mangle curl's JSON."""
     url, tls = cluster.layout.members[0].client_url, cluster.layout.members[0].tls
     trust = "" if tls is None else f" --cacert {console.quote(str(tls.cacert))}"
     if not console.IS_POSIX:

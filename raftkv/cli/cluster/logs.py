@@ -87,8 +87,9 @@ def run(arguments: argparse.Namespace) -> int:
     if printer.pattern is not None:
         found = [line for line in found if printer.pattern.search(line.text)]
     found = by_time(found)
-    for line in found[-arguments.lines :] if arguments.lines > 0 else ():
-        printer.show(line)
+    if arguments.lines > 0:
+        for line in found[-arguments.lines :]:
+            printer.show(line)
     while arguments.follow:
         for line in by_time([line for reader in readers for line in reader.read()]):
             printer.show(line)

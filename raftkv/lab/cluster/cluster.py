@@ -30,6 +30,8 @@ from raftkv.lab.cluster.lock import exclusive, is_locked
 from raftkv.lab.cluster.membership import Membership
 from raftkv.lab.cluster.ports import free_ports, is_free, owner
 from raftkv.lab.cluster.status import ClusterView, fetch_cluster_status, fetch_member_status, not_listening
+from raftkv.lab.faults.spec import TOKEN_VARIABLE
+from raftkv.platform.files import DESKTOP_FILES
 from raftkv.platform.processes import Process, start, wait_until
 from raftkv.platform.signals import uninterrupted
 
@@ -287,7 +289,7 @@ class LocalCluster:
                     f"{target.name} does not respond, so it cannot lead; see: {command_hint('status')}"
                 )
             body = {"targetID": str(member_id)}
-            self.clients.of([self.layout.member(leader.name)]).post_json(
+            self.clients.of(self._own_running([self.layout.member(leader.name)])).post_json(
                 "/v3/maintenance/transfer-leadership", body
             )
         return leader.name
@@ -306,7 +308,7 @@ class LocalCluster:
                 client, peer = free_ports(2)
                 member = member._replace(client_port=client, peer_port=peer)
             _check_ports([member])
-            membership = Membership(before.members, self._note, self.clients)
+            membership = Membership(self._own_running(before.members), self._note, self.clients)
             try:
                 member_id = membership.add_learner(member)
             except OutcomeUnknown:
@@ -332,7 +334,7 @@ class LocalCluster:
             others = [other for other in self.layout.members if other != member]
             if not others:
                 raise WrongArguments(f"{member.name} is the only member; to stop it: {command_hint('down')}")
-            Membership(others, self._note, self.clients).remove(member)
+            Membership(self._own_running(others), self._note, self.clients).remove(member)
             process = self._process(member)
             if process is not None and not process.wait_gone(STOP_SECONDS):
                 self._stop_members([member])  # it has not learned of its removal, or it would have exited
@@ -407,8 +409,10 @@ class LocalCluster:
             (root / layouts.LOCK).unlink()
         if self.layout.temporary and Path(self.layout.temporary).is_symlink():
             Path(self.layout.temporary).unlink()
-        left = sorted(root.iterdir())
+        left = sorted(path for path in root.iterdir() if not (path.name in DESKTOP_FILES and path.is_file()))
         if not left and self.layout.made_folder:
+            for path in root.iterdir():
+                path.unlink()
             root.rmdir()
         return left
 
@@ -460,15 +464,42 @@ class LocalCluster:
         log = self.layout.log(member)
         if log.exists() and log.stat().st_size > _MAX_LOG_BYTES:
             log.replace(log.with_name("log.1"))
-        if self.layout.chaos:
-            layouts.make_token(self.layout)
         if self.layout.tls:
             layouts.make_certificates(self.layout)
         command, environment = member_command(self.layout, member), launcher.environment(os.environ)
+        if self.layout.chaos:
+            self._pass_token(command, environment)
         with uninterrupted():
             # No later command could stop a process that was started but not recorded.
             process = start(command, log, environment)
             processes.save(process, self.layout.process_file(member))
+
+    def _pass_token(self, command: list[str], environment: dict[str, str]) -> None:
+        """Give a member the fault-injection token: as a file, or by value if the disk has no file modes."""
+        layout = self.layout
+        layouts.make_token(layout)
+        is_first = not any(map(self._process, layout.members))
+        if is_first and not layouts.is_token_private(layout):  # other users may have read it
+            layout.token_file.unlink()
+            layouts.make_token(layout)
+        if layouts.is_token_private(layout):
+            command += ["--chaos-token-file", str(layout.token_file)]
+            return
+        environment[TOKEN_VARIABLE] = layout.token_file.read_text(encoding="ascii", errors="replace").strip()
+        if is_first:
+            self._say(
+                f"this disk cannot keep {layout.token_file} private, so other users of this machine could "
+                f"inject faults; to prevent that, choose a directory on another disk with --data"
+            )
+
+    def _own_running(self, members: Sequence[MemberPlace]) -> Sequence[MemberPlace]:
+        """Return those of ``members`` that this directory runs. Another cluster may use their ports."""
+        if running := [member for member in members if self._process(member) is not None]:
+            return running
+        raise NotHealthy(
+            f"{_names(members)} of the cluster in {self.layout.root} must be running; "
+            f"see: {command_hint('ps')}"
+        )
 
     def _check_data(self, members: Sequence[MemberPlace]) -> None:
         """Raise ``DataLost`` if one of these members has lost its data while others still have theirs."""
@@ -541,21 +572,22 @@ class LocalCluster:
 
 
 def member_command(layout: Layout, member: MemberPlace) -> list[str]:
-    """Return a member's command line."""
+    """Return a member's command line, without the token for ``--chaos``."""
 
     def config(one: MemberPlace) -> launcher.MemberConfig:
         return launcher.MemberConfig(one.name, one.client_url, one.peer_url, layout.data(one))
 
-    return [
-        *launcher.RAFTKV,
-        *config(member).flags(map(config, layout.members)),
-        *("--initial-cluster-token", layout.token),
-        *(("--initial-cluster-state", "existing") if layout.changed else ()),
-        *(("--chaos", "true", "--chaos-token-file", str(layout.token_file)) if layout.chaos else ()),
-        *(launcher.certificate_flags(layout.certs) if layout.tls else ()),
-        *(("--core", core, "--check-rules", "true") if (core := layout.core_of(member)) else ()),
-        *layout.flags,
-    ]
+    command = [*launcher.RAFTKV, *config(member).flags(map(config, layout.members))]
+    command += ["--initial-cluster-token", layout.token]
+    if layout.changed:
+        command += ["--initial-cluster-state", "existing"]
+    if layout.chaos:
+        command += ["--chaos", "true"]
+    if layout.tls:
+        command += launcher.certificate_flags(layout.certs)
+    if core := layout.core_of(member):
+        command += ["--core", core, "--check-rules", "true"]
+    return [*command, *layout.flags]
 
 
 def _why_not_ready(member: MemberPlace, *, quorum: bool) -> str:

@@ -1,6 +1,7 @@
 """Faults as users write and read them: partitions such as ``1|2,3``, links such as ``1-2``, and summaries."""
 
 from collections.abc import Mapping, Sequence
+from itertools import combinations, product
 from typing import Any
 
 from raftkv.lab.cluster.errors import WrongArguments
@@ -27,14 +28,12 @@ def parse_groups(text: str, names: Sequence[str]) -> list[list[str]]:
 
 def cuts_between(sides: Sequence[Sequence[str]], *, oneway: bool) -> set[Ends]:
     """Return the links between sides. With ``oneway``, only those from an earlier side to a later one."""
-    return {
-        (source, target)
-        for place, side in enumerate(sides)
-        for other_place, other in enumerate(sides)
-        if (place < other_place if oneway else place != other_place)
-        for source in side
-        for target in other
-    }
+    cuts: set[Ends] = set()
+    for earlier, later in combinations(sides, 2):
+        cuts.update(product(earlier, later))
+        if not oneway:
+            cuts.update(product(later, earlier))
+    return cuts
 
 
 def parse_links(text: str, names: Sequence[str], *, oneway: bool) -> set[Ends]:
@@ -58,13 +57,15 @@ def _parse_member(word: str, names: Sequence[str]) -> str:
 
 def describe_faults(states: Mapping[str, Mapping[str, Any] | None]) -> list[str]:
     """Describe each active fault: ``n1-n2 cut``, ``n1>n3 200 ms late``, ``n2 disk full``."""
-    links: dict[Ends, dict[str, None]] = {}
+    links: dict[Ends, list[str]] = {}
     found: list[str] = []
     for name, state in states.items():
-        for link in state["links"] if state is not None else ():
-            links.setdefault((link["from"], link["to"]), {}).update(dict.fromkeys(_describe_link(link)))
-        if state is not None:
-            found += [f"{name} {text}" for text in _describe_disk_and_clock(state)]
+        if state is None:
+            continue
+        for link in state["links"]:
+            known = links.setdefault((link["from"], link["to"]), [])
+            known += [text for text in _describe_link(link) if text not in known]  # both ends may report it
+        found += [f"{name} {text}" for text in _describe_disk_and_clock(state)]
     texts = {ends: ", ".join(parts) for ends, parts in links.items() if parts}
     shown = []
     for (source, target), text in sorted(texts.items()):
@@ -78,16 +79,25 @@ def describe_faults(states: Mapping[str, Mapping[str, Any] | None]) -> list[str]
 def _describe_link(link: Mapping[str, Any]) -> list[str]:
     if link["cut"]:
         return ["cut"]
-    parts = [f"{link['delay_ms']:g} ms late"] if link["delay_ms"] else []
-    parts += [f"loses {link['drop']:.0%}"] if link["drop"] else []
-    return parts + ([f"doubles {link['duplicate']:.0%}"] if link["duplicate"] else [])
+    parts = []
+    if link["delay_ms"]:
+        parts.append(f"{link['delay_ms']:g} ms late")
+    if link["drop"]:
+        parts.append(f"loses {link['drop']:.0%}")
+    if link["duplicate"]:
+        parts.append(f"doubles {link['duplicate']:.0%}")
+    return parts
 
 
 def _describe_disk_and_clock(state: Mapping[str, Any]) -> list[str]:
     disk, clock = state["disk"]["log"], state["clock"]
-    parts = ["disk full"] if disk["full"] else []
-    parts += [f"disk {disk['slow_fsync_ms']:g} ms slower"] if disk["slow_fsync_ms"] else []
-    parts += ["disk about to fail"] if disk["fail_fsyncs"] else []
+    parts = []
+    if disk["full"]:
+        parts.append("disk full")
+    if disk["slow_fsync_ms"]:
+        parts.append(f"disk {disk['slow_fsync_ms']:g} ms slower")
+    if disk["fail_fsyncs"]:
+        parts.append("disk about to fail")
     if clock["jump_ms"] or clock["drift_ppm"]:
         parts.append(f"clock {clock['offset_ms'] / 1000:+.1f} s")
     return parts

@@ -191,12 +191,20 @@ def next_member(layout: Layout, ports: Sequence[int] = ()) -> MemberPlace:
 
 def make_token(layout: Layout) -> None:
     """Create the fault-injection token file, readable only by its owner, unless it exists."""
+    if layout.token_file.is_file() and not layout.token_file.stat().st_size:
+        layout.token_file.unlink()  # an earlier call was interrupted
     try:
         descriptor = files.open_file(layout.token_file, os.O_WRONLY | os.O_CREAT | os.O_EXCL)
     except FileExistsError:
         return
     with os.fdopen(descriptor, "w", encoding="ascii") as file:
         file.write(f"{secrets.token_hex(16)}\n")
+
+
+def is_token_private(layout: Layout) -> bool:
+    """Return whether a member would accept the token file. No file is private on a disk without modes."""
+    status = layout.token_file.stat()
+    return files.is_own(status) and files.is_private(status)
 
 
 def make_certificates(layout: Layout) -> None:
@@ -240,7 +248,9 @@ def make_directory(layout: Layout) -> None:
     root = layout.root
     if root.exists() and not root.is_dir():
         raise NotOurs(f"{root} is not a directory; choose another path with --data")
-    if root.is_dir() and any(path.name != LOCK for path in root.iterdir()):
+    if root.is_dir() and any(
+        path.name != LOCK and not files.is_left_by_system(path.name) for path in root.iterdir()
+    ):
         raise NotOurs(
             f"{root} is not empty and raftkv did not create it (it has no {MARKER}); "
             f"choose another directory with --data"

@@ -9,6 +9,9 @@ from raftkv.lab.cluster.layout import DEFAULT_PORTS, HOST
 from raftkv.platform.network import reuse_address
 from raftkv.platform.processes import command_line, is_port_closing, port_holder
 
+_ANSWER_SECONDS = 0.1
+"""Seconds after which a port counts as silent. Windows takes two seconds to refuse a connection."""
+
 _COMMAND_WIDTH = 120
 _MIN_PORT, _MAX_PORT = 10_000, 32_768
 """Range of ``free_ports``. Ephemeral ports start at 32768 on Linux and at 49152 on macOS and Windows."""
@@ -21,7 +24,20 @@ _reserved: deque[int] = deque()
 
 
 def is_free(port: int) -> bool:
-    """Return whether a server could listen on the port now."""
+    """Return whether a server could listen on the port now, and would get all connections to it."""
+    # On macOS and Windows, a bind to the loopback address succeeds beside a listener on the wildcard address.
+    return _can_listen(port) and not _answers(port)
+
+
+def _answers(port: int) -> bool:
+    with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
+        probe.settimeout(_ANSWER_SECONDS)
+        reuse_address(probe)
+        # A socket whose own, ephemeral port happens to be this one connects to itself.
+        return probe.connect_ex((HOST, port)) == 0 and probe.getsockname()[1] != port
+
+
+def _can_listen(port: int) -> bool:
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
         reuse_address(probe)  # like asyncio
         try:

@@ -1,6 +1,8 @@
 """The file that records a detached process, so that a later command finds it again."""
 
 import json
+from collections.abc import Sequence
+from itertools import pairwise
 from pathlib import Path
 
 from raftkv.platform import files
@@ -12,12 +14,16 @@ __all__ = ["Process", "command_line", "load", "save", "wait_until"]
 def save(process: Process, path: Path) -> None:
     """Write a process's identity to a file atomically."""
     draft = path.with_suffix(".new")
-    draft.write_text(json.dumps(process._asdict()) + "\n", encoding="utf-8")
+    fields = {**process._asdict(), "directory": str(path.parent.resolve())}
+    draft.write_text(json.dumps(fields) + "\n", encoding="utf-8")
     files.replace(draft, path)
 
 
 def load(path: Path) -> Process | None:
-    """Read a process written by ``save``. Return None if the file is missing or invalid."""
+    """Read a process written by ``save``. Return None if the file is missing or invalid.
+
+    A file that was copied along with its directory gives None too: the process belongs to the original.
+    """
     try:
         fields = json.loads(path.read_text(encoding="utf-8"))
         pid, started, command = fields["pid"], fields["started"], fields["command"]
@@ -25,7 +31,27 @@ def load(path: Path) -> Process | None:
         return None
     if not isinstance(pid, int) or pid <= 1 or not isinstance(started, str) or not isinstance(command, list):
         return None
-    return Process(pid, started, tuple(str(word) for word in command), _mark(fields.get("mark")))
+    words = tuple(str(word) for word in command)
+    if _is_copy(path.parent, fields.get("directory") or _directory_in(words)):
+        return None
+    return Process(pid, started, words, _mark(fields.get("mark")))
+
+
+def _directory_in(command: Sequence[str]) -> str:
+    """Return the directory of a member that a release up to 0.3.0 started, which did not record it."""
+    data_dirs = [value for flag, value in pairwise(command) if flag == "--data-dir"]
+    return str(Path(data_dirs[0]).parent) if data_dirs else ""
+
+
+def _is_copy(directory: Path, original: object) -> bool:
+    if not original or not isinstance(original, str):
+        return False
+    try:
+        return not directory.samefile(original)
+    except (FileNotFoundError, NotADirectoryError):
+        return False  # the directory was moved
+    except (OSError, ValueError):
+        return True
 
 
 def _mark(value: object) -> str:

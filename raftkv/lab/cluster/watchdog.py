@@ -157,7 +157,12 @@ def _start(request: dict[str, Any], started: list[Process]) -> dict[str, Any]:
 
 
 def _clean_up(started: Sequence[Process], directory: Path) -> None:
-    for tree in [tree for process in started if (tree := ProcessTree(*process)).kill()]:
+    killed = []
+    for process in started:
+        tree = ProcessTree(*process)
+        if tree.kill():
+            killed.append(tree)
+    for tree in killed:
         tree.wait_gone(EXIT_SECONDS)
     if (directory / CLUSTER).exists():
         from raftkv.lab.cluster.cluster import LocalCluster  # slow to import, and chaos runs do not need it

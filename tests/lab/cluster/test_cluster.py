@@ -1,11 +1,14 @@
-"""The local cluster does not lose data that it has no record of, or cannot find."""
+"""The local cluster owns only what it started, and loses no data that it has no record of."""
 
+import json
+import shutil
 from pathlib import Path
 
 import pytest
 
 from raftkv.lab.cluster import LocalCluster, free_ports
-from raftkv.lab.cluster.errors import ClusterRunning, NotOurs
+from raftkv.lab.cluster.errors import ClusterRunning, NotHealthy, NotOurs
+from raftkv.platform import files
 
 
 def test_clean_refuses_while_an_unrecorded_member_is_running(tmp_path: Path) -> None:
@@ -32,3 +35,60 @@ def test_link_to_an_unmounted_disk_is_left_alone(tmp_path: Path) -> None:
     with pytest.raises(NotOurs, match="is its disk mounted"):
         LocalCluster.open_or_create(root, 1, free_ports(2))
     assert root.is_symlink()
+
+
+@pytest.fixture
+def cluster(tmp_path: Path):
+    cluster = LocalCluster.open_or_create(tmp_path / "cluster", 1, free_ports(2), chaos=True)
+    yield cluster
+    if cluster.layout.root.exists():
+        cluster.down()
+
+
+def test_a_copy_of_the_directory_leaves_the_original_alone(cluster: LocalCluster, tmp_path: Path) -> None:
+    cluster.up()
+    copy = LocalCluster.open(shutil.copytree(cluster.layout.root, tmp_path / "copy"))
+    assert copy.down() == []
+    record = copy.layout.process_file(copy.layout.members[0])
+    as_released = {
+        name: value for name, value in json.loads(record.read_text()).items() if name != "directory"
+    }
+    record.write_text(json.dumps(as_released))
+    assert copy.down() == []
+    with pytest.raises(NotHealthy, match="must be running"):
+        copy.add(free_ports(2))
+    assert cluster.down() == ["n1"]
+
+
+@pytest.mark.parametrize("name", [".DS_Store", "Thumbs.db", "desktop.ini", "._n1"])
+def test_a_file_of_the_desktop_does_not_block_a_new_cluster(cluster: LocalCluster, name: str) -> None:
+    root = cluster.layout.root
+    (root / name).touch()
+    assert [path.name for path in cluster.clean()] == (["._n1"] if name == "._n1" else [])
+    root.mkdir(exist_ok=True)
+    (root / name).touch()
+    assert LocalCluster.open_or_create(root, 1, free_ports(2)).layout.token != cluster.layout.token
+
+
+def test_a_token_that_others_could_read_is_replaced(cluster: LocalCluster) -> None:
+    token = cluster.layout.token_file
+    token.write_text("known to others")
+    token.chmod(0o777)
+    cluster.up()
+    assert token.read_text() != "known to others"
+    assert files.is_private(token.stat())
+
+
+def test_faults_work_on_a_disk_without_modes(cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    open_file, said = files.open_file, []
+
+    def without_modes(path, flags):
+        descriptor = open_file(path, flags)
+        Path(path).chmod(0o777)
+        return descriptor
+
+    monkeypatch.setattr(files, "open_file", without_modes)
+    cluster = LocalCluster.open(cluster.layout.root, said.append)
+    cluster.up()
+    assert "cannot keep" in said[0]
+    cluster.faults().heal()

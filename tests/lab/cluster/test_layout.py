@@ -127,7 +127,7 @@ def test_member_options_are_stored_and_reach_the_command_line(tmp_path: Path) ->
     words = " ".join(member_command(kind, kind.members[0]))
     assert "--core my.py:Mine" in words
     assert "--initial-cluster-state existing" in words
-    assert f"--chaos true --chaos-token-file {kind.root}" in words
+    assert "--chaos true" in words
 
 
 def test_a_core_runs_on_the_members_that_are_named(tmp_path: Path) -> None:
@@ -162,6 +162,14 @@ def test_token_file_is_private_and_created_once(tmp_path: Path) -> None:
     layouts.make_token(layout)
     assert layout.token_file.read_text() == first
     assert layout.token_file.stat().st_mode & 0o777 == 0o600
+
+
+def test_empty_token_file_of_an_interrupted_start_is_replaced(tmp_path: Path) -> None:
+    layout = plan(tmp_path / "c", 1)
+    layouts.make_directory(layout)
+    layout.token_file.touch()
+    layouts.make_token(layout)
+    assert layout.token_file.read_text().strip() and layouts.is_token_private(layout)
 
 
 def test_member_is_found_by_its_number(tmp_path: Path) -> None:

@@ -217,3 +217,22 @@ UNLIMITED = -1
 def test_the_grader_sets_the_limits_that_the_system_accepts(refused, before, address_space, data, cpu):
     limits = json.loads(run_python(SANDBOX.format(refused=refused, before=before)).splitlines()[0])
     assert limits == [address_space, data, cpu, 0]
+
+
+def test_a_reused_pid_is_not_recognized_whatever_the_hash_of_psutil_is(monkeypatch, tmp_path):
+    remove_proc(monkeypatch, tmp_path)
+    monkeypatch.setattr(psutil.Process, "__hash__", lambda self: hash(self.pid))  # as from psutil 8 on
+    recorded = processes.Process.of(os.getpid(), processes.new_mark())
+    assert recorded.is_alive()
+    monkeypatch.setattr(psutil.Process, "create_time", lambda self: 1.0)
+    assert not recorded.is_alive()
+    assert not recorded._replace(started=str(os.getpid())).is_alive(), "as release 0.3.0 recorded it"
+
+
+def test_a_process_that_a_release_recorded_with_a_hash_is_recognized_by_its_mark(monkeypatch, tmp_path):
+    remove_proc(monkeypatch, tmp_path)
+    process = processes.start([sys.executable, "-c", REPORT], tmp_path / "log", {})
+    try:
+        assert wait_until(process._replace(started="-4711").is_alive, SECONDS)
+    finally:
+        process.kill()

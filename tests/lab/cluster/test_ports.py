@@ -108,3 +108,12 @@ def test_free_ports_are_distinct_free_and_below_the_ephemeral_range() -> None:
     assert all(10_000 <= port < 32_768 for port in found)
     assert not set(found) & set(DEFAULT_PORTS)
     assert all(ports.is_free(port) for port in found)
+
+
+def test_a_port_is_not_free_if_a_bind_succeeds_beside_its_listener(monkeypatch: pytest.MonkeyPatch) -> None:
+    """On macOS, a bind to 127.0.0.1 succeeds although another program listens on 0.0.0.0."""
+    monkeypatch.setattr(ports, "_can_listen", lambda port: True)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
+        assert not ports.is_free(port)
+    assert ports.is_free(port)
