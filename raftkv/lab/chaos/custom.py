@@ -21,7 +21,8 @@ class Node:
 
     The node listens on ``host``, at ``port`` for clients and at ``peer_port`` for other nodes. Everyone else
     must connect to ``address`` or ``peer_address``, which are the proxies that inject the network faults.
-    ``directory`` survives restarts, and ``cluster`` lists all nodes, including this one.
+    ``directory`` survives restarts, and ``cluster`` lists all nodes, including this one. ``extra_ports`` are
+    the further free ports that the class asked for; they have no proxies.
     """
 
     name: str
@@ -32,3 +33,4 @@ class Node:
     address: tuple[str, int]
     peer_address: tuple[str, int]
     cluster: Sequence["Node"] = field(repr=False, compare=False)
+    extra_ports: tuple[int, ...] = ()

@@ -42,7 +42,12 @@ async def execute(options: RunOptions, on_progress: Callable[[Progress], None]) 
 
     Raises ``ConfigError`` or ``ChaosError``, before starting anything, if the options cannot be run.
     """
-    subject = _NODE if options.node is not None else _CUSTOM if is_custom(options.system) else _ETCD
+    if options.node is not None:
+        subject = _NODE
+    elif is_custom(options.system):
+        subject = _CUSTOM
+    else:
+        subject = _ETCD
     _validate(options, subject)
     parts = subject.build(options)
     kinds = kinds_for(options.faults, parts.system)

@@ -1,4 +1,4 @@
-"""The interfaces of a system under test and of a fault."""
+"""The interfaces of a system under test and of a fault, and the clock that they share."""
 
 import asyncio
 from abc import ABC, abstractmethod
@@ -6,9 +6,9 @@ from collections.abc import Callable, Coroutine, Mapping, Sequence
 from enum import StrEnum
 from pathlib import Path
 from random import Random
+from time import perf_counter
 from typing import Any, NamedTuple, Protocol
 
-from raftkv.lab.chaos.clock import Clock
 from raftkv.lab.chaos.errors import NotApplicable
 from raftkv.lab.chaos.proxy.link import Impairment, Way
 
@@ -17,6 +17,30 @@ RUNNING = "running"
 
 UNFINISHED = "the run ended first"
 """The ``error`` of a fault that was active when its run was cut short."""
+
+MIN_STEP_SECONDS = 1e-7
+"""Smallest difference in seconds between two readings of the run's clock."""
+
+
+class Clock:
+    """The run's clock in seconds, which is 0 when the clients start and negative before.
+
+    It is strictly increasing, so a client's response always precedes its next call. The event loop's clock is
+    too coarse for that: uvloop's has milliseconds.
+    """
+
+    def __init__(self) -> None:
+        self._zero = perf_counter() + 3600.0
+        self._last = -7200.0
+
+    def begin(self) -> None:
+        """Set the clock to 0."""
+        self._zero, self._last = perf_counter(), 0.0
+
+    def __call__(self) -> float:
+        """Return the time."""
+        self._last = max(perf_counter() - self._zero, self._last + MIN_STEP_SECONDS)
+        return self._last
 
 
 class Capability(StrEnum):
@@ -75,6 +99,8 @@ class System(ABC):
     capabilities: frozenset[Capability] = frozenset()
     on_request: frozenset[str] = frozenset()
     """The fault groups that ``--faults all`` leaves out."""
+    election_seconds = 0.0
+    """How long the system says that it takes to replace a leader, or 0 if it does not say."""
     recovers_unseen = False
     """Whether only the clients' progress shows that the system has recovered from a fault."""
 

@@ -79,7 +79,8 @@ class RunOptions(NamedTuple):
             elif flag == "--endpoints":
                 words += [flag, ",".join(value)]
             elif isinstance(value, float):
-                words += [flag, f"{value:.12g}{'s' * (flag == '--timeout')}"]
+                unit = "s" if flag == "--timeout" else ""
+                words += [flag, f"{value:.12g}{unit}"]
             else:
                 words += [flag] if value is True else [flag, str(value)]
         return words

@@ -218,7 +218,8 @@ class Run:
             for check in self._parts.checks:
                 check.conclude(record)
             self._clients.conclude(record)
-            for name, end in () if self._lost_a_node() else self._system.crashes[:1]:
+            if self._system.crashes and not self._lost_a_node():
+                name, end = self._system.crashes[0]
                 record.findings.append(violation(CRASHES, "crash", f"{name} exited unexpectedly:\n{end}"))
             if decide is None:
                 judge(record, Thresholds.of(record.facts), self._system.logs().values())

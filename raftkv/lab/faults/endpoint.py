@@ -14,8 +14,9 @@ from raftkv.lab.faults.control import FaultController
 from raftkv.lab.faults.spec import TOKEN_VARIABLE, decode
 from raftkv.platform import files
 from raftkv.server.api.debug.endpoints import PREFIX, error_response, json_response
+from raftkv.server.api.decoding import BodyBudget
 from raftkv.server.api.http import replies
-from raftkv.server.api.http.body import BodyBudget, BodyTooSlow, read_body
+from raftkv.server.api.http.body import BodyTooSlow, read_body
 from raftkv.server.api.http.cors import host_of
 from raftkv.server.api.http.replies import EndpointHandler, Query
 from raftkv.server.config import is_loopback

@@ -77,6 +77,9 @@ class FaultyTransport:
             peer, deadline, lambda _: self._transport.fetch_snapshot(peer, index, term, offset)
         )
 
+    def has_stream_from(self, peer: int) -> bool:
+        return self._transport.has_stream_from(peer)
+
     def connection(self, peer: int) -> Connection | None:
         """See ``Transport``. Return None while the outgoing link is cut, as a real cut breaks the stream."""
         link = self.links.get((self._member_id, peer))

@@ -200,10 +200,12 @@ class LeaseWorkload(BaseWorkload[LeaseClient]):
 
     def _longest_ttl(self) -> int:
         """Return the longest TTL that was granted, or may have been."""
-        grants = (
-            one for one in self.operations() if one.input[0] == "grant" and one.input[2] <= MAX_LEASE_TTL
-        )
-        return max([MAX_TTL_SECONDS, *(one.input[2] for one in grants)])
+        longest = MAX_TTL_SECONDS
+        for one in self.operations():
+            match one.input:
+                case ("grant", _, ttl) if ttl <= MAX_LEASE_TTL:
+                    longest = max(longest, ttl)
+        return longest
 
     def _grace(self) -> float:
         return GRACE_SECONDS + SLOW_CLOCK_FRACTION * (self._longest_ttl() - MAX_TTL_SECONDS)

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple, Protocol
 from raftkv import errors
 from raftkv._moved import renamed
 from raftkv.client import errors as outcome
-from raftkv.client.retry import Effect, effect_of
+from raftkv.client.classification import Effect, effect_of
 from raftkv.errors import RaftKvError
 from raftkv.lab.checkers.history import Change, Outcome
 from raftkv.lab.checkers.verdict import Verdict

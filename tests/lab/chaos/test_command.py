@@ -18,7 +18,7 @@ from raftkv.lab.cluster import free_ports, launcher
 
 GROUPS = "kill,partition"
 RUNS = [
-    ("raftkv", "kv", GROUPS, "mvcc-kv"),
+    pytest.param("raftkv", "kv", GROUPS, "mvcc-kv", marks=pytest.mark.smoke),
     # No compactions or kills: etcd 3.5.1 loses events and entries under them (docs/lab/results.md).
     pytest.param("etcd", "register", "partition,pause", "cas-register", marks=pytest.mark.long),
 ]
@@ -178,7 +178,11 @@ def test_failover_time_is_measured(pause: list[str], capsys: pytest.CaptureFixtu
         (["--endpoints", "http://127.0.0.1:1"], "must be given together"),
         (["--system", "external"], "must be given together"),
         (["--system", "external", "--endpoints", "nonsense"], "endpoint 'nonsense'"),
-        (["--system", "etcd", "--faults", "kill,torn"], "etcd does not support the fault group torn"),
+        pytest.param(
+            ["--system", "etcd", "--faults", "kill,torn"],
+            "etcd does not support the fault group torn",
+            marks=pytest.mark.extra,
+        ),
         (["--time", "soon"], "--time"),
         (["--time", "0"], "--time"),
         (["--junit", "/nowhere/junit.xml"], "its directory does not exist"),

@@ -23,11 +23,13 @@ def test_default_matrix_has_all_groups_and_all_workloads_but_unfenced() -> None:
     assert len(found) == len(workloads) * len(groups)
 
 
+@pytest.mark.extra
 def test_system_gets_only_the_groups_that_it_supports() -> None:
     assert "disk" not in {cell.faults for cell in cells("kv", "each", "etcd")}
     assert {cell.faults for cell in cells("kv", "each", "external")} == {"client-links", "all"}
 
 
+@pytest.mark.extra
 def test_workloads_and_groups_can_be_named() -> None:
     assert [tuple(cell) for cell in cells("unfenced,kv", "kill,pause", "raftkv")] == [
         ("unfenced", "kill"), ("unfenced", "pause"), ("kv", "kill"), ("kv", "pause"),

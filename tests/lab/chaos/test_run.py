@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from raftkv.lab.chaos.clients.workers import OPERATION_SECONDS
-from raftkv.lab.chaos.clock import Clock
 from raftkv.lab.chaos.errors import ChaosError
+from raftkv.lab.chaos.interface import Clock
 from raftkv.lab.chaos.options import RunOptions, run_facts
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report.run_dir import RunDirectory, write_run_directory
@@ -24,6 +24,7 @@ from raftkv.lab.checkers.verdict import Validity
 from raftkv.server.config import Config
 from tests.client.fake import Member, answers
 from tests.lab.chaos.fakes import InProcess, NoFaults, Restarts, ignore_progress
+from tests.waiting import TIMEOUT_SECONDS
 
 SETTINGS = RunOptions("raftkv", 3, "kv", "none", 1.0, 7, Path(), clients=6)
 
@@ -39,12 +40,20 @@ class WholeRun(Run):
         await super().run(self.under_faults(self.nemesis, ignore_progress))
 
 
+class CountedRun(WholeRun):
+    """A run that lasts until it has enough operations, however slow the machine is."""
+
+    def _keeps_going(self, faults):
+        is_short = len(self._clients.traffic.acknowledged) <= 20 and self._system.clock() < TIMEOUT_SECONDS
+        return is_short or super()._keeps_going(faults)
+
+
 @pytest.mark.parametrize("workload", ["kv", "register", "rw-register"])
 @pytest.mark.parametrize("through", ["http", "client"])
 async def test_correct_system_has_no_violation_and_valid_history_files(
     workload: str, through: str, tmp_path: Path
 ) -> None:
-    run = WholeRun(InProcess(tmp_path), workload, settings=SETTINGS._replace(through=through))
+    run = CountedRun(InProcess(tmp_path), workload, settings=SETTINGS._replace(through=through))
     await run.run()
     record = run.record
     assert record.verdict in (RunVerdict.PASSED, RunVerdict.INCONCLUSIVE), record.findings
@@ -58,6 +67,30 @@ async def test_correct_system_has_no_violation_and_valid_history_files(
     for model, file in RunDirectory(tmp_path / "run").histories().items():
         assert model in MODELS
         assert examine_file(file, model).verdict.validity is Validity.VALID
+
+
+@pytest.mark.parametrize(("workload", "verb"), [("watch", "watch"), ("election", "observe")])
+async def test_a_stream_that_does_not_open_in_time_has_no_unknown_outcome(workload, verb, tmp_path):
+    """One stall of the machine makes all streams time out that are just opening."""
+
+    def stalling_port(node, seconds):
+        port = make_port(node, seconds)
+        open_stream = getattr(port, verb)
+
+        def stall_until_the_final_operations(request):
+            if run._phase == "final reads":
+                return open_stream(request)
+            port.requests += 1
+            raise TimeoutError
+
+        setattr(port, verb, stall_until_the_final_operations)
+        return port
+
+    run = WholeRun(InProcess(tmp_path), workload, settings=SETTINGS._replace(clients=30))
+    make_port, run._clients.make_port = run._clients.make_port, stalling_port
+    await run.run()
+    outcomes = {one.outcome for one in run.record.operations if one.words.startswith(verb)}
+    assert outcomes == {"fail"}
 
 
 async def test_restarting_nodes_causes_no_violation(tmp_path: Path) -> None:

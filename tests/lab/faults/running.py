@@ -1,9 +1,8 @@
 """Members with fault injection, built as by ``raftkv serve`` but running in one event loop."""
 
 import asyncio
-import io
 import json
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -13,10 +12,10 @@ import aiohttp
 from raftkv.lab.cluster.fault_client import FaultClient
 from raftkv.lab.cluster.ports import free_ports
 from raftkv.lab.faults.spec import FaultSpec, LinkFault
-from raftkv.lab.member import build
 from raftkv.raft import Role
 from raftkv.server.config import Config
-from raftkv.server.main import EventLog, Server
+from tests.server.in_loop import Running, start
+from tests.waiting import until
 
 TOKEN = "0123456789abcdef-of-the-tests"
 SECONDS = 60.0
@@ -61,13 +60,13 @@ def configs(folder: Path, size: int = 1, **changes: str) -> list[Config]:
 class Member:
     """A running member, with its fault client and its log."""
 
-    def __init__(self, server: Server, lines: io.StringIO, session: aiohttp.ClientSession) -> None:
-        self.server = server
-        self.name = server.config.name
-        self.url = server.config.listen_client_urls[0]
+    def __init__(self, started: Running, session: aiohttp.ClientSession) -> None:
+        self.server = started.server
+        self.task = started.task
+        self.name = self.server.config.name
+        self.url = self.server.config.listen_client_urls[0]
         self.faults = FaultClient(session, self.url, TOKEN)
-        self.task = asyncio.create_task(server.run())
-        self._lines = lines
+        self._lines = started.lines
         self._session = session
 
     @property
@@ -94,16 +93,6 @@ class Member:
         await asyncio.wait({self.task})
 
 
-async def until(condition: Callable[[], Awaitable[bool] | bool]) -> None:
-    """Wait until the condition holds."""
-    async with asyncio.timeout(SECONDS):
-        while True:
-            met = condition()
-            if met if isinstance(met, bool) else await met:
-                return
-            await asyncio.sleep(0.02)
-
-
 @asynccontextmanager
 async def running(settings: list[Config]) -> AsyncIterator[list[Member]]:
     """Run members until they serve clients and have a leader, and stop them after the block."""
@@ -111,10 +100,10 @@ async def running(settings: list[Config]) -> AsyncIterator[list[Member]]:
         session = await stack.enter_async_context(aiohttp.ClientSession())
         members = []
         for config in settings:
-            lines = io.StringIO()
-            members.append(Member(await build(config, EventLog(config, lines)), lines, session))
+            started = await start(config)
+            members.append(Member(started, session))
             stack.push_async_callback(members[-1].stop)
-        await until(lambda: all("started as" in member.log or member.task.done() for member in members))
+            await started.serving()
         await until(members[0].can_write)
         yield members
 

@@ -10,7 +10,8 @@ import pytest
 from raftkv.errors import StorageError
 from raftkv.lab.cluster.fault_client import FaultRefused
 from raftkv.lab.faults.spec import ClockFault, DiskFault, FaultSpec, LinkFault
-from tests.lab.faults.running import Member, configs, leader_of, running, set_links, until
+from tests.lab.faults.running import Member, configs, leader_of, running, set_links
+from tests.waiting import until
 
 
 async def test_full_disk_refuses_writes_until_there_is_space(tmp_path: Path) -> None:

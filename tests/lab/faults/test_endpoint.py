@@ -20,8 +20,9 @@ from raftkv.server.api.http import connection
 from raftkv.server.config import Config
 from raftkv.server.main import EventLog
 from raftkv.server.storage.disk import FileDisk
-from tests.lab.faults.running import TOKEN, Member, configs, running, token_file, until
+from tests.lab.faults.running import TOKEN, Member, configs, running, token_file
 from tests.server.api.http.client import exchange, parse
+from tests.waiting import until
 
 PATH = "/raftkv/v1/chaos"
 NO_DISK_EFFECTS = {"fsyncs_delayed": 0, "delayed_ms": 0.0, "fsyncs_failed": 0, "refused": 0}

@@ -8,7 +8,7 @@ from typing import Any
 
 from raftkv.lab.checkers import Validity
 from raftkv.lab.checkers.history import Outcome
-from raftkv.lab.sim.checks.reference import LogReplay
+from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.clients import SimPort
 from raftkv.lab.sim.scenario import Scenario
 from raftkv.lab.workloads import make
@@ -92,10 +92,7 @@ def play(
         outcomes: list[tuple[int, OperationWords, Outcome]] = []
         work = _Play(stage, workload, outcomes, bend, timeout)
         stage.loop.run_until_complete(work.all(seed, clients, words, last=last))
-        ledger = stage.world.observer.ledger
-        replay = LogReplay(ledger.committed)
-        replay.run()
-        return Played(workload, replay.truth, outcomes, work.odd)
+        return Played(workload, history_of(stage.world).change_log(), outcomes, work.odd)
     finally:
         stage.close()
 

@@ -2,7 +2,7 @@
 
 ========================  ==========================================================================
 ``acknowledged``          at least ``--min-ops`` operations were acknowledged; their rate does not matter
-``unknown``               under 20 % of the operations that may have had an effect have an unknown outcome
+``unknown``               under 20 % of the operations that may have had an effect are indeterminate
 ``fault share``           a fault is active for at least 60 % of the time
 ``kinds``                 each chosen kind of fault was covered at least once: it had an effect, and at least
                           ``--min-ops`` operations were acknowledged during it and in the 10 s after it
@@ -219,9 +219,13 @@ def shortcomings(statistics: Statistics, thresholds: Thresholds) -> list[str]:
             f"at least {thresholds.min_ops} needed (--min-ops); raise --time"
         )
     if statistics.unknown_share >= MAX_UNKNOWN_SHARE:
+        if thresholds.kinds:
+            advice = "choose fewer --faults, or refuse what cannot be served"
+        else:
+            advice = "no fault was injected, so the system or the machine is too slow: lower --clients"
         reasons.append(
-            f"{statistics.unknown_share:.0%} of the operations have an unknown outcome; "
-            f"must be under {MAX_UNKNOWN_SHARE:.0%}; choose fewer --faults, or refuse what cannot be served"
+            f"{statistics.unknown_share:.0%} of the operations are indeterminate; "
+            f"must be under {MAX_UNKNOWN_SHARE:.0%}; {advice}"
         )
     if thresholds.kinds:
         reasons += _fault_shortcomings(statistics, thresholds)

@@ -6,7 +6,7 @@ from typing import Any
 
 from raftkv.lab.chaos.checks.coverage import Thresholds, measure, shortcomings
 from raftkv.lab.chaos.record import Record, RunVerdict
-from raftkv.lab.checkers.history import Operation
+from raftkv.lab.checkers.history import NamedProcess, Operation
 from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.registry import MODELS
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
@@ -67,15 +67,25 @@ def verdict_of(findings: Sequence[Finding], error: str, reasons: Sequence[str]) 
 
 
 def with_times(verdict: Verdict, times: Sequence[float]) -> Verdict:
-    """Replace the event positions in a verdict's operations with times in seconds."""
+    """Replace the event positions in a verdict's operations with times in seconds.
+
+    The operations also get back the process numbers that they had in the run.
+    """
 
     def timed(operations: tuple[Operation, ...]) -> tuple[Operation, ...]:
         return tuple(
-            one._replace(call=_at(one.call, times), returned=_at(one.returned, times)) for one in operations
+            one._replace(
+                process=_in_run(one.process), call=_at(one.call, times), returned=_at(one.returned, times)
+            )
+            for one in operations
         )
 
     anomalies = tuple(one._replace(operations=timed(one.operations)) for one in verdict.anomalies)
     return verdict._replace(refused=timed(verdict.refused), anomalies=anomalies)
+
+
+def _in_run(process: int) -> int:
+    return process.in_file if isinstance(process, NamedProcess) and process.in_file is not None else process
 
 
 def _at(position: Any, times: Sequence[float]) -> Any:

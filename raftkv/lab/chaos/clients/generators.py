@@ -170,11 +170,14 @@ def _is_integers(value: Any) -> bool:
 
 
 def _steps(words: str, is_read: Callable[[Any], bool]) -> Expected:
+    def is_step(step: Any) -> bool:
+        if not isinstance(step, list) or len(step) != 3:
+            return False
+        verb, _key, value = step
+        return verb != "r" or is_read(value)
+
     def accepts(value: Any) -> bool:
-        return isinstance(value, list) and all(
-            isinstance(step, list) and len(step) == 3 and (step[0] != "r" or is_read(step[2]))
-            for step in value
-        )
+        return isinstance(value, list) and all(map(is_step, value))
 
     return Expected(f"its steps, with {words} in each read", accepts)
 

@@ -5,6 +5,7 @@ import json
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Callable, Sequence
+from functools import partial
 from itertools import cycle, islice
 from random import Random
 from typing import Generic, NamedTuple, TypeVar
@@ -16,10 +17,8 @@ from raftkv.lab.chaos.clients.traffic import (
     BACKOFF_SECONDS,
     FINAL_OPERATIONS,
     FINAL_SECONDS,
-    MAX_THINK_SECONDS,
-    WAIT_SECONDS,
     Traffic,
-    backoff,
+    think_and_back_off,
     together,
 )
 from raftkv.lab.chaos.errors import ChaosViolation
@@ -27,6 +26,7 @@ from raftkv.lab.chaos.interface import System
 from raftkv.lab.chaos.options import RunOptions
 from raftkv.lab.chaos.record import Record
 from raftkv.lab.checkers.elle.levels import STRICT
+from raftkv.lab.checkers.formats.records import RW_REGISTER
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.linearizability.models import CasRegister, Model
 from raftkv.lab.checkers.registry import report_text
@@ -115,10 +115,8 @@ class KeyedClients(ABC, Generic[C]):
         if (read := self.plan.generator.read) is None:
             return
         changes = (call for call in self.calls if _succeeded(call) and call.output is not False)
-        keys, nodes = (
-            list(dict.fromkeys(key for call in changes for key in call.keys_written)),
-            self.system.nodes,
-        )
+        keys = list(dict.fromkeys(key for call in changes for key in call.keys_written))
+        nodes = self.system.nodes
 
         async def read_all(worker: int) -> None:
             turns = islice(cycle(nodes), worker, None)
@@ -169,6 +167,7 @@ class KeyedClients(ABC, Generic[C]):
         if self._report is not None and "satisfies" in self._report.examined.facts:
             record.facts["consistency"] = self.plan.consistency or STRICT
             record.facts["anomaly_types"] = self._report.examined.facts["anomaly_types"]
+            record.facts["undecided"] = self._report.examined.facts["undecided"]
 
     async def _work(
         self,
@@ -181,27 +180,26 @@ class KeyedClients(ABC, Generic[C]):
     ) -> None:
         """Run clients. With ``readers``, every second client of a node only reads, even while writes hang."""
 
-        async def work(worker: int) -> None:
-            node, failures = nodes[worker % len(nodes)], 0
+        async def operate(worker: int) -> Outcome | None:
+            node = nodes[worker % len(nodes)]
             is_reader = readers and worker // len(nodes) % 2 == 1 and self.plan.generator.read is not None
-            while keep_going():
-                await self.traffic.turn(self._random, keep_going)
-                only_reads = read_only or is_reader or not self.traffic.may_write(node)
-                if (request := self.generate(worker + 1, read_only=only_reads)) is None:
-                    await asyncio.sleep(WAIT_SECONDS)
-                    continue
-                call = await self.call(worker + 1, node, request)
-                failures = 0 if _succeeded(call) else failures + 1
-                await asyncio.sleep(self._pause(failures))
+            only_reads = read_only or is_reader or not self.traffic.may_write(node)
+            if (request := self.generate(worker + 1, read_only=only_reads)) is None:
+                return None
+            call = await self.call(worker + 1, node, request)
+            return call.outcome
 
-        await together(map(work, range(workers)))
+        await together(
+            self.traffic.run_client(self._random, keep_going, partial(operate, worker), self._pause)
+            for worker in range(workers)
+        )
 
-    def _pause(self, failures: int) -> float:
+    def _pause(self, random: Random, failures: int) -> float:
         """Return the seconds between two operations of a client."""
-        return self._random.uniform(0.0, MAX_THINK_SECONDS) + backoff(failures)
+        return think_and_back_off(random, failures)
 
     def _process(self, worker: int) -> int:
-        """Return a client's process number. As in Jepsen, an unknown outcome retires a number."""
+        """Return a client's process number. As in Jepsen, an indeterminate operation retires it."""
         return worker + MAX_CLIENTS * self._generations[worker]
 
     def _note(self, call: C) -> None:
@@ -211,12 +209,15 @@ class KeyedClients(ABC, Generic[C]):
             self._source.seen[call.key] = call.output if call.f == "read" else call.written
 
     def _lines(self) -> list[str]:
-        claim = {"consistency": self.plan.consistency} if self.plan.consistency else {}
+        claim: dict[str, object] = {"consistency": self.plan.consistency} if self.plan.consistency else {}
+        if self.plan.generator.model == RW_REGISTER:
+            claim["writes_follow_reads"] = True  # as Maelstrom assumes
         return history_lines(self.calls, {"model": self.plan.generator.model, **claim})
 
     def _check_outcomes(self) -> list[Finding]:
         """Check that each kind of operation has worked, and that enough operations have."""
-        count, worked = len(self.calls), {_kind(call) for call in self.calls if _had_effect(call)}
+        count = len(self.calls)
+        worked = {_kind(call) for call in self.calls if _had_effect(call)}
         errors = {_kind(call): call.error or "it always returned False" for call in self.calls}
         broken = [f"no {f} succeeded: {error}" for f, error in errors.items() if f not in worked]
         validity = Validity.UNKNOWN if broken else Validity.VALID

@@ -1,8 +1,10 @@
 """The pace of a run's clients: their rate, their quiet periods, and the count of their successes."""
 
 import asyncio
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from random import Random
+
+from raftkv.lab.checkers.history import Outcome
 
 CYCLE_SECONDS = 15.0
 """There is one quiet period in this many seconds, or in a shorter run."""
@@ -35,6 +37,11 @@ def backoff(failures: int) -> float:
     return min(BACKOFF_SECONDS * 2.0 ** min(failures - 1, 10), MAX_BACKOFF_SECONDS) if failures else 0.0
 
 
+def think_and_back_off(random: Random, failures: int) -> float:
+    """Return the usual pause in seconds between two operations of a client."""
+    return random.uniform(0.0, MAX_THINK_SECONDS) + backoff(failures)
+
+
 async def together(clients: Iterable[Coroutine[None, None, None]]) -> None:
     """Run clients concurrently. The first error cancels the others, and is raised as it is."""
     tasks = [asyncio.create_task(one) for one in clients]
@@ -65,6 +72,27 @@ class Traffic:
         self._seconds = seconds
         self._last_turn = 0.0
 
+    async def run_client(
+        self,
+        random: Random,
+        keep_going: Callable[[], bool],
+        operate: Callable[[], Awaitable[Outcome | None]],
+        pause: Callable[[Random, int], float] = think_and_back_off,
+    ) -> None:
+        """Run one client: wait for its turn, let it operate, and pause.
+
+        ``operate`` returns None if it sent no request. ``pause`` gets the number of consecutive failures.
+        """
+        failures = 0
+        while keep_going():
+            await self.turn(random, keep_going)
+            outcome = await operate()
+            if outcome is None:
+                await asyncio.sleep(WAIT_SECONDS)
+                continue
+            failures = 0 if outcome is Outcome.OK else failures + 1
+            await asyncio.sleep(pause(random, failures))
+
     async def turn(self, random: Random, keep_going: Callable[[], bool]) -> None:
         """Wait until a client may send its next request, or its last."""
         if self.rate:
@@ -81,7 +109,8 @@ class Traffic:
     def note_success(self, *, is_write: bool) -> None:
         """Count an acknowledged operation."""
         self.acknowledged.append(self._clock())
-        self.writes += is_write
+        if is_write:
+            self.writes += 1
 
     async def let_idle(self) -> None:
         """Stop all requests until ``is_silent`` is reset, and give those in flight time to finish.

@@ -4,6 +4,7 @@ import asyncio
 import json
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
+from functools import partial
 from random import Random
 from typing import Protocol
 
@@ -11,10 +12,7 @@ from raftkv.lab.chaos.clients.traffic import (
     BACKOFF_SECONDS,
     FINAL_OPERATIONS,
     FINAL_SECONDS,
-    MAX_THINK_SECONDS,
-    WAIT_SECONDS,
     Traffic,
-    backoff,
     together,
 )
 from raftkv.lab.chaos.errors import ChaosError
@@ -56,6 +54,13 @@ EDGE_SHARE = 0.1
 """The share of operations with values that programs get wrong, in a workload that has such operations."""
 
 MAX_ANSWER_CHARS = 200
+
+STREAM_VERBS = ("watch", "observe")
+"""The operations that only open a stream and listen.
+
+They change nothing, so one whose stream does not open in time has failed, as a read without a result has in
+Jepsen. They wait a second or less, so as indeterminate ones they would measure the machine's stalls.
+"""
 
 
 class CountingPort(Port, Protocol):
@@ -165,20 +170,17 @@ class _Worker:
         self._only_reads = number // per_round % 4 == 1
 
     async def work(self, random: Random, keep_going: Callable[[], bool]) -> None:
-        workers = self._workers
-        failures = 0
-        async with _Connection(workers, self._timeout) as connection:
-            while keep_going():
-                await workers.traffic.turn(random, keep_going)
-                node = workers.node_of(self._slot)
-                if (words := self._draw(random, node)) is None:
-                    await asyncio.sleep(WAIT_SECONDS)
-                    continue
-                port = await connection.to(node)
-                outcome = await self._do(words, node, port)
-                if port.requests:
-                    failures = 0 if outcome is Outcome.OK else failures + 1
-                await asyncio.sleep(random.uniform(0.0, MAX_THINK_SECONDS) + backoff(failures))
+        async with _Connection(self._workers, self._timeout) as connection:
+            operate = partial(self._operate, random, connection)
+            await self._workers.traffic.run_client(random, keep_going, operate)
+
+    async def _operate(self, random: Random, connection: "_Connection") -> Outcome | None:
+        node = self._workers.node_of(self._slot)
+        if (words := self._draw(random, node)) is None:
+            return None
+        port = await connection.to(node)
+        outcome = await self._do(words, node, port)
+        return outcome if port.requests else None
 
     def _draw(self, random: Random, node: str) -> OperationWords | None:
         """Return the next operation, or None if only reads are allowed now and the workload has none."""
@@ -229,6 +231,8 @@ class _Worker:
         return outcome
 
     def _record(self, words: OperationWords, node: str, begun: float, outcome: Outcome, error: str) -> None:
+        if outcome is Outcome.UNKNOWN and words[0] in STREAM_VERBS:
+            outcome, error = Outcome.FAIL, error or "the stream did not open in time"
         ended = None if outcome is Outcome.UNKNOWN else self._workers.clock()
         answer = self._client.answer() if outcome is Outcome.OK else None
         result = "" if answer is None else plain(answer)[:MAX_ANSWER_CHARS]
@@ -246,9 +250,8 @@ class _Worker:
         )
         self._workers.operations.append(done)
         if outcome is Outcome.OK:
-            self._workers.traffic.note_success(
-                is_write=False
-            )  # only the nemesis of other systems counts writes
+            # Only the nemesis of other systems counts writes.
+            self._workers.traffic.note_success(is_write=False)
         if outcome is Outcome.UNKNOWN:
             self._process += MAX_CLIENTS
 

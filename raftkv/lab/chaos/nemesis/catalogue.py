@@ -78,7 +78,7 @@ def _group(group: str, needs: Capability, lane: Lane, **defaults: Any) -> Callab
 
 _kill = _group("kill", Capability.PROCESSES, Lane.LIFECYCLE)
 _pause = _group("pause", Capability.PROCESSES, Lane.OTHER)
-_partition = _group("partition", Capability.LINKS, Lane.NETWORK, min_nodes=3)
+_partition = _group("partition", Capability.LINKS, Lane.NETWORK, min_nodes=2)
 _links = _group("links", Capability.LINKS, Lane.NETWORK, impairs=False, min_nodes=2)
 _clients = _group("client-links", Capability.CLIENT_LINKS, Lane.NETWORK, impairs=False)
 _torn = _group("torn", Capability.DISKS, Lane.OTHER)
@@ -109,8 +109,8 @@ KINDS: tuple[Kind, ...] = (
     _partition("partition-halves", Partition, partitions.halves),
     _partition("partition-deaf", Partition, partitions.deaf, preferred_seconds=REQUEST_TIMEOUT_SECONDS),
     _partition("partition-mute", Partition, partitions.mute),
-    _partition("partition-bridge", Partition, partitions.bridge),
-    _partition("partition-ring", Partition, partitions.ring, outage=True),
+    _partition("partition-bridge", Partition, partitions.bridge, min_nodes=3),
+    _partition("partition-ring", Partition, partitions.ring, outage=True, min_nodes=3),
     _partition("partition-flapping", partial(Partition, flapping=True), partitions.one_alone, needs=_TCP),
     _links("links-slow", Degraded, links.among_nodes, links.slow),
     _links("links-lossy", Degraded, links.among_nodes, links.lossy),
@@ -146,13 +146,23 @@ def kinds_for(text: str, system: System) -> tuple[Kind, ...]:
     able = [kind for kind in supported if kind.min_nodes <= len(system.nodes)]
     choices = list(dict.fromkeys(kind.group for kind in able))
     chosen: set[str] = set()
-    for word in () if text == "none" else map(str.strip, text.split(",")):
-        if word == "all" or word in choices:
-            chosen |= {*choices} - system.on_request if word == "all" else {word}
+    words = [] if text == "none" else [word.strip() for word in text.split(",")]
+    for word in words:
+        if word == "all":
+            chosen |= set(choices) - system.on_request
+        elif word in choices:
+            chosen.add(word)
         elif sizes := [kind.min_nodes for kind in supported if kind.group == word]:
             raise ConfigError(f"the fault group {word} needs at least {min(sizes)} nodes")
         else:
             problem = f"{system.name} does not support the fault group {word}"
             problem = problem if word in GROUPS else f"unknown fault group {word!r}"
             raise ConfigError(f"{problem}; choose from: all, none, {', '.join(choices)}")
-    return tuple(kind for kind in able if kind.group in chosen)
+    return tuple(_outlasting_election(kind, system) for kind in able if kind.group in chosen)
+
+
+def _outlasting_election(kind: Kind, system: System) -> Kind:
+    """Lengthen a fault that should depose the leader, if the system's elections are slow."""
+    if not kind.min_seconds:
+        return kind
+    return kind._replace(min_seconds=max(kind.min_seconds, system.election_seconds))

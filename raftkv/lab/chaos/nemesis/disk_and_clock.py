@@ -129,7 +129,9 @@ class WrongClock(EndpointFault):
         for name in self._last:
             if name in self._system.by_name:
                 with suppress(*_REQUEST_ERRORS):
-                    wrong += (await self._system.fault_client(name).look())["clock"]["offset_ms"] != 0
+                    faults = await self._system.fault_client(name).look()
+                    if faults["clock"]["offset_ms"] != 0:
+                        wrong += 1
         effects = await super().end()
         return [*effects, Effect("clocks seen to be wrong", wrong)] if wrong else effects
 

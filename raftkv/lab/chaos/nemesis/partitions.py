@@ -34,7 +34,7 @@ def leader_alone(random: Random, nodes: Sequence[str], leader: str) -> Cut:
 
 
 def halves(random: Random, nodes: Sequence[str], leader: str) -> Cut:
-    """Split the nodes in two; the larger side has a majority."""
+    """Split the nodes in two; of an odd number, the larger side has a majority."""
     shuffled = random.sample(nodes, len(nodes))
     half = len(nodes) // 2
     small, large = shuffled[:half], shuffled[half:]
@@ -86,8 +86,8 @@ class Partition:
         self._is_flapping = flapping
 
     async def begin(self, system: System, random: Random) -> Begun:
-        if len(system.nodes) < 3:
-            raise NotApplicable("a partition of two nodes leaves no majority")
+        if len(system.nodes) < 2:
+            raise NotApplicable("a single node cannot be partitioned")
         leader = await system.leader()
         self._system, self._cut = system, self._draw(random, system.nodes, leader)
         self._blocked = Blocked(system, self._cut.ways, random, flapping=self._is_flapping)

@@ -98,11 +98,12 @@ class FaultSchedule:
         self._begun = self._clock()
         end = self._begun + seconds
         async with asyncio.TaskGroup() as lanes:
-            if self._interval and self.kinds:
+            if not self._interval:
+                for lane in Lane:
+                    if kinds := [kind for kind in self.kinds if kind.lane == lane]:
+                        lanes.create_task(self._run_lane(lane, kinds, end))
+            elif self.kinds:
                 lanes.create_task(self._run_spaced(end))
-            for lane in () if self._interval else Lane:
-                if kinds := [kind for kind in self.kinds if kind.lane == lane]:
-                    lanes.create_task(self._run_lane(lane, kinds, end))
             await asyncio.sleep(seconds)
         await self._system.heal()
         needed = 1 if self._interval else kinds_needed(len(self.kinds), seconds)

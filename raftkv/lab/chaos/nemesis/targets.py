@@ -29,7 +29,8 @@ async def the_leader(system: System, random: Random) -> list[str]:
 
 async def a_follower(system: System, random: Random) -> list[str]:
     """Choose a follower."""
-    states, leader = await system.poll(), await system.leader()
+    states = await system.poll()
+    leader = await system.leader()
     followers = [one.name for one in states if one.role in ("follower", RUNNING) and one.name != leader]
     if not followers:
         raise NotApplicable("there is no follower")

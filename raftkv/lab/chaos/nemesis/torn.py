@@ -6,6 +6,7 @@ last valid one.
 """
 
 from collections.abc import Sequence
+from contextlib import aclosing
 from pathlib import Path
 from random import Random
 
@@ -13,7 +14,7 @@ from raftkv.lab.chaos.errors import ChaosError
 from raftkv.lab.chaos.interface import Effect
 from raftkv.lab.chaos.nemesis.targets import NodeFault
 from raftkv.lab.chaos.systems.etcd.cluster import Cluster
-from raftkv.server.storage.disk import FileDisk
+from raftkv.server.storage.disk import ReadOnlyDisk
 from raftkv.server.storage.inspection import Inspection, inspect
 from raftkv.server.storage.records import BATCH_HEADER_BYTES, BatchHeader, encode_batch
 
@@ -49,13 +50,10 @@ async def tear(data: Path, random: Random) -> int:
 
     Return 0 if the segment is full or already has a torn tail. Raises ``ChaosError`` if the WAL is corrupt.
     """
-    disk = FileDisk(writable=False)
-    try:
+    async with aclosing(ReadOnlyDisk()) as disk:
         found = await inspect(
             disk, str(data / "member" / "wal"), str(data / "member" / "snap"), records=False, written=False
         )
-    finally:
-        await disk.close()
     if found.corruption is not None:
         raise ChaosError(f"{data}: corrupt after kill -9: {found.corruption}")
     segment = found.log.segments[-1]

@@ -56,7 +56,8 @@ class Pipe:
 
     def feed(self, data: bytes) -> None:
         """Forward or buffer bytes from the source."""
-        self._link.counters.sent += not self._has_throttled  # otherwise they may have waited in the kernel
+        if not self._has_throttled:  # otherwise they may have waited in the kernel
+            self._link.counters.sent += 1
         if self._link.is_clear and not self._waiting and self._sink is not None:
             self._write(data)
         else:

@@ -4,10 +4,13 @@ import json
 from pathlib import Path
 
 from raftkv.lab.chaos.record import Record
-from raftkv.lab.chaos.report.history_picture import history_picture
 from raftkv.lab.chaos.report.page import render
 from raftkv.lab.chaos.report.report_data import document, summary
-from raftkv.lab.chaos.report.run_dir import fault_object, finding_object
+from raftkv.lab.chaos.report.run_dir import HISTORY, fault_object, finding_object
+from raftkv.lab.checkers.formats.sources import read_text
+from raftkv.lab.checkers.picture.page import evidence
+from raftkv.lab.checkers.picture.svg import tag
+from raftkv.lab.checkers.registry import MODELS, NOTHING, report_text
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.junit import Case, suite
 
@@ -18,7 +21,7 @@ _RESULTS = {Validity.VALID: "", Validity.INVALID: "failure", Validity.UNKNOWN: "
 
 def write_reports(directory: Path, record: Record) -> None:
     """Write all three reports into a run directory."""
-    data, picture = document(record, directory), history_picture(directory, record)
+    data, picture = document(record, directory), _history_picture(directory, record)
     if picture and data["cycle"] and data["cycle"]["name"] in picture:
         data["cycle"] = None  # the picture shows it
     page = render(data).replace("<!--history-->", picture, 1)
@@ -42,6 +45,27 @@ def junit(record: Record) -> bytes:
     facts = record.facts
     name = f"chaos {facts['workload']} on {facts['system']} under {facts['faults']}"
     cases = [(one.model, _RESULTS[one.verdict.validity], one.verdict.reason) for one in record.findings]
-    coverage = "error" if record.error else "skipped" if record.reasons else ""
+    if record.error:
+        coverage = "error"
+    elif record.reasons:
+        coverage = "skipped"
+    else:
+        coverage = ""
     cases.append(("enough happened", coverage, record.error or "\n".join(record.reasons)))
     return suite(name, facts["time"], [Case(*one) for one in cases])
+
+
+def _history_picture(directory: Path, record: Record) -> str:
+    """Return a section with the picture of ``history check --html`` for the first invalid history.
+
+    It is "" if no history is invalid without the change log.
+    """
+    for finding in record.findings:
+        if finding.verdict.validity is not Validity.INVALID:
+            continue
+        report, file = record.report, directory / f"{HISTORY}{finding.model}.jsonl"
+        if report is None and finding.model in MODELS and file.is_file():
+            report = report_text(read_text(file), file.name, NOTHING, finding.model)
+        if report is not None and report.examined.verdict.validity is Validity.INVALID:
+            return tag("section", evidence(report), id="history", aria_label="The invalid history")
+    return ""

@@ -127,7 +127,7 @@ def _facts(record: Record) -> list[list[str]]:
     ]
     if figures:
         counts = Counter(one.outcome for one in record.operations)  # all, as in the table of checks
-        outcomes = f"{counts['ok']} acknowledged, {counts['fail']} failed, {counts['unknown']} unknown"
+        outcomes = f"{counts['ok']} acknowledged, {counts['fail']} failed, {counts['unknown']} indeterminate"
         fired = sum(figures["fired"].values())
         covered = sum(one["covered"] for one in figures.get("coverage", ()))
         found += [
@@ -249,7 +249,9 @@ def lanes(samples: Sequence[Sample]) -> list[dict[str, Any]]:
 
 
 def _role(node: NodeState) -> str:
-    return (node.role or "silent") if node.up else "paused" if node.paused else "down"
+    if node.up:
+        return node.role or "silent"
+    return "paused" if node.paused else "down"
 
 
 # ---------------------------------------------------------------- violations

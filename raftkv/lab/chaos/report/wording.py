@@ -7,7 +7,6 @@ from raftkv.lab.chaos.interface import UNFINISHED, FaultRecord
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.checkers.assumptions import describe_check
 from raftkv.lab.checkers.elle.levels import STRICT, describe_levels
-from raftkv.lab.checkers.formats.records import RW_REGISTER
 from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.registry import MODELS
 from raftkv.lab.checkers.verdict import Validity
@@ -39,8 +38,9 @@ _ADVICE = {
 """Advice for the reasons that have none of their own, by a part of their text."""
 
 FAILED_OPERATIONS = (
-    "A failed or unknown operation is no violation: a system may refuse or miss requests, above all during "
-    "faults. The checks require that a failed one had no effect, and allow that an unknown one had."
+    "A failed or indeterminate operation is no violation: a system may refuse or miss requests, above all "
+    "during faults. The checks require that a failed one had no effect, and allow that an indeterminate "
+    "one had."
 )
 
 
@@ -101,15 +101,14 @@ def _listed(faults: Iterable[FaultRecord]) -> str:
 
 def notes(record: Record) -> Iterator[str]:
     """Yield notes on the faults at a violation, the isolation levels, and what was left out."""
-    yield from faults_at_violation(record) if record.faults else ()
+    if record.faults:
+        yield from faults_at_violation(record)
     if (anomalies := record.facts.get("anomaly_types")) is not None:
-        registers = any(one.model == RW_REGISTER for one in record.findings)
-        yield from (f"the history {text}" for text in describe_levels(anomalies, registers=registers))
+        levels = describe_levels(anomalies, record.facts.get("undecided") or ())
+        yield from (f"the history {text}" for text in levels)
     yield from record.facts.get("notes", ())
-    fired, others = (
-        record.figures.get("fired", {}),
-        {one.kind for one in record.faults if one.leak or one.error == UNFINISHED},
-    )
+    fired = record.figures.get("fired", {})
+    others = {one.kind for one in record.faults if one.leak or one.error == UNFINISHED}
     if futile := sorted({one.kind for one in record.faults} - {*fired} - others):
         yield f"these faults had no effect, and do not count: {', '.join(futile)}"
     kinds = {kind for kind, _ in record.facts.get("kinds", ())}

@@ -184,12 +184,13 @@ class LocalSystem(ProxiedSystem, Generic[N]):
         self.record_crashes()
         for name in self.nodes:
             await self.launch(name)
-        deadline = self.clock() + HEAL_SECONDS
+        seconds = HEAL_SECONDS + self.election_seconds
+        deadline = self.clock() + seconds
         while not _agree(states := await self.poll()):
             if self.clock() > deadline:
                 ill = "; ".join(f"{state.name}: {state.role or 'no response'}" for state in states)
                 raise ChaosViolation(
-                    HEALING, f"the cluster has not recovered {HEAL_SECONDS:g} s after the faults: {ill}"
+                    HEALING, f"the cluster has not recovered {seconds:g} s after the faults: {ill}"
                 )
             await asyncio.sleep(POLL_SECONDS)
 
@@ -290,13 +291,14 @@ class LocalSystem(ProxiedSystem, Generic[N]):
         return node
 
     async def _wait_until_ready(self) -> None:
-        deadline = self.clock() + START_SECONDS
+        seconds = START_SECONDS + self.election_seconds
+        deadline = self.clock() + seconds
         # Polls bypass the proxies, which may not have noticed yet that their node is up.
         while not (_agree(await self.poll()) and self._listens()):
             self._raise_if_exited()
             if self.clock() > deadline:
                 raise ChaosError(
-                    f"the nodes did not agree on a leader within {START_SECONDS:g} s\n{self._why_not()}"
+                    f"the nodes did not agree on a leader within {seconds:g} s\n{self._why_not()}"
                 )
             await asyncio.sleep(POLL_SECONDS)
 

@@ -106,14 +106,21 @@ def test_failed_operations_do_not_count() -> None:
 
 def test_too_many_unknown_outcomes() -> None:
     unknown = [done(number / 100, "unknown") for number in range(3800)]
-    assert "unknown outcome" in only(reasons(OPERATIONS + unknown))
+    assert "are indeterminate" in only(reasons(OPERATIONS + unknown))
     assert reasons(OPERATIONS + unknown[:3700]) == []
+
+
+def test_a_run_without_faults_is_not_told_to_choose_fewer():
+    unknown = [done(number / 100, "unknown") for number in range(3800)]
+    reason = only(reasons(OPERATIONS + unknown, faults=[], thresholds=THRESHOLDS._replace(kinds=())))
+    assert "--clients" in reason
+    assert "--faults" not in reason
 
 
 def test_failed_operations_do_not_dilute_the_unknown_share() -> None:
     unknown = [done(number / 100, "unknown") for number in range(3800)]
     refused = [done(number / 1000, "fail") for number in range(60_000)]
-    assert "unknown outcome" in only(reasons(OPERATIONS + unknown + refused))
+    assert "are indeterminate" in only(reasons(OPERATIONS + unknown + refused))
 
 
 def test_too_little_time_under_faults() -> None:

@@ -1,7 +1,6 @@
 """In-process echo servers that stand in for nodes, and helpers for their clients."""
 
 import asyncio
-from collections.abc import Callable
 
 
 class Echo:
@@ -35,13 +34,6 @@ class Echo:
             pass
         finally:
             writer.close()
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    """Wait until the condition holds."""
-    async with asyncio.timeout(20):
-        while not condition():
-            await asyncio.sleep(0.001)
 
 
 async def is_broken(reader: asyncio.StreamReader) -> bool:

@@ -21,7 +21,8 @@ from raftkv.lab.chaos.systems.etcd.cluster import External
 from raftkv.lab.cluster import free_ports
 from raftkv.platform.network import loop_factory
 from raftkv.server.peer.handshake import Hello
-from tests.lab.chaos.proxy.echo import Echo, is_broken, until
+from tests.lab.chaos.proxy.echo import Echo, is_broken
+from tests.waiting import until
 
 HOST = "127.0.0.1"
 TO_NODE = (CLIENTS, "n1")

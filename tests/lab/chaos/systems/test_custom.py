@@ -1,15 +1,21 @@
 """``chaos run --system FILE.py:CLASS``: the documented examples, each workload, and mistakes in the class."""
 
 import json
+import re
 import signal
 from contextlib import chdir, redirect_stderr, redirect_stdout
 from io import StringIO
 from pathlib import Path
+from random import Random
 from subprocess import CompletedProcess
 
 import pytest
 
 from raftkv.cli.main import main
+from raftkv.lab.chaos.nemesis.catalogue import kinds_for
+from raftkv.lab.chaos.proxy.network import CLIENTS
+from raftkv.lab.chaos.systems.custom.adapter import Adapter
+from raftkv.lab.chaos.systems.custom.cluster import CustomCluster
 from raftkv.lab.cluster.processes import command_line
 from tests.programs import require
 
@@ -248,3 +254,70 @@ def test_bad_options_are_refused_before_anything_starts(tmp_path, words, message
     done = run(tmp_path, *words.split())
     assert (done.returncode, message in done.stderr) == (2, True), done.stderr
     assert not (tmp_path / "out").exists()
+
+
+HOOKS = """
+import sys
+
+class Initiated:
+    extra_ports, election_seconds = 2, 7
+    first = None
+
+    def command(self, node):
+        assert len({node.port, node.peer_port, *node.extra_ports}) == 4
+        return [sys.executable, "-m", "http.server", "-b", node.host, "-d", node.directory, node.port]
+
+    def setup_cluster(self, node):
+        self.first = node
+
+    def role(self, node):
+        return self.first and ("leader" if node is self.first else "follower")
+
+    def perform(self, node, f, key, value):
+        return [[step, name, [] if step == "r" else element] for step, name, element in value]
+"""
+
+
+@pytest.mark.slow
+def test_a_cluster_is_initiated_and_its_report_names_the_clients(tmp_path):
+    (tmp_path / "hooks.py").write_text(HOOKS)
+    flags = "--system hooks.py:Initiated -w append --nodes 2 --faults none --time 1s --rate 60 --out run"
+    with chdir(tmp_path):
+        assert main(["chaos", "run", *flags.split()]) == 1
+    processes = re.findall(r'"process": (\d+)', (tmp_path / "run" / "run.json").read_text())
+    assert processes
+    assert set(processes) <= set("123456")
+
+
+ASKS_THROUGH_THE_PROXY = """
+from http.client import HTTPConnection
+from contextlib import closing
+
+class Asking(Initiated):
+    def role(self, node):
+        with closing(HTTPConnection(*node.address, timeout=3)) as connection:
+            connection.request("HEAD", "/")
+            connection.getresponse().close()
+        return "leader"
+"""
+
+
+async def test_a_cut_of_the_clients_link_does_not_hide_a_role_that_is_asked_at_the_address(tmp_path):
+    (tmp_path / "hooks.py").write_text(HOOKS + ASKS_THROUGH_THE_PROXY)
+    cluster = CustomCluster(Adapter(f"{tmp_path / 'hooks.py'}:Asking"), 1, tmp_path, Random(0))
+    await cluster.setup()
+    try:
+        cluster.block([(CLIENTS, "n1")])
+        assert [state.role for state in await cluster.poll()] == ["leader"]
+        await cluster.kill(["n1"])
+        assert [state.role for state in await cluster.poll()] == [""]
+    finally:
+        await cluster.teardown()
+
+
+def test_faults_that_depose_the_leader_outlast_a_slow_election(tmp_path):
+    (tmp_path / "hooks.py").write_text(HOOKS)
+    cluster = CustomCluster(Adapter(f"{tmp_path / 'hooks.py'}:Initiated"), 2, tmp_path, Random(0))
+    seconds = {kind.name: kind.min_seconds for kind in kinds_for("partition", cluster)}
+    assert (seconds["partition-leader"], seconds["partition-one"]) == (7, 0)
+    assert "partition-bridge" not in seconds

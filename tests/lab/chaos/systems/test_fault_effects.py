@@ -19,8 +19,8 @@ from raftkv.lab.chaos.record import RunVerdict
 from raftkv.lab.chaos.systems.custom.adapter import Adapter
 from raftkv.lab.chaos.systems.custom.clients import CustomClients
 from raftkv.lab.chaos.systems.custom.cluster import CustomCluster
-from tests.lab.chaos.proxy.echo import until
 from tests.lab.chaos.records import a_record
+from tests.waiting import until
 
 pytestmark = pytest.mark.e2e
 

@@ -215,14 +215,14 @@ function paint() {
 function showReadout(t, one) {
   const i = Math.floor(t), ms = (value) => (value === null || value === undefined ? "-" : `${value} ms`);
   const active = run.faults.filter((fault) => fault.begun <= t && t <= fault.ended).map((fault) => fault.kind);
-  at("readout").textContent = `${t.toFixed(1)} s: ${one.ok[i] ?? 0} ok, ${one.unknown[i] ?? 0} unknown, ${one.fail[i] ?? 0} failed; `
+  at("readout").textContent = `${t.toFixed(1)} s: ${one.ok[i] ?? 0} ok, ${one.unknown[i] ?? 0} indeterminate, ${one.fail[i] ?? 0} failed; `
     + `p50 ${ms(one.p50[i])}, p99 ${ms(one.p99[i])}, max ${ms(one.max[i])}; ${active.join(", ") || "no fault"}`;
 }
 
 for (const one of run.series) at("kind").append(html("option", one.name));
 at("kind").addEventListener("change", paint);
 
-for (const [kind, text] of [["ok", "acknowledged"], ["unknown", "outcome unknown"], ["fail", "failed"], ["p50", "p50"], ["p99", "p99"],
+for (const [kind, text] of [["ok", "acknowledged"], ["unknown", "indeterminate"], ["fail", "failed"], ["p50", "p50"], ["p99", "p99"],
   ["leader", "leader, with its term if known"], ["follower", "follower"], ["candidate", "no leader"], ["learner", "learner"], ["running", "running, role unknown"], ["paused", "paused"], ["down", "down"], ["silent", "no response"], ["gap", "nothing acknowledged for 1 s or more"],
   ["fault nothing", "fault without effect"], ["work", "end of the workload"]]) {
   if (ROLES.includes(kind) && !run.lanes.some((lane) => lane.stretches.some((stretch) => stretch[2] === kind))) continue;

@@ -20,8 +20,10 @@ from raftkv.lab.user_classes import in_words, load_instance
 SETUP_SECONDS = 120.0
 """Timeout in seconds of a set-up method. After it the run is aborted."""
 
+MAX_EXTRA_PORTS, MAX_ELECTION_SECONDS = 16, 600
+
 _METHODS = {"command": ("node",), "perform": ("node", "f", "key", "value"), "role": ("node",)}
-_METHODS |= {"setup_node": ("node",), "setup_data": ("node",)}
+_METHODS |= {"setup_node": ("node",), "setup_cluster": ("node",), "setup_data": ("node",)}
 _REQUIRED = ("command", "perform")
 
 
@@ -34,6 +36,8 @@ class Adapter:
         socket.inet_ntop = inet_ntop  # importing PySyncObj replaces it with one that breaks psutil
         self.name = name.rpartition(":")[2]
         self.has_roles = hasattr(self.user, "role")
+        self.extra_ports = int(self._number("extra_ports", (int,), MAX_EXTRA_PORTS))
+        self.election_seconds = self._number("election_seconds", (int, float), MAX_ELECTION_SECONDS)
         self._jobs: SimpleQueue[tuple[Future[Any], Callable[[], Any]] | None] = SimpleQueue()
         self._idle = threading.Semaphore(0)
         self._threads = 0
@@ -45,6 +49,14 @@ class Adapter:
             except (AttributeError, TypeError):
                 signature = f"{method}(self, {', '.join(parameters)})"
                 raise ConfigError(f"--system {name}: {self.name} needs a method {signature}") from None
+
+    def _number(self, name: str, types: tuple[type, ...], most: int) -> float:
+        """Return an optional numeric attribute of the class. Raises ``ConfigError``."""
+        value = getattr(self.user, name, 0)
+        if type(value) not in types or not 0 <= value <= most:
+            kind = "a number" if float in types else "an integer"
+            raise ConfigError(f"{self.name}.{name} must be {kind} from 0 to {most}, not {value!r}")
+        return float(value)
 
     def command(self, node: Node) -> list[str]:
         """Return a node's command line, with the program's full path. Raises ``ChaosError``."""

@@ -18,7 +18,8 @@ MIX = Mix(repeated=(0, 0, 1, 2, -1, LARGE_VALUE), prefix="k")
 
 def build(options: RunOptions) -> Components:
     """Return the components, without starting anything. Raises ``ConfigError``."""
-    adapter, model = Adapter(options.system), model_named(options.model) if options.model else None
+    adapter = Adapter(options.system)
+    model = model_named(options.model) if options.model else None
     plan = Plan.of(options, generator_for(options.workload, model), MIX)._replace(model=model)
     if not plan.consistency and hasattr(adapter.user, "consistency"):
         try:

@@ -69,7 +69,8 @@ class CustomClients(KeyedClients[Call]):
                 raise ChaosError(f"{adapter.name}.perform failed on {call.f}: {call.error}") from error
             if isinstance(error, Failed) or not call.keys_written:
                 call.returned, call.outcome = clock(), Outcome.FAIL
-            self._generations[worker] += call.outcome is Outcome.UNKNOWN
+            if call.outcome is Outcome.UNKNOWN:
+                self._generations[worker] += 1
             return call
         call.output = self._validated(call.f, result)
         call.returned, call.outcome, call.error = clock(), Outcome.OK, ""

@@ -3,16 +3,16 @@
 import asyncio
 import os
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from pathlib import Path
 from random import Random
 
 from raftkv.lab.chaos.custom import Node
-from raftkv.lab.chaos.errors import FaultFailed
+from raftkv.lab.chaos.errors import ChaosError, FaultFailed
 from raftkv.lab.chaos.interface import RUNNING, Effect, NodeState, Undo
 from raftkv.lab.chaos.proxy.link import Way
+from raftkv.lab.chaos.proxy.network import CLIENTS
 from raftkv.lab.chaos.systems.custom.adapter import Adapter
-from raftkv.lab.chaos.systems.proxied import LocalNode, LocalSystem
+from raftkv.lab.chaos.systems.proxied import POLL_SECONDS, START_SECONDS, LocalNode, LocalSystem
 from raftkv.lab.cluster.launcher import environment
 from raftkv.lab.cluster.layout import HOST
 from raftkv.lab.cluster.ports import free_ports
@@ -34,16 +34,18 @@ class CustomCluster(LocalSystem[LocalNode]):
         super().__init__(size, directory, random)
         self.name, self.version = adapter.name, str(getattr(adapter.user, "version", ""))
         self.adapter = adapter
+        self.election_seconds = adapter.election_seconds
         self.views: dict[str, Node] = {}
         self._commands: dict[str, list[str]] = {}
         self._problems: dict[str, str] = {}
         self._claimants: list[str] = []
+        self._last_roles: dict[str, str] = {}
 
     async def _create(self, parent: Path) -> None:
         parent.chmod(0o711)  # noqa: ASYNC240  a node may run as another user
         views: list[Node] = []
         for name in self._first_nodes:
-            port, peer_port, proxy, peer_proxy = free_ports(4)
+            port, peer_port, proxy, peer_proxy, *extra = free_ports(4 + self.adapter.extra_ports)
             if getattr(self.adapter.user, "shared_port", False):
                 peer_port = port
             (parent / name).mkdir(mode=0o700)
@@ -51,7 +53,17 @@ class CustomCluster(LocalSystem[LocalNode]):
             self.network.add_peers_proxy(name, peer_proxy, HOST, peer_port, announced=False)
             self._add(LocalNode(name, parent / name))
             views.append(
-                Node(name, parent / name, HOST, port, peer_port, (HOST, proxy), (HOST, peer_proxy), views)
+                Node(
+                    name,
+                    parent / name,
+                    HOST,
+                    port,
+                    peer_port,
+                    (HOST, proxy),
+                    (HOST, peer_proxy),
+                    views,
+                    tuple(extra),
+                )
             )
             self.views[name] = views[-1]
         for view in views:
@@ -59,8 +71,28 @@ class CustomCluster(LocalSystem[LocalNode]):
             self._commands[view.name] = self.adapter.command(view)
             await self.launch(view.name)
             self._raise_if_exited()
+        if hasattr(self.adapter.user, "setup_cluster"):
+            await self._wait_until_listening()
+            await self.adapter.hook("setup_cluster", views[0])
         await self._wait_until_ready()
         await self.adapter.hook("setup_data", self.views[await self.leader()])
+
+    async def _wait_until_listening(self) -> None:
+        """Wait until every node accepts connections from clients. Raises ``ChaosError``."""
+        deadline = self.clock() + START_SECONDS
+        for view in self.views.values():
+            while not await self._accepts(view):
+                self._raise_if_exited()
+                if self.clock() > deadline:
+                    raise ChaosError(f"{view.name} did not listen on its port within {START_SECONDS:g} s")
+                await asyncio.sleep(POLL_SECONDS)
+
+    async def _accepts(self, view: Node) -> bool:
+        try:
+            await self.adapter.call(_connect, view, seconds=ROLE_SECONDS)
+        except OSError:
+            return False
+        return True
 
     async def teardown(self) -> None:
         self.adapter.close()
@@ -110,19 +142,27 @@ class CustomCluster(LocalSystem[LocalNode]):
         return self._commands[node.name], environment(os.environ)
 
     async def _state(self, node: LocalNode) -> NodeState:
-        """Poll a node at its own port. Any role but leader and follower is reported as candidate."""
+        """Poll a node. Any role but leader and follower is reported as candidate.
+
+        ``role`` may connect through the clients' proxy. So a node that does not answer while that link is cut
+        keeps its last role.
+        """
         if not node.state.up:
+            self._last_roles.pop(node.name, None)
             return node.state
-        direct = replace(self.views[node.name], address=(HOST, self.views[node.name].port))
+        was_cut = self.network.holds(CLIENTS, node.name)
         method = self.adapter.user.role if self.adapter.has_roles else _connect
         try:
-            role = await self.adapter.call(method, direct, seconds=ROLE_SECONDS)
+            role = await self.adapter.call(method, self.views[node.name], seconds=ROLE_SECONDS)
         except Exception as error:  # noqa: BLE001  the user's code may raise anything for a node that is down
             self._problems[node.name] = in_words(error)
-            return node.state
+            if not (was_cut or self.network.holds(CLIENTS, node.name)):
+                self._last_roles.pop(node.name, None)
+            return node.state._replace(role=self._last_roles.get(node.name, ""))
         self._problems[node.name] = f"its role is {role!r}"
         known = str(role) if role in ("leader", "follower") else "candidate"
-        return node.state._replace(role=known if self.adapter.has_roles else RUNNING)
+        self._last_roles[node.name] = known if self.adapter.has_roles else RUNNING
+        return node.state._replace(role=self._last_roles[node.name])
 
     def _listens(self) -> bool:
         return True  # a system need not use both of a node's ports
@@ -133,5 +173,5 @@ class CustomCluster(LocalSystem[LocalNode]):
 
 async def _connect(node: Node) -> None:
     """Stand in for ``role``: a node is ready when it accepts connections."""
-    _, writer = await asyncio.open_connection(*node.address)
+    _, writer = await asyncio.open_connection(node.host, node.port)
     writer.close()

@@ -244,9 +244,14 @@ def _with_status(state: NodeState, status: StatusResponse | None, names: Mapping
     if status is None or status.header is None:
         return state
     leader = names.get(status.leader, "")
-    role = "leader" if leader == state.name else "follower" if status.leader else "candidate"
+    if status.isLearner:
+        role = "learner"
+    elif leader == state.name:
+        role = "leader"
+    else:
+        role = "follower" if status.leader else "candidate"
     return state._replace(
-        role="learner" if status.isLearner else role,
+        role=role,
         term=status.raftTerm,
         leader=leader,
         revision=status.header.revision,

@@ -6,8 +6,10 @@ tests that client's retries and failover.
 
 import asyncio
 import logging
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Sequence
-from contextlib import asynccontextmanager
+from abc import ABC, abstractmethod
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
+from contextvars import ContextVar
 from functools import singledispatchmethod
 from types import TracebackType
 from typing import Any, NamedTuple, Self, TypeVar
@@ -21,8 +23,9 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.clients.workers import CALL_SECONDS
 from raftkv.lab.chaos.systems.etcd.credentials import client, connections
 from raftkv.lab.workloads.port import NotSent, WrongAnswer
-from raftkv.schema import election, kv, lease, lock
+from raftkv.schema import kv, lease
 from raftkv.schema.election import LeaderRequest, LeaderResponse
+from raftkv.schema.methods import BLOCKING_REQUESTS, BY_PATH, Kind, response_of
 from raftkv.schema.watch import Event, FilterType, WatchCreateRequest, WatchRequest, WatchResponse
 
 
@@ -39,25 +42,17 @@ class Route(NamedTuple):
     waits: bool = False
 
 
-ROUTES: dict[type, Route] = {
-    kv.RangeRequest: Route("/v3/kv/range", kv.RangeResponse),
-    kv.PutRequest: Route("/v3/kv/put", kv.PutResponse),
-    kv.DeleteRangeRequest: Route("/v3/kv/deleterange", kv.DeleteRangeResponse),
-    kv.TxnRequest: Route("/v3/kv/txn", kv.TxnResponse),
-    kv.CompactionRequest: Route("/v3/kv/compaction", kv.CompactionResponse),
-    lease.LeaseGrantRequest: Route("/v3/lease/grant", lease.LeaseGrantResponse),
-    lease.LeaseRevokeRequest: Route("/v3/lease/revoke", lease.LeaseRevokeResponse),
-    lease.LeaseKeepAliveRequest: Route("/v3/lease/keepalive", lease.LeaseKeepAliveResponse, streamed=True),
-    lease.LeaseTimeToLiveRequest: Route("/v3/lease/timetolive", lease.LeaseTimeToLiveResponse),
-    lease.LeaseLeasesRequest: Route("/v3/lease/leases", lease.LeaseLeasesResponse),
-    lock.LockRequest: Route("/v3/lock/lock", lock.LockResponse, waits=True),
-    lock.UnlockRequest: Route("/v3/lock/unlock", lock.UnlockResponse),
-    election.CampaignRequest: Route("/v3/election/campaign", election.CampaignResponse, waits=True),
-    election.ProclaimRequest: Route("/v3/election/proclaim", election.ProclaimResponse),
-    election.LeaderRequest: Route("/v3/election/leader", election.LeaderResponse),
-    election.ResignRequest: Route("/v3/election/resign", election.ResignResponse),
+ROUTES = {
+    method.request: Route(
+        method.path,
+        response_of(method.request),
+        streamed=method.kind is Kind.BIDI_STREAM,
+        waits=method.request in BLOCKING_REQUESTS,
+    )
+    for method in BY_PATH.values()
+    if method.kind is not Kind.SERVER_STREAM
 }
-"""The route of every request that a workload may send."""
+"""The route of every request that can have a single response."""
 
 HTTP_OK = 200
 
@@ -74,7 +69,7 @@ def unlimited() -> int:
 
 
 def route_of(message: Any) -> Route:
-    """Return a request's route. A request that no workload sends is a bug in the harness."""
+    """Return a request's route. A request without one is a bug in the harness."""
     assert type(message) in ROUTES, f"no route for {type(message).__name__}"
     return ROUTES[type(message)]
 
@@ -110,6 +105,47 @@ async def delay_compaction(message: Any, seen: SeenRevision) -> None:
         await asyncio.sleep(POLL_SECONDS)
 
 
+class _BasePort(ABC):
+    """Base class of a port.
+
+    ``failure`` is the message of the last failed call or stream, and ``requests`` counts calls and streams.
+    """
+
+    def __init__(self, clock: Callable[[], float], seen: SeenRevision) -> None:
+        self._clock = clock
+        self._seen = seen
+        self.failure = ""
+        self.requests = 0
+
+    def now(self) -> float:
+        """Return the run's time in seconds."""
+        return self._clock()
+
+    async def sleep(self, seconds: float) -> None:
+        """Sleep for ``seconds``."""
+        await asyncio.sleep(seconds)
+
+    async def call(self, message: Any) -> Any:
+        """Send a request, and return its response."""
+        self.requests += 1
+        await delay_compaction(message, self._seen)
+        with self._noting_failure():
+            return await self._send(message)
+
+    @abstractmethod
+    async def _send(self, message: Any) -> Any:
+        """Send a request, and return its response. Raises the client's errors."""
+
+    @contextmanager
+    def _noting_failure(self) -> Iterator[None]:
+        """Keep the message of a client's error, and raise what a workload expects in its place."""
+        try:
+            yield
+        except RaftKvError as error:
+            self.failure = str(error)
+            raise workload_error(error) from error
+
+
 # ---------------------------------------------------------------- one attempt at one node
 
 M = TypeVar("M")
@@ -118,13 +154,12 @@ WAIT_SECONDS = 7.0
 """Timeout in seconds for requests that wait for other clients: a lock or a campaign."""
 
 
-class HttpPort:
+class HttpPort(_BasePort):
     """A workload ``Port`` that sends each request once, to the JSON gateway of the node at ``url``.
 
     Use it in ``async with``. A request that could not be sent raises ``NotSent``. One that was rejected
     without effect raises an error that ``is_definite``. Any other error leaves the outcome unknown.
-    ``WrongAnswer`` means that the response does not match the request. ``failure`` is the message of the last
-    failed call or stream opening, and ``requests`` counts calls and streams.
+    ``WrongAnswer`` means that the response does not match the request.
     """
 
     def __init__(
@@ -138,12 +173,9 @@ class HttpPort:
 
         Compactions wait until ``seen`` has reached their revision.
         """
-        self._seen = seen
-        self.failure = ""
-        self.requests = 0
+        super().__init__(clock, seen)
         self._http = connections([url], seconds)
         self._blocking = connections([url], WAIT_SECONDS)
-        self._clock = clock
 
     async def __aenter__(self) -> Self:
         await self._http.open()  # this does not suspend, so a cancellation cannot leave one pool open
@@ -158,25 +190,10 @@ class HttpPort:
         finally:
             await self._blocking.close()
 
-    def now(self) -> float:
-        """Return the run's time in seconds."""
-        return self._clock()
-
-    async def sleep(self, seconds: float) -> None:
-        """Sleep for ``seconds``."""
-        await asyncio.sleep(seconds)
-
-    async def call(self, message: Any) -> Any:
-        """Send a request once, and return its response."""
-        self.requests += 1
+    async def _send(self, message: Any) -> Any:
         route = route_of(message)
-        await delay_compaction(message, self._seen)
-        try:
-            http = self._blocking if route.waits else self._http
-            return await http.ask(self._node, route.path, message, route.reply, streamed=route.streamed)
-        except RaftKvError as error:
-            self.failure = str(error)
-            raise workload_error(error) from error
+        http = self._blocking if route.waits else self._http
+        return await http.ask(self._node, route.path, message, route.reply, streamed=route.streamed)
 
     @asynccontextmanager
     async def watch(self, request: WatchCreateRequest) -> AsyncIterator[AsyncIterator[WatchResponse]]:
@@ -194,11 +211,8 @@ class HttpPort:
     @asynccontextmanager
     async def _stream(self, path: str, message: Any, reply: type[M]) -> AsyncIterator[AsyncIterator[M]]:
         self.requests += 1
-        try:
+        with self._noting_failure():
             stream = await self._http.stream(self._node, path, message, reply, self._http.timeout)
-        except RaftKvError as error:
-            self.failure = str(error)
-            raise workload_error(error) from error
         try:
             yield _responses(stream)
         finally:
@@ -242,13 +256,16 @@ FIRST_REVISION = 1
 """The lowest revision that a response header can contain."""
 
 
-class ClientPort:
+_acting_port: ContextVar["ClientPort | None"] = ContextVar("acting_port", default=None)
+"""The port whose call or watch is running. The tasks that its client starts inherit it."""
+
+
+class ClientPort(_BasePort):
     """A workload ``Port`` that uses ``raftkv.client.Client``, with its retries, failover and watches.
 
     Use it in ``async with``. Key-value requests, transactions and watches go through the client's public
     methods. Its lease, lock and election objects each send several requests, while a workload needs single
-    ones, so those go through its connection pool, under the same retry rules. ``failure`` is the message of
-    the last failed call, and ``requests`` counts calls and streams.
+    ones, so those go through its connection pool, under the same retry rules.
     """
 
     def __init__(
@@ -262,12 +279,9 @@ class ClientPort:
 
         Compactions wait until ``seen`` has reached their revision.
         """
-        self._seen = seen
-        self.failure = ""
-        self.requests = 0
+        super().__init__(clock, seen)
         self._client = client(urls, seconds)
         self._http = connections(urls, seconds)
-        self._clock = clock
 
     async def __aenter__(self) -> Self:
         await self._http.open()
@@ -283,26 +297,21 @@ class ClientPort:
         logging.getLogger("raftkv.client").removeFilter(self)
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Drop the client's warnings while the port is open, because outages are expected."""
-        return record.levelno > logging.WARNING
+        """Drop the warnings of this port's own client, because outages are expected."""
+        return record.levelno > logging.WARNING or _acting_port.get() is not self
 
-    def now(self) -> float:
-        """Return the run's time in seconds."""
-        return self._clock()
-
-    async def sleep(self, seconds: float) -> None:
-        """Sleep for ``seconds``."""
-        await asyncio.sleep(seconds)
-
-    async def call(self, message: Any) -> Any:
-        """Send a request through the client, and convert its result to an API response."""
-        self.requests += 1
-        await delay_compaction(message, self._seen)
+    @contextmanager
+    def _acting(self) -> Iterator[None]:
+        token = _acting_port.set(self)
         try:
+            yield
+        finally:
+            _acting_port.reset(token)
+
+    async def _send(self, message: Any) -> Any:
+        """Send a request through the client, and convert its result to an API response."""
+        with self._acting():
             return await self._do(message)
-        except RaftKvError as error:
-            self.failure = str(error)
-            raise workload_error(error) from error
 
     @singledispatchmethod
     async def _do(self, message: Any) -> Any:
@@ -364,12 +373,9 @@ class ClientPort:
             prev_kv=request.prev_kv,
             filters=[FilterType(one) for one in request.filters],
         )
-        try:
+        with self._noting_failure(), self._acting():
             async with watch:
                 yield _by_revision(watch)
-        except RaftKvError as error:
-            self.failure = str(error)
-            raise workload_error(error) from error
 
     @asynccontextmanager
     async def observe(self, request: LeaderRequest) -> AsyncIterator[AsyncIterator[LeaderResponse]]:

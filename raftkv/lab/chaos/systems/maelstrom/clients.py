@@ -4,6 +4,7 @@ import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
+from random import Random
 
 from raftkv.lab.chaos.checks.coverage import MIN_OPS
 from raftkv.lab.chaos.clients.generators import MAELSTROM_GENERATORS
@@ -66,7 +67,8 @@ class NodeClients(KeyedClients[NodeCall]):
                 async with asyncio.timeout(max(seconds, 10 * network.latency.seconds)):
                     await replied.wait()
         finally:
-            self._generations[worker] += call.outcome is Outcome.UNKNOWN
+            if call.outcome is Outcome.UNKNOWN:
+                self._generations[worker] += 1
         return call
 
     def new_number(self) -> int:
@@ -93,7 +95,7 @@ class NodeClients(KeyedClients[NodeCall]):
         """Wait until some node serves a request, and start the history afresh."""
         read, network = self.plan.generator.read, self.network
         probes = [self.plan.generator.write(self._source, 0) if read is None else read(PROBE_KEY)]
-        if "write" in self._kinds:  # a node may answer the read of a missing key with an indefinite error
+        if "write" in self._kinds:  # a node may answer the read of a missing key with an indeterminate error
             probes.append({"type": "write", "key": PROBE_KEY, "value": 1})
         deadline, turn = network.clock() + network.timeout, 0
         while not any(call.outcome is Outcome.OK for call in self.calls):
@@ -132,11 +134,13 @@ class NodeClients(KeyedClients[NodeCall]):
         record.facts["messages"] = {"between_nodes": between, "with_clients": of_clients}
         record.facts["messages"]["per_operation"] = round(between / max(1, len(self.calls)), 1)
         if count := sum(call.error.startswith(NO_CODE) for call in self.calls):
-            note = f'{count} errors had no integer "code", so their requests count as indefinite; send a code'
+            note = (
+                f'{count} errors had no integer "code", so their requests count as indeterminate; send a code'
+            )
             record.facts["notes"] = [note]
 
-    def _pause(self, failures: int) -> float:
-        return 0.0 if self.traffic.rate else self._random.uniform(0, 2 * PAUSE_SECONDS)
+    def _pause(self, random: Random, failures: int) -> float:
+        return 0.0 if self.traffic.rate else random.uniform(0, 2 * PAUSE_SECONDS)
 
     async def _freeze_trace(self) -> None:
         """Stop tracing before a violation would drop out of the trace."""

@@ -347,10 +347,15 @@ class MessageNetwork(System):
                 self._recent.append((sender, message.dest))
             if self._copies is not None and len(message.line) <= MAX_COPY_BYTES:
                 self._copies.append((sender, message))
+        self._transmit(sender, message)
+
+    def _transmit(self, sender: str, message: Message) -> None:
+        """Send a message between nodes with the delay, loss and duplication of its link."""
         is_degraded = self._degraded is None or (sender, message.dest) in self._degraded
         conditions = self.conditions if is_degraded and sender != message.dest else Conditions()
         delay = conditions.delay
-        self.counts["delayed"] += delay > 0
+        if delay > 0:
+            self.counts["delayed"] += 1
         if self.latency.seconds:
             delay += self.latency.seconds * DISTRIBUTIONS[self.latency.distribution](self._random)
         if self._happens("reordered", conditions.reordering):

@@ -9,7 +9,7 @@ from raftkv.lab.checkers.formats.history_jsonl import json_error, reject_constan
 KEY_DOES_NOT_EXIST, PRECONDITION_FAILED = 20, 22
 
 DEFINITE_ERRORS = frozenset({1, 10, 11, 12, 14, KEY_DOES_NOT_EXIST, 21, PRECONDITION_FAILED, 30})
-"""Codes that promise that the request had no effect. All others, such as 0 and 13, are indefinite."""
+"""Codes that promise that the request had no effect. All others, such as 0 and 13, are indeterminate."""
 
 SERVICES = frozenset({"lin-kv", "seq-kv", "lww-kv", "lin-tso"})
 """The addresses of Maelstrom's built-in services."""

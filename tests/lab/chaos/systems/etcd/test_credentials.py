@@ -37,7 +37,9 @@ def test_insecure_run_creates_no_credentials(tmp_path: Path) -> None:
 def test_all_connections_of_a_run_share_one_login(tmp_path: Path) -> None:
     token = current_credentials.set(Security(auth=True).create_credentials(tmp_path))
     try:
-        assert connections(["http://127.0.0.1:1"], 1.0)._login == current_credentials.get().login != None  # noqa: E711
+        login = current_credentials.get().login
+        assert login is not None
+        assert connections(["http://127.0.0.1:1"], 1.0)._credentials._login == login
     finally:
         current_credentials.reset(token)
 

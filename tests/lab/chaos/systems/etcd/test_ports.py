@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from raftkv.client import Client
 from raftkv.client.errors import LeaseNotFound
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.systems.etcd.ports import ROUTES, ClientPort, HttpPort
@@ -69,6 +70,21 @@ async def test_response_is_decoded(make_port: Callable[[], Any], member: Member)
         response = await port.call(PUT)
     assert response.header.revision == 5
     assert member.paths == ["/v3/kv/put"]
+
+
+async def test_a_port_drops_only_the_warnings_of_its_own_client(member: Member, caplog, monkeypatch) -> None:
+    logger, put = logging.getLogger("raftkv.client"), Client.put
+
+    async def warn_and_put(client: Client, key: bytes, *arguments: Any, **options: Any) -> Any:
+        logger.warning("retrying %s", key)
+        return await put(client, key, *arguments, **options)
+
+    monkeypatch.setattr(Client, "put", warn_and_put)
+    async with ClientPort([member.url], clock, 60) as port, Client([member.url]) as other:
+        await asyncio.gather(port.call(PUT), other.put("during", "v"))
+        await port.call(PUT)
+        await other.put("after", "v")
+    assert caplog.messages == ["retrying during", "retrying after"]
 
 
 async def test_request_to_a_stopped_node_is_not_sent() -> None:
@@ -276,14 +292,6 @@ async def test_a_watch_through_the_client_keeps_a_revision_together(member: Memb
         first, second = await anext(responses), await anext(responses)
     assert created.created
     assert [len(first.events), len(second.events)] == [2, 1]
-
-
-async def test_the_clients_warnings_are_dropped_only_while_a_port_is_open(member: Member, caplog) -> None:
-    log = logging.getLogger("raftkv.client")
-    async with ClientPort([member.url], clock, 0.5):
-        log.warning("during")
-    log.warning("after")
-    assert caplog.messages == ["after"]
 
 
 TWO_AND_ONE = (("aw==", "6"), ("bA==", "6"), ("aw==", "7"))

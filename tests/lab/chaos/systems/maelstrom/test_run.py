@@ -18,7 +18,7 @@ from raftkv.lab.chaos.systems.maelstrom import node
 from raftkv.lab.chaos.systems.maelstrom.network import Conditions, MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.run import watched
 from raftkv.lab.cluster.processes import command_line, wait_until
-from tests.classroom import raft_node
+from tests.classroom.project import figure2_node
 from tests.lab.chaos.systems.maelstrom import echo_node
 
 
@@ -50,6 +50,25 @@ def test_an_echo_node_is_valid_and_the_report_has_its_stderr(tmp_path, capsys):
     assert [one["text"] for one in report["files"]] == ["n1 is ready", "n2 is ready"]
     assert ["messages per operation", "0.0 between nodes"] in report["facts"]
     assert check_again(tmp_path).verdict.label == output.partition(":")[0]
+
+
+ANSWERS_WITH_A_SURROGATE = r"""
+import json, sys
+for message in map(json.loads, sys.stdin):
+    request = message["body"]
+    reply = {"type": request["type"] + "_ok", "in_reply_to": request["msg_id"], "value": "\ud800"}
+    print(json.dumps({"src": message["dest"], "dest": message["src"], "body": reply}), flush=True)
+"""
+
+
+@pytest.mark.slow
+def test_a_lone_surrogate_in_a_reply_is_recorded_and_reported(tmp_path, capsys):
+    out, program = tmp_path / "run", tmp_path / "node.py"
+    program.write_text(ANSWERS_WITH_A_SURROGATE)
+    code, output = chaos(capsys, out, python(program), "--workload", "lin-kv", "--min-ops", "20")
+    assert (code, "cas-register: invalid" in output) == (1, True), output
+    assert r'"\ud800"' in (out / "history-cas-register.jsonl").read_text()
+    assert main(["chaos", "check", str(out)]) == 1
 
 
 def test_unreplicated_nodes_fail_with_a_diagram_and_fail_again_when_rechecked(tmp_path, capsys):
@@ -135,7 +154,7 @@ def test_no_node_or_child_outlives_a_killed_harness(number, tmp_path):
         (["--node", __file__], "is not executable"),
         (["--node", "cat", "--workload", "bank"], "choose from: lin-kv, txn-list-append"),
         (["--node", "cat", "--faults", "disk"], "does not support the fault group disk"),
-        (["--node", "cat", "--faults", "partition", "--nodes", "2"], "at least 3 nodes"),
+        (["--node", "cat", "--faults", "partition", "--nodes", "1"], "at least 2 nodes"),
         (["--node", "cat", "--nodes", "26"], "at most 25 nodes"),
         (["--node", "cat", "--tls"], "--tls applies only to raftkv and etcd"),
         (["--nodes", "4"], "choose 3 or 5"),
@@ -205,7 +224,7 @@ async def test_an_error_in_reply_to_init_ends_the_run(tmp_path):
 @pytest.mark.long
 def test_a_correct_raft_survives_every_fault(tmp_path, capsys):
     options = ("--workload", "lin-kv", "--nodes", "3", "--faults", "all,kill", "--time", "60s")
-    code, output = chaos(capsys, tmp_path, python(raft_node.__file__), *options)
+    code, output = chaos(capsys, tmp_path, python(figure2_node.__file__), *options)
     assert code in (0, 7), output
     run = json.loads(Path(tmp_path, "run.json").read_text())
     assert {one["group"] for one in run["faults_done"]} == {"partition", "links", "pause", "kill"}

@@ -13,7 +13,7 @@ from raftkv.cli.main import main
 from raftkv.cli.parser import build_parser
 from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.protocol import encode
-from tests.classroom import raft_node
+from tests.classroom.project import figure2_node
 from tests.lab.chaos.systems.maelstrom import store_node
 from tests.lab.chaos.systems.maelstrom.test_run import page_data, python
 
@@ -67,18 +67,18 @@ def test_a_wrong_node_fails(quirk, options, expected, tmp_path, capsys):
 
 IDLE_LEADER = f"""
 import sys
-sys.path.append({str(Path(raft_node.__file__).parent)!r})
-import raft_node
+sys.path.append({str(Path(figure2_node.__file__).parent)!r})
+import figure2_node
 
-class Node(raft_node.Node):
+class Node(figure2_node.Node):
     def on_request(self, client, request):
         if request["type"] == "read" and self.role == "leader" and not self.log[self.applied + 1 :]:
             self.send(client, in_reply_to=request["msg_id"], **self.execute(request))
         else:
             super().on_request(client, request)
 
-raft_node.Node = Node
-raft_node.main()
+figure2_node.Node = Node
+figure2_node.main()
 """
 """A Raft whose leader reads locally if it has applied its whole log, as a public one does."""
 
