@@ -25,6 +25,7 @@ from raftkv.lab.chaos.report import wording
 from raftkv.lab.chaos.report.report_data import repeat_command
 from raftkv.lab.chaos.report.run_dir import DIAGRAM, finding_object, make_run_directory, new_run_directory
 from raftkv.lab.chaos.run import Progress
+from raftkv.lab.checkers.values import escape_surrogates
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.workloads.port import Finding
@@ -32,6 +33,7 @@ from raftkv.lab.workloads.record import operation_text
 from raftkv.platform import console
 from raftkv.platform.network import loop_factory
 from raftkv.platform.signals import on_stop
+from raftkv.text.values import counted
 
 MAX_FINDING_CHARS = 2000
 """The text of a finding is truncated to this many characters."""
@@ -139,7 +141,7 @@ def _print_run(record: Record, out: Path, *, as_json: bool) -> None:
         return
     if sys.stderr.isatty():
         print("\r\x1b[K", end="", file=sys.stderr, flush=True)
-    print_verdict("\n".join(verdict_lines(record, out)))
+    print_verdict(escape_surrogates("\n".join(verdict_lines(record, out))))
 
 
 def _as_object(record: Record, out: Path) -> dict[str, Any]:
@@ -198,7 +200,7 @@ def _check(arguments: argparse.Namespace) -> int:
         verdicts.append(record.verdict)
         found.append(_as_object(record, directory))
         if not arguments.json:
-            print_verdict("\n".join(verdict_lines(record, directory)))
+            print_verdict(escape_surrogates("\n".join(verdict_lines(record, directory))))
     if arguments.json:
         print_json(found)
     return EXITS[matrix.worst(verdicts)]
@@ -238,9 +240,9 @@ def figures_text(record: Record) -> str:
     figures = record.figures
     if not figures or not figures["operations"]:
         return "no operations ran"
-    parts = [f"{figures['per_second']:.0f} ops/s", f"{figures['unknown_share']:.1%} unknown"]
+    parts = [f"{figures['per_second']:.0f} ops/s", f"{figures['unknown_share']:.1%} indeterminate"]
     if count := sum(figures["fired"].values()):
-        parts.append(f"{count} fault{'s' * (count != 1)} for {figures['fault_share']:.0%} of the time")
+        parts.append(f"{counted(count, 'fault')} for {figures['fault_share']:.0%} of the time")
     else:
         parts.append("no faults")
     if messages := record.facts.get("messages"):

@@ -13,7 +13,7 @@ from raftkv.errors import ConfigError
 from raftkv.lab.chaos.checks.coverage import MIN_OPS
 from raftkv.lab.chaos.execute import MAX_NODES
 from raftkv.lab.chaos.options import TIMEOUT_SECONDS, RunOptions, is_custom
-from raftkv.lab.checkers.elle.levels import level_named
+from raftkv.lab.checkers.elle.levels import level_of_list
 from raftkv.platform import console
 
 MAELSTROM_NODES, MAELSTROM_RATE, MAELSTROM_INTERVAL = 5, 5.0, 10.0
@@ -88,7 +88,8 @@ def _command(arguments: argparse.Namespace) -> str | None:
         raise ConfigError(f"--bin {arguments.bin}: there is no such file; for a command line, use --node")
     path = str(Path(arguments.bin).absolute())
     needs_python = path.endswith(".py") and not shutil.which(path)
-    return console.join([*[sys.executable] * needs_python, path, *arguments.words])
+    program = [sys.executable, path] if needs_python else [path]
+    return console.join([*program, *arguments.words])
 
 
 def _nodes(arguments: argparse.Namespace, usual: int) -> tuple[int, Sequence[str]]:
@@ -121,16 +122,13 @@ def _clients(text: str, nodes: int) -> int:
         return 0
     if not (found := re.fullmatch(r"([1-9][0-9]{0,8})(n?)", text)):
         raise ConfigError(f"--clients {text}: give a positive number, or a number per node such as 2n")
-    return int(found[1]) * (nodes if found[2] else 1)
+    number, per_node = found.groups()
+    return int(number) * nodes if per_node else int(number)
 
 
 def _consistency(text: str) -> str:
     """Return the level that implies all the listed ones, or "" if there are none."""
     try:
-        levels = [level_named(word.strip()) for word in text.split(",")] if text else []
+        return level_of_list(text).name if text else ""
     except ValueError as error:
         raise ConfigError(f"--{error}") from None
-    strongest = [one for one in levels if all(other == one or one.implies(other) for other in levels)]
-    if levels and not strongest:
-        raise ConfigError(f"--consistency {text}: none of these implies the others; check one at a time")
-    return strongest[0].name if levels else ""

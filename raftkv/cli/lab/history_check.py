@@ -23,15 +23,15 @@ from raftkv.lab.checkers import (
     Validity,
     Verdict,
 )
-from raftkv.lab.checkers.elle.levels import level_named
-from raftkv.lab.checkers.formats.records import TRANSACTIONAL
+from raftkv.lab.checkers.elle.levels import level_of_list
+from raftkv.lab.checkers.formats.records import RW_REGISTER, TRANSACTIONAL
 from raftkv.lab.checkers.formats.sources import find_histories, read_text, to_text
 from raftkv.lab.checkers.history import NamedProcess
 from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.picture import page
 from raftkv.lab.checkers.registry import WITH_INITIAL, named_model, report_text
 from raftkv.lab.checkers.report import CheckOptions, Report
-from raftkv.lab.checkers.values import show_name
+from raftkv.lab.checkers.values import escape_surrogates, show_name
 from raftkv.server.runtime.gc import gc_suspended
 
 _WRITES = ("write", "put", "append", "acquire", "release")
@@ -39,6 +39,8 @@ _HISTORY_SUFFIXES = (".edn", ".json", ".jsonl", ".log", ".txt", ".gz")
 """A report never gets such a name: `--html *.edn` would overwrite the first history."""
 
 _STDIN = "-"
+
+_BEST_TO_WORST = (Exit.OK, Exit.UNKNOWN, Exit.FAILED, Exit.USAGE)
 
 
 class _Result(NamedTuple):
@@ -70,7 +72,7 @@ def run(arguments: argparse.Namespace) -> int:
         seconds = round(time.process_time() - start, 3)
         cases = [one.case for one in results]
         Path(arguments.junit).write_bytes(junit.suite("history check", seconds, cases))
-    return max(one.code for one in results)
+    return max((one.code for one in results), key=_BEST_TO_WORST.index)
 
 
 def _inputs(word: str, model: str | None) -> list[tuple[str, Exception | None]]:
@@ -103,9 +105,13 @@ def _given(arguments: argparse.Namespace, model: str, custom: Model | None) -> C
         if model not in TRANSACTIONAL:
             raise ConfigError(f"--consistency applies only to {' and '.join(TRANSACTIONAL)}, not to {model}")
         try:
-            header["consistency"] = level_named(arguments.consistency).name
+            header["consistency"] = level_of_list(arguments.consistency).name
         except ValueError as error:
             raise ConfigError(f"--{error}") from None
+    if arguments.writes_follow_reads:
+        if model != RW_REGISTER:
+            raise ConfigError(f"--writes-follow-reads applies only to {RW_REGISTER}, not to {model}")
+        header["writes_follow_reads"] = True
     return CheckOptions(
         arguments.max_steps,
         header,
@@ -142,12 +148,15 @@ def _check_file(file: str, model: str | None, custom: Model | None, arguments: a
     except (HistoryError, ConfigError, OSError) as error:
         return _refuse(name, error, as_json=arguments.json)
     seconds = time.process_time() - start
-    words = _printable("\n".join(_as_text(name, report, seconds)))
+    words = escape_surrogates("\n".join(_as_text(name, report, seconds)))
     print_verdict(_line(_as_object(name, report, seconds)) if arguments.json else words)
     validity = report.examined.verdict.validity
     result = {Validity.VALID: "", Validity.INVALID: "failure", Validity.UNKNOWN: "error"}[validity]
     html = page.article(name, report) if arguments.html else ""
-    return _Result(Exit.FAILED if result else Exit.OK, junit.Case(name, result, words), html)
+    code = Exit.FAILED if result else Exit.OK
+    if validity is Validity.UNKNOWN and report.examined.facts.get("undecided"):
+        code = Exit.UNKNOWN
+    return _Result(code, junit.Case(name, result, words), html)
 
 
 def _refuse(file: str, error: Exception, *, as_json: bool) -> _Result:
@@ -156,13 +165,8 @@ def _refuse(file: str, error: Exception, *, as_json: bool) -> _Result:
     if as_json:
         print_verdict(_line({"file": file, "error": reason}))
     else:
-        print(_printable(f"raftkv: {reason}"), file=sys.stderr)
+        print(escape_surrogates(f"raftkv: {reason}"), file=sys.stderr)
     return _Result(Exit.USAGE, junit.Case(file, "error", reason), page.refusal(file, reason))
-
-
-def _printable(text: str) -> str:
-    """Escape lone surrogates, which file names and JSON strings can contain."""
-    return text.encode("utf-8", "backslashreplace").decode("utf-8")
 
 
 def _line(value: dict[str, Any]) -> str:

@@ -181,7 +181,8 @@ def _add_test_options(parser: ArgumentParser, *, needs_bin: bool = False) -> Non
         "--rate",
         type=_number,
         metavar="N",
-        help="requests per second of all clients together (default: no limit)",
+        help="requests per second of all clients together "
+        "(default: 5 with --bin, up to 20 for each client with --node, otherwise no limit)",
     )
     text = "how long the workload runs (default: 60s)"
     add("--time", "--time-limit", default="60s", metavar="DURATION", help=text)
@@ -304,13 +305,18 @@ def history_check_parser(history: Parser) -> Parser:
     add("--model", choices=_OrClass(_MODELS), help=text)
     text = (
         "the isolation level that list-append and rw-register check: read-uncommitted, read-committed, "
-        "snapshot-isolation, repeatable-read, serializable, or a form such as strong-session-serializable "
-        "(default: the header's, or strict-serializable)"
+        "snapshot-isolation, repeatable-read, serializable, or a form such as strong-session-serializable; "
+        "of a comma-separated list, the strongest (default: the header's, or strict-serializable)"
     )
-    add("--consistency", metavar="LEVEL", help=text)
+    add("--consistency", "--consistency-models", metavar="LEVEL", help=text)
+    text = "for rw-register: at every level, a write follows the version that its transaction read"
+    add("--writes-follow-reads", action="store_true", help=text)
     add("--html", metavar="FILE", help="draw the histories, and why they are invalid, on this HTML page")
     add("--junit", metavar="FILE", help="also write a JUnit report, with a test case for each history")
-    text = "search steps per file, after which the verdict is unknown (default: 2000000 + 50 per operation)"
+    text = (
+        "search steps per file or isolation level, after which the verdict is unknown "
+        "(default: 2000000, plus 50 per operation or 1000 per transaction)"
+    )
     add("--max-steps", type=positive, metavar="N", help=text)
     text = "initial value for registers, kv-append and counter (default: the header's, or no value)"
     add("--initial", metavar="VALUE", help=text)

@@ -155,8 +155,17 @@ def _as_object(result: Result) -> dict[str, Any]:
         **({"tier": result.tier, "cpu_seconds": round(result.cpu_seconds, 3)} if result.tier else {}),
     }
     failure = {"check": result.check, "detail": result.detail, "at": round(result.failed_at, 6)}
-    failure |= {"headline": headline(result.check, result.detail)}
-    failure |= {"step": result.step} if result.step else {}
+    failure |= {"headline": headline(result.check, result.facts)}
+    facts = result.facts
+    optional = {
+        "step": result.step,
+        "members": [f"n{number}" for number in facts.members],
+        "index": facts.log_index,
+        "revision": facts.revision,
+        "client": f"c{facts.client}" if facts.client else "",
+        "request": facts.request,
+    }
+    failure |= {name: value for name, value in optional.items() if value}
     noted = {"note": result.note} if result.note else {}
     return {**verdict, **noted} if result.passed else {**verdict, **failure}
 
@@ -350,6 +359,8 @@ def _scenario(target: str, job: Job) -> Scenario:
     """Return the scenario of a seed or of a script."""
     if target.isdecimal():
         return job.scenario(int(target))
+    if job.nodes:
+        print_stderr("--nodes is ignored: a script gives the number of members in its line 'nodes'")
     try:
         return read_scenario(Path(target))
     except OSError as error:
@@ -400,9 +411,8 @@ def _report(result: Result, failed: Scenario | Sequence[str] | None, job: Job) -
     from raftkv.lab.sim.report.explain import explain, explain_schedule
 
     when = f"step {result.step} of a core-only schedule" if result.step else f"{result.failed_at:.3f} s"
-    lines = [headline(result.check, result.detail), f"check: {result.check}, at {when}"]
-    if not (detail := one_line(result.detail)).startswith(lines[0].removeprefix("Member ")[:-1] + " (term "):
-        lines.append(detail[:MAX_DETAIL_CHARS])  # unless the first line has said it all
+    lines = [headline(result.check, result.facts), f"check: {result.check}, at {when}"]
+    lines.append(one_line(result.detail)[:MAX_DETAIL_CHARS])
     if isinstance(failed, Scenario):
         lines += explain(failed, result, core_named(job.core))
     elif failed is not None:

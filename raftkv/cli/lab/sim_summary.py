@@ -8,8 +8,10 @@ from typing import Any
 from raftkv.cli.output import print_stderr
 from raftkv.lab.sim.checks.coverage import MARKS
 from raftkv.lab.sim.faults.driver import KINDS
+from raftkv.lab.sim.faults.trigger_events import PAIRS
 from raftkv.lab.sim.search.campaign import FAULTS, Job, Totals
 from raftkv.lab.sim.search.tiers import CAMPAIGNS, HEAVY_SEED_SECONDS, SEED_SECONDS
+from raftkv.text.values import counted
 
 COLUMNS = 110
 
@@ -32,7 +34,7 @@ def print_plan(job: Job, seeds: int | None, seconds: float | None, workers: int)
     if seconds < 1:
         return
     length = f"{round(seconds)} s" if seconds < 50 else f"{round(seconds / 60)} min"
-    what = "simulated clusters" if seeds is None else _count(seeds, "simulated cluster")
+    what = "simulated clusters" if seeds is None else counted(seeds, "simulated cluster")
     faults = "without faults" if job.profile == "calm" else "under random faults"
     print_stderr(f"Testing {job.core or 'raftkv'} in {what} {faults}. This takes about {length}.")
 
@@ -41,28 +43,28 @@ def print_summary(totals: Totals, job: Job, *, verbose: bool) -> None:
     """Print a campaign's verdict and what it covered."""
     size = "" if job.profile in CAMPAIGNS and not job.nodes else f" with {job.plan(0).nodes} nodes"
     failed = len(totals.failed)
-    seeds = _count(totals.seeds, "seed")
+    seeds = counted(totals.seeds, "seed")
     print(f"{seeds} of {job.profile}{size}: {totals.seeds - failed} passed, {failed} failed")
     if verbose:
         _print_details(totals)
     elif totals.operations and not failed:
         print(
-            f"In {totals.simulated:,.0f} simulated seconds, {_count(totals.faults.total(), 'fault')} took "
-            f"effect and clients completed {_count(totals.completed, 'operation')}."
+            f"In {totals.simulated:,.0f} simulated seconds, {counted(totals.faults.total(), 'fault')} took "
+            f"effect and clients completed {counted(totals.completed, 'operation')}."
         )
         print(f"{_gaps(totals)} Add --verbose for the details.")
 
 
 def _gaps(totals: Totals) -> str:
     idle = [name for name, share in totals.in_force_shares.items() if not share]
-    gaps = [
-        f"{len(totals.never_fired)} of {len(FAULTS)} kinds of fault" * bool(totals.never_fired),
-        f"{len(totals.never_hit)} of {len(MARKS)} rare states" * bool(totals.never_hit),
-        _count(len(idle), "check") * bool(idle),
-    ]
-    return (
-        f"Not tried: {', '.join(filter(None, gaps))}." if any(gaps) else "Every known rare state was tried."
-    )
+    gaps = []
+    if totals.never_fired:
+        gaps.append(f"{len(totals.never_fired)} of {len(FAULTS)} kinds of fault")
+    if totals.never_hit:
+        gaps.append(f"{len(totals.never_hit)} of {len(MARKS)} rare states")
+    if idle:
+        gaps.append(counted(len(idle), "check"))
+    return f"Not tried: {', '.join(gaps)}." if gaps else "Every known rare state was tried."
 
 
 def _print_details(totals: Totals) -> None:
@@ -87,11 +89,12 @@ def _print_details(totals: Totals) -> None:
         "checks with exemptions, and how often each was in force",
         (f"{name} {share:.0%}" for name, share in totals.in_force_shares.items()),
     )
+    _section("pairs of a state and an event", [f"{len(totals.pairs)} of {len(PAIRS)} seen"])
     _section("time spent in checks", (f"{name} {share:.1%}" for name, share in totals.check_shares.items()))
     _section(
         "rare states reached", (f"{mark} {totals.coverage[mark]}" for mark in MARKS if totals.coverage[mark])
     )
-    print("rare states never reached:" + " none" * (not totals.never_hit))
+    print("rare states never reached:" if totals.never_hit else "rare states never reached: none")
     for mark in totals.never_hit:
         print(f"  {mark}: {MARKS[mark]}")
 
@@ -105,10 +108,6 @@ def _section(heading: str, items: Iterable[str]) -> None:
 
 def _title(name: str) -> str:
     return KINDS[name].title or name if name in KINDS else f"partition ({name})"
-
-
-def _count(number: int, noun: str) -> str:
-    return f"{number:,} {noun}{'s' * (number != 1)}"
 
 
 def summary_of(totals: Totals) -> dict[str, Any]:
@@ -133,6 +132,7 @@ def summary_of(totals: Totals) -> dict[str, Any]:
         "messages": dict(sorted(totals.messages.items())),
         "check_shares": {check: round(share, 4) for check, share in totals.check_shares.items()},
         "coverage": {mark: totals.coverage[mark] for mark in MARKS},
+        "pairs": {pair: totals.pairs[pair] for pair in PAIRS},
         "never_hit": totals.never_hit,
         "never_fired": totals.never_fired,
     }

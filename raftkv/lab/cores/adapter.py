@@ -93,7 +93,7 @@ class TracedCore(CoreWrapper):
         return self._core.status()
 
     def ready(self) -> Ready | None:
-        """Also emit the events since the previous call."""
+        """Return the core's effects, and emit the trace events since the previous call."""
         ready, status = self._core.ready(), self._core.status()
         if status.role is not self._role:
             self._emit(RoleChanged(status.role.value, status.term))
@@ -128,7 +128,7 @@ class AdaptedCore(TracedCore):
         self._round_in_flight = False
 
     def tick(self, intervals: int = 1) -> None:
-        """Also repeat a round of heartbeats that reads still wait for."""
+        """Tick the core, and repeat a round of heartbeats that reads still wait for."""
         super().tick(intervals)
         if self._leads(status := self.status()) and self._round_in_flight:
             self._send_round(status)
@@ -181,8 +181,9 @@ class AdaptedCore(TracedCore):
 
     def _on_forwarded(self, message: ForwardProposals) -> None:
         try:
-            for data in message.commands if self.status().role is Role.LEADER else ():
-                self._core.propose(data)
+            if self.status().role is Role.LEADER:
+                for data in message.commands:
+                    self._core.propose(data)
         except ProposalDropped:
             return  # like a lost message: the sender proposes again
 

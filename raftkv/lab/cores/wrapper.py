@@ -8,10 +8,14 @@ from raftkv.raft.types import Change, Part, PeerEvent, Snapshot, Status
 
 
 class CoreWrapper(ABC):
-    """Sends each method of ``Consensus`` that returns nothing to ``_call``. A subclass adds ``ready``."""
+    """Base class for a wrapper around a core.
+
+    Every method of ``Consensus`` that returns nothing goes through ``_call``. A subclass implements
+    ``_call``, ``status`` and ``ready``.
+    """
 
     parts: ClassVar[frozenset[Part]] = frozenset()
-    """Each instance has those of the core inside."""
+    """The optional parts. Each instance replaces this with the parts of the core that it wraps."""
 
     @abstractmethod
     def _call(self, method: str, *arguments: Any) -> Any:

@@ -351,6 +351,7 @@ class Ledger:
         self.votes: dict[tuple[int, int], int] = {}
         self.read_floors: dict[tuple[int, int], int] = {}
         self.reads_forgotten = False
+        self.forgotten_votes: set[tuple[int, int, int]] = set()  # voter, term, candidate; see ``wiped``
         self.losses = 0  # counts the times a disk may have lost entries or was first seen
 
     def adopt(
@@ -379,10 +380,11 @@ class Ledger:
             record.make_durable(record.pending[kept - 1].number, self.committed)
         record.pending.clear()
         record.leads = 0
+        others = [other for other in self.members.values() if other is not record]
         for entry in record.log[len(record.disk) :]:
-            # A single voter can append entries in a term that is not durable yet. No other member saw the
-            # term or the entries, so the term may be reused for different entries.
-            if entry.term > record.hard_state.term:
+            # A single voter can append entries in a term that is not durable yet. If no other member saw
+            # the entries, the term may be reused for different entries.
+            if entry.term > record.hard_state.term and not any(other.log.holds(entry) for other in others):
                 self.entries.get(entry.index, {}).pop(entry.term, None)
 
     def rolled_back(self, node_id: int, earlier: DiskState) -> None:
@@ -398,6 +400,14 @@ class Ledger:
         record.pending = deque(earlier.pending)
         self.losses += 1
 
+    def wiped(self, node_id: int) -> None:
+        """Record that a stopped member begins again with an empty disk, as one that is joining may."""
+        self.rolled_back(node_id, DiskState(HardState(), PartialLog(), ()))
+        for (voter, term), candidate in list(self.votes.items()):
+            if voter == node_id:
+                self.forgotten_votes.add((voter, term, candidate))
+                del self.votes[voter, term]
+
     def recovered(self, node_id: int, started: Started) -> None:
         """Record an unobserved crash, inferring from the recovered state which Writes had completed.
 
@@ -406,11 +416,11 @@ class Ledger:
         """
         record = self.members[node_id]
         states = [write.hard_state for write in record.pending if write.hard_state is not None]
+        possible_votes = [state.term_and_vote for state in (record.hard_state, *states)]
         for kept in range(len(record.pending) + 1):
             trial = record.disk_after(kept, self.committed)
-            if trial == record.recovered_disk(started, self.committed) and (
-                started.hard_state[:2] in [state[:2] for state in (record.hard_state, *states)]
-            ):
+            has_that_log = trial == record.recovered_disk(started, self.committed)
+            if has_that_log and started.hard_state.term_and_vote in possible_votes:
                 self.crashed(node_id, kept=kept)
                 record.hard_state = started.hard_state
                 return

@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any
 
 from raftkv.lab.invariants.hooks import intercept
-from raftkv.lab.invariants.rules import Rule, RuleViolated, Violation
+from raftkv.lab.invariants.rules import Rule, RuleViolated, Violation, at_index
 from raftkv.raft import progress as flow_control
 from raftkv.raft.contract import Consensus
 from raftkv.raft.core import Raft
@@ -161,7 +161,8 @@ class CoreAudit:
         core = self._core
         if self._violation is None:
             where = f"term {core.current_term}, last index {core.log.last_index}"
-            self._violation = Violation(OWN_CORE_RULES[name], core.node_id, f"{detail} ({where})")
+            detail = at_index(core.log.last_index, f"{detail} ({where})")
+            self._violation = Violation(OWN_CORE_RULES[name], core.node_id, detail)
 
     def _begin(self) -> _Before:
         if self._violation is not None:

@@ -110,12 +110,42 @@ class Rule(NamedTuple):
         return f"paper {paper}, thesis {self.section}" if paper else f"thesis {self.section}"
 
 
+class AboutEntry(str):
+    """The description of a violation that concerns one position of a log, which reports then mark.
+
+    ``log_of`` is the member whose log that is, or ``NO_NODE`` for the member that took the step.
+    """
+
+    __slots__ = ("log_index", "log_of")
+    log_index: int
+    log_of: int
+
+
+def at_index(index: int, description: str, *, log_of: int = NO_NODE) -> AboutEntry:
+    """Return the description of a violation together with its position in a log."""
+    detail = AboutEntry(description)
+    detail.log_index, detail.log_of = index, log_of
+    return detail
+
+
 class Violation(NamedTuple):
     """A violation of an invariant by one member."""
 
     rule: Rule
     node_id: int
     detail: str
+
+    @property
+    def log_index(self) -> int:
+        """The index of the offending entry, or 0 if the violation is not about one."""
+        return self.detail.log_index if isinstance(self.detail, AboutEntry) else 0
+
+    @property
+    def log_of(self) -> int:
+        """The member whose log shows the violation."""
+        if isinstance(self.detail, AboutEntry) and self.detail.log_of != NO_NODE:
+            return self.detail.log_of
+        return self.node_id
 
     def __str__(self) -> str:
         return f"{self.rule.citation}: {self.rule.text} Member {self.node_id}: {self.detail}"
@@ -187,9 +217,10 @@ def vote_for_up_to_date_log(step: Step, ledger: Ledger) -> str | None:
     log = ledger.members[step.node_id].log
     own = log.term_before(len(log)), len(log)
     if fresh and step.after.vote == asked.source and (asked.last_log_term, asked.last_log_index) < own:
-        return (
+        return at_index(
+            len(log),
             f"voted for a candidate whose last (term, index) is {asked.last_log_term, asked.last_log_index}, "
-            f"although its own is {own}"
+            f"although its own is {own}",
         )
     return None
 
@@ -199,9 +230,9 @@ def pre_vote_changes_nothing(step: Step, ledger: Ledger) -> str | None:
     """A PreVote request changes neither currentTerm nor votedFor."""
     if step.before is None or not isinstance(step.event, Received):
         return None
-    before, after = step.before, step.after
-    if isinstance(step.event.message, RequestPreVote) and before[2:4] != after[2:4]:
-        return f"(currentTerm, votedFor) changed from {before[2:4]} to {after[2:4]}"
+    before, after = (step.before.term, step.before.vote), (step.after.term, step.after.vote)
+    if isinstance(step.event.message, RequestPreVote) and before != after:
+        return f"(currentTerm, votedFor) changed from {before} to {after}"
     return None
 
 
@@ -220,6 +251,7 @@ def leader_has_majority(step: Step, ledger: Ledger) -> str | None:
         return None
     voters, term = step.after.configuration.voters, step.after.term
     votes = [v for v in voters if v == step.node_id or ledger.votes.get((v, term)) == step.node_id]
+    votes += [v for v in voters if v not in votes and (v, term, step.node_id) in ledger.forgotten_votes]
     if len(votes) < majority(voters):
         return f"became leader of term {term} with votes from only {votes}"
     return None
@@ -230,7 +262,7 @@ def leader_appends_only(step: Step, ledger: Ledger) -> str | None:
     """Leader Append-Only: a leader never overwrites or deletes entries in its log."""
     member = ledger.members[step.node_id]
     if step.goes_on_leading and member.truncated:
-        return f"the leader overwrote or deleted entry {member.changed_from}"
+        return at_index(member.changed_from, f"the leader overwrote or deleted entry {member.changed_from}")
     return None
 
 
@@ -240,7 +272,11 @@ def leader_uses_own_term(step: Step, ledger: Ledger) -> str | None:
     member = ledger.members[step.node_id]
     new = member.log[member.changed_from - 1 :] if step.goes_on_leading else []
     wrong = [entry.index for entry in new if entry.term != step.after.term]
-    return f"the new entries {wrong} do not have the leader's term {step.after.term}" if wrong else None
+    return (
+        at_index(wrong[0], f"the new entries {wrong} do not have the leader's term {step.after.term}")
+        if wrong
+        else None
+    )
 
 
 @rule("§3.5", LOG)
@@ -250,7 +286,10 @@ def log_matching(step: Step, ledger: Ledger) -> str | None:
     for position in range(member.changed_from - 1, len(member.log)):
         entry, previous = member.log[position], member.log.term_before(position)
         if ledger.entries[entry.index][entry.term] != (entry, previous):
-            return f"entry {entry.index} of term {entry.term}, or the one before it, differs in another log"
+            return at_index(
+                entry.index,
+                f"entry {entry.index} of term {entry.term}, or the one before it, differs in another log",
+            )
     return None
 
 
@@ -261,9 +300,10 @@ def log_is_ordered(step: Step, ledger: Ledger) -> str | None:
     for position in range(member.changed_from - 1, len(member.log)):
         entry, previous = member.log[position], member.log.term_before(position)
         if entry.index != position + 1 or not previous <= entry.term <= step.after.term:
-            return (
+            return at_index(
+                position + 1,
                 f"position {position + 1} holds {_named(entry)} after an entry of term {previous}, "
-                f"and currentTerm is {step.after.term}"
+                f"and currentTerm is {step.after.term}",
             )
     return None
 
@@ -285,7 +325,9 @@ def _lacks_committed(ledger: Ledger, leader: int) -> str | None:
     index = ledger.committed_before(record.leads)
     known = ledger.committed[index - 1 : index] if index else []
     if known and not record.log.holds(known[0]):
-        return f"the log of leader {leader} lacks the committed {_named(known[0])}"
+        return at_index(
+            index, f"the log of leader {leader} lacks the committed {_named(known[0])}", log_of=leader
+        )
     return None
 
 
@@ -295,8 +337,10 @@ def commit_grows(step: Step, ledger: Ledger) -> str | None:
     after = step.after
     earlier = step.before.commit_index if step.before is not None else 0
     if not earlier <= after.commit_index <= after.log.last_index:
-        return (
-            f"commitIndex went from {earlier} to {after.commit_index}; the log ends at {after.log.last_index}"
+        return at_index(
+            after.commit_index,
+            f"commitIndex went from {earlier} to {after.commit_index}; "
+            f"the log ends at {after.log.last_index}",
         )
     return None
 
@@ -308,7 +352,10 @@ def commit_own_term(step: Step, ledger: Ledger) -> str | None:
         return None
     index, log = step.after.commit_index, ledger.members[step.node_id].log
     if index > step.before.commit_index and log.term_before(index) != step.after.term:
-        return f"entry {index} is from an older term, and was committed directly in term {step.after.term}"
+        return at_index(
+            index,
+            f"entry {index} is from an older term, and was committed directly in term {step.after.term}",
+        )
     return None
 
 
@@ -319,8 +366,12 @@ def committed_is_on_majority(step: Step, ledger: Ledger) -> str | None:
         return None
     entry, voters = ledger.committed[-1], step.after.configuration.voters
     holders = [v for v in voters if v in ledger.members and ledger.members[v].holds(entry)]
+    replaced = ledger.members[step.node_id].peer_disks_before_rollback  # the leader cannot know of these yet
+    holders += [v for v, disk in replaced.items() if v in voters and v not in holders and disk.holds(entry)]
     if len(holders) < majority(voters):
-        return f"{_named(entry)} was committed while only members {holders} had it on disk"
+        return at_index(
+            entry.index, f"{_named(entry)} was committed while only members {holders} had it on disk"
+        )
     return None
 
 
@@ -335,7 +386,9 @@ def committed_is_the_same(step: Step, ledger: Ledger) -> str | None:
         for entry in entries:
             known = ledger.committed[entry.index - 1 : entry.index]
             if known != [entry]:
-                return f"it has {_named(entry)}, but {_committed_at(ledger, entry.index)}"
+                return at_index(
+                    entry.index, f"it has {_named(entry)}, but {_committed_at(ledger, entry.index)}"
+                )
     return None
 
 
@@ -344,7 +397,10 @@ def committed_stays(step: Step, ledger: Ledger) -> str | None:
     """A member never overwrites or deletes an entry at or below its commitIndex."""
     member, before = ledger.members[step.node_id], step.before
     if before is not None and member.truncated and member.changed_from <= before.commit_index:
-        return f"entry {member.changed_from} was replaced although commitIndex was {before.commit_index}"
+        return at_index(
+            member.changed_from,
+            f"entry {member.changed_from} was replaced although commitIndex was {before.commit_index}",
+        )
     return None
 
 
@@ -354,7 +410,7 @@ def applied_in_order(step: Step, ledger: Ledger) -> str | None:
     member = ledger.members[step.node_id]
     for expected, entry in enumerate(step.committed, member.applied_before + 1):
         if entry.index != expected:
-            return f"entry {entry.index} was applied when entry {expected} was next"
+            return at_index(entry.index, f"entry {entry.index} was applied when entry {expected} was next")
     return None
 
 
@@ -363,7 +419,9 @@ def applied_is_durable(step: Step, ledger: Ledger) -> str | None:
     """A member applies an entry only after storing it on its own disk."""
     member = ledger.members[step.node_id]
     missing = [entry.index for entry in step.committed if not member.holds(entry)]
-    return f"entries {missing} were applied but are not on its disk" if missing else None
+    return (
+        at_index(missing[0], f"entries {missing} were applied but are not on its disk") if missing else None
+    )
 
 
 @rule("§3.8", SENT)
@@ -398,9 +456,13 @@ def acknowledged_is_durable(step: Step, ledger: Ledger) -> str | None:
         index, term = message.index, member.hard_state.term
         # A reply from an older term was true in that term. A later leader may have replaced the entry.
         if message.term == term and index > len(member.disk):
-            return f"acknowledged up to index {index}, but its disk ends at {len(member.disk)}"
+            return at_index(
+                index, f"acknowledged up to index {index}, but its disk ends at {len(member.disk)}"
+            )
         if message.term == step.after.term and index and not member.holds_log_up_to(index):
-            return f"acknowledged up to index {index}, but its disk has a different entry there"
+            return at_index(
+                index, f"acknowledged up to index {index}, but its disk has a different entry there"
+            )
     return None
 
 
@@ -408,10 +470,10 @@ def acknowledged_is_durable(step: Step, ledger: Ledger) -> str | None:
 def durable_claims_hold(step: Step, ledger: Ledger) -> str | None:
     """The term, vote and entries that a member reports as durable are on its disk."""
     member, after = ledger.members[step.node_id], step.after
-    if (after.durable_term, after.durable_vote) != member.hard_state[:2]:
+    if (after.durable_term, after.durable_vote) != member.hard_state.term_and_vote:
         return (
             f"reports (term, vote) {after.durable_term, after.durable_vote} as durable, "
-            f"but its disk has {member.hard_state[:2]}"
+            f"but its disk has {member.hard_state.term_and_vote}"
         )
     index = after.durable_index
     if index and not member.holds_log_up_to(index):
@@ -432,7 +494,10 @@ def writes_fit(step: Step, ledger: Ledger) -> str | None:
             length = write.snapshot.index
         length = write.truncate_from - 1 if write.truncate_from else length
         if write.entries and write.entries[0].index != length + 1:
-            return f"write {number} appends entry {write.entries[0].index} after entry {length}"
+            return at_index(
+                write.entries[0].index,
+                f"write {number} appends entry {write.entries[0].index} after entry {length}",
+            )
         length += len(write.entries)
     return None
 
@@ -444,9 +509,10 @@ def restart_recovers(step: Step, ledger: Ledger) -> str | None:
     if not isinstance(step.event, Started) or survived is None:
         return None
     hard_state, entries = survived
-    if hard_state[:2] != (step.after.term, step.after.vote):
+    if hard_state.term_and_vote != (step.after.term, step.after.vote):
         return (
-            f"restarted with (term, vote) {step.after.term, step.after.vote}; its disk had {hard_state[:2]}"
+            f"restarted with (term, vote) {step.after.term, step.after.vote}; "
+            f"its disk had {hard_state.term_and_vote}"
         )
     if entries != ledger.members[step.node_id].log:
         return f"restarted with a log that differs from the {len(entries)} entries on its disk"
@@ -466,8 +532,10 @@ def match_is_durable(step: Step, ledger: Ledger) -> str | None:
             continue
         disks = (known.disk, member.peer_disks_before_rollback.get(peer, known.disk))
         if index > log.end or not any(disk.holds(log[index - 1]) for disk in disks):
-            return (
-                f"matchIndex of member {peer} is {index}, but its disk differs or ends at {len(known.disk)}"
+            return at_index(
+                index,
+                f"matchIndex of member {peer} is {index}, but its disk differs or ends at {len(known.disk)}",
+                log_of=peer,
             )
     return None
 
@@ -475,9 +543,15 @@ def match_is_durable(step: Step, ledger: Ledger) -> str | None:
 @rule("§3.5", ELECTED)
 def match_begins_at_zero(step: Step, ledger: Ledger) -> str | None:
     """A new leader resets every matchIndex to 0, because followers' logs may have changed."""
-    for peer, progress in step.after.peers.items() if step.begins_to_lead else ():
+    if not step.begins_to_lead:
+        return None
+    for peer, progress in step.after.peers.items():
         if progress.match_index:
-            return f"matchIndex of member {peer} is {progress.match_index} before any reply"
+            return at_index(
+                progress.match_index,
+                f"matchIndex of member {peer} is {progress.match_index} before any reply",
+                log_of=peer,
+            )
     return None
 
 
@@ -490,7 +564,11 @@ def match_grows(step: Step, ledger: Ledger) -> str | None:
             return f"member {peer} has matchIndex {progress.match_index} and nextIndex {progress.next_index}"
         same_start = peer in before and peer != step.restarted_peer  # a restarted peer is a new follower
         if same_start and progress.match_index < (earlier := before[peer].match_index):
-            return f"matchIndex of member {peer} went from {earlier} back to {progress.match_index}"
+            return at_index(
+                0,
+                f"matchIndex of member {peer} went from {earlier} back to {progress.match_index}",
+                log_of=peer,
+            )
     return None
 
 
@@ -508,7 +586,11 @@ def one_change_at_a_time(step: Step, ledger: Ledger) -> str | None:
     """A log holds at most one uncommitted membership change."""
     known = ledger.committed.end
     waiting = [index for index, _ in ledger.members[step.node_id].configurations if index > known]
-    return f"the changes at indexes {waiting} are all uncommitted" if len(waiting) > 1 else None
+    return (
+        at_index(waiting[0], f"the changes at indexes {waiting} are all uncommitted")
+        if len(waiting) > 1
+        else None
+    )
 
 
 @rule("§4.1", LOG)
@@ -521,7 +603,7 @@ def changes_one_member(step: Step, ledger: Ledger) -> str | None:
         if index < first:
             break
         if detail := _wrong_change(history[position - 1][1], new):
-            return f"the change at index {index} {detail}"
+            return at_index(index, f"the change at index {index} {detail}")
     return None
 
 
@@ -544,7 +626,9 @@ def change_waits_for_own_term(step: Step, ledger: Ledger) -> str | None:
     member, commit = ledger.members[step.node_id], step.before.commit_index
     changes = [index for index, _ in member.configurations if index >= member.changed_from]
     if changes and (not commit or member.log.term_before(commit) != step.after.term):
-        return f"appended a change at {changes} before committing an entry of term {step.after.term}"
+        return at_index(
+            changes[0], f"appended a change at {changes} before committing an entry of term {step.after.term}"
+        )
     return None
 
 
@@ -577,7 +661,7 @@ def moving_leader_appends_nothing(step: Step, ledger: Ledger) -> str | None:
     member, before = ledger.members[step.node_id], step.before
     moves = before is not None and NO_NODE not in (before.transferee, step.after.transferee)
     if moves and step.goes_on_leading and member.changed_from <= len(member.log):
-        return f"entry {member.changed_from} was appended"
+        return at_index(member.changed_from, f"entry {member.changed_from} was appended")
     return None
 
 
@@ -590,13 +674,22 @@ def snapshot_is_committed_prefix(step: Step, ledger: Ledger) -> str | None:
     for snapshot in filter(None, (fresh, step.installed, *sent)):
         end = ledger.committed[snapshot.index - 1 : snapshot.index]
         if not end or end[0].term != snapshot.term:
-            return f"it has {plain(snapshot)}, but {_committed_at(ledger, snapshot.index)}"
+            return at_index(
+                snapshot.index, f"it has {plain(snapshot)}, but {_committed_at(ledger, snapshot.index)}"
+            )
         if snapshot.configuration != ledger.configuration_at(snapshot.index):
-            return f"it has {plain(snapshot)}; expected {plain(ledger.configuration_at(snapshot.index))}"
+            return at_index(
+                snapshot.index,
+                f"it has {plain(snapshot)}; expected {plain(ledger.configuration_at(snapshot.index))}",
+            )
     base = step.after.log.first_index - 1
-    for entry in ledger.committed[base - 1 : base] if base else ():
+    if not base:
+        return None
+    for entry in ledger.committed[base - 1 : base]:
         if (term := step.after.log.term(base)) not in (None, entry.term):
-            return f"its log begins after entry {base} of term {term}, but {_committed_at(ledger, base)}"
+            return at_index(
+                base, f"its log begins after entry {base} of term {term}, but {_committed_at(ledger, base)}"
+            )
     return None
 
 
@@ -623,7 +716,9 @@ def read_is_fresh(step: Step, ledger: Ledger) -> str | None:
             if floor is None:
                 return f"read {context} was released but never requested"
             if index < floor:
-                return f"read {context} got index {index}, but {floor} was committed before the request"
+                return at_index(
+                    index, f"read {context} got index {index}, but {floor} was committed before the request"
+                )
     return None
 
 

@@ -137,7 +137,11 @@ def _differences(before: Status, after: Status) -> int:
         found |= PEERS
     if before.commit_index != after.commit_index:
         found |= COMMIT
-    if before.durable_index != after.durable_index or before[5:7] != after[5:7]:
+    if (
+        before.durable_index != after.durable_index
+        or before.durable_term != after.durable_term
+        or before.durable_vote != after.durable_vote
+    ):
         found |= DISK
     if before.snapshot is not after.snapshot:
         found |= BASE

@@ -25,7 +25,8 @@ from raftkv.raft import Entry, EntryKind, Message, Role
 from raftkv.raft.core import Raft
 from raftkv.raft.reads import LeaderLease
 from raftkv.server.node import writer
-from raftkv.server.node.loop import ReadyLoop
+from raftkv.server.node.applier import Applier
+from raftkv.server.node.clock import Clock
 from raftkv.server.node.node import Node
 from raftkv.server.node.proposals import Proposals, Waiter, Waiters
 from raftkv.server.node.read_index import ReadBarrier
@@ -33,6 +34,7 @@ from raftkv.server.node.snapshots import installer
 from raftkv.server.node.snapshots.snapshotter import Snapshotter
 from raftkv.server.node.snapshots.store import SnapshotStore
 from raftkv.server.node.tasks.lessor import LeaderCommand, Lessor
+from raftkv.server.node.voting import VotingRule
 from raftkv.server.node.writer import Writer
 from raftkv.server.state.auth.store import MEMBER
 from raftkv.server.state.commands import RequestId
@@ -41,7 +43,7 @@ from raftkv.server.state.machine import Machine
 
 def waiter_by_index(patch: Patch) -> None:
     """Match results to proposals by log index, even if another entry was committed at that index."""
-    give, apply, resolve = Proposals.submit, ReadyLoop._apply, Waiters.resolve
+    give, apply, resolve = Proposals.submit, Applier._apply, Waiters.resolve
 
     def noting(self: Proposals, waiter: Waiter) -> None:
         give(self, waiter)
@@ -49,7 +51,7 @@ def waiter_by_index(patch: Patch) -> None:
         if status.role is Role.LEADER and waiter.proposed:
             self._waiters.__dict__.setdefault("asked_at", {})[status.log.last_index] = waiter.sequence
 
-    def by_index(self: ReadyLoop, entry: Entry) -> None:
+    def by_index(self: Applier, entry: Entry) -> None:
         self._waiters.applied = entry  # type: ignore[attr-defined]
         apply(self, entry)
 
@@ -62,7 +64,7 @@ def waiter_by_index(patch: Patch) -> None:
         resolve(self, applied)
 
     patch.set(Proposals, "submit", noting)
-    patch.set(ReadyLoop, "_apply", by_index)
+    patch.set(Applier, "_apply", by_index)
     patch.set(Waiters, "resolve", answer)
 
 
@@ -109,29 +111,36 @@ MUTANTS = (
         edit(Raft, "on_install_snapshot", "self.log.term(snapshot.index) == snapshot.term", "False")),
     bug("S4", "snapshot with a stale configuration",
         (*ELECTION_SAFETY, *QUORUM_DURABLE, "rule snapshot_is_committed_prefix"),
-        edit(ReadyLoop, "_apply", "self.applied = ",
+        edit(Applier, "_apply", "self.applied = ",
              "if not self.applied.configuration.voters: self.applied = ")),
-    bug("A1", "applied index not stored atomically with the data", STATE_MACHINE_SAFETY + SNAPSHOT,
+    bug("A1", "applied index not stored atomically with the data",
+        (*STATE_MACHINE_SAFETY, *SNAPSHOT, "recovered log"),
         insert(Snapshotter, "_dump", "await self._write(", "view.close()\nview = self._machine.view()")),
     bug("A5", "proposal answered with the result of another entry at its index",
         (*LOST_WRITE, "TypeError in KvService"), waiter_by_index,
         remark="If the result is of another request type, the service fails before a client sees it"),
-    bug("A6", "timeout reported as a failure", LOST_WRITE,
+    bug("A6", "timeout reported as a failure", (*LOST_WRITE, "call status"),
         edit(Waiters, "expire", "RequestTimedOut(", "ProposalDropped(", ProposalDropped=ProposalDropped)),
     bug("R4", "read before its index is applied", FRESH_READS,
         edit(ReadBarrier, "set_read_index", "(applied_index)", "(max(applied_index, state.index))")),
     bug("R5", "lease outlives a pause", FRESH_READS,
         edit(LeaderLease, "passed", "+= intervals", "+= 1"),
-        edit(ReadyLoop, "_next_ready", "self._config.lease_reads", "False")),
+        edit(Clock, "catch_up", "self._config.lease_reads", "False")),
     bug("M5", "removed leader does not step down", (*LIVENESS, "rule removed_leader_leaves"),
-        returns(Raft, "leave_when_removed"), returns(ReadyLoop, "_stop_if_removed")),
+        returns(Raft, "leave_when_removed"), returns(Applier, "_stop_if_removed")),
     bug("Z1", "new leader expires leases too early", ("early", "lease expiry"),
         edit(Lessor, "_begin", "self._since = ", "self._since = -60.0 + ")),
-    bug("Z2", "lease revoked by a deposed leader", ("early", "lease expiry"), expiry_through_any_leader,
+    bug("Z2", "lease revoked by a deposed leader", ("early", "lease expiry", "lease checkpoint"),
+        expiry_through_any_leader,
         edit(Machine, "_run_lease", "_may_expire(request, term)", "_may_expire(request, request.term)")),
     bug("Z4", "lease expires on one member only", (*SNAPSHOT, *LEASES, "KeyError in Leases"),
         insert(Lessor, "_expire", "self._expired[lease] = None",
                "if lease in self._leases: self._machine._revoke(lease)\nreturn True")),
+    bug("Z6", "leader writes no lease checkpoint", ("lease checkpoint",),
+        returns(Lessor, "_log_checkpoints")),
+    bug("S10", "half-applied entry continues after a snapshot install", ANY,
+        edit(Applier, "install_snapshot", "self._applying = None", "pass")),
+    bug("M9", "vote of any data directory is counted", ANY, returns(VotingRule, "counts", value=True)),
     bug("N2", "one blocked peer blocks messages to all", LIVENESS, one_link_holds_up_all,
         remark="This mutates the simulated transport; the real one has a unit test for the same bug"),
     bug("B8", "read joins the in-flight ReadIndex round", ANY,
@@ -155,7 +164,7 @@ MUTANTS = (
                "for segment in self._wal._segments: segment.last_index = max(0, segment.last_index - 40)")),
     bug("V1", "rest of an apply batch dropped after yielding",
         (*STATE_MACHINE_SAFETY, *SNAPSHOT, *LOST_WRITE, "rule snapshot_is_committed_prefix", "liveness"),
-        insert(ReadyLoop, "_apply_committed", "if applied:", "self._committed.clear()")),
+        insert(Applier, "apply_backlog", "if applied:", "self.backlog.clear()")),
     bug("V3", "every snapshot chunk is the first one", (*SNAPSHOT, "liveness", "refused start"),
         edit(SnapshotStore, "_read", "file.read(offset", "file.read(0")),
 )

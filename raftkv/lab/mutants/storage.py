@@ -15,7 +15,7 @@ from raftkv.lab.mutants.families import (
     STATE_MACHINE_SAFETY,
 )
 from raftkv.lab.mutants.mutant import bug, edit, insert, returns
-from raftkv.server.storage import recovery, segments, wal
+from raftkv.server.storage import delta, recovery, segments, wal
 from raftkv.server.storage.snapshots import UnpublishedSnapshot
 from raftkv.server.storage.wal import Wal
 
@@ -56,5 +56,7 @@ MUTANTS = (
              "await asyncio.sleep(0)\n"
              "await segment.file.write(segment.offset, data, sync=False)\n"
              "await syncing", asyncio=asyncio)),
+    bug("W7", "waiting write restores an older term and vote", SENT_IS_DURABLE,
+        edit(delta, "_newer", "return stored._replace(commit=given.commit)", "return given")),
 )
 # fmt: on

@@ -23,10 +23,10 @@ def uncommitted_is_shown(patch: Patch) -> None:
     carry_out, tell, at_present = ReadyLoop._handle_ready, Watches._deliver, WatchStream._is_up_to_date
 
     async def early(self: ReadyLoop, ready: Ready) -> None:
-        node = cast("Node", self._observer)
+        node = cast("Node", self.applier._observer)
         if ready.write is not None and not node.watches.behind:
             for entry in ready.write.entries:
-                if entry.index == self.applied.index + 1:
+                if entry.index == self.applier.applied.index + 1:
                     _show(node.watches, _predicted(node.machine.store, entry))
         await carry_out(self, ready)
 

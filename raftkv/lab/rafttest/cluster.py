@@ -412,7 +412,8 @@ class CoreCluster:
         if node not in self.paused:
             raise Impossible(f"{name(node)} is not paused")
         self.paused.remove(node)
-        intervals, self.clocks[node] = 1 + self.now - self.clocks[node], self.now + 1
+        intervals = self.now + 1 - self.clocks[node]
+        self.clocks[node] = self.now + 1
         if intervals:
             self.wake(node, intervals)
 
@@ -510,7 +511,9 @@ class CoreCluster:
         member = self.members[node]
         if count is not None and count > len(member.writes):
             raise Impossible(f"{name(node)} has fewer writes in flight")
-        done = [member.writes.popleft() for _ in range(len(member.writes) if count is None else count)]
+        if count is None:
+            count = len(member.writes)
+        done = [member.writes.popleft() for _ in range(count)]
         if not done:
             return
         for write in done:
@@ -679,7 +682,7 @@ class CoreCluster:
 
     def _stop_removed(self, member: CoreMember) -> None:
         """Permanently stop a member that has received a RemovedNotice."""
-        committed = self.observer.ledger.configurations[-1][1]
+        _, committed = self.observer.ledger.configurations[-1]
         assert member.node_id in committed.removed, f"{name(member.node_id)} is not removed"
         self.crash(member.node_id)
         member.removed = True

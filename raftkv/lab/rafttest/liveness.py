@@ -50,7 +50,8 @@ def sync(cluster: CoreCluster, leader: int, last_index: int | None, output: list
 
     No entry after ``last_index`` arrives. What idle ticks add to ``output`` is removed.
     """
-    seen, idle = set[tuple[object, ...]](), 0
+    seen: set[tuple[object, ...]] = set()
+    idle = 0
     for _ in range(MAX_SYNC_TICKS):
         shown = len(output)
         cluster.tick(leader)
@@ -73,7 +74,7 @@ def sync(cluster: CoreCluster, leader: int, last_index: int | None, output: list
 def _state_of(cluster: CoreCluster, node: int) -> tuple[object, ...]:
     status = cluster.members[node].status
     last = status.log.last_index
-    peers = tuple(peer[:2] for peer in status.peers.values())
+    peers = tuple((peer.match_index, peer.next_index) for peer in status.peers.values())
     return status.role, status.term, status.commit_index, last, status.log.term(last), peers
 
 
@@ -97,8 +98,10 @@ def settle(cluster: CoreCluster, *, hints: bool = True) -> None:
     (leader,) = cluster.leaders()
     members = _members(cluster, leader)
     _read(cluster, leader, wait)  # before anything is proposed, because new entries can hide a stall
-    for node in members if Part.FORWARDING in cluster.parts else (leader,):
-        data, start = b"last%d" % node, len(cluster.members[node].applied)
+    proposers = members if Part.FORWARDING in cluster.parts else (leader,)
+    for node in proposers:
+        data = b"last%d" % node
+        start = len(cluster.members[node].applied)
         with suppress(ProposalDropped):  # the wait reports it
             cluster.propose(node, data)
         wait(partial(_unapplied, cluster, members, node, data, start))
@@ -120,10 +123,12 @@ def settle_around(cluster: CoreCluster, detail: int) -> None:
         return
     isolated = spare[detail % len(spare)]
     for node in cluster.members:
-        cut_to, cut_from = ((1, 0), (0, 1), (detail + node & 1, detail + node & 2))[detail % 3]
-        if node != isolated and cut_to:
+        if node == isolated:
+            continue
+        cut_to, cut_from = _cut_directions(detail, node)
+        if cut_to:
             cluster.cut_link(node, isolated)
-        if node != isolated and cut_from:
+        if cut_from:
             cluster.cut_link(isolated, node)
     term, commit = _term_and_commit_after(cluster, 200)
     for node in cluster.leaders():
@@ -134,6 +139,18 @@ def settle_around(cluster: CoreCluster, detail: int) -> None:
         raise NotLive(f"the term went from {term} to {later_term} while only {name(isolated)} was cut off")
     if later_commit <= commit:
         raise NotLive(f"nothing was committed while only {name(isolated)} was cut off")
+
+
+def _cut_directions(detail: int, node: int) -> tuple[bool, bool]:
+    """Return whether to cut the link from ``node`` to the isolated member, and the link back."""
+    match detail % 3:
+        case 0:  # the isolated member can only send
+            return True, False
+        case 1:  # it can only receive
+            return False, True
+        case _:  # each peer gets another of the four combinations
+            bits = detail + node
+            return bool(bits & 1), bool(bits & 2)
 
 
 def _end_faults(cluster: CoreCluster) -> None:
@@ -149,7 +166,11 @@ def _wait(cluster: CoreCluster, problem: Callable[[], str], ticks: int = 0, *, h
     held, last = 0, ""
     for _ in range(MAX_TICKS):
         cluster.stabilize()
-        last, held = (found, 0) if (found := problem()) else (last, held + 1)
+        if found := problem():
+            last = found
+            held = 0
+        else:
+            held += 1
         if held > ticks:
             return
         _start_added_members(cluster)
@@ -183,11 +204,13 @@ def _disagreement(cluster: CoreCluster) -> str:
         return f"{who} is still transferring its leadership"
     if Part.MEMBERSHIP in cluster.parts and leaders[0] not in leader.configuration.voters:
         return f"{who} is not a voter"
-    running, last = cluster.running(), leader.log.last_index
+    running = cluster.running()
+    last = leader.log.last_index
     for node in _members(cluster, leaders[0]):
         if node not in running:
             return f"{name(node)} is a member, but does not run"
-        status, applied = cluster.members[node].status, len(cluster.members[node].applied)
+        status = cluster.members[node].status
+        applied = len(cluster.members[node].applied)
         if (status.term, status.leader) != (leader.term, leaders[0]):
             return f"{name(node)} does not follow {who}"
         if applied != last:

@@ -50,7 +50,8 @@ class Playback(Schedule):
 
     def __init__(self, first: str, make: CoreMaker, set_constant: Callable[[str, str], object]) -> None:
         self._make_core, self._set_constant = make, set_constant
-        setup, parts = Setup.parse(first), parts_of(make)
+        setup = Setup.parse(first)
+        parts = parts_of(make)
         super().__init__(
             setup.size,
             slow_disks=setup.slow_disks,

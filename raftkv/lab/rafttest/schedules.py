@@ -48,7 +48,7 @@ class Schedule(Interpreter):
         observer: Callable[[], Observer] = Observer,
     ) -> None:
         super().__init__(make, silent=silent, observer=observer, parts=parts)
-        self.story = self  # the released way to the interpreter
+        self.story = self  # programs written against earlier releases reach the interpreter by this name
         self.kinds = kinds or KINDS
         self.commands: list[str] = []
         self.proposed = 0
@@ -177,10 +177,12 @@ def tick(schedule: Schedule, who: int, detail: int) -> str | None:
     """One member's clock advances, usually by little. With lease reads all do, or one is a tick ahead."""
     node = schedule.running(who)
     if not schedule.lease_reads:
-        return f"tick {node} {(1, 1, 2, 10)[detail % 4]}" if node else None
+        ticks = (1, 1, 2, 10)[detail % 4]
+        return f"tick {node} {ticks}" if node else None
     if node and detail % 2:
         return f"ahead {node}" if schedule.clocks[member(node)] <= schedule.now else None
-    return f"pass {(1, 2, 4)[detail % 3]}"
+    intervals = (1, 2, 4)[detail % 3]
+    return f"pass {intervals}"
 
 
 def timeout(schedule: Schedule, who: int, detail: int) -> str | None:

@@ -62,7 +62,7 @@ times out first, unless ``chance 7`` selects a random generator with that seed.
 
 import re
 from collections.abc import Callable
-from functools import partial
+from functools import cached_property, partial
 from random import Random
 from typing import NamedTuple
 
@@ -138,9 +138,14 @@ class Setup(NamedTuple):
         return cls(int(words[1]), "slow" in words, "lease" in words, seed)
 
     def __str__(self) -> str:
-        chance = "" if self.seed is None else f" chance {self.seed}"
-        options = " slow disks" * self.slow_disks + " lease reads" * self.lease_reads
-        return f"cluster {self.size}{options}{chance}"
+        command = f"cluster {self.size}"
+        if self.slow_disks:
+            command += " slow disks"
+        if self.lease_reads:
+            command += " lease reads"
+        if self.seed is not None:
+            command += f" chance {self.seed}"
+        return command
 
 
 class Interpreter:
@@ -157,13 +162,19 @@ class Interpreter:
         observer: Callable[[], Observer] = Observer,
         parts: frozenset[Part] | None = None,
     ) -> None:
-        self._make, self._observer, self._parts = make, observer, parts
+        self._make = make
+        self._observer = observer
+        self._parts = parts
         self._narrate = None if silent else self._print
         self.lines: list[str] = []
         """The output of the last command, even if it raised an error."""
-        self.group = CoreCluster(0)
         self.verbs = self._verbs()
         """The handler of each command, which receives the words after the verb. A dialect may add to it."""
+
+    @cached_property
+    def group(self) -> CoreCluster:
+        """The test cluster. It is empty until the command ``cluster`` replaces it."""
+        return CoreCluster(0)
 
     def _verbs(self) -> dict[str, Callable[[list[str]], object]]:
         return {
@@ -251,8 +262,10 @@ class Interpreter:
 
     def _set(self, words: list[str]) -> None:
         row, _, state = " ".join(words[1:]).partition(" term ")
-        runs = [word.partition("*") for word in row.split()]
-        terms = [int(term) for term, _, count in runs for _ in range(int(count or 1))]
+        terms = []
+        for word in row.split():
+            entry_term, _, count = word.partition("*")
+            terms += [int(entry_term)] * int(count or 1)
         term, _, vote = state.partition(" vote ")
         hard_state = HardState(int(term), member(vote or "nobody"), 1) if state else None
         self.group.set_log(member(words[0]), terms, hard_state)
@@ -324,10 +337,13 @@ class Interpreter:
         raise Impossible("no entries are in flight on this link")
 
     def _inject(self, words: list[str]) -> None:
-        self.group.inject(parse_message(*link(words[0]), words[1], " ".join(words[2:])))
+        address, kind, *fields = words
+        source, target = link(address)
+        self.group.inject(parse_message(source, target, kind, " ".join(fields)))
 
     def _sync(self, words: list[str]) -> None:
-        liveness.sync(self.group, member(words[0]), int(words[-1]) if words[1:] else None, self.lines)
+        last_index = int(words[-1]) if len(words) > 1 else None  # "n1 up to 3", or just "n1"
+        liveness.sync(self.group, member(words[0]), last_index, self.lines)
 
     def _settle(self, words: list[str]) -> None:
         if words[:1] == ["around"]:

@@ -52,7 +52,9 @@ class _Search:
         for position in range(len(self.best)):
             if position < len(self.best):  # the script may have become shorter
                 head, command, tail = self.best[:position], self.best[position], self.best[position + 1 :]
-                any(self._try((*head, other, *tail)) for other in simpler(command, self.best))
+                for other in simpler(command, self.best):
+                    if self._try((*head, other, *tail)):
+                        break
 
     def _try(self, candidate: Script) -> bool:
         if candidate in self._tried or self.tries <= 0:

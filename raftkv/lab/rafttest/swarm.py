@@ -42,7 +42,8 @@ ENDINGS = {"settle": 82, "settle without hints": 15, "settle around {}": 3}
 def first_command(random: Random, size: int = 0) -> str:
     """Return the ``cluster`` command of a schedule. ``size``, unless 0, is its number of members."""
     drawn = random.choice(SIZES)
-    slow_disks, lease_reads = random.random() < 0.6, random.random() < LEASE_SHARE
+    slow_disks = random.random() < 0.6
+    lease_reads = random.random() < LEASE_SHARE
     return str(Setup(size or drawn, slow_disks, lease_reads, random.randrange(1000)))
 
 
@@ -237,8 +238,9 @@ def depose(schedule: Schedule, who: int, detail: int) -> str | None:
         _write(schedule, leader, random.randrange(4))
         _act(schedule, schedules.change, random)
         _exchange(schedule, leader, others[: random.choice((0, 0, 1))], 1, random)
-        for peer in others if random.random() < 0.7 else ():
-            _drop(schedule, leader, peer, random)
+        if random.random() < 0.7:
+            for peer in others:
+                _drop(schedule, leader, peer, random)
         successor = _campaign(schedule, [node for node in others if node in schedule.awake()], random)
     if successor is not None and (schedule.lease_reads or random.random() < 0.7):
         _exchange(schedule, successor, [node for node in others if node != successor], 3, random)
@@ -307,16 +309,17 @@ def overtake(schedule: Schedule, who: int, detail: int) -> str | None:
     _heartbeat(schedule, leader)
     _exchange(schedule, leader, others, 3, random)
     _write(schedule, leader, random.randint(1, 2))
-    for peer in others[1:]:
+    bystander, *electors = others
+    for peer in electors:
         _drop(schedule, leader, peer, random)
-    voters = [peer for peer in others[1:] if peer in schedule.awake()]  # one may have learned of its removal
+    voters = [peer for peer in electors if peer in schedule.awake()]  # one may have learned of its removal
     if (successor := _campaign(schedule, voters, random)) is not None:
         _persist(schedule, successor)
         if random.random() < 0.4:  # the new leader's snapshot arrives in place of its entries
             _exchange(schedule, successor, [peer for peer in voters if peer != successor], 3, random)
-            _drop(schedule, successor, others[0], random)
+            _drop(schedule, successor, bystander, random)
             schedule.do(f"snapshot {name(successor)}")
-    return f"batch {name(others[0])}"
+    return f"batch {name(bystander)}"
 
 
 def replicate(schedule: Schedule, who: int, detail: int) -> str | None:

@@ -11,6 +11,7 @@ from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.sim.api.generate import API_WORKLOADS
 from raftkv.lab.sim.api.workload import ApiWorkload
 from raftkv.lab.sim.scenario import DEFAULT_WORKLOAD, Operation, Scenario, member_number
+from raftkv.lab.sim.world.calls import ClientStream
 from raftkv.lab.sim.world.members import Member
 from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads import make
@@ -18,7 +19,7 @@ from raftkv.lab.workloads.kv import KvWorkload
 from raftkv.lab.workloads.mixed import MixedWorkload
 from raftkv.lab.workloads.port import ChangeHistory, Client, Workload, WrongAnswer
 from raftkv.schema.election import LeaderRequest, LeaderResponse
-from raftkv.schema.watch import WatchCreateRequest, WatchResponse
+from raftkv.schema.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
 CLIENT_TIMEOUTS_SECONDS = (3.0, 3.0, 12.0)
 """Request timeouts in seconds, assigned to clients in rotation.
@@ -71,13 +72,16 @@ class SimPort:
     text of the last error. ``is_retried`` means that the run repeats the operation until it succeeds.
     """
 
-    def __init__(self, world: World, member: Member, *, is_retried: bool = False) -> None:
+    def __init__(self, world: World, member: Member, client: int = 0, *, is_retried: bool = False) -> None:
+        self._client = client
         self._world = world
         self._is_retried = is_retried
         self.member = member
         self.requests = 0
         self.sent: list[Any] = []
         self.error = ""
+        self.remarks: list[str] = []
+        """The ways in which the operation did less than it says. A session may add one much later."""
 
     def now(self) -> float:
         """Return the simulated time in seconds."""
@@ -92,7 +96,7 @@ class SimPort:
         self.requests += 1
         self.sent.append(message)
         try:
-            return await self._world.ask(self.member, message)
+            return await self._world.ask(self._world.new_call(self.member, message, client=self._client))
         except RaftKvError as error:
             self.error = str(error)
             scenario, option = self._world.scenario, "option max-txn-ops"
@@ -105,13 +109,16 @@ class SimPort:
 
     def watch(self, request: WatchCreateRequest) -> AbstractAsyncContextManager[AsyncIterator[WatchResponse]]:
         """Open a watch stream."""
-        self.requests += 1
-        return self._world.watch(self.member, request)
+        return self._open(WatchRequest(create_request=request))
 
     def observe(self, request: LeaderRequest) -> AbstractAsyncContextManager[AsyncIterator[LeaderResponse]]:
         """Open a stream of an election's leaders."""
+        return self._open(request)
+
+    def _open(self, request: Any) -> AbstractAsyncContextManager[AsyncIterator[Any]]:
         self.requests += 1
-        return self._world.watch(self.member, request)
+        call = self._world.new_call(self.member, request, client=self._client)
+        return self._world.open(ClientStream(self._world.loop, call))
 
 
 class SimClients:
@@ -129,12 +136,18 @@ class SimClients:
         self.operations = self.completed = 0
         self.unanswered_at = 0.0
         """The start time of the latest request whose outcome is unknown, apart from ``WAITING_VERBS``."""
-        self.fates: dict[Operation, str] = {}
-        """The outcome, in words, of each operation of the scenario that did not succeed."""
+        self._fates: dict[Operation, str] = {}
+        self._remarks: dict[Operation, list[str]] = {}
         self.sessions: dict[str, Client] = {}
         self.prepared: asyncio.Task[bool] | None = None
         self.serving: Callable[[], list[Member]] | None = None
         """After healing, returns the members that get requests."""
+
+    @property
+    def fates(self) -> dict[Operation, str]:
+        """The outcome, in words, of each operation that did not succeed, or did less than it says."""
+        remarks = {operation: texts[0] for operation, texts in self._remarks.items() if texts}
+        return remarks | self._fates
 
     async def client(self, name: str, operations: list[Operation]) -> None:
         """Run one client's operations in order, none before its scheduled time.
@@ -143,7 +156,7 @@ class SimClients:
         running but unresponsive, and every request to it would wait for the full timeout.
         """
         loop = self._world.loop
-        self.fates |= dict.fromkeys(operations, NOT_SENT)
+        self._fates |= dict.fromkeys(operations, NOT_SENT)
         if self.prepared is not None and not await asyncio.shield(self.prepared):
             return
         session = self.new_session(name)
@@ -201,7 +214,10 @@ class SimClients:
             timeout_seconds
             or CLIENT_TIMEOUTS_SECONDS[int(operation.client[1:]) % len(CLIENT_TIMEOUTS_SECONDS)]
         )
-        port = SimPort(self._world, member, is_retried=operation not in self._scripted)
+        port = SimPort(
+            self._world, member, int(operation.client[1:]), is_retried=operation not in self._scripted
+        )
+        self._remarks[operation] = port.remarks
         events, begun = self._world.events, port.now()
         self.operations += 1
         events.requested(operation, port.sent)
@@ -210,7 +226,13 @@ class SimClients:
                 outcome = await session.run(operation.words, port)
         except WrongAnswer as error:
             session.give_up(operation.words, begun)
-            self._world.fail(WRONG_ANSWER, f"{operation.via}: {error}")
+            self._world.fail(
+                WRONG_ANSWER,
+                f"{operation.via}: {error}",
+                members=(member.number,),
+                client=int(operation.client[1:]),
+                request=" ".join(operation.words),
+            )
             events.responded(operation, "wrong", None)
             return False
         except TimeoutError:
@@ -226,7 +248,8 @@ class SimClients:
             raise
         self._world.note(f"{operation.client} {operation.words} {outcome.value}")
         if port.requests:
-            self.completed += outcome is not Outcome.UNKNOWN
+            if outcome is not Outcome.UNKNOWN:
+                self.completed += 1
         else:
             self.operations -= 1  # no request was sent, e.g. to release a lock that is not held
         if port.requests or self._verb_of(operation) == "rest":
@@ -243,5 +266,5 @@ class SimClients:
         """Record how an operation ended."""
         if outcome is Outcome.UNKNOWN and self._verb_of(operation) not in WAITING_VERBS:
             self.unanswered_at = max(self.unanswered_at, begun)
-        if self.fates.pop(operation, None) and outcome in FATES:
-            self.fates[operation] = FATES[outcome] + (f" ({error})" if error else "")
+        if self._fates.pop(operation, None) and outcome in FATES:
+            self._fates[operation] = FATES[outcome] + (f" ({error})" if error else "")

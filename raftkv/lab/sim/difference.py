@@ -36,5 +36,7 @@ def _parts(value: Any) -> dict[str, object]:
 
 
 def _text(value: object) -> str:
-    text = "nothing" if value is _NOTHING else value.__name__ if isinstance(value, type) else plain(value)
+    if value is _NOTHING:
+        return "nothing"
+    text = value.__name__ if isinstance(value, type) else plain(value)
     return text if len(text) <= MAX_VALUE_CHARS else f"{text[:MAX_VALUE_CHARS]}..."

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from raftkv.errors import ConfigError
 from raftkv.lab.sim.api.generate import API_WORKLOADS
-from raftkv.lab.sim.api.text import MAX_PADDING_BYTES, REQUESTS, parse_request
+from raftkv.lab.sim.api.text import MAX_PADDING_BYTES, REQUESTS, is_metadata, parse_metadata, parse_request
 from raftkv.lab.sim.scenario import Operation, Scenario
 from raftkv.lab.workloads import bank, kv, watch
 from raftkv.lab.workloads.lease import MAX_LEASE_TTL
@@ -27,6 +27,7 @@ _SESSIONS = (
     "lock TTL SECONDS release|abandon|lapse",
     "campaign TTL SECONDS release|abandon|lapse",
     "observe",
+    "renew ID...",
 )
 
 FORMS: dict[str, Sequence[str]] = {
@@ -127,16 +128,21 @@ def check_request(workload: str, words: OperationWords) -> OperationWords:
     verbs = [*REQUESTS, *forms] if workload in API_WORKLOADS else list(forms)
     if words[0] not in verbs:
         raise ConfigError(f"{words[0]!r} is not a request of workload {workload}; use {', '.join(verbs)}")
+    metadata: OperationWords = ()
+    if workload in API_WORKLOADS:
+        metadata = tuple(filter(is_metadata, words))
+        parse_metadata(metadata, {})
     if (form := forms.get(words[0])) is None:
         parse_request(words, 0)
         return words
-    words, ignored = _split_ignored(workload, words)
+    words, ignored = _split_ignored(workload, tuple(word for word in words if word not in metadata))
     if (fitted := _fitted(form.split(), words, arguments)) is None:
         legend = [f"{name} is {arguments[name].meaning}" for name in dict.fromkeys(_NAME.findall(form))]
         raise ConfigError("; ".join([f"write this request as '{form}'", *legend]))
-    if words[0] in ("move", "transfer") and words[1] == words[2]:
-        raise ConfigError(f"{words[0]} needs a target other than its source")
-    return (*fitted, *ignored)
+    match words:
+        case ("move" | "transfer" as verb, source, target, *_) if source == target:
+            raise ConfigError(f"{verb} needs a target other than its source")
+    return (*fitted, *ignored, *metadata)
 
 
 def _split_ignored(workload: str, words: OperationWords) -> tuple[OperationWords, OperationWords]:
@@ -144,6 +150,10 @@ def _split_ignored(workload: str, words: OperationWords) -> tuple[OperationWords
     match workload, words[0]:
         case "kv", "compact":
             return words[:1], words[1:]
+        case "lease", "rest" if (
+            len(words) > 2 and words[2].isalpha() and parse_wait("".join(words[1:3])) is not None
+        ):
+            return (words[0], "".join(words[1:3])), words[3:]
         case ("kv", "past") | ("lease", "rest"):
             return words[:2], words[2:]
         case "watch", "watch":
@@ -213,8 +223,9 @@ def foreign_keys(scenario: Scenario) -> Iterator[tuple[Operation, str]]:
     """
     parts = list(_parts_of(scenario))
     for operation, part, words in parts:
-        if (part, words[0]) == ("bank", "transfer") and not set(words[1:3]) <= set(bank.NAMES):
-            yield operation, f"the accounts are {ARGUMENTS['ACCOUNT'].meaning}"
+        match part, words:
+            case "bank", ("transfer", source, target, *_) if not {source, target} <= set(bank.NAMES):
+                yield operation, f"the accounts are {ARGUMENTS['ACCOUNT'].meaning}"
     if scenario.workload != MixedWorkload.name:
         return
     used = {part for _, part, _ in parts}
@@ -248,7 +259,9 @@ def first_repeat(scenario: Scenario) -> Operation | None:
 
 def longest_ttl(scenario: Scenario) -> int:
     """Return the longest TTL that the lease workload may be granted, or 0."""
-    grants = (
-        words for _, workload, words in _parts_of(scenario) if (workload, words[0]) == ("lease", "grant")
-    )
-    return max([0, *(ttl for words in grants if (ttl := int(words[2])) <= MAX_LEASE_TTL)])
+    longest = 0
+    for _, workload, words in _parts_of(scenario):
+        match workload, words:
+            case "lease", ("grant", _, ttl, *_) if int(ttl) <= MAX_LEASE_TTL:
+                longest = max(longest, int(ttl))
+    return longest

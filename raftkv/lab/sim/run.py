@@ -17,15 +17,17 @@ from typing import Any, TypeVar
 from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.checkers.history import HistoryError
 from raftkv.lab.checkers.verdict import Validity
+from raftkv.lab.sim.api.history import history_of
+from raftkv.lab.sim.api.workload import ApiWorkload
 from raftkv.lab.sim.checks import damaged_copies, final
 from raftkv.lab.sim.checks.availability import Availability
 from raftkv.lab.sim.checks.coverage import Coverage
 from raftkv.lab.sim.checks.durability import DurabilityCheck
-from raftkv.lab.sim.checks.reference import Reference
 from raftkv.lab.sim.checks.steps.base import StepChecks
 from raftkv.lab.sim.checks.steps.duties import check_records
 from raftkv.lab.sim.checks.steps.recovery import Disks
 from raftkv.lab.sim.clients import PROBES, WRONG_ANSWER, SimClients, with_clock_faults
+from raftkv.lab.sim.failure import NO_FACTS, CheckFailed, Facts
 from raftkv.lab.sim.faults import healing
 from raftkv.lab.sim.faults.driver import Driver, check_fault
 from raftkv.lab.sim.faults.operator_requests import Operator
@@ -36,7 +38,7 @@ from raftkv.lab.sim.world import limits
 from raftkv.lab.sim.world.endless import interrupting_endless_loops
 from raftkv.lab.sim.world.loop import OWNER, Deadlock, Livelock, SimLoop
 from raftkv.lab.sim.world.members import CoreFactory, Member
-from raftkv.lab.sim.world.world import CheckFailed, World, describe_error
+from raftkv.lab.sim.world.world import World, describe_error
 from raftkv.lab.workloads.port import ChangeHistory, Finding
 from raftkv.raft import Part, Role, make_core
 from raftkv.text.values import plain
@@ -71,10 +73,10 @@ MAX_BACKOFF_SECONDS = 2.0
 class Result:
     """The result of one run.
 
-    ``check`` names the first check that failed ("" if none), ``detail`` describes the failure and
-    ``failed_at`` is its time. ``early`` means that it happened before healing, and ``at_end`` that a check of
-    the whole history or state found it. ``note`` says if too few members could be healed to serve, and which
-    lines of a script did less than they say.
+    ``check`` names the first check that failed ("" if none), ``detail`` describes the failure,
+    ``facts`` says what it is about, and ``failed_at`` is its time. ``early`` means that it happened before
+    healing, and ``at_end`` that a check of the whole history or state found it. ``note`` says if too few
+    members could be healed to serve, and which lines of a script did less than they say.
 
     ``seconds`` and ``check_seconds`` are wall-clock times; all others are simulated seconds.
     ``safety_seconds`` runs until healing or the failure, and ``fault_seconds`` is the part of it with an
@@ -98,8 +100,10 @@ class Result:
     marks: dict[str, int] = field(default_factory=dict)
     messages: dict[str, int] = field(default_factory=dict)
     coverage: dict[str, int] = field(default_factory=dict)
+    pairs: dict[str, int] = field(default_factory=dict)  # of a state and an event; see ``pair_name``
     in_force: dict[tuple[str, bool], int] = field(default_factory=dict)  # see ``World.applies``
     check_seconds: dict[str, float] = field(default_factory=dict)
+    facts: Facts = NO_FACTS
     tier: str = ""  # set by a campaign, like ``cpu_seconds``
     cpu_seconds: float = 0.0
     step: int = 0  # in a core-only schedule, which has no clock: the number of the command that failed
@@ -150,7 +154,7 @@ def _play(
         with interrupting_endless_loops(lambda: loop.now if OWNER.get() else None):
             loop.run_until_complete(run.play(safety_only=safety_only))
     except (Deadlock, Livelock) as error:  # raised by the loop itself, outside any task
-        run.fail("progress", str(error), loop.now)
+        run.fail(CheckFailed("progress", str(error)))
     finally:
         run.world.close()
         asyncio.set_event_loop(None)
@@ -177,7 +181,6 @@ class _Run:
         DurabilityCheck(world)
         StepChecks(world)
         world.get(Disks)
-        self.reference = world.get(Reference)
         self.snapshots = final.SnapshotRecorder(world)
         self.result = Result(scenario.seed)
         self._healed: list[Member] = []
@@ -198,7 +201,7 @@ class _Run:
         except CheckFailed as failure:
             if failure.check == WRONG_ANSWER:
                 refuse_foreign_keys(self.scenario, failure.check)
-            self.fail(failure.check, failure.detail, self.loop.now if failure.at is None else failure.at)
+            self.fail(failure)
         else:
             self._finish_result()
             notes = [self.result.note, *untested_lines(self.scenario, self.clients.fates)]
@@ -215,9 +218,14 @@ class _Run:
         self._final_checks()
         self.result.at_end = False
 
-    def fail(self, check: str, detail: str, at: float) -> None:
+    def fail(self, failure: CheckFailed) -> None:
         """Record a failed check as the run's result."""
-        self.result.check, self.result.detail, self.result.failed_at = check, detail, at
+        self.result.check, self.result.detail, self.result.facts = (
+            failure.check,
+            failure.detail,
+            failure.facts,
+        )
+        self.result.failed_at = self.loop.now if failure.at is None else failure.at
         self.result.early = self.world.healed_at is None
         self.world.events.failed()
         self._finish_result()
@@ -253,15 +261,21 @@ class _Run:
             self.driver.get(Operator).check_log()
         if self.world.failures:
             raise self.world.failures[0]
-        for owner, context in sorted(
-            self.loop.failures, key=lambda one: isinstance(one[1].get("exception"), RaftKvError)
-        ):
-            error, text = (
-                context.get("exception"),
-                f"{owner.name if owner else 'the world'}: {context['message']}",
-            )
-            cause = f": {describe_error(error)}" if error is not None else ""
-            raise CheckFailed("loose end" if isinstance(error, RaftKvError) else "callback", text + cause)
+        if self.loop.failures:
+            raise self._unhandled_error()
+
+    def _unhandled_error(self) -> CheckFailed:
+        """Describe an error that reached the event loop. One that no fault explains is preferred."""
+        owner, context = min(
+            self.loop.failures, key=lambda failure: isinstance(failure[1].get("exception"), RaftKvError)
+        )
+        error = context.get("exception")
+        check = "loose end" if isinstance(error, RaftKvError) else "callback"
+        detail = f"{owner.name if owner else 'the world'}: {context['message']}"
+        if error is not None:
+            detail += f": {describe_error(error)}"
+            self.world.events.raised(error)
+        return CheckFailed(check, detail, members=(member_number(owner.name),) if owner else ())
 
     # ---------------------------------------------------------------- healing
 
@@ -297,7 +311,7 @@ class _Run:
         deadline = self.loop.now + LIVENESS_SECONDS * max(1.0, self.world.election_seconds)
         self.clients.serving = lambda: self.healed_voters
         if not await self._comes_true(self._agrees, deadline):
-            raise CheckFailed(f"liveness of {self._what_is_missing()}", self._describe_members())
+            raise self._not_live(self._what_is_missing())
         await self._await_clients()
         await self._with_timeout("requests", self._probe())
         if self.clients.probes is not self.workload:
@@ -312,7 +326,7 @@ class _Run:
         if not await self._comes_true(
             lambda: self._agrees() and self._idle(), deadline + 2 * LIVENESS_SECONDS
         ):
-            raise CheckFailed("liveness of replication", self._describe_members())
+            raise self._not_live("replication")
         await self._check_stability()
         await self._comes_true(self._idle, inf)  # a lease may expire at any time
 
@@ -344,7 +358,7 @@ class _Run:
             await clients
         except asyncio.CancelledError:
             self._raise_if_failed()
-            raise CheckFailed("liveness of clients", self._describe_members()) from None
+            raise self._not_live("clients") from None
         self._raise_if_failed()
 
     async def _check_stability(self) -> None:
@@ -368,7 +382,7 @@ class _Run:
                 await work
         except TimeoutError:
             self._raise_if_failed()
-            raise CheckFailed(f"liveness of {what}", self._describe_members()) from None
+            raise self._not_live(what) from None
         self._raise_if_failed()
 
     async def _probe(self) -> None:
@@ -430,8 +444,14 @@ class _Run:
     def _idle(self) -> bool:
         """Return whether all healed members have committed and applied the same whole log."""
         states = [member.node.status() for member in self.healed_voters if member.node is not None]
-        marks = {(state.log.last_index, state.commit_index, state.applied_index) for state in states}
-        return len(marks) == 1 and len(set(next(iter(marks)))) == 1
+        indexes = set()
+        for state in states:
+            indexes |= {state.log.last_index, state.commit_index, state.applied_index}
+        return len(indexes) == 1
+
+    def _not_live(self, what: str) -> CheckFailed:
+        members = tuple(member.number for member in self.healed_voters)
+        return CheckFailed(f"liveness of {what}", self._describe_members(), members=members)
 
     def _describe_members(self) -> str:
         parts = []
@@ -451,20 +471,22 @@ class _Run:
 
     def _final_checks(self) -> None:
         count = int(self.scenario.options.get("snapshot-count", "100000"))
-        snapshots = self._timed("snapshot content", self.snapshots.compare)  # first: a replay cannot go back
         if (wrong := self._first_anomaly()) is not None:
             raise wrong
-        self._run_check("snapshot content", lambda: snapshots)
+        self._timed("snapshot content", self.snapshots.check)
         for member in self._checked_members():
             if (node := member.node) is not None:
-                self._run_check("equal content", partial(final.equal_content, node, self.reference))
-                self._run_check("bounds", partial(final.bounded, node, count))
+                self._timed("equal content", partial(final.check_content, node, history_of(self.world)))
+                self._timed("bounds", partial(final.check_bounds, node, count))
         copies = partial(damaged_copies.check_damaged_copies, self._checked_members(), self.scenario.seed)
-        self._run_check(damaged_copies.CHECK, copies)
+        if (problem := self._timed(damaged_copies.CHECK, copies)) is not None:
+            raise CheckFailed(damaged_copies.CHECK, problem)
 
     def _first_anomaly(self) -> CheckFailed | None:
         """Return the first anomaly in the clients' histories, or None."""
-        truth = self._timed("replay", lambda: self.reference.at().truth)
+        truth = with_clock_faults(history_of(self.world).change_log(), self.scenario)
+        if isinstance(self.workload, ApiWorkload):
+            return self._timed("answers", partial(self.workload.first_failure, truth))
         findings = self._timed("answers", lambda: self._findings(truth))
         if (anomaly := next(filter(None, map(final.anomaly_of, findings)), None)) is not None:
             refuse_foreign_keys(self.scenario, anomaly.check)
@@ -472,13 +494,12 @@ class _Run:
 
     def _findings(self, truth: ChangeHistory) -> list[Finding]:
         """Check the clients' histories. Without clients or a majority, they may allow no verdict."""
-        known = with_clock_faults(truth, self.scenario)
         try:
-            found = self.workload.check(known)
+            found = self.workload.check(truth)
         except HistoryError as error:
             raise self.scenario.error_at(first_repeat(self.scenario), error.reason) from None
         if self.clients.probes is not self.workload:
-            found += self.clients.probes.check(known)
+            found += self.clients.probes.check(truth)
         silent = bool(self.result.note) or not self.scenario.operations
         return [one for one in found if not (silent and one.verdict.validity is Validity.UNKNOWN)]
 
@@ -492,10 +513,6 @@ class _Run:
         spent = self.result.check_seconds
         spent[name] = spent.get(name, 0.0) + time.perf_counter() - begun
         return found
-
-    def _run_check(self, check: str, work: Callable[[], str | None]) -> None:
-        if (found := self._timed(check, work)) is not None:
-            raise CheckFailed(check, found)
 
     # ---------------------------------------------------------------- finishing
 
@@ -513,5 +530,6 @@ class _Run:
         result.marks = dict(sorted(self.world.marks.items()))
         result.messages = dict(sorted(self.world.network.counts.items()))
         result.coverage = dict(sorted(self.world.coverage.items()))
+        result.pairs = dict(self.world.pairs)
         result.in_force = dict(self.world.in_force)
         result.check_seconds["rules"] = self.world.observer.seconds

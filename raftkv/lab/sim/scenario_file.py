@@ -59,8 +59,9 @@ def read_scenario(path: Path) -> Scenario:
             operations.append(operation._replace(words=check_request(scenario.workload, operation.words)))
         lines[operations[-1]] = lines[operation]
     scenario = replace(scenario, operations=tuple(operations), lines=lines)
+    healed = scenario.heal.core if scenario.heal else ()
     with _at(scenario, "heal"):
-        for name in scenario.heal.core if scenario.heal else ():
+        for name in healed:
             member_number(name)
     for item, name in strangers_in(scenario):
         cause = f"{name} is not a member: the scenario has 'nodes {scenario.nodes}', and no line adds {name}"
@@ -99,8 +100,10 @@ def _by_line(scenario: Scenario, texts: Iterable[tuple[object, str]]) -> Iterato
         found.setdefault(text, []).append(number)
     for text, numbers in found.items():
         listed = ", ".join(map(str, numbers[:MAX_LISTED_LINES]))
-        more = f" and {len(numbers) - MAX_LISTED_LINES} more" * (len(numbers) > MAX_LISTED_LINES)
-        yield f"line{'s' * (len(numbers) > 1)} {listed}{more}: {text}"
+        if len(numbers) > MAX_LISTED_LINES:
+            listed += f" and {len(numbers) - MAX_LISTED_LINES} more"
+        noun = "line" if len(numbers) == 1 else "lines"
+        yield f"{noun} {listed}: {text}"
 
 
 @contextmanager

@@ -12,7 +12,8 @@ from raftkv.lab.replay.file import read_records
 from raftkv.lab.replay.recorder import START, Record, replay
 from raftkv.raft import make_core
 from raftkv.server.config import Config
-from tests.server.test_main import Running, free_port, make_config, put, start
+from tests.server.in_loop import Running, start
+from tests.server.test_main import free_port, make_config, put
 
 __all__ = ["make_config"]  # a fixture
 

@@ -81,8 +81,8 @@ def test_every_request_of_the_simulated_services_has_a_verb():
     modules = (kv, lease, watch, auth)
     names = {name for module in modules for name in vars(module) if name.endswith("Request")}
     missing = names - {cls.__name__ for cls in REQUESTS.values()}
-    # An envelope, an internal command, and logins, which need bcrypt's threads and random tokens.
-    assert missing == {"WatchRequest", "LeaseCheckpointRequest", "AuthenticateRequest"}
+    # An envelope and an internal command.
+    assert missing == {"WatchRequest", "LeaseCheckpointRequest"}
 
 
 @pytest.mark.parametrize("name", API_WORKLOADS)
@@ -174,12 +174,12 @@ BUGS = {
     "compaction leaves versions behind": (
         (Compactor._prune, "if key in pruned", "if True"),
         script("put key=a; put key=a; compact revision=@"),
-        "model content",
+        "equal content",
     ),
     "freed bytes still count": (
         (VersionTable.prune, "self._forget(versions[:count])", "pass"),
         script("put key=a; put key=a; compact revision=@"),
-        "model content",
+        "equal content",
     ),
     "hash ignores its revision": (
         (Store.open_hash, "revision or self.revision", "self.revision"),
@@ -194,7 +194,7 @@ BUGS = {
     "checkpoint is not recorded": (
         (Leases.checkpoint, "self._remaining[lease] = seconds", "pass"),
         script("grant ID=1 TTL=60", options=["checkpoint-seconds 1"]),
-        "model content",
+        "equal content",
     ),
     "txn fails half way": (
         (Store.open_txn_in_slices, "plan.check(self.table, self._leases, self._check_revision)", "pass"),
@@ -214,7 +214,7 @@ BUGS = {
     "key stays attached": (
         (Attachments.move, "if held:", "if held and not lease:"),
         script("grant ID=1 TTL=60; grant ID=2 TTL=60; put key=a lease=1; put key=a lease=2"),
-        "model content",
+        "equal content",
     ),
     "keys of a lease are not listed": (
         (LeaseService.time_to_live, "request.keys and granted", "False"),
@@ -239,7 +239,7 @@ BUGS = {
     "restored state is wrong until it is overwritten": (
         (AuthStore.load, "self.roles = dict(map(_load_role, roles))", "self.roles = {'r': ()}"),
         script(f"{USERS}; {RESTART}; at 3.5 c2 via n1 role-delete role=r as=root"),
-        "model content",
+        "equal content",
     ),
     "forwarded proposal is applied twice": (
         (Sessions.admit, "return session.admit(sequence)", "return True"),
@@ -277,7 +277,11 @@ BUGS = {
         "model watch",
     ),
     "keepalive does not renew": (
-        (Lessor.keep_alive, "self._renew_on_arrival(lease)", "return self._leases.granted(lease) or 0"),
+        (
+            Lessor.keep_alive_batch,
+            "self._renew_on_arrival(lease)",
+            "return [self._leases.granted(lease) or 0]",
+        ),
         script("hold 2 1000"),
         "model lease",
     ),
@@ -310,7 +314,7 @@ def test_script_passes_and_fails_with_its_bug(name, monkeypatch):
     result = run_scenario(scenario)
     assert result.passed, result.detail
     break_method(monkeypatch, *bug)
-    monkeypatch.setattr(World, "fail", lambda *_: None)  # the step checks would report some bugs sooner
+    monkeypatch.setattr(World, "fail", lambda *_, **__: None)  # step checks would report some bugs sooner
     result = run_scenario(scenario)
     assert result.check == check, result.detail
 
@@ -362,4 +366,35 @@ def test_state_tier_passes_and_round_trips_through_its_script(nodes, long):
 @pytest.mark.parametrize("seed", range(10))
 def test_correct_cluster_passes(name, seed):
     result = run_scenario(generate_scenario(seed, lightened(profile_named(name))))
+    assert result.passed, result.detail
+
+
+@pytest.mark.parametrize("verb", ["defragment", "backup"])
+def test_request_that_writes_a_file_may_find_the_disk_full(verb):
+    result = run_scenario(script(f"at 1 full-disk n1 for 2; at 2 c1 via n1 {verb}"))
+    assert result.passed, result.detail
+
+
+@pytest.mark.parametrize(
+    ("line", "note"),
+    [
+        ("put key=z as=ann", "request refused (etcdserver: permission denied)"),
+        ("lock 3 1 release as=ann", "request refused (etcdserver: permission denied)"),
+        ("cancel watch_id=1", "request not sent, since the client has no watch at n1"),
+        ("close", "request not sent, since the client has no watch at n1"),
+        ("watch key=a as=root; watch key=b as=ann", "request sent with the user and the options of"),
+    ],
+)
+def test_line_that_did_less_than_it_says_is_noted(line, note):
+    assert note in run_scenario(script(f"{USERS}; {line}")).note
+
+
+def test_lines_that_succeed_are_not_noted():
+    lines = f"{USERS}; put key=a as=ann; watch key=a as=ann; progress; close; lock 3 1 release as=root"
+    assert run_scenario(script(lines)).note == ""
+
+
+def test_member_may_stop_during_a_backup():
+    lines = "at 1 backup n1 etcd; at 1.005 shutdown n1; at 1 slow-disk n1 20 for 2; put key=a"
+    result = run_scenario(script(lines, options=["snapshot-write-bytes 200", "snapshot-sync-bytes 200"]))
     assert result.passed, result.detail

@@ -86,6 +86,11 @@ def test_a_fast_clock_may_shorten_a_long_lease_in_proportion(workload, requests)
     assert result.passed, result.detail
 
 
+def test_the_unit_of_a_rest_may_follow_a_space():
+    assert check_request("lease", ("rest", "500", "ms")) == ("rest", "500ms")
+    assert check_request("lease", ("rest", "5", "please")) == ("rest", "5", "please")
+
+
 def test_a_rest_in_a_script_does_not_count_as_the_end_of_the_faults():
     lines = ["at 1 c1 via n1 rest 0", "at 2 c1 via n1 grant 1 4", "at 3 restart n1 all for 15"]
     lines += ["at 19.5 c1 via n1 ttl 1", "workload lease", "nodes 1", "heal at 20 with n1"]
@@ -146,7 +151,11 @@ def test_only_keys_and_values_keep_their_case(workload, typed, meant):
 def test_the_manual_has_every_request_in_its_workloads_row():
     manual = MANUAL.read_text(encoding="utf-8")
     for workload, forms in FORMS.items():
-        row = manual if workload in API_WORKLOADS else re.search(rf"^\| [^|]*`{workload}`.*", manual, re.M)[0]
+        row = (
+            manual
+            if workload in API_WORKLOADS
+            else re.search(rf"^\| [^|]*`{workload}`.*(\n\| \| .*)*", manual, re.M)[0]
+        )
         for form in forms:
             assert f"`{form.split()[0]}" in row, (workload, form)
     assert [verb for verb in REQUESTS if f"`{verb}`" not in manual] == []

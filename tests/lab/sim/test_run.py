@@ -9,8 +9,8 @@ import pytest
 
 from raftkv.errors import ConfigError
 from raftkv.lab.sim import run
+from raftkv.lab.sim.api.history import History
 from raftkv.lab.sim.checks import final as checks
-from raftkv.lab.sim.checks.reference import LogReplay
 from raftkv.lab.sim.clients import SimPort
 from raftkv.lab.sim.faults.driver import Driver
 from raftkv.lab.sim.run import Result, run_scenario
@@ -19,6 +19,7 @@ from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 from raftkv.lab.sim.world.disk import SimFile
 from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads.kv import filled
+from raftkv.lab.workloads.port import ChangeHistory
 from raftkv.raft import ReadState, Snapshot
 from raftkv.raft.core import Raft
 from tests.lab.sim.cluster import diverging_at_healing
@@ -46,7 +47,7 @@ def test_run_without_faults_passes_and_has_statistics() -> None:
     assert result.completed >= 20 and result.operations >= result.completed
     assert 4.0 < result.simulated < 10.0 and result.fault_seconds == 0.0
     assert result.messages["sent"] > 100 and len(result.digest) == 32
-    assert {"rules", "replay", "answers", "equal content", "bounds"} <= set(result.check_seconds)
+    assert {"rules", "answers", "equal content", "bounds"} <= set(result.check_seconds)
 
 
 def test_run_leaves_no_event_loop_running() -> None:
@@ -148,7 +149,7 @@ def test_a_stale_read_fails_linearizability(monkeypatch: pytest.MonkeyPatch) -> 
 
 
 def test_acknowledged_write_missing_from_the_log_fails_durability(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(LogReplay, "_apply", lambda self, entry: None)
+    monkeypatch.setattr(History, "change_log", lambda self: ChangeHistory([]))
     history_only = run_scenario(CALM)
     assert failed(history_only, "durability")
 
@@ -156,7 +157,7 @@ def test_acknowledged_write_missing_from_the_log_fails_durability(monkeypatch: p
 def test_diverged_member_fails_equal_content() -> None:
     result = run_scenario(CALM, on_world=diverging_at_healing)
     assert failed(result, "equal content") and "the state of n3" in result.detail
-    assert "state[sessions]" in result.detail and ", expected " in result.detail
+    assert "state[request ids]" in result.detail and ", expected " in result.detail
 
 
 def test_members_that_never_elect_fail_liveness() -> None:
@@ -171,7 +172,7 @@ def test_members_that_never_elect_fail_liveness() -> None:
 def test_requests_that_are_not_served_after_the_healing_fail_liveness(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    async def deaf(self: World, member: Any, message: Any) -> Any:
+    async def deaf(*_: Any, **__: Any) -> Any:
         await asyncio.sleep(1e9)
 
     monkeypatch.setattr(World, "ask", deaf)

@@ -16,12 +16,12 @@ from raftkv.schema.base import fields_of
 from raftkv.schema.kv import PutRequest
 from raftkv.schema.size import encoded_size
 from raftkv.server.api import call_options, router
+from raftkv.server.api.decoding import BodyBudget, Budgets
 from raftkv.server.api.grpc import frames
 from raftkv.server.api.grpc.calls import GrpcCalls
 from raftkv.server.api.grpc.connection import CONNECTION_WINDOW, Http2Connection
 from raftkv.server.api.grpc.frames import PREFACE, Flag, FrameType, Setting
 from raftkv.server.api.grpc.message_reader import GZIP_WBITS, prefix
-from raftkv.server.api.http.body import BodyBudget, Budgets
 from raftkv.server.api.http.fast_path import HeaderCache, ParsedHead
 from raftkv.server.api.http.json_stream import JsonSplitter
 from raftkv.server.api.routes import Routes

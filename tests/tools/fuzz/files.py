@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Iterator
-from contextlib import AsyncExitStack, ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from hashlib import sha256
 from io import BytesIO
 from pathlib import Path
@@ -120,10 +120,9 @@ def check_log(data: bytes) -> None:
 
 
 async def opened(disk: Any) -> RecoveredLog:
-    async with AsyncExitStack() as stack:
-        log = await read_log(disk, DIRECTORY, stack)
-        await repair(disk, DIRECTORY, log)
-        return log
+    log = await read_log(disk, DIRECTORY)
+    await repair(disk, DIRECTORY, log)
+    return log
 
 
 def log_examples() -> Iterator[bytes]:

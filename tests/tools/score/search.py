@@ -9,7 +9,8 @@ import tempfile
 
 from tests.tools.score.sample import ROOT, files
 
-ENDLESS_SEEDS = f"0..{10**9}"
+ENDLESS_TIME = "24h"
+"""The CPU limit ends a search. ``--seeds`` would leave out the aimed seeds."""
 
 
 def search(mutant, seconds):
@@ -18,7 +19,7 @@ def search(mutant, seconds):
     Returns the CPU time, the number of finished seeds, and the failed check ("" if the mutant survived).
     """
     command = [sys.executable, "-m", "tests.tools.score.mutated", str(seconds), mutant.path]
-    command += ["sim", "run", "--json", "--jobs", "1", "--seeds", ENDLESS_SEEDS]
+    command += ["sim", "run", "--json", "--jobs", "1", "--time", ENDLESS_TIME]
     with tempfile.TemporaryFile("w+") as output:
         pipes = {"stdin": subprocess.PIPE, "stdout": output, "stderr": subprocess.STDOUT}
         with subprocess.Popen(command, cwd=ROOT, text=True, **pipes) as process:

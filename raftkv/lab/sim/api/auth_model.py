@@ -31,12 +31,34 @@ class User:
 
 @dataclass
 class AuthModel:
-    """The users and roles. A role maps (key, range_end) to a permission type."""
+    """The users and roles. A role maps (key, range_end) to a permission type.
+
+    ``tokens`` has the user of each simple token that was issued and not revoked.
+    """
 
     enabled: bool = False
     revision: int = 1
     users: dict[str, User] = field(default_factory=dict)
     roles: dict[str, dict[tuple[bytes, bytes], int]] = field(default_factory=dict)
+    tokens: dict[str, str] = field(default_factory=dict)
+
+    def copy(self) -> "AuthModel":
+        """Return a copy that shares nothing with this one."""
+        users = {name: User(user.hashed, set(user.roles)) for name, user in self.users.items()}
+        roles = {name: dict(granted) for name, granted in self.roles.items()}
+        return AuthModel(self.enabled, self.revision, users, roles, dict(self.tokens))
+
+    def issue(self, token: str, user: str) -> None:
+        """Record a token, unless authentication was disabled since the login."""
+        if self.enabled:
+            self.tokens[token] = user
+
+    def check_password(self, name: str, hashed: str) -> None:
+        """Raise the error with which a login fails."""
+        require(self.enabled, errors.AuthNotEnabled)
+        require(name in self.users, errors.AuthFailed)
+        require(self.users[name].hashed is not None, errors.PasswordNotWanted)
+        require(self.users[name].hashed == hashed, errors.AuthFailed)
 
     def check_user(self, user: str, revision: int | None = None) -> None:
         """Require a valid user who was authenticated at ``revision``; None means the current one."""
@@ -100,7 +122,13 @@ class AuthModel:
     def change(self, request: Any) -> None:
         """Apply a change."""
         of_role = type(request).__name__.startswith("AuthRole")
-        self.revision += self._change_role(request) if of_role else self._change(request)
+        is_new_revision = self._change_role(request) if of_role else self._change(request)
+        if is_new_revision:
+            self.revision += 1
+        if isinstance(request, auth.AuthDisableRequest):
+            self.tokens = {}
+        elif isinstance(request, auth.AuthUserDeleteRequest | auth.AuthUserChangePasswordRequest):
+            self.tokens = {token: user for token, user in self.tokens.items() if user != request.name}
 
     def _change(self, request: Any) -> bool:
         """Apply a change other than to a role; return whether it increments the revision."""

@@ -12,14 +12,24 @@ from typing import Any
 from raftkv import errors
 from raftkv.lab.sim.api.auth_model import MEMBER
 from raftkv.lab.sim.api.check_maintenance import MAINTENANCE, problem_with
-from raftkv.lab.sim.api.model import READ, WRITE, History, State, Write, adds_data, outcome, validate
-from raftkv.lab.sim.api.record import Mismatch
-from raftkv.lab.sim.api.sessions import CONTENDER
+from raftkv.lab.sim.api.history import History, Write
+from raftkv.lab.sim.api.model import READ, WRITE, State, adds_data, outcome, parts_of, validate
+from raftkv.lab.sim.api.sessions import ELECTION, LOCK
 from raftkv.lab.sim.difference import difference
+from raftkv.lab.sim.failure import CheckFailed
+from raftkv.lab.sim.world.calls import NO_METADATA, ApiCall
+from raftkv.lab.sim.world.connection import password_hash
 from raftkv.lab.sim.world.members import CLUSTER_ID
-from raftkv.lab.sim.world.services import ApiCall, password_hash
+from raftkv.lab.sim.world.wire import UNARY_METHODS
 from raftkv.schema import auth
-from raftkv.schema.kv import CompactionRequest, RangeRequest, ResponseHeader, TxnRequest
+from raftkv.schema.kv import (
+    CompactionRequest,
+    DeleteRangeRequest,
+    PutRequest,
+    RangeRequest,
+    ResponseHeader,
+    TxnRequest,
+)
 from raftkv.schema.lease import (
     LeaseGrantRequest,
     LeaseKeepAliveRequest,
@@ -34,8 +44,10 @@ from raftkv.schema.maintenance import (
     SnapshotResponse,
     StatusRequest,
 )
+from raftkv.schema.methods import METHODS
 from raftkv.schema.size import encoded_size
 from raftkv.server.config import Config
+from raftkv.server.state.commands import GrantToken
 from raftkv.text.values import plain
 
 RESPONSE, LOGGED = "model response", "exactly once"
@@ -49,6 +61,9 @@ AUTH_READS = (
 )
 LEASE_QUERIES = (LeaseKeepAliveRequest, LeaseTimeToLiveRequest, LeaseLeasesRequest)
 
+CONCURRENCY_REQUESTS = tuple(method.request for method in METHODS if method.is_concurrency)
+"""The requests of locks and elections, whose entries the services compose. See ``check_sessions``."""
+
 PROPOSAL_OVERHEAD_BYTES = 20
 """A request within this many bytes of ``--max-request-bytes`` may be refused as too large."""
 
@@ -56,21 +71,24 @@ MESSAGE_OVERHEAD_BYTES = 512 * 1024
 """A request that exceeds ``--max-request-bytes`` by more than this may be refused unread, even a read."""
 
 
-def mismatch(call: ApiCall, expected: str, check: str = RESPONSE) -> Mismatch:
+def mismatch(call: ApiCall, expected: str, check: str = RESPONSE) -> CheckFailed:
     """Describe a call whose result is wrong."""
     user = f" as {call.user}" if call.user else ""
-    return Mismatch(
+    return CheckFailed(
         check,
-        f"n{call.member} answered the {type(call.request).__name__} {plain(call.request)} of c{call.client}"
+        f"n{call.member} answered the {plain(call.request)} of c{call.client}"
         f"{user} with {_text(_observed(call))}, but {expected}",
         call.ended,
+        **call.facts(),
     )
 
 
-def _differs(call: ApiCall, expected: Any, where: str) -> Mismatch:
-    found = difference(_observed(call), expected, "response")
-    whole = mismatch(call, f"{where} the model answers {_text(expected)}")
-    return Mismatch(RESPONSE, f"{found}: {whole}" if found else str(whole), call.ended)
+def _differs(call: ApiCall, expected: Any, *, log_index: int = 0, revision: int = 0) -> CheckFailed:
+    where = f"for entry {log_index}" if log_index else f"at revision {revision}"
+    detail = mismatch(call, f"{where} the model answers {_text(expected)}").detail
+    if found := difference(_observed(call), expected, "response"):
+        detail = f"{found}: {detail}"
+    return CheckFailed(RESPONSE, detail, call.ended, **call.facts(log_index=log_index, revision=revision))
 
 
 def _text(result: Any) -> str:
@@ -104,6 +122,10 @@ def _is_serializable(request: Any) -> bool:
 def _check_on_arrival(state: State, call: ApiCall, config: Config) -> None:
     """Raise the error with which a member rejects a request immediately, in its own state."""
     request = call.request
+    is_local_range = isinstance(request, RangeRequest) and request.serializable
+    is_for_learners = is_local_range or isinstance(request, StatusRequest | SnapshotRequest)
+    if state.cluster.is_learner(call.member) and not is_for_learners:
+        raise errors.NotSupportedForLearner
     if isinstance(request, StatusRequest):
         state.auth.check_user(call.user)
     elif isinstance(request, (CompactionRequest, *MAINTENANCE)) or (
@@ -117,6 +139,9 @@ def _check_on_arrival(state: State, call: ApiCall, config: Config) -> None:
     validate(request, config.max_txn_ops)
     if isinstance(request, LeaseGrantRequest) and len(state.leases) >= config.max_leases:
         raise errors.TooManyLeases
+    is_write = isinstance(request, PutRequest | DeleteRangeRequest | TxnRequest) and not _is_read(request)
+    if is_write and encoded_size(request) > config.max_request_bytes:
+        raise errors.RequestTooLarge
 
 
 def _exceeds_a_limit(call: ApiCall, config: Config) -> bool:
@@ -128,6 +153,8 @@ def _exceeds_a_limit(call: ApiCall, config: Config) -> bool:
 
 
 def _was_refused_unread(call: ApiCall, config: Config) -> bool:
+    if isinstance(call.result, errors.TooManyStreams | errors.TooManyLogins):
+        return True  # overload, which does not depend on the state
     largest = config.max_request_bytes + MESSAGE_OVERHEAD_BYTES
     return isinstance(call.result, errors.MessageTooLarge) and encoded_size(call.request) > largest
 
@@ -139,22 +166,35 @@ def _has_empty_range(request: Any) -> bool:
     return not key or (end not in (b"", b"\0") and end <= key)
 
 
+def _is_judged_elsewhere(call: ApiCall) -> bool:
+    if isinstance(call.result, errors.InvalidAuthToken) and call.metadata.token:
+        return not isinstance(call.request, auth.AuthenticateRequest)  # a login must ignore its token
+    return isinstance(call.request, CONCURRENCY_REQUESTS)
+
+
+def _needs_no_call(write: Write) -> bool:
+    """Return whether an entry is one that a member composes: for a lock or an election, or on its own."""
+    request, is_own = write.command.request, write.command.principal.user == MEMBER
+    keys = [getattr(part, "key", b"") for part in parts_of(request)]
+    if any(key.startswith((LOCK + b"/", ELECTION + b"/")) for key in keys):
+        return not (is_own and adds_data(request))  # with its own rights, a member only leaves a queue
+    return is_own and isinstance(request, CompactionRequest | AlarmRequest)
+
+
 class CallCheck:
-    """Checks all calls of a run. The methods raise Mismatch."""
+    """Checks all calls of a run. The methods raise CheckFailed."""
 
     def __init__(self, history: History, calls: list[ApiCall]) -> None:
         self._history = history
-        self._calls = [call for call in calls if call.user != CONTENDER]
+        self._calls = [call for call in calls if not _is_judged_elsewhere(call)]
         self._chosen_ids = {one.request.ID for one in calls if isinstance(one.request, LeaseGrantRequest)}
-        self._unclaimed: dict[tuple[str, str], list[Write]] = {}
-        for write in history.writes:
-            if write.command.principal.user not in (MEMBER, CONTENDER):
-                key = self._key(write.command.request, write.command.principal.user)
-                self._unclaimed.setdefault(key, []).append(write)
+        self._unclaimed: dict[str, list[Write]] = {}
+        for write in history.writes.values():
+            self._unclaimed.setdefault(self._key(write.command.request), []).append(write)
 
     def run(self) -> None:
         """Check the answered calls in order, then the effective entries that none of them accounts for."""
-        unknown: Counter[tuple[str, str]] = Counter()
+        unknown: Counter[str] = Counter()
         for call in sorted(self._calls, key=lambda call: call.ended or 0.0):
             if call.config is None or _was_refused_unread(call, call.config):
                 continue
@@ -163,21 +203,26 @@ class CallCheck:
             elif isinstance(call.result, errors.RequestError) or not isinstance(call.result, Exception):
                 self._check(call, call.config)
         for key, unclaimed in self._unclaimed.items():
-            writes = [write for write in unclaimed if not isinstance(write.result, type)]
+            writes = [
+                one for one in unclaimed if not isinstance(one.result, type) and not _needs_no_call(one)
+            ]
             if len(writes) > unknown[key]:
-                request = writes[-1].command.request
-                raise Mismatch(
-                    LOGGED,
-                    f"entry {writes[-1].index} applies the {type(request).__name__} {plain(request)}, "
-                    "which was refused, already applied or never requested",
+                index, request = writes[-1].index, writes[-1].command.request
+                text = plain(request)
+                detail = (
+                    f"entry {index} applies the {text}, which was refused, already applied or never requested"
                 )
+                raise CheckFailed(LOGGED, detail, log_index=index, request=text)
 
-    def _key(self, logged: Any, user: str) -> tuple[str, str]:
+    def _key(self, logged: Any) -> str:
+        """Return a request of the log as text, without the parts that its member has chosen."""
         if isinstance(logged, LeaseGrantRequest) and logged.ID not in self._chosen_ids:
             logged = replace(logged, ID=0)
-        return repr(logged), user
+        elif isinstance(logged, GrantToken):
+            logged = GrantToken(logged.user, "")
+        return repr(logged)
 
-    def _key_of(self, call: ApiCall, config: Config) -> tuple[str, str]:
+    def _key_of(self, call: ApiCall, config: Config) -> str:
         """Return the key of the entry that a call must produce."""
         request = call.request
         match request:
@@ -186,8 +231,12 @@ class CallCheck:
             case auth.AuthUserAddRequest(name, _, options) if not name or (options and options.no_password):
                 request = replace(request, password="", hashedPassword="")
             case auth.AuthUserAddRequest() | auth.AuthUserChangePasswordRequest():
-                request = replace(request, password="", hashedPassword=password_hash(request.password))
-        return self._key(request, call.user)
+                request = replace(
+                    request, password="", hashedPassword=password_hash(request.password.encode())
+                )
+            case auth.AuthenticateRequest():
+                request = GrantToken(request.name, "")
+        return self._key(request)
 
     def _check(self, call: ApiCall, config: Config) -> None:
         observed = _observed(call)
@@ -199,6 +248,28 @@ class CallCheck:
                 raise mismatch(call, "its header does not name this cluster and member")
         if max(call.before, call.after) >= len(self._history.states):
             raise mismatch(call, "it had applied entries that are not committed")
+        if call.metadata.timeout_seconds == 0 and not isinstance(observed, type):
+            raise mismatch(call, "its deadline had passed when it arrived")
+        # A call may wait for its batch, its token or a time slice before the member first looks at its state.
+        last = call.ceiling if isinstance(call.request, LeaseKeepAliveRequest) else call.after
+        failures = []
+        for index in range(call.before, max(call.before, last) + 1):
+            try:
+                self._check_begun(self._begun_at(call, index), observed, config)
+            except CheckFailed as failure:
+                failures.append(failure)
+            else:
+                return
+        raise failures[0]
+
+    def _begun_at(self, call: ApiCall, index: int) -> ApiCall:
+        """Return a call as its member sees it after an entry. Without authentication, it is anonymous."""
+        is_stream = type(call.request) not in UNARY_METHODS  # it looks at its credentials again and again
+        if call.user and not (self._history.states[index].auth.enabled or is_stream):
+            return replace(call, before=index, metadata=NO_METADATA)
+        return call if index == call.before else replace(call, before=index)
+
+    def _check_begun(self, call: ApiCall, observed: Any, config: Config) -> None:
         rejected = outcome(_check_on_arrival, self._history.states[call.before], call, config)
         if rejected is not None:
             if observed is not rejected and not _exceeds_a_limit(call, config):
@@ -208,6 +279,8 @@ class CallCheck:
                 raise mismatch(call, problem)
         elif isinstance(call.request, LEASE_QUERIES):
             self._check_lease_query(call, observed, config)
+        elif isinstance(call.request, auth.AuthenticateRequest):
+            self._check_login(call, observed, config)
         elif _is_read(call.request):
             self._check_read(call, observed)
         else:
@@ -228,16 +301,17 @@ class CallCheck:
         for state in self._history.between(min(call.before, call.after), low):
             if outcome(state.read, call.request, call.user) == observed:
                 raise mismatch(
-                    call, f"that is stale: index {low} was applied before the call", "linearizability"
+                    call, f"that is stale: index {low} was committed before the call", "linearizability"
                 )
         revision = None if isinstance(observed, type) else observed.header.revision
         state = next((state for state in states if state.store.revision == revision), states[0])
         expected = outcome(state.read, call.request, call.user)
-        raise _differs(call, expected, f"at revision {state.store.revision}")
+        raise _differs(call, expected, revision=state.store.revision)
 
     def _check_write(self, call: ApiCall, observed: Any, config: Config) -> None:
         writes = self._unclaimed.get(self._key_of(call, config), [])
         candidates = [write for write in writes if call.floor < write.index <= call.ceiling]
+        candidates = [write for write in candidates if write.command.principal.user == call.user]
         if not _has_empty_range(call.request):
             for write in candidates:
                 if write.result == observed:
@@ -251,7 +325,24 @@ class CallCheck:
                 call, "no entry for it was committed meanwhile, and nothing else explains that", check
             )
         write = candidates[0]
-        raise _differs(call, write.result, f"for entry {write.index}")
+        raise _differs(call, write.result, log_index=write.index)
+
+    def _check_login(self, call: ApiCall, observed: Any, config: Config) -> None:
+        """Check that a login fails for a true reason, or that the password is right at its token's entry."""
+        name, hashed = call.request.name, password_hash(call.request.password.encode())
+        if isinstance(observed, type):
+            states = self._history.between(call.floor, call.after)
+            if not any(outcome(state.auth.check_password, name, hashed) is observed for state in states):
+                raise mismatch(call, "the model does not refuse it in that way")
+            return
+        writes = self._unclaimed.get(self._key_of(call, config), [])
+        write = next((one for one in writes if getattr(one.result, "token", "") == observed.token), None)
+        if write is None or write.index <= call.floor:
+            raise mismatch(call, "no entry has issued that token meanwhile")
+        refusal = outcome(self._history.states[write.index].auth.check_password, name, hashed)
+        if refusal not in (None, errors.AuthNotEnabled):  # without authentication, the token is worthless
+            raise _differs(call, refusal, log_index=write.index)
+        writes.remove(write)
 
     def _refusals(self, call: ApiCall) -> list[Any]:
         """Return the errors with which a member may refuse to propose a write, after a read barrier."""

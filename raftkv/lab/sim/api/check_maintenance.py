@@ -8,10 +8,11 @@ from zlib import crc32
 import msgpack
 
 from raftkv import errors
-from raftkv.lab.sim.api.content import content_of, problem_in
-from raftkv.lab.sim.api.model import History, State
+from raftkv.lab.sim.api.content import difference_from_model, machine_in
+from raftkv.lab.sim.api.history import History
+from raftkv.lab.sim.api.model import State
 from raftkv.lab.sim.difference import difference
-from raftkv.lab.sim.world.services import ApiCall
+from raftkv.lab.sim.world.calls import ApiCall
 from raftkv.schema.kv import KeyValue
 from raftkv.schema.maintenance import (
     DefragmentRequest,
@@ -21,8 +22,6 @@ from raftkv.schema.maintenance import (
     StatusRequest,
 )
 from raftkv.server.service.maintenance import SECTOR_BYTES
-from raftkv.server.state.machine import Machine
-from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.storage.snapshot_format import SnapshotDecoder
 from raftkv.text.values import plain
 
@@ -84,17 +83,12 @@ def _problem_with_backup(call: ApiCall, stream: bytes, history: History) -> str 
         return "the backup does not end with the checksum of its sectors"
     if not call.before:
         return None  # a state without any entry cannot be restored
-    decoder, loader, machine = SnapshotDecoder("backup", SECTOR_BYTES - 1), SnapshotLoader(), Machine()
     try:
-        for block in decoder.feed(stream[:size]):
-            loader.add(*block)
-        decoder.finish()
-        while loader.finish_step():
-            pass
+        machine = machine_in(SnapshotDecoder("backup", SECTOR_BYTES - 1), stream[:size])
     except errors.RaftKvError as error:
         return f"the backup cannot be restored: {error}"
-    machine.restore(loader)
-    content = content_of("the backup", machine, call.begun)
-    if history.states[min(content.index, call.after)] not in history.between(call.before, call.after):
-        return f"the backup is of index {content.index}, which the member had passed"
-    return problem_in(content, history)
+    index = machine.applied_index
+    if history.states[min(index, call.after)] not in history.between(call.before, call.after):
+        return f"the backup is of index {index}, which the member had passed"
+    found = difference_from_model(machine, index, history)
+    return f"the backup at index {index} differs from the model: {found}" if found else None

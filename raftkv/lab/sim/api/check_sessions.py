@@ -1,14 +1,15 @@
-"""Checks of lease lifetimes, locks and elections against the reference model. All raise Mismatch."""
+"""Checks of lease lifetimes, locks and elections against the reference model. All raise CheckFailed."""
 
 from collections.abc import Callable
 
 from raftkv.errors import RaftKvError, SessionExpired
 from raftkv.lab.sim.api.check_calls import mismatch
-from raftkv.lab.sim.api.model import History
-from raftkv.lab.sim.api.record import ApiRecord, Mismatch, StreamRecord
+from raftkv.lab.sim.api.history import History
+from raftkv.lab.sim.api.record import ApiRecord, StreamRecord
 from raftkv.lab.sim.api.sessions import ELECTION
 from raftkv.lab.sim.api.store_model import State, select
-from raftkv.lab.sim.world.services import ApiCall
+from raftkv.lab.sim.failure import CheckFailed
+from raftkv.lab.sim.world.calls import ApiCall
 from raftkv.schema.election import CampaignRequest
 from raftkv.schema.kv import KeyValue
 from raftkv.schema.lease import LeaseGrantRequest, LeaseKeepAliveRequest
@@ -45,26 +46,30 @@ def check_early_expiry(history: History, record: ApiRecord, slack_for: Callable[
         expired = record.committed_by(index)
         for call in renewals.get(lease_id, ()):
             if expired < call.begun + lease.ttl - slack_for(lease.ttl):
-                grants = {state.leases.get(lease_id) for state in history.between(call.floor, call.ceiling)}
-                if grants - {None} == {lease}:
-                    raise Mismatch(
+                states = history.between(call.floor, call.ceiling)
+                grants = {state.leases[lease_id].index for state in states if lease_id in state.leases}
+                if grants == {lease.index}:
+                    raise CheckFailed(
                         LEASE,
                         f"lease {lease_id} with TTL {lease.ttl} expired at index {index}, at most "
                         f"{expired - call.begun:.2f} s after c{call.client} sent a successful "
                         f"{type(call.request).__name__} to n{call.member}",
                         expired,
+                        **call.facts(log_index=index),
                     )
 
 
 def check_late_expiry(history: History, record: ApiRecord) -> None:
     """Check that a healthy leader has expired every lease that is not kept alive."""
     configs = [call.config for call in record.calls if call.config is not None]
+    if not configs:
+        return
     blocked = [index for index, state in enumerate(history.states) if state.has_alarm(AlarmType.CORRUPT)]
     since = max(record.healthy_since, record.committed_by(blocked[-1] + 1) if blocked else 0.0)
     if history.expiries and record.committed_by(history.expiries[-1].index) > record.now - BACKLOG_SECONDS:
         return
     keepalives = [call for call in record.calls if isinstance(call.request, LeaseKeepAliveRequest)]
-    for lease_id, lease in history.states[-1].leases.items() if configs else ():
+    for lease_id, lease in history.states[-1].leases.items():
         timeout = configs[0].request_timeout
         renewed = [
             call.begun + timeout if call.result is None else call.ended or 0.0
@@ -73,10 +78,11 @@ def check_late_expiry(history: History, record: ApiRecord) -> None:
         ]
         idle = record.now - max(since, record.committed_by(lease.index), *renewed)
         if idle > lease.ttl + configs[0].election_timeout / 1000 + LATE_SECONDS:
-            raise Mismatch(
+            raise CheckFailed(
                 LEASE,
                 f"lease {lease_id} with TTL {lease.ttl} still exists after {idle:.1f} s without a keepalive "
                 "under a healthy leader",
+                log_index=lease.index,
             )
 
 
@@ -122,9 +128,10 @@ def _check_waiting(history: History, record: ApiRecord, call: ApiCall, key: byte
             _owner(state.store.now, call.request.name) for state in history.between(index, record.committed)
         ]
         if all(owner is not None and owner.key == key for owner in owners):
-            raise Mismatch(
+            raise CheckFailed(
                 QUEUE,
                 f"c{call.client} still waits on the healthy n{call.member}, although {plain(key)} is first",
+                **call.facts(),
             )
 
 
@@ -135,15 +142,30 @@ def check_observer(history: History, record: ApiRecord, stream: StreamRecord) ->
         kv = response.kv
         revisions = range(kv.mod_revision, response.header.revision + 1)
         if not any(_owner(history.revisions.get(revision, {}), ELECTION) == kv for revision in revisions):
-            raise Mismatch(QUEUE, f"{subject} saw {plain(kv)}, which was not the leader", at)
+            raise CheckFailed(
+                QUEUE,
+                f"{subject} saw {plain(kv)}, which was not the leader",
+                at,
+                members=(stream.member,),
+                client=stream.client,
+            )
         if (kv.create_revision, kv.mod_revision) <= seen:
-            raise Mismatch(QUEUE, f"{subject} saw {plain(kv)} again or after a later leader", at)
+            raise CheckFailed(
+                QUEUE,
+                f"{subject} saw {plain(kv)} again or after a later leader",
+                at,
+                members=(stream.member,),
+                client=stream.client,
+            )
         seen = (kv.create_revision, kv.mod_revision)
     index = record.settled_index(stream.member, stream.opened)
     if stream.is_open and index is not None:
         owner = _owner(history.states[index].store.now, ELECTION)
         is_current = owner == _owner(history.states[-1].store.now, ELECTION)
         if owner is not None and is_current and seen < (owner.create_revision, owner.mod_revision):
-            raise Mismatch(
-                QUEUE, f"{subject} never saw the leader {plain(owner)}, although its member is healthy"
+            raise CheckFailed(
+                QUEUE,
+                f"{subject} never saw the leader {plain(owner)}, although its member is healthy",
+                members=(stream.member,),
+                client=stream.client,
             )

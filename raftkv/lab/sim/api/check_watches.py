@@ -4,13 +4,16 @@ from bisect import bisect_left
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import pairwise
 from math import inf
 
-from raftkv.lab.sim.api.model import READ, History, State
-from raftkv.lab.sim.api.record import Mismatch, StreamRecord, StreamReply
+from raftkv.lab.sim.api.history import History
+from raftkv.lab.sim.api.model import READ, State
+from raftkv.lab.sim.api.record import StreamRecord, StreamReply
 from raftkv.lab.sim.api.store_model import inside
 from raftkv.lab.sim.difference import difference
-from raftkv.lab.sim.world.services import ApiCall
+from raftkv.lab.sim.failure import CheckFailed
+from raftkv.lab.sim.world.calls import ApiCall
 from raftkv.schema.kv import KeyValue
 from raftkv.schema.watch import Event, EventType, FilterType, WatchCreateRequest, WatchResponse
 from raftkv.text.values import plain
@@ -51,6 +54,12 @@ class WatchFollower:
             self._next += 1
         return None
 
+    @property
+    def due_revision(self) -> int:
+        """The revision of the first event that the watch has yet to receive, or 0."""
+        event = self.due()
+        return _revision(event) if event else 0
+
     def on_events(self, response: WatchResponse) -> str:
         """Check a response with events."""
         for event in response.events:
@@ -86,7 +95,9 @@ class WatchFollower:
     def on_compacted(self, revision: int) -> str:
         """Check the cancellation for a compaction at ``revision``."""
         needed = max(self.start, self.reached + 1)
-        return f"needs revision {needed}, but was canceled as compacted at {revision}" * (revision <= needed)
+        if revision <= needed:
+            return f"needs revision {needed}, but was canceled as compacted at {revision}"
+        return ""
 
 
 class _Watch(WatchFollower):
@@ -105,12 +116,13 @@ class _Watch(WatchFollower):
 
 
 class StreamCheck:
-    """Follows the responses of one stream. The methods raise Mismatch."""
+    """Follows the responses of one stream. The methods raise CheckFailed."""
 
     def __init__(self, history: History, stream: StreamRecord) -> None:
         self._history = history
         self._stream = stream
-        self._user = stream.duplex.user if stream.duplex else ""
+        self._user = stream.wire.call.user
+        self._token = stream.wire.call.metadata.token
         self._creates = deque(call for call in stream.sent if call.request.create_request)
         self._watches: dict[int, _Watch] = {}
         self._at: float | None = None
@@ -131,10 +143,16 @@ class StreamCheck:
     def _refute(self, problem: str, watch: _Watch) -> None:
         self._require(not problem, problem, watch)
 
-    def _mismatch(self, problem: str, watch: _Watch | None = None) -> Mismatch:
+    def _mismatch(self, problem: str, watch: _Watch | None = None) -> CheckFailed:
         subject = f"the watch {plain(watch.request)}" if watch else "the watch stream"
-        return Mismatch(
-            CHECK, f"{subject} of c{self._stream.client} on n{self._stream.member} {problem}", self._at
+        return CheckFailed(
+            CHECK,
+            f"{subject} of c{self._stream.client} on n{self._stream.member} {problem}",
+            self._at,
+            members=(self._stream.member,),
+            client=self._stream.client,
+            request=plain(watch.request) if watch else "",
+            revision=watch.due_revision if watch else 0,
         )
 
     def _since(self, index: int) -> list[State]:
@@ -171,8 +189,14 @@ class StreamCheck:
             if not watch.is_compacted:
                 self._refute(watch.on_progress(revision), watch)
         else:
-            self._require(watch.request.progress_notify, "got a progress notification without asking", watch)
+            may_get_one = watch.request.progress_notify or self._may_need_login()
+            self._require(may_get_one, "got a progress notification without asking", watch)
             self._refute(watch.on_progress(revision), watch)
+
+    def _may_need_login(self) -> bool:
+        """Whether auth was enabled under a watch. Its stream may then report its progress and end."""
+        start = min(watch.call.before for watch in self._watches.values())
+        return any(new.auth.enabled and not old.auth.enabled for new, old in pairwise(self._since(start)))
 
     def _check_created(self, response: WatchResponse, revision: int) -> None:
         self._require(self._creates, "got more created responses than it asked for")
@@ -184,6 +208,10 @@ class StreamCheck:
         is_empty = request.range_end not in (b"", b"\0") and request.range_end <= watch.key
         is_invalid = request.start_revision < 0 or is_empty or (request.watch_id or None) in self._watches
         refusals = [is_invalid or not self._may_read(state, request) for state in states]
+        if self._token and all(one.auth.enabled and self._token not in one.auth.tokens for one in states):
+            refusals = [True]
+        elif self._token and response.cancel_reason.endswith("invalid auth token"):
+            refusals.append(True)  # the member may have forgotten it since the stream began
         verdict = f"was refused: {response.cancel_reason}" if response.canceled else "was not refused"
         self._require(response.canceled in refusals, verdict, watch)
         if not response.canceled:
@@ -242,3 +270,5 @@ class StreamCheck:
                 )
                 if (event := watch.due(revision)) is not None:
                     raise self._mismatch(f"never got {plain(event)}, although its member is healthy", watch)
+                if watch.request.progress_notify and watch.start <= revision:
+                    self._require(watch.reached >= revision, "got no progress notification while idle", watch)

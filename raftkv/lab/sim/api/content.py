@@ -1,26 +1,19 @@
 """Comparison of a member's state with the reference model."""
 
-from dataclasses import dataclass
 from typing import Any
 
-from raftkv.lab.sim.api.model import History
+from raftkv.lab.sim.api.history import History
 from raftkv.lab.sim.difference import difference
+from raftkv.raft import EntryKind
 from raftkv.schema.kv import KeyValue, RangeRequest
+from raftkv.server.state import dedup
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.mvcc.versions import KEY, MOD, VALUE, VERSION_OVERHEAD_BYTES, Version
+from raftkv.server.state.snapshot import SnapshotLoader
+from raftkv.server.storage.snapshot_format import SnapshotDecoder
 
 
-@dataclass
-class Content:
-    """The parts of a member's state by name, at one time and applied index."""
-
-    member: str
-    at: float
-    index: int
-    parts: dict[str, Any]
-
-
-def content_of(member: str, machine: Machine, at: float) -> Content:
+def _content_of(machine: Machine) -> dict[str, Any]:
     """Read a member's state. Watches use the change log and ranges the key index, so both are read."""
     store, auth = machine.store, machine.auth
     oldest = max(1, store.compact_revision)
@@ -28,7 +21,7 @@ def content_of(member: str, machine: Machine, at: float) -> Content:
     entries = [one if isinstance(one, list) else [one] for one in store.table.walk(b"", None)]
     held = [one for entry in entries for one in entry if one[MOD] <= store.revision]
     size = sum(len(one[KEY]) + len(one[VALUE]) + VERSION_OVERHEAD_BYTES for one in held)
-    parts = {
+    return {
         "revision and compact revision": (store.revision, store.compact_revision),
         "keys": store.range(RangeRequest(b"\0", b"\0")).kvs,
         "number of keys": store.live_keys,
@@ -55,8 +48,24 @@ def content_of(member: str, machine: Machine, at: float) -> Content:
             (name, [((one.key, one.range_end), one.permType) for one in granted])
             for name, granted in sorted(auth.roles.items())
         ],
+        "members": machine.membership.members(),
+        "storage ids": machine.storage_ids.content(),
+        "level": machine.level.number,
+        "request ids": {
+            (member, boot): _numbers_in(ring, highest)
+            for member, boot, highest, ring in machine.sessions.content()
+        },
+        "applied index": machine.applied_index,
     }
-    return Content(member, at, machine.applied_index, parts)
+
+
+def _numbers_in(ring: bytes, highest: int) -> list[int]:
+    """Return the sequence numbers that are marked in a ring of the deduplication table."""
+    numbers, place = [], -1
+    while (place := ring.find(1, place + 1)) >= 0:
+        age = (highest - place) % dedup.WINDOW
+        numbers.append(highest - age)
+    return sorted(numbers)
 
 
 def key_value(version: Version) -> KeyValue:
@@ -87,12 +96,35 @@ def _expected(history: History, index: int) -> dict[str, Any]:
         "auth status": (auth.enabled, auth.revision),
         "users": [(name, user.hashed, sorted(user.roles)) for name, user in sorted(auth.users.items())],
         "roles": [(name, sorted(granted.items())) for name, granted in sorted(auth.roles.items())],
+        "members": sorted(state.cluster.members.values()),
+        "storage ids": sorted(state.cluster.storage_ids.items()),
+        "level": state.cluster.level,
+        "request ids": history.request_ids.remembered_at(index),
+        "applied index": _without_noops(history, index),
     }
 
 
-def problem_in(content: Content, history: History) -> str:
-    """Describe the first part of a member's state that differs from the model, or return ""."""
-    if content.index >= len(history.states):
-        return f"{content.member} has applied index {content.index}, which is not committed"
-    found = difference(content.parts, _expected(history, content.index), "state")
-    return found and f"{content.member} at index {content.index} differs from the model: {found}"
+def _without_noops(history: History, index: int) -> int:
+    """Return the last entry up to ``index`` that reaches the state machine."""
+    while index and history.entries[index - 1].kind == EntryKind.NOOP:
+        index -= 1
+    return index
+
+
+def difference_from_model(machine: Machine, index: int, history: History) -> str:
+    """Describe the first part of a state that differs from the model's at ``index``, or return ""."""
+    if index >= len(history.states):
+        return f"entry {index} is not committed"
+    return difference(_content_of(machine), _expected(history, index), "state")
+
+
+def machine_in(decoder: SnapshotDecoder, content: bytes) -> Machine:
+    """Load a whole snapshot file. Raises RaftKvError if it is invalid."""
+    loader, machine = SnapshotLoader(), Machine()
+    for block in decoder.feed(content):
+        loader.add(*block)
+    decoder.finish()
+    while loader.finish_step():
+        pass
+    machine.restore(loader)
+    return machine

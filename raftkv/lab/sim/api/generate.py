@@ -30,18 +30,23 @@ ROLES = ("r1", "r2", "root")
 WEIGHTS = {
     "range": 20, "put": 25, "delete": 5, "txn": 25, "compact": 2,
     "grant": 5, "revoke": 1.5, "keepalive": 2, "ttl": 3, "leases": 1,
+    "fill": 4, "scan": 3, "get": 8, "set": 20, "renew": 2, "hashkv": 0.5, "status": 0.5,
 }  # fmt: skip
-"""Relative frequencies of the requests that every seed may use."""
+"""Relative frequencies of the requests that every seed may use.
+
+``fill`` is a txn of many puts, and ``scan`` a wide range. ``get`` and ``set`` are a plain range and put.
+"""
 
 AUTH_WEIGHTS = {verb: 0.8 for verb in REQUESTS if verb.startswith(("auth-", "user-", "role-"))} | {
     "auth-enable": 2, "user-add": 2, "user-grant": 3, "role-add": 2, "role-grant": 5, "role-revoke": 2,
+    "login": 4,
 }  # fmt: skip
 
 DENSE_WEIGHTS = {
     "compact": 5, "revoke": 2, "keepalive": 4, "fill": 5, "scan": 8,
     "hashkv": 2, "hash": 0.3, "status": 1, "defragment": 0.3, "backup": 0.4,
 }  # fmt: skip
-"""The frequencies that differ in a dense run. ``fill`` is a txn of many puts, and ``scan`` a wide range."""
+"""The frequencies that differ in a dense run."""
 
 DENSE_REQUESTS, DENSE_CLIENTS, DENSE_BEAT_SECONDS = 500, 6, 0.2
 """The clients of a dense run all send a burst at every beat, so that their requests overlap."""
@@ -49,9 +54,9 @@ DENSE_REQUESTS, DENSE_CLIENTS, DENSE_BEAT_SECONDS = 500, 6, 0.2
 COMPACTION_RACES = 8
 """The number of times that a dense run compacts the revisions which long reads are using."""
 
-VOLLEY_VERBS = ("keepalive", "keepalive", "keepalive", "ttl", "grant", "revoke", "range", "put", "txn")
+VOLLEY_VERBS = ("keepalive", "keepalive", "renew", "ttl", "grant", "revoke", "get", "range", "put", "txn", "")
 VOLLEYS, VOLLEY_REQUESTS, FIRST_VOLLEY_CLIENT = 12, 5, 160
-"""A *volley* is several requests of one kind that reach a member together, so that it may batch them."""
+"""A *volley* is several requests that reach a member together, so that it may batch them. "" mixes kinds."""
 
 ROOT_VERBS = ("alarm", "compact", "hash", "hashkv", "defragment", "backup", *AUTH_WEIGHTS)
 
@@ -80,8 +85,10 @@ EARLY_REVISION_SHARE = 0.06
 INVALID_TXN_SHARE = 0.15
 """The probability that an invalid txn is kept. Most random ones write a key twice."""
 
-TARGET_REQUESTS, MAX_BURST = 800, 5
-"""A light ``api`` run sends a burst in each time slot, since the idle cluster is most of its cost."""
+LARGE_TXN_SHARE, LARGE_TXN_PUTS = 0.08, 24
+"""The fraction of ``fill`` txns with so many puts that a member decodes and answers them in time slices."""
+
+TIMEOUTS = ("0", "1ms", "3ms", "10ms", "50ms", "300ms", "1s", "2s")
 
 MAX_DEPTH = 2
 """Levels of nested txns."""
@@ -92,6 +99,10 @@ COMPARED = dict(
 
 SETUP_CLIENT, FIRST_SESSION_CLIENT = "c200", 201
 FIRST_RACE_CLIENT = 150
+LOGINS, FIRST_LOGIN_CLIENT = 8, 170
+
+ALARM_CLEARINGS = 6
+"""How often all alarms are cleared, so that they block only a part of a run."""
 
 Steps = Iterator[tuple[float, OperationWords]]
 Session = Callable[[Random, "RequestGenerator", float], Steps]
@@ -102,11 +113,14 @@ class RequestGenerator:
 
     def __init__(self, random: Random, *, auth: bool, alarms: bool, dense: bool = False) -> None:
         self._random = random
-        self.auth = auth
+        self.auth, self.alarms = auth, alarms
         self._keys = KEYS[: random.choice((2, 4, 6, 12))]
         self._padding = random.choice(("", "", "*60", "*400"))
         self._odd_share = ODD_SHARE * (random.choice((1, 1, 3)) if dense else 1)
         self._values = 0
+        self._token_share = random.choice((0.1, 0.5, 0.9))
+        self._timeout_share = random.choice((0, 0.05, 0.3))
+        self._require_leader_share = random.choice((0, 0.05, 0.3))
         self._presence: dict[str, float] = {}
         weights = WEIGHTS | (AUTH_WEIGHTS if auth else {}) | ({"alarm": 4} if alarms else {})
         weights |= DENSE_WEIGHTS if dense else {}
@@ -116,17 +130,8 @@ class RequestGenerator:
     def request(self, verb: str = "") -> OperationWords:
         """Draw a unary request, or one with the given verb."""
         verb = verb or self._random.choices(self._verbs, cum_weights=self._cumulative)[0]
-        if verb == "fill":
-            return self._fill()
-        if verb == "scan":
-            return (
-                "range",
-                "key=a",
-                "range_end=z",
-                *self._fields(REQUESTS["range"], 0, ["key", "range_end"]),
-            )
-        if verb == "compact":
-            return (verb, f"revision={self._revision()}", *self._fields(REQUESTS[verb], 0, ["revision"]))
+        if words := self._composed(verb):
+            return words
         if verb == "alarm" and self._random.random() < 0.7:  # so that alarms do not block most of the run
             kind, member = self._random.choice(("nospace", "corrupt")), self._random.choice((0, 0, 1))
             return (verb, "action=deactivate", f"alarm={kind}", f"memberID={member}")
@@ -135,12 +140,41 @@ class RequestGenerator:
             if verb != "txn" or self._random.random() < INVALID_TXN_SHARE or _is_valid(words):
                 return words
 
+    def _composed(self, verb: str) -> OperationWords:
+        """Draw a request whose main fields must not be left to chance. Return () for any other verb."""
+        random, words = self._random, list[str]()
+        if verb == "fill":
+            words = [*self._fill()]
+        elif verb == "scan":
+            words = ["range", "key=a", "range_end=z"]
+            words += self._fields(REQUESTS["range"], 0, ["key", "range_end"])
+        elif verb == "get":
+            words = ["range", f"key={random.choice(self._keys)}"]
+        elif verb == "set":
+            self._values += 1
+            words = ["put", f"key={random.choice(self._keys)}", f"value=v{self._values}{self._padding}"]
+        elif verb == "renew":
+            words = [verb, *random.choices("1234", k=random.randint(2, 5))]
+        elif verb == "compact":
+            words = [verb, f"revision={self._revision()}", *self._fields(REQUESTS[verb], 0, ["revision"])]
+        return tuple(words)
+
+    def call(self, verb: str = "") -> OperationWords:
+        """Draw a request with its metadata."""
+        words = self.request(verb)
+        has_timeout = self._random.random() < self._timeout_share
+        timeout = [f"timeout={self._random.choice(TIMEOUTS)}"] if has_timeout else []
+        return (*words, *self.metadata(words[0]), *timeout)
+
     def _fill(self) -> OperationWords:
         """Draw a txn of many puts, some with reads and deletions between them."""
         random = self._random
         lease, share = random.choice((0, 1, 2, 3)), random.choice((0, 0.4))
         operations = []
-        for one in random.sample(range(12), random.randint(3, 8)):
+        numbers = random.sample(range(12), random.randint(3, 8))
+        if random.random() < LARGE_TXN_SHARE:
+            numbers, share = list(range(LARGE_TXN_PUTS)), 0
+        for one in numbers:
             prefix = "b" if one > 1 else "a"  # not every user may write these
             operations.append(f"request_put{{ key={prefix}{one} value=f{one} lease={lease} }}")
             if random.random() < share:
@@ -154,12 +188,16 @@ class RequestGenerator:
         keys = self._random.choice((("key=a", "range_end=z"), ("key=a", "range_end=%00"), ("range_end=%00",)))
         return ("watch", *keys, *self._fields(REQUESTS["watch"], 0, ["key", "range_end"]))
 
-    def user(self, verb: str = "") -> OperationWords:
-        """Draw the word that names a request's user; none for an anonymous request."""
-        if not self.auth or self._is_odd():
-            return ()
-        is_root = self._random.random() < (0.8 if verb in ROOT_VERBS else 0.2)
-        return (f"as={'root' if is_root else self._random.choice(USERS)}",)
+    def metadata(self, verb: str = "") -> OperationWords:
+        """Draw the user of a request or a session, and whether it requires a leader."""
+        random, words = self._random, []
+        if self.auth and not self._is_odd():
+            is_root = random.random() < (0.8 if verb in ROOT_VERBS else 0.2)
+            credential = "token" if random.random() < self._token_share else "as"
+            words.append(f"{credential}={'root' if is_root else random.choice(USERS)}")
+        if random.random() < self._require_leader_share:
+            words.append("require-leader")
+        return tuple(words)
 
     def _is_odd(self) -> bool:
         return self._random.random() < self._odd_share
@@ -186,7 +224,8 @@ class RequestGenerator:
                 if self._is_odd()
                 else COMPARED[target or CompareTarget.VERSION]
             )
-            words += self._field(cls, specs[name], depth) if self._random.random() < 0.8 else ()
+            if self._random.random() < 0.8:
+                words += self._field(cls, specs[name], depth)
         return words
 
     def _operation(self, depth: int) -> list[str]:
@@ -219,7 +258,8 @@ class RequestGenerator:
         if name.endswith("revision"):
             return self._revision()
         if name == "value":
-            self._values += cls is PutRequest
+            if cls is PutRequest:
+                self._values += 1
             return f"v{max(0, self._values - choice((0, 0, 1, 2, 5)))}{self._padding}"
         if name == "key":
             return "%00" if self._random.random() < 0.03 else choice(self._keys)
@@ -227,7 +267,7 @@ class RequestGenerator:
             return choice(("%00", "%00", "z", "z", "c", choice(self._keys), choice(self._keys)))
         if spec.kind is Kind.STRING:
             is_role = name == "role" or cls.__name__.startswith("AuthRole")
-            return choice(("p1", "p2") if "assword" in name else ROLES if is_role else USERS)
+            return choice(("p1", "p1", "p2") if "assword" in name else ROLES if is_role else USERS)
         if name == "TTL":
             return (
                 choice((-1, 9_000_000_001, 9_000_000_000))
@@ -258,17 +298,15 @@ def generate_operations(
     """Fill the time slots of a run with requests, and add the sessions."""
     auth, alarms = random.random() < AUTH_SHARE, random.random() < ALARM_SHARE
     requests = RequestGenerator(random, auth=auth and name == API, alarms=alarms and name == API)
-    found = [Operation(0.5, SETUP_CLIENT, "n1", words) for words in _setup(requests)]
-    burst = TARGET_REQUESTS // max(len(slots), TARGET_REQUESTS // MAX_BURST) if name == API else 1
-    for slot in [slot for slot in slots for _ in range(max(1, burst))]:
-        words = requests.request()
-        found.append(slot._replace(words=(*words, *requests.user(words[0]))))
     end = max((slot.at for slot in slots), default=1.0)
-    found += _volleys(random, requests, end, nodes)
-    kinds = [_watch_session] * random.randint(2, 4)
-    if name == SESSIONS:
-        kinds += [_watch_session, _crowded_stream, _observer, *[_lease_holder, _contender, _contender] * 3]
-        kinds.append(_lapsing_waiter)
+    found = [*_administration(random, requests, end, nodes), *_volleys(random, requests, end, nodes)]
+    found += [slot._replace(words=requests.call()) for slot in slots]
+    if random.random() < 0.3:
+        found.append(Operation(0.5, SETUP_CLIENT, "n1", ("slow", f"{max(0, end - 4):g}")))
+    kinds: list[Session] = [_watch_session, _lease_holder, _short_leases]
+    others: list[Session] = [_watch_session, _crowded_stream, _observer, _lapsing_waiter]
+    others += [_lease_holder, _contender, _contender] * 3
+    kinds += others if name == SESSIONS else random.sample(others, random.randint(2, 7))
     found += _sessions(random, requests, kinds, end, nodes)
     return tuple(sorted(found, key=lambda operation: operation.at))
 
@@ -277,15 +315,9 @@ def generate_dense_operations(random: Random, end: float, nodes: int) -> tuple[O
     """Generate the operations of a short ``api`` run with overlapping requests, which ends at ``end``."""
     auth, alarms = random.random() < 0.5, random.random() < 0.5
     requests = RequestGenerator(random, auth=auth, alarms=alarms, dense=True)
-    found = [Operation(0.5, SETUP_CLIENT, "n1", words) for words in _setup(requests)]
+    found = list(_administration(random, requests, end, nodes))
     if random.random() < 0.8:
         found.append(Operation(0.5, SETUP_CLIENT, "n1", ("slow", f"{end - 2:g}")))
-    for at in (end / 2, end * 3 / 4):  # random requests soon delete the leases, users and roles
-        found += [Operation(at, SETUP_CLIENT, "n1", (*words, "as=root")) for words in _setup(requests)]
-    for second, kind in product(range(2, int(end)) if alarms else (), ("nospace", "corrupt")):
-        for member in (0, 1):  # so that an alarm blocks at most a second of the run
-            line = f"alarm action=deactivate alarm={kind} memberID={member} as=root"
-            found.append(Operation(second - 0.05, SETUP_CLIENT, "n1", tuple(line.split())))
     if random.random() < 0.5:  # no later entry wakes a compaction that has stalled
         found.append(Operation(end - 0.01, SETUP_CLIENT, "n1", ("compact", "revision=@-1", "as=root")))
     first_compaction = random.choice((0, 0, 0.3, 0.7)) * end
@@ -296,12 +328,12 @@ def generate_dense_operations(random: Random, end: float, nodes: int) -> tuple[O
         at = round(1 + DENSE_BEAT_SECONDS * random.randrange(int((end - 1) / DENSE_BEAT_SECONDS)), 3)
         number = random.randint(1, DENSE_CLIENTS)
         client, via = f"c{number}", f"n{number % nodes + 1}"  # so that one slow member blocks few clients
-        words = requests.request()
+        words = requests.call()
         if words[0] != "compact" or at >= first_compaction:
-            found.append(Operation(at, client, via, (*words, *requests.user(words[0]))))
+            found.append(Operation(at, client, via, words))
     found += _volleys(random, requests, end - 1, nodes)
     kinds = [_watch_session, _busy_stream, random.choice((_busy_stream, _watch_session))]
-    kinds += [] if auth else [_lapsing_waiter]
+    kinds.append(_lapsing_waiter)
     for number in range(1, nodes + 1):  # whichever member installs a snapshot, it has a synced watcher
         words = ("watch", "key=a", "range_end=z", *(("as=root",) if requests.auth else ()))
         found.append(Operation(1.0, SETUP_CLIENT, f"n{number}", words))
@@ -309,12 +341,45 @@ def generate_dense_operations(random: Random, end: float, nodes: int) -> tuple[O
     return tuple(sorted(found, key=lambda operation: operation.at))
 
 
+def _administration(
+    random: Random, requests: RequestGenerator, end: float, nodes: int
+) -> Iterator[Operation]:
+    """Create leases and users, repeatedly because random requests soon delete them, and clear the alarms."""
+    for at in (0.5, end / 3, end * 2 / 3):
+        via = f"n{random.randint(1, nodes)}"
+        for words in _setup(requests):
+            yield Operation(round(at, 3), SETUP_CLIENT, via, (*words, "as=root"))
+    if requests.alarms:
+        for turn, kind, member in product(range(1, ALARM_CLEARINGS + 1), ("nospace", "corrupt"), (0, 1)):
+            line = f"alarm action=deactivate alarm={kind} memberID={member} as=root"
+            at, via = round(turn * (end - 1) / ALARM_CLEARINGS, 3), f"n{turn % nodes + 1}"
+            yield Operation(at, SETUP_CLIENT, via, tuple(line.split()))
+    if requests.auth:
+        for number in range(FIRST_LOGIN_CLIENT, FIRST_LOGIN_CLIENT + LOGINS):
+            yield from _login(random, requests, f"c{number}", round(random.uniform(1, end), 3), nodes)
+
+
+def _login(
+    random: Random, requests: RequestGenerator, client: str, at: float, nodes: int
+) -> Iterator[Operation]:
+    """Log in and use the token immediately at any members. Sometimes root changes the user meanwhile."""
+    user = random.choice(USERS)
+    steps: list[OperationWords] = [("login", f"name={user}", "password=p1")]
+    steps += [(*requests.call(), f"token={user}") for _ in range(3)]
+    for words in steps:
+        yield Operation(at, client, f"n{random.randint(1, nodes)}", words)
+    if random.random() < 0.3:
+        for delay, password in ((random.uniform(-0.005, 0.005), "p2"), (0.1, "p1")):
+            words = ("user-password", f"name={user}", f"password={password}", "as=root")
+            yield Operation(round(at + delay, 3), SETUP_CLIENT, "n1", words)
+
+
 def _volleys(random: Random, requests: RequestGenerator, end: float, nodes: int) -> Iterator[Operation]:
     for _ in range(VOLLEYS):
         at, via = round(random.uniform(1, end), 3), f"n{random.randint(1, nodes)}"
         verb = random.choice(VOLLEY_VERBS)
         for number in range(FIRST_VOLLEY_CLIENT, FIRST_VOLLEY_CLIENT + VOLLEY_REQUESTS):
-            yield Operation(at, f"c{number}", via, (*requests.request(verb), *requests.user(verb)))
+            yield Operation(at, f"c{number}", via, requests.call(verb))
 
 
 def _compaction_race(random: Random, requests: RequestGenerator, at: float, via: str) -> Iterator[Operation]:
@@ -346,9 +411,9 @@ def _sessions(
     random: Random, requests: RequestGenerator, kinds: Sequence[Session], end: float, nodes: int
 ) -> Iterator[Operation]:
     for number, kind in enumerate(kinds, FIRST_SESSION_CLIENT):
-        via = f"n{random.randint(1, nodes)}"
+        via, metadata = f"n{random.randint(1, nodes)}", requests.metadata()
         for at, words in sorted(kind(random, requests, end), key=lambda step: step[0]):
-            yield Operation(round(at, 3), f"c{number}", via, words)
+            yield Operation(round(at, 3), f"c{number}", via, (*words, *metadata))
 
 
 def _setup(requests: RequestGenerator) -> Iterator[OperationWords]:
@@ -359,6 +424,7 @@ def _setup(requests: RequestGenerator) -> Iterator[OperationWords]:
         lines += ["role-add name=r1", "role-add name=r2", "user-grant user=root role=root"]
         lines += ["user-grant user=ann role=r1", "user-grant user=ann role=r2", "user-grant user=bob role=r2"]
         lines += ["role-grant name=r1 perm{ permType=readwrite key=a range_end=c }"]
+        lines += ["role-grant name=r1 perm{ permType=readwrite key=E range_end=M }"]  # the sessions' keys
         lines += ["role-grant name=r2 perm{ permType=readwrite key=b range_end=%00 }"]
         lines += [*(" ".join(requests.request("role-grant")) for _ in range(3)), "auth-enable"]
     return (tuple(line.split()) for line in lines)
@@ -371,10 +437,9 @@ def _seconds(random: Random, end: float) -> str:
 
 def _watch_session(random: Random, requests: RequestGenerator, end: float) -> Steps:
     """One watch stream that lasts for the whole run, and usually begins with a wide range."""
-    user = requests.user()
-    yield 1.0, (*requests.wide_watch(), *user)
+    yield 1.0, requests.wide_watch()
     for at in [random.uniform(1, end) for _ in range(random.randint(1, 4))]:
-        yield at, (*requests.request("watch"), *user)
+        yield at, requests.request("watch")
     for _ in range(random.randint(0, 6)):
         at, stall = random.uniform(1, end), ("stall", f"{random.uniform(0.2, 8):.1f}")
         yield at, random.choice((("progress",), ("progress",), requests.request("cancel"), stall))
@@ -384,11 +449,10 @@ def _watch_session(random: Random, requests: RequestGenerator, end: float) -> St
 
 def _busy_stream(random: Random, requests: RequestGenerator, end: float) -> Steps:
     """Watches that come and go in the middle of the bursts of a dense run."""
-    user = requests.user()
     for _ in range(20):
         beat = DENSE_BEAT_SECONDS * random.randrange(int(end / DENSE_BEAT_SECONDS))
         verb = random.choice(("watch", "watch", "watch", "cancel", "cancel", "progress", "stall"))
-        words = ("stall", "0.3") if verb == "stall" else (*requests.request(verb), *user)
+        words = ("stall", "0.3") if verb == "stall" else requests.request(verb)
         yield 1 + beat + random.uniform(0, 0.02), words
 
 
@@ -409,6 +473,12 @@ def _observer(random: Random, requests: RequestGenerator, end: float) -> Steps:
 
 def _lease_holder(random: Random, requests: RequestGenerator, end: float) -> Steps:
     yield random.uniform(1, end / 2 + 1), ("hold", str(random.randint(1, 4)), _seconds(random, end))
+
+
+def _short_leases(random: Random, requests: RequestGenerator, end: float) -> Steps:
+    """Leases that expire throughout the run, so that some expiry meets each fault."""
+    for _ in range(8):
+        yield random.uniform(1, end), ("hold", str(random.randint(1, 2)), "0")
 
 
 def _lapsing_waiter(random: Random, requests: RequestGenerator, end: float) -> Steps:

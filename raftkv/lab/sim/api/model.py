@@ -1,27 +1,24 @@
 """Reference model of the state machine: etcd's semantics, written for clarity rather than speed.
 
-``History`` runs the committed log through the model and keeps the state after every entry. From the server it
-takes only the decoding of commands and the size of the deduplication table, so it does not share the server's
-bugs.
+``State`` is the replicated state after one entry. ``history.py`` runs the committed log through it.
 """
 
-from collections.abc import Callable, Iterable, Iterator
-from copy import copy, deepcopy
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterator
+from copy import copy
+from dataclasses import dataclass
 from typing import Any
 
 from raftkv import errors
 from raftkv.lab.sim.api.auth_model import AuthModel, require
+from raftkv.lab.sim.api.cluster_model import ClusterModel
 from raftkv.lab.sim.api.store_model import StoreModel, compares, inside
 from raftkv.lab.workloads.lease import MAX_LEASE_TTL
-from raftkv.raft import Entry, EntryKind
 from raftkv.schema import auth
 from raftkv.schema.auth import PermissionType
 from raftkv.schema.kv import (
     CompactionRequest,
     CompactionResponse,
     DeleteRangeRequest,
-    KeyValue,
     PutRequest,
     RangeRequest,
     RequestOp,
@@ -33,9 +30,10 @@ from raftkv.schema.kv import (
 )
 from raftkv.schema.lease import LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeRequest, LeaseRevokeResponse
 from raftkv.schema.maintenance import AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType
-from raftkv.schema.watch import Event, EventType
-from raftkv.server.state import dedup
-from raftkv.server.state.commands import CheckpointLeases, Command, ExpireLease, RequestId, decode_command
+from raftkv.server.state.commands import (
+    Command,
+    GrantToken,
+)
 
 NESTED_OPS_FACTOR = 8
 """Limit on all operations and compares of a txn, as a multiple of ``--max-txn-ops``."""
@@ -139,6 +137,11 @@ class Lease:
     index: int
     remaining: int = 0
 
+    @property
+    def seconds(self) -> int:
+        """The time with which a new leader starts the lease."""
+        return self.remaining or self.ttl
+
 
 class State:
     """The replicated state after one log entry. ``alarms`` holds (kind, member) pairs."""
@@ -146,6 +149,7 @@ class State:
     def __init__(self) -> None:
         self.store = StoreModel()
         self.auth = AuthModel()
+        self.cluster = ClusterModel()
         self.leases: dict[int, Lease] = {}
         self.alarms: frozenset[tuple[int, int]] = frozenset()
 
@@ -167,7 +171,7 @@ class State:
 
     def check_alarms(self, request: Any) -> None:
         """Raise the error with which an alarm blocks a write."""
-        if self.alarms and not isinstance(request, AlarmRequest) and not _is_auth(request):
+        if self.alarms and not isinstance(request, AlarmRequest | GrantToken) and not _is_auth(request):
             require(not self.has_alarm(AlarmType.CORRUPT), errors.ClusterCorrupt)
             require(not adds_data(request), errors.QuotaExceeded)
 
@@ -191,7 +195,7 @@ class State:
                 return all(allows(user, READ, compare.key, compare.range_end) for compare in conditions)
             case LeaseRevokeRequest(lease):
                 return self.allows_keys_of(lease, user, WRITE)
-        return isinstance(request, LeaseGrantRequest)
+        return isinstance(request, LeaseGrantRequest | GrantToken)
 
     def keys_of(self, lease: int) -> list[bytes]:
         """Return the keys that are attached to a lease, sorted."""
@@ -241,7 +245,11 @@ class State:
                 return LeaseRevokeResponse(self.header)
             case AlarmRequest():
                 return AlarmResponse(self.header, self._change_alarm(request))
-        self.auth = deepcopy(self.auth)  # earlier states share it
+        self.auth = self.auth.copy()  # earlier states share it
+        if isinstance(request, GrantToken):
+            token = f"{request.secret}.{index}"
+            self.auth.issue(token, request.user)
+            return auth.AuthenticateResponse(self.header, token)
         self.auth.change(request)
         return getattr(auth, type(request).__name__.replace("Request", "Response"))(self.header)
 
@@ -263,107 +271,3 @@ class State:
 
 def _is_auth(request: Any) -> bool:
     return type(request).__module__ == auth.__name__
-
-
-# ---------------------------------------------------------------- the log
-
-
-@dataclass(eq=False)
-class Write:
-    """A client's command in the log, with the response or error class that the model gives it."""
-
-    index: int
-    command: Command
-    result: Any
-
-
-@dataclass
-class Expiry:
-    """A lease that expired at a log index."""
-
-    index: int
-    id: int
-    lease: Lease
-
-
-class History:
-    """The model's run over a committed log.
-
-    ``states[i]`` is the state after entry i. ``events`` has all changes in order, each with its previous
-    pair, and ``index_of`` gives the entry that created a revision.
-    """
-
-    def __init__(self, entries: Iterable[Entry]) -> None:
-        self.states = [State()]
-        self.writes: list[Write] = []
-        self.expiries: list[Expiry] = []
-        self.index_of = {1: 0}
-        self._applied: dict[int, dict[int, set[int]]] = {}
-        self._highest: dict[tuple[int, int], int] = {}
-        for entry in entries:
-            state = self._apply(entry) if entry.kind == EntryKind.COMMAND else self.states[-1]
-            self.states.append(state)
-            self.index_of.setdefault(state.store.revision, entry.index)
-        self.revisions = self.states[-1].store.states
-        self.events = [self._event(one.revision, one.key, one.kv) for one in self.states[-1].store.changes]
-
-    def between(self, low: int, high: int) -> list[State]:
-        """Return the distinct states from index ``low`` to ``high``, newest first; never none."""
-        return list(dict.fromkeys(reversed(self.states[low : max(low, high) + 1])))
-
-    def _event(self, revision: int, key: bytes, kv: KeyValue | None) -> Event:
-        previous = self.revisions[revision - 1].get(key)
-        if kv is None:
-            return Event(EventType.DELETE, KeyValue(key, mod_revision=revision), previous)
-        return Event(EventType.PUT, kv, previous)
-
-    def _apply(self, entry: Entry) -> State:
-        command, before = decode_command(entry.data), self.states[-1]
-        request = command.request
-        if not self._is_first(command.request_id):
-            return before
-        if isinstance(request, ExpireLease):
-            return self._expire(request, entry)
-        if isinstance(request, CheckpointLeases) and request.term == entry.term:
-            return self._checkpoint(request)
-        if type(request).__module__ == ExpireLease.__module__:  # other internal commands
-            return before
-        after = before.successor()
-        result = outcome(after.write, command, entry.index)
-        self.writes.append(Write(entry.index, command, result))
-        return before if isinstance(result, type) else after
-
-    def _expire(self, request: ExpireLease, entry: Entry) -> State:
-        """Apply an expiry, valid only in its leader's term and for the grant which that leader saw."""
-        before = self.states[-1]
-        lease = before.leases.get(request.id)
-        if lease is None or lease.index > request.seen or request.term != entry.term:
-            return before
-        if before.has_alarm(AlarmType.CORRUPT):
-            return before
-        after = before.successor()
-        after.revoke(request.id)
-        self.expiries.append(Expiry(entry.index, request.id, lease))
-        return after
-
-    def _checkpoint(self, request: CheckpointLeases) -> State:
-        """Record the remaining seconds of the grants that the leader saw."""
-        after = self.states[-1].successor()
-        for one in request.checkpoints:
-            if (lease := after.leases.get(one.ID)) is not None and lease.index <= request.seen:
-                remaining = one.remaining_TTL if 0 < one.remaining_TTL < lease.ttl else 0
-                after.leases[one.ID] = replace(lease, remaining=remaining)
-        return after
-
-    def _is_first(self, request_id: RequestId) -> bool:
-        """Record a request id. One that is too old for the server's table counts as a duplicate."""
-        member, boot, sequence = request_id
-        boots = self._applied.setdefault(member, {})
-        seen = boots.setdefault(boot, set())
-        highest = self._highest[member, boot] = max(sequence, self._highest.get((member, boot), 0))
-        is_recent = (
-            sum(other > boot for other in boots) < dedup.MAX_BOOTS and sequence > highest - dedup.WINDOW
-        )
-        is_new = sequence not in seen
-        seen.add(sequence)
-        return is_recent and is_new

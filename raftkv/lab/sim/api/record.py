@@ -1,27 +1,30 @@
-"""The record of a run for the checks: calls, streams, commit times and samples of the members' state."""
+"""The record of a run for the checks: calls, streams, commit times and leaked pins."""
 
 import asyncio
 from bisect import bisect_left
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import count
+from math import inf
 from typing import Any, NamedTuple
 
-from raftkv.errors import RaftKvError
+from raftkv.errors import InvalidAuthToken, RaftKvError
 from raftkv.lab.invariants.hooks import intercept
-from raftkv.lab.sim.api.content import Content, content_of
-from raftkv.lab.sim.scenario import SAFETY_END
+from raftkv.lab.sim.failure import CheckFailed
+from raftkv.lab.sim.world.calls import ApiCall, ClientStream, Metadata
 from raftkv.lab.sim.world.events import on
 from raftkv.lab.sim.world.members import Member, Startup
 from raftkv.lab.sim.world.probe import Probe
-from raftkv.lab.sim.world.services import ApiCall, Duplex
+from raftkv.lab.sim.world.wire import DeadlineExceeded
 from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads.port import is_definite
-from raftkv.raft import Role
+from raftkv.raft import Entry, Role
+from raftkv.schema.auth import AuthenticateResponse
 from raftkv.server.storage.snapshots import DRAFT_SUFFIX
 
 SAMPLE_SECONDS = 0.25
-"""Interval at which the commit index is sampled and restored members are looked for."""
+"""Interval at which the commit index is sampled."""
 
 SETTLE_SECONDS = 3.0
 """Seconds that a healthy member gets to send to its streams what it has applied."""
@@ -34,15 +37,6 @@ SLOW_DUMP_BLOCKS = 6
 
 FIRST_PROBE = 901
 """Clients from this number on probe the healed members at the end of a run."""
-
-
-class Mismatch(Exception):
-    """The system differs from the model. ``check`` names the check, and ``at`` is the time if it is known."""
-
-    def __init__(self, check: str, text: str, at: float | None = None) -> None:
-        super().__init__(text)
-        self.check = check
-        self.at = at
 
 
 class StreamReply(NamedTuple):
@@ -60,7 +54,7 @@ class StreamRecord:
     client: int
     member: int
     opened: float
-    duplex: Duplex | None = None
+    wire: ClientStream
     sent: list[ApiCall] = field(default_factory=list)
     received: list[StreamReply] = field(default_factory=list)
     stalled_until: float = 0.0
@@ -88,20 +82,30 @@ class ApiRecord:
         self.calls: list[ApiCall] = []
         self.watch_streams: list[StreamRecord] = []
         self.observers: list[StreamRecord] = []
-        self.restored: list[Content] = []
+        self.tokens: dict[str, str] = {}  # by user: the latest one, until a member refuses it
         self.revision = 1
         self.healthy_since = 0.0
         self._commits: list[tuple[int, float]] = []
-        self._stores: dict[int, object] = {}
-        self._leader = (0, 0, 0)
+        self._leadership = (0, 0)  # the member and the term at the last sample
+        self._last_index = 0
         self._leaks: dict[int, tuple[str, float]] = {}
+        self._applied_at: dict[tuple[int, int], float] = {}
         self.slow_until = 0.0
         on(world.events, "recovered", self._on_start)
 
     def _on_start(self, member: Member, _: Startup) -> None:
         if member.node is not None:
             intercept(member.node.scheduler, "next", self._next_slice)
-            Probe(self.world, member).around_dump(self._write_dump)
+            probe = Probe(self.world, member)
+            probe.around_dump(self._write_dump)
+            on(member.node.observer, "applied", partial(self._on_applied, probe))
+
+    def _on_applied(self, probe: Probe, entry: Entry) -> None:
+        self._applied_at.setdefault((probe.member.number, entry.index), probe.local_time())
+
+    def clock_when_applied(self, member: int, index: int) -> float:
+        """Return a member's own clock when it first applied an entry, or infinity if it never did."""
+        return self._applied_at.get((member, index), inf)
 
     async def _write_dump(self, write_all: Callable[..., Any], blocks: Any, write: Any, ratio: float) -> None:
         numbers = count()
@@ -128,26 +132,30 @@ class ApiRecord:
         """The highest index that any member has committed."""
         return len(self.world.observer.ledger.committed)
 
-    def begin(self, request: Any, user: str, client: int, member: Member) -> ApiCall:
-        """Create the record of a request that is about to be sent."""
-        applied = [one.node.applied_index for one in self.world.members.values() if one.node is not None]
-        return ApiCall(request, user, client, member.number, self.now, max(applied, default=0))
+    def begin(self, request: Any, metadata: Metadata, client: int, member: Member) -> ApiCall:
+        """Record a request that is about to be sent, and that has one response."""
+        self.calls.append(self.world.new_call(member, request, metadata, client))
+        return self.calls[-1]
 
     def end(self, call: ApiCall, result: Any) -> None:
         """Record a call's response or error."""
         call.ended, call.ceiling = self.now, self.committed
+        was_expired = isinstance(result, DeadlineExceeded) and call.metadata.timeout_seconds == 0
         if not isinstance(result, RaftKvError):
             call.result = result
             self.revision = max(self.revision, result.header.revision if result.header else 0)
-        elif is_definite(result):
+        elif is_definite(result) or was_expired:
             call.result = result
+        if isinstance(result, AuthenticateResponse):
+            self.tokens[call.request.name] = result.token
+        elif isinstance(result, InvalidAuthToken) and self.tokens.get(call.user) == call.metadata.token:
+            del self.tokens[call.user]
 
-    async def call(self, request: Any, user: str, client: int, member: Member) -> ApiCall:
+    async def call(self, request: Any, metadata: Metadata, client: int, member: Member) -> ApiCall:
         """Send a unary request and wait for its end."""
-        call = self.begin(request, user, client, member)
-        self.calls.append(call)
+        call = self.begin(request, metadata, client, member)
         try:
-            self.end(call, await self.world.ask(member, call))
+            self.end(call, await self.world.ask(call))
         except RaftKvError as error:
             self.end(call, error)
         return call
@@ -155,13 +163,7 @@ class ApiRecord:
     def sample(self) -> None:
         """Take a sample now, and again at every interval."""
         self._commits.append((self.committed, self.now))
-        for member in self.world.members.values():
-            node = member.node
-            if node is not None and self._stores.get(member.number) is not node.machine.store:
-                self._stores[member.number] = node.machine.store
-                self.restored.append(content_of(member.name, node.machine, self.now))
-        heal = self.world.scenario.heal
-        if self.now <= (heal.at if heal else SAFETY_END) or not self._leader_keeps_up():
+        if self.now <= self.world.scenario.safety_end or not self._leader_keeps_up():
             self.healthy_since = self.now
         else:
             self._sample_leaks()
@@ -175,11 +177,11 @@ class ApiRecord:
                 self._leaks[number] = leak, self.now
 
     def check_leaks(self) -> None:
-        """Raise Mismatch if a healed voter has held a pin without need for ``SETTLE_SECONDS``."""
+        """Raise CheckFailed if a healed voter has held a pin without need for ``SETTLE_SECONDS``."""
         for number, (leak, since) in self._leaks.items():
             seconds = self.now - max(since, self.healthy_since, self.slow_until)
             if leak and seconds >= SETTLE_SECONDS and number in self.world.voters():
-                raise Mismatch("bounds", f"for {seconds:.1f} s, n{number} {leak}")
+                raise CheckFailed("bounds", f"for {seconds:.1f} s, n{number} {leak}", members=(number,))
 
     def _leader_keeps_up(self) -> bool:
         """Return whether the last sample's leader still leads, and has applied the log that it had then."""
@@ -189,8 +191,11 @@ class ApiRecord:
         )
         if leader is None:
             return False
-        before, self._leader = self._leader, (leader.node_id, leader.term, leader.log.last_index)
-        return before[:2] == self._leader[:2] and leader.applied_index >= before[2]
+        keeps_up = (
+            self._leadership == (leader.node_id, leader.term) and leader.applied_index >= self._last_index
+        )
+        self._leadership, self._last_index = (leader.node_id, leader.term), leader.log.last_index
+        return keeps_up
 
     def committed_by(self, index: int) -> float:
         """Return a time by which an index was committed, at most one sampling interval late."""

@@ -1,15 +1,21 @@
 """Client sessions that run in the background, so that they span faults and may last for the whole run."""
 
 import asyncio
-from collections.abc import Coroutine
-from contextlib import suppress
+from collections.abc import AsyncIterator, Coroutine, Sequence
 from dataclasses import replace
 from typing import Any
 
-from raftkv.errors import ElectionNotLeader, LeaseNotFound, RaftKvError, SessionExpired
+from raftkv.errors import (
+    ElectionNotLeader,
+    LeaseNotFound,
+    PermissionDenied,
+    RaftKvError,
+    SessionExpired,
+    UserEmpty,
+)
 from raftkv.lab.sim.api.record import ApiRecord, StreamRecord, StreamReply
+from raftkv.lab.sim.world.calls import ApiCall, ClientStream, Metadata
 from raftkv.lab.sim.world.members import Member
-from raftkv.lab.sim.world.services import Duplex, Streamed
 from raftkv.lab.sim.world.world import describe_error
 from raftkv.schema.election import CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest
 from raftkv.schema.kv import PutRequest
@@ -19,9 +25,6 @@ from raftkv.schema.watch import WatchCancelRequest, WatchCreateRequest, WatchReq
 
 LOCK, ELECTION = b"L", b"E"
 """The names of the lock and the election. Their keys sort before those of the generated requests."""
-
-CONTENDER = "contender"
-"""The user of lock and election requests, whose log entries the services compose."""
 
 RENEW_SECONDS = 0.6
 """Interval between the keepalives of a session."""
@@ -48,13 +51,15 @@ class Sessions:
         self._client = client
         self._streams: dict[int, StreamRecord] = {}
         self._watchers: dict[int, asyncio.Task[None]] = {}
-        self._tasks: list[asyncio.Task[None]] = []
+        self._tasks: dict[asyncio.Task[None] | None, list[str]] = {}  # each with its remarks
 
-    def start(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
-        """Run a session in the background."""
+    def start(
+        self, work: Coroutine[Any, Any, None], remarks: list[str] | None = None
+    ) -> "asyncio.Task[None]":
+        """Run a session in the background. A request that it gives up is described in ``remarks``."""
         task = asyncio.create_task(work)
         task.add_done_callback(self._ended)
-        self._tasks.append(task)
+        self._tasks[task] = [] if remarks is None else remarks
         return task
 
     def _ended(self, task: "asyncio.Task[None]") -> None:
@@ -67,13 +72,14 @@ class Sessions:
         """Return the latest stream of the watch session that began at a member, if there is one."""
         return self._streams.get(member.number)
 
-    def send(self, request: Any, user: str, member: Member) -> None:
-        """Send a request in a member's watch session. Only a create request begins a session, as ``user``."""
+    def send(self, request: Any, metadata: Metadata, member: Member) -> None:
+        """Send a request in a member's watch session. Only a create request begins a session."""
         if isinstance(request, WatchCreateRequest):
             message = WatchRequest(create_request=request)
             if member.number not in self._streams:
-                self._open(member.number, member, user)
+                self._open(member.number, member, metadata, message)
                 self._watchers[member.number] = self.start(self._follow(member))
+                return
         elif isinstance(request, WatchCancelRequest):
             message = WatchRequest(cancel_request=request)
         else:
@@ -81,31 +87,42 @@ class Sessions:
         if (stream := self.stream_via(member)) is not None:
             self._send(stream, message)
 
-    def _open(self, session: int, member: Member, user: str) -> StreamRecord:
-        stream = StreamRecord(self._client, member.number, self._record.now, Duplex(WatchRequest, user))
+    def _new_stream(self, member: Member, metadata: Metadata, request: Any) -> StreamRecord:
+        call = self._world.new_call(member, request, metadata, self._client)
+        wire = ClientStream(self._world.loop, call)
+        return StreamRecord(self._client, member.number, self._record.now, wire, [call])
+
+    def _open(self, session: int, member: Member, metadata: Metadata, message: WatchRequest) -> StreamRecord:
+        stream = self._streams[session] = self._new_stream(member, metadata, message)
         self._record.watch_streams.append(stream)
-        self._streams[session] = stream
         return stream
 
     def _send(self, stream: StreamRecord, message: WatchRequest) -> None:
-        assert stream.duplex is not None, "an observer sends nothing"
         member = self._world.members[stream.member]
-        stream.sent.append(self._record.begin(message, stream.duplex.user, self._client, member))
-        stream.duplex.calls.put_nowait(stream.sent[-1])
+        stream.sent.append(self._world.new_call(member, message, stream.wire.call.metadata, self._client))
+        stream.wire.send(stream.sent[-1])
+
+    def _renewed(self, metadata: Metadata) -> Metadata:
+        """Return a session's metadata for its next call, with the latest token if it uses one."""
+        if not metadata.token:
+            return metadata
+        return metadata._replace(token=self._record.tokens.get(metadata.user, ""))
 
     async def _follow(self, home: Member) -> None:
         """Read a session's stream. When it breaks, resume the watches at the next member."""
         member, stream = home, self._streams[home.number]
-        while stream.duplex is not None:
-            await self._read(stream, member, stream.duplex)
+        metadata = stream.wire.call.metadata
+        while True:
+            await self._read(stream)
             await asyncio.sleep(RECONNECT_SECONDS)
-            seen = [one.response.header.revision for one in stream.received if one.response.header]
-            member, broken = self._after(member), stream
-            stream = self._open(home.number, member, stream.duplex.user)
-            for call in broken.sent:
-                if (create := call.request.create_request) is not None:
-                    resumed = replace(create, start_revision=max(seen) + 1) if seen else create
-                    self._send(stream, WatchRequest(create_request=resumed))
+            creates = [call.request.create_request for call in stream.sent if call.request.create_request]
+            if seen := [one.response.header.revision for one in stream.received if one.response.header]:
+                creates = [replace(create, start_revision=max(seen) + 1) for create in creates]
+            first, *others = [WatchRequest(create_request=create) for create in creates]
+            member = self._after(member)
+            stream = self._open(home.number, member, self._renewed(metadata), first)
+            for message in others:
+                self._send(stream, message)
 
     def close(self, member: Member) -> None:
         """End the watch session that began at a member."""
@@ -113,89 +130,120 @@ class Sessions:
             stream.is_open = False
             self._watchers.pop(member.number).cancel()
 
-    async def observe(self, member: Member) -> None:
+    async def observe(self, member: Member, metadata: Metadata) -> None:
         """Observe the election for the rest of the run, changing members when the stream fails."""
         while True:
-            stream = StreamRecord(self._client, member.number, self._record.now)
+            stream = self._new_stream(member, self._renewed(metadata), LeaderRequest(ELECTION))
             self._record.observers.append(stream)
-            await self._read(stream, member, LeaderRequest(ELECTION))
+            await self._read(stream)
             member = self._after(member)
             await asyncio.sleep(RECONNECT_SECONDS)
 
-    async def _read(self, stream: StreamRecord, member: Member, request: Streamed) -> None:
+    async def _read(self, stream: StreamRecord) -> None:
         record = self._record
-        with suppress(RaftKvError):
-            async with self._world.watch(member, request) as responses:
+        try:
+            async with self._world.open(stream.wire) as responses:
                 async for response in responses:
                     stream.received.append(StreamReply(response, record.now, record.committed))
                     if stream.stalled_until > record.now:
                         await asyncio.sleep(stream.stalled_until - record.now)
+        except RaftKvError as error:
+            record.end(stream.wire.call, error)
         stream.is_open = False
 
     # ---------------------------------------------------------------- leases, locks and elections
 
-    async def hold(self, member: Member, ttl: int, seconds: float) -> None:
+    async def hold(self, member: Member, metadata: Metadata, ttl: int, seconds: float) -> None:
         """Grant a lease, attach a key, keep the lease alive for some seconds, and then abandon it."""
-        if (granted := await self._call(member, LeaseGrantRequest(ttl))) is not None:
-            renewing = self.start(self._keep_alive(member, granted.ID))
-            await self._call(member, PutRequest(b"H%d" % self._client, b"held", granted.ID))
+        if (granted := await self._call(member, metadata, LeaseGrantRequest(ttl))) is not None:
+            renewing = self.start(self._keep_alive(member, metadata, granted.ID))
+            await self._call(member, metadata, PutRequest(b"H%d" % self._client, b"held", granted.ID))
             await asyncio.sleep(seconds)
             renewing.cancel()
 
-    async def contend(self, member: Member, verb: str, ttl: int, seconds: float, end: str) -> None:
+    async def contend(
+        self, member: Member, metadata: Metadata, verb: str, ttl: int, *, seconds: float, end: str
+    ) -> None:
         """Wait for the lock or the leadership, and keep it for some seconds.
 
         ``end`` is "release", "abandon" (stop renewing the lease afterwards) or "lapse" (never renew it).
         """
-        if (granted := await self._call(member, LeaseGrantRequest(ttl))) is None:
+        if (granted := await self._call(member, metadata, LeaseGrantRequest(ttl))) is None:
             return
-        renewing = self.start(self._keep_alive(member, granted.ID))
+        renewing = self.start(self._keep_alive(member, metadata, granted.ID))
         if end == "lapse":
             renewing.cancel()
         value = b"c%d" % self._client
         request = (
             LockRequest(LOCK, granted.ID) if verb == "lock" else CampaignRequest(ELECTION, granted.ID, value)
         )
-        if (won := await self._call(member, request, CONTENDER)) is not None:
+        if (won := await self._call(member, metadata, request)) is not None:
             await asyncio.sleep(seconds / 2)
             if verb == "campaign":
-                await self._call(member, ProclaimRequest(won.leader, value + b".2"), CONTENDER)
+                await self._call(member, metadata, ProclaimRequest(won.leader, value + b".2"))
             await asyncio.sleep(seconds / 2)
             if end == "release":
                 release = UnlockRequest(won.key) if verb == "lock" else ResignRequest(won.leader)
-                await self._call(member, release, CONTENDER)
+                await self._call(member, metadata, release)
         renewing.cancel()
 
     def _after(self, member: Member) -> Member:
         return self._world.members[member.number % self._world.scenario.nodes + 1]
 
-    async def _call(self, member: Member, request: Any, user: str = "") -> Any:
+    async def _call(self, member: Member, metadata: Metadata, request: Any) -> Any:
         """Try a request on the members in turn. Return its response, or None if it cannot succeed."""
         for _ in range(ATTEMPTS):
-            result = (await self._record.call(request, user, self._client, member)).result
-            if isinstance(result, LeaseNotFound | SessionExpired | ElectionNotLeader):
+            result = (await self._record.call(request, self._renewed(metadata), self._client, member)).result
+            if isinstance(
+                result, LeaseNotFound | SessionExpired | ElectionNotLeader | PermissionDenied | UserEmpty
+            ):
                 break
             if result is not None and not isinstance(result, RaftKvError):
                 return result
             member = self._after(member)
             await asyncio.sleep(RETRY_SECONDS)
+        self._tasks[asyncio.current_task()].append("unanswered" if result is None else f"refused ({result})")
         return None
 
-    async def _keep_alive(self, member: Member, lease: int) -> None:
+    async def renew(self, member: Member, metadata: Metadata, leases: Sequence[int]) -> None:
+        """Send keepalives together on one stream, and then read their responses."""
+        calls = [
+            self._record.begin(LeaseKeepAliveRequest(one), metadata, self._client, member) for one in leases
+        ]
+        stream = ClientStream(self._world.loop, calls[0])
+        async with self._world.open(stream) as responses:
+            for call in calls[1:]:
+                stream.send(call)
+            for call in calls:
+                if not await self._is_answered(call, responses):
+                    return
+
+    async def _keep_alive(self, member: Member, metadata: Metadata, lease: int) -> None:
         """Renew a lease over a keepalive stream until it is gone, changing members when the stream fails."""
-        record = self._record
+        request = LeaseKeepAliveRequest(lease)
         while True:
-            duplex = Duplex(LeaseKeepAliveRequest, "")
-            with suppress(RaftKvError, TimeoutError):
-                async with self._world.watch(member, duplex) as responses:
-                    while True:
-                        call = record.begin(LeaseKeepAliveRequest(lease), "", self._client, member)
-                        record.calls.append(call)
-                        duplex.calls.put_nowait(call)
-                        async with asyncio.timeout(RENEW_TIMEOUT_SECONDS):
-                            record.end(call, await anext(responses))
-                        if call.result.TTL <= 0:
-                            return
-                        await asyncio.sleep(RENEW_SECONDS)
+            call = self._record.begin(request, self._renewed(metadata), self._client, member)
+            stream = ClientStream(self._world.loop, call)
+            async with self._world.open(stream) as responses:
+                while await self._is_answered(call, responses):
+                    if call.result.TTL <= 0:
+                        return
+                    await asyncio.sleep(RENEW_SECONDS)
+                    call = self._record.begin(request, call.metadata, self._client, member)
+                    stream.send(call)
+            if isinstance(call.result, PermissionDenied | UserEmpty):
+                return
             member = self._after(member)
             await asyncio.sleep(RETRY_SECONDS)
+
+    async def _is_answered(self, call: ApiCall, responses: AsyncIterator[Any]) -> bool:
+        """Record the next response of a stream, or its error. Return whether the stream is still usable."""
+        try:
+            async with asyncio.timeout(RENEW_TIMEOUT_SECONDS):
+                self._record.end(call, await anext(responses))
+        except RaftKvError as error:
+            self._record.end(call, error)
+            return False
+        except TimeoutError:
+            return False
+        return True

@@ -4,15 +4,17 @@
 
 A flag is its bare name, and a repeated field is given several times. Bytes are percent-encoded (``%00``).
 ``@``, ``@-2`` and ``@+1`` are relative to the highest revision that any client has seen. ``*N`` after a value
-pads it to N bytes.
+pads it to N bytes. The words ``as=``, ``token=``, ``timeout=`` and ``require-leader`` are metadata.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from functools import cache
 from typing import Any
 from urllib.parse import unquote_to_bytes
 
 from raftkv.errors import ConfigError
+from raftkv.lab.sim.scenario import parse_seconds
+from raftkv.lab.sim.world.calls import NO_METADATA, Metadata
 from raftkv.lab.workloads.port import OperationWords
 from raftkv.schema import auth, kv, lease, maintenance, watch
 from raftkv.schema.base import FieldSpec, Kind, fields_of
@@ -34,6 +36,7 @@ REQUESTS: dict[str, type] = {
     "hashkv": maintenance.HashKVRequest,
     "defragment": maintenance.DefragmentRequest,
     "backup": maintenance.SnapshotRequest,
+    "login": auth.AuthenticateRequest,
     "auth-enable": auth.AuthEnableRequest,
     "auth-disable": auth.AuthDisableRequest,
     "auth-status": auth.AuthStatusRequest,
@@ -59,6 +62,9 @@ REQUESTS: dict[str, type] = {
 MAX_DEPTH = 100
 """Limit on the nesting of braces. A deeper request is rejected."""
 
+MAX_TIMEOUT_SECONDS = 3600
+"""Limit on ``timeout=``. A longer one is rejected."""
+
 MAX_PADDING_BYTES = 16 << 20
 """Limit on ``*N``. A longer value is rejected."""
 
@@ -69,6 +75,29 @@ def specs_of(cls: type) -> dict[str, FieldSpec]:
     return {spec.name: spec for spec in fields_of(cls)}
 
 
+def is_metadata(word: str) -> bool:
+    """Return whether a word is about the call, and so is not a field of its request."""
+    return word.startswith(("as=", "token=", "timeout=")) or word == "require-leader"
+
+
+def parse_metadata(words: OperationWords, tokens: Mapping[str, str]) -> Metadata:
+    """Return the metadata among ``words``. ``tokens`` has those of the users. Raises ConfigError."""
+    metadata = NO_METADATA
+    for word in filter(is_metadata, words):
+        name, _, value = word.partition("=")
+        if name == "as":
+            metadata = metadata._replace(user=value, token="")
+        elif name == "token":
+            metadata = metadata._replace(user=value, token=tokens.get(value, ""))
+        elif name == "timeout":
+            if not 0 <= (seconds := parse_seconds(value)) <= MAX_TIMEOUT_SECONDS:
+                raise ConfigError(f"{word!r}: give a timeout from 0 to {MAX_TIMEOUT_SECONDS} seconds")
+            metadata = metadata._replace(timeout_seconds=seconds)
+        else:
+            metadata = metadata._replace(needs_leader=True)
+    return metadata
+
+
 def parse_request(words: OperationWords, revision: int) -> Any:
     """Build the request that ``words`` describe; ``@`` stands for ``revision``. Raises ConfigError."""
     if words[0] not in REQUESTS:
@@ -77,7 +106,7 @@ def parse_request(words: OperationWords, revision: int) -> Any:
     for word in words[1:]:
         if word == "}":
             messages.pop()
-        elif not word.startswith("as="):  # the user is not a field
+        elif not is_metadata(word):
             messages += _set_field(messages[-1], word, revision)
         if not 0 < len(messages) <= MAX_DEPTH:
             break
@@ -97,7 +126,9 @@ def _set_field(message: Any, word: str, revision: int) -> list[Any]:
     if word.endswith("{") != (spec.kind is Kind.MESSAGE):
         raise ConfigError(f"{word!r}: write a sub-message as NAME{{ ... }} and other fields as NAME=VALUE")
     if spec.oneof and any(getattr(message, one.name) for one in specs.values() if one.oneof == spec.oneof):
-        raise ConfigError(f"{word!r}: only one field of {spec.oneof} may be set")
+        raise ConfigError(
+            f"{word!r}: only one field of {spec.oneof} may be set; give each its own NAME{{ ... }}"
+        )
     try:
         value = _value(spec, text, revision)
     except (KeyError, ValueError):
@@ -139,6 +170,9 @@ def simpler_requests(words: OperationWords) -> Iterator[OperationWords]:
         if start and word != "}":
             end, depth = start + 1, int(word.endswith("{"))
             while depth and end < len(words):
-                depth += words[end].endswith("{") - (words[end] == "}")
+                if words[end].endswith("{"):
+                    depth += 1
+                elif words[end] == "}":
+                    depth -= 1
                 end += 1
             yield words[:start] + words[end:]

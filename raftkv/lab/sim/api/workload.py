@@ -10,19 +10,22 @@ from random import Random
 from typing import Any
 
 from raftkv.errors import RaftKvError, RequestError
-from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.verdict import Anomaly, one_of_each
 from raftkv.lab.sim.api import check_sessions
 from raftkv.lab.sim.api.check_calls import CallCheck
+from raftkv.lab.sim.api.check_tokens import TokenCheck
 from raftkv.lab.sim.api.check_watches import StreamCheck
-from raftkv.lab.sim.api.content import content_of, problem_in
 from raftkv.lab.sim.api.generate import RequestGenerator
-from raftkv.lab.sim.api.model import History
-from raftkv.lab.sim.api.record import ApiRecord, Mismatch
+from raftkv.lab.sim.api.history import history_of
+from raftkv.lab.sim.api.record import ApiRecord
 from raftkv.lab.sim.api.sessions import Sessions
-from raftkv.lab.sim.api.text import parse_request
+from raftkv.lab.sim.api.text import is_metadata, parse_metadata, parse_request
+from raftkv.lab.sim.failure import CheckFailed
 from raftkv.lab.sim.scenario import parse_seconds
+from raftkv.lab.sim.world.calls import NO_METADATA, Metadata
 from raftkv.lab.sim.world.members import Member
+from raftkv.lab.sim.world.wire import DeadlineExceeded
 from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads.port import ChangeHistory, Finding, OperationWords, Port
 
@@ -41,25 +44,47 @@ class ApiClient:
     async def run(self, words: OperationWords, port: Any) -> Outcome:
         """Implement the ``Client`` protocol; ``port`` is a ``SimPort``."""
         self._answer = None
-        if self._run_session(words, port.member):
+        metadata = parse_metadata(words, self._record.tokens)
+        words = tuple(word for word in words if not is_metadata(word))
+        if remark := self._remark_on_stream(words[0], metadata, port.member):
+            port.remarks.append(remark)
+        if self._run_session(words, metadata, port.member, port.remarks):
             port.requests += 1
             return Outcome.OK
-        user = next((word[3:] for word in words if word.startswith("as=")), "")
         request = parse_request(words, self._record.revision)
         port.requests += 1
         if words[0] in STREAM_VERBS:
-            self._sessions.send(request, user, port.member)
+            self._sessions.send(request, metadata, port.member)
             return Outcome.OK
-        result = (await self._record.call(request, user, self._number, port.member)).result
+        port.sent.append(request)
+        call = await self._record.call(request, metadata, self._number, port.member)
+        result = call.result
+        if isinstance(call.answer, DeadlineExceeded):
+            port.error = str(call.answer)
+            return Outcome.FAIL  # as the client asked; the model still treats the outcome as unknown
         if result is None:
             return Outcome.UNKNOWN
         if isinstance(result, RaftKvError):
-            self._answer = type(result).__name__
+            self._answer, port.error = type(result).__name__, str(result)
+            port.remarks.append(f"refused ({result})")
             return Outcome.OK if isinstance(result, RequestError) else Outcome.FAIL
         self._answer = result.header and result.header.revision
         return Outcome.OK
 
-    def _run_session(self, words: OperationWords, member: Member) -> bool:
+    def _remark_on_stream(self, verb: str, metadata: Metadata, member: Member) -> str:
+        """Say why an operation on the client's watch stream will do less than it says, or return ""."""
+        if verb not in (*STREAM_VERBS, "stall", "close"):
+            return ""
+        stream = self._sessions.stream_via(member)
+        if stream is None:
+            return "" if verb == "watch" else f"not sent, since the client has no watch at {member.name}"
+        if metadata not in (NO_METADATA, stream.wire.call.metadata):
+            return "sent with the user and the options of the watch that opened its stream"
+        return ""
+
+    def _run_session(
+        self, words: OperationWords, metadata: Metadata, member: Member, remarks: list[str]
+    ) -> bool:
         """Run an operation that is not a single request; return False for any other."""
         sessions = self._sessions
         match words:
@@ -73,11 +98,18 @@ class ApiClient:
             case ("close",):
                 sessions.close(member)
             case ("observe",):
-                sessions.start(sessions.observe(member))
+                sessions.start(sessions.observe(member, metadata))
+            case ("renew", *leases):
+                sessions.start(sessions.renew(member, metadata, [int(lease) for lease in leases]))
             case ("hold", ttl, seconds):
-                sessions.start(sessions.hold(member, int(ttl), parse_seconds(seconds)))
+                sessions.start(sessions.hold(member, metadata, int(ttl), parse_seconds(seconds)), remarks)
             case ("lock" | "campaign" as verb, ttl, seconds, "release" | "abandon" | "lapse" as end):
-                sessions.start(sessions.contend(member, verb, int(ttl), parse_seconds(seconds), end))
+                sessions.start(
+                    sessions.contend(
+                        member, metadata, verb, int(ttl), seconds=parse_seconds(seconds), end=end
+                    ),
+                    remarks,
+                )
             case _:
                 return False
         return True
@@ -116,27 +148,23 @@ class ApiWorkload:
         ]
 
     def check(self, truth: ChangeHistory | None) -> list[Finding]:
-        """Run the committed log through the model, and compare everything that was recorded with it."""
-        anomalies = []
-        try:
-            self._compare(truth or ChangeHistory((), slack=inf))
-        except Mismatch as found:
-            seen = () if found.at is None else (Operation(0, found.at, found.at, (), None),)
-            anomalies.append(Anomaly(found.check, str(found), seen))
-        calls = len(self._record.calls)
+        """Return ``first_failure`` as a finding."""
+        failure, calls = self.first_failure(truth or ChangeHistory((), slack=inf)), len(self._record.calls)
+        anomalies = [Anomaly(failure.check, failure.detail, ())] if failure else []
         return [Finding(self.name, one_of_each(anomalies, calls), calls)]
 
+    def first_failure(self, truth: ChangeHistory) -> CheckFailed | None:
+        """Compare everything that the clients saw with the model. ``truth`` knows the clock faults."""
+        try:
+            self._compare(truth)
+        except CheckFailed as failure:
+            return failure
+        return None
+
     def _compare(self, truth: ChangeHistory) -> None:
-        record = self._record
-        history = History(record.world.observer.ledger.committed[:])
+        record, history = self._record, history_of(self._record.world)
+        TokenCheck(history, record).run()
         CallCheck(history, record.calls).run()
-        members = record.world.members.values()
-        final = [
-            content_of(one.name, one.node.machine, record.now) for one in members if one.node is not None
-        ]
-        for content in (*record.restored, *final):
-            if text := problem_in(content, history):
-                raise Mismatch("model content", text, content.at)
         for stream in record.watch_streams:
             busy_until = max(stream.stalled_until, stream.sent[-1].begun, record.slow_until)
             StreamCheck(history, stream).run(record.settled_index(stream.member, busy_until))

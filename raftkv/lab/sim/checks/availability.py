@@ -6,19 +6,18 @@ takes. A cluster that is merely slow, because its limits are small, passes: repl
 requests to a member that keeps up have a deadline.
 """
 
-import asyncio
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Collection
 from dataclasses import dataclass
 from math import inf
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from raftkv.errors import NodeStopped, NoLeader, NoSpace, NotLeader, TooManyRequests
 from raftkv.lab.sim.checks.health import Health
 from raftkv.lab.sim.scenario import Fault, member_name
+from raftkv.lab.sim.world.calls import ApiCall, ClientStream
 from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.members import NOT_HEALED, Member
-from raftkv.lab.sim.world.services import ApiCall
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import NO_NODE, Message, Part, Role, Status
 from raftkv.raft.messages import PreVoteReply, TimeoutNow
@@ -129,12 +128,13 @@ class Availability(Listener):
         self._leadership: _Leadership | None = None
         self._unchanged: dict[object, tuple[object, float]] = {}
         self._stall_bounds: dict[int, float] = {}
-        self._requests: dict[asyncio.Task[Any], _Request] = {}
+        self._requests: dict[ApiCall, _Request] = {}
         self._heard: dict[tuple[int, int], float] = {}
         self._pre_voted: dict[int, float] = {}  # by term: when the first pre-vote for it was granted
         self._timeout_now: dict[int, float] = {}  # by term: when the first TimeoutNow was sent
         self._transfer_requested = -inf
         self._idle_rejections = 0
+        self._streams: Counter[Node | None] = Counter()
         self._may_drop_writes = any(name in world.scenario.options for name in DROPPING_LIMITS)
         if not all(part in parts for part in REQUIRED_PARTS):
             world.applies("availability", condition=False)
@@ -144,12 +144,22 @@ class Availability(Listener):
 
     # ---------------------------------------------------------------- observing
 
-    def serving(self, member: Member, request: Any, task: "asyncio.Task[Any]") -> None:
-        message = request.request if isinstance(request, ApiCall) else request
-        if type(message) in WAITS and (node := member.node) is not None:
-            alone = not node.waiting and member.running is not None and len(member.running.requests) == 1
-            alone = alone and node.status().log.last_index == node.applied_index
-            self._requests[task] = _Request(member, node, type(message), self._world.loop.now, alone)
+    def serving(self, member: Member, stream: ClientStream) -> None:
+        kind, node = type(stream.call.request), member.node
+        if not stream.is_unary:
+            self._streams[node] += 1
+        elif kind in WAITS and node is not None:
+            is_idle = not node.waiting and node.status().log.last_index == node.applied_index
+            alone = is_idle and self._calls_at(member) == 1
+            self._requests[stream.call] = _Request(member, node, kind, self._world.loop.now, alone)
+
+    def served(self, member: Member, stream: ClientStream) -> None:
+        if not stream.is_unary:
+            self._streams[member.node] -= 1
+
+    def _calls_at(self, member: Member) -> int:
+        """Return the number of a member's open calls, without streams, which propose nothing."""
+        return len(member.running.requests) - self._streams[member.node] if member.running else 0
 
     def injected(self, fault: Fault) -> None:
         if fault.kind in ("transfer", "move-leader"):
@@ -233,14 +243,16 @@ class Availability(Listener):
 
     def _check_election(self, states: dict[int, Status]) -> None:
         """Check that a healthy quorum has a leader."""
-        now, leaderless = self._world.loop.now, {}
+        now, leaderless_since, term_since = self._world.loop.now, {}, {}
         for number, state in states.items():
             is_led = state.leader in states and states[state.leader].role is Role.LEADER
-            since = self._since(("leaderless", number), is_led and now)
-            leaderless[number] = since, self._since(("term", number), state.term)
+            leaderless_since[number] = self._since(("leaderless", number), now if is_led else None)
+            term_since[number] = self._since(("term", number), state.term)
         for timeouts, same_term in ((ELECTION_TIMEOUTS, True), (SPLIT_VOTE_TIMEOUTS, False)):
             start = now - timeouts * self._timeout
-            stuck = {one for one, times in leaderless.items() if max(times[: 1 + same_term]) <= start}
+            stuck = {one for one in states if leaderless_since[one] <= start}
+            if same_term:
+                stuck = {one for one in stuck if term_since[one] <= start}
             if not stuck:
                 return
             # A leader that only a part of the quorum can reach may stay, so all of its members must be stuck.
@@ -252,6 +264,7 @@ class Availability(Listener):
                     self._world.fail(
                         "liveness of elections",
                         f"a healthy quorum has had no leader for {now - start:g} s: {'; '.join(roles)}",
+                        members=group,
                     )
                     return
 
@@ -273,6 +286,7 @@ class Availability(Listener):
                 "disruption",
                 f"n{leadership.number} lost its leadership of term {leadership.term}, although "
                 f"{_names(followers)} were a healthy quorum and no transfer was requested",
+                members=(leadership.number,),
             )
 
     def _check_leader(self, state: Status) -> None:
@@ -292,6 +306,7 @@ class Availability(Listener):
                     "liveness of step-down",
                     f"n{number} is still the leader of term {state.term}, although it has received nothing "
                     f"from {_names([one for one in voters if one not in heard])} for {now - start:g} s",
+                    members=(number,),
                 )
         start = now - TRANSFER_TIMEOUTS * self._timeout
         if (
@@ -302,6 +317,7 @@ class Availability(Listener):
                 "liveness of transfers",
                 f"n{number} has been transferring its leadership of term {state.term} to "
                 f"n{state.transferee} for {now - start:g} s, and accepts no writes meanwhile",
+                members=(number, state.transferee),
             )
 
     # ---------------------------------------------------------------- replication
@@ -323,6 +339,7 @@ class Availability(Listener):
                     f"n{number} is healthy and connected to the leader n{leader.node_id} of term "
                     f"{leader.term}, but has been stuck at applied index {state.applied_index} for "
                     f"{seconds:g} s; the leader's commit index is {leader.commit_index}",
+                    members=(number, leader.node_id),
                 )
         waits = leader.commit_index < leader.log.last_index
         start = now - STALL_TIMEOUTS * self._timeout
@@ -339,6 +356,8 @@ class Availability(Listener):
                     "liveness of replication",
                     f"n{leader.node_id} leads the healthy quorum {_names(holders)} in term {leader.term}, "
                     f"but has not committed entry {leader.commit_index + 1} for {now - since:g} s",
+                    members=(leader.node_id,),
+                    log_index=leader.commit_index + 1,
                 )
 
     def _stalled_for(self, leader: Status, state: Status, *, is_behind: bool) -> float | None:
@@ -368,15 +387,14 @@ class Availability(Listener):
         now = self._world.loop.now
         bound = REQUEST_TIMEOUTS * self._timeout + SLACK_SECONDS
         requests, self._requests = self._requests, {}
-        for task, request in requests.items():
+        for call, request in requests.items():
             member, node, kind, begun, _ = request
             if member.node is not node:
                 continue
-            if task.done():
-                if not task.cancelled() and (error := task.exception()) is not None:
-                    self._check_error(request, error)
+            if call.clock_after is not None:
+                self._check_error(request, call)
                 continue
-            self._requests[task] = request
+            self._requests[call] = request
             if now - begun <= bound:
                 continue
             what = f"{member.name} has not answered a {kind.__name__} from {begun:.3f} s"
@@ -384,17 +402,21 @@ class Availability(Listener):
             has_deadline = kind is RangeRequest or not self._may_drop_writes
             if has_deadline and (leader := self._serving_leader(member, start)):
                 cause = f"although it has been part of the healthy quorum of {leader} for {bound:g} s"
-                self._world.fail("liveness of requests", f"{what}, {cause}")
-            waits = WAITS[kind] + node.machine.auth.enabled  # a denial is confirmed by a read barrier
+                self._world.fail("liveness of requests", f"{what}, {cause}", **call.facts())
+            waits = WAITS[kind]
+            if node.machine.auth.enabled:
+                waits += 2 if call.metadata.token else 1  # a new token and a denial each need a read barrier
             limit = waits * node.config.request_timeout * 1.2 + SLACK_SECONDS
             if now - max(begun, self._health.member_since(member.number)) > limit:
-                self._world.fail("liveness of requests", f"{what}, not even with a timeout")
+                self._world.fail("liveness of requests", f"{what}, not even with a timeout", **call.facts())
         self._check_leaks()
 
-    def _check_error(self, request: _Request, error: BaseException) -> None:
+    def _check_error(self, request: _Request, call: ApiCall) -> None:
         """Check that a member of an established leader has not rejected a request as unavailable."""
+        error = call.answer
         is_busy = isinstance(error, TooManyRequests) and request.alone
-        self._idle_rejections += is_busy
+        if is_busy:
+            self._idle_rejections += 1
         is_busy = is_busy and self._idle_rejections > MAX_IDLE_REJECTIONS
         if is_busy or isinstance(error, NoLeader | NotLeader | NodeStopped | NoSpace):
             start = request.begun - SETTLE_TIMEOUTS * self._timeout - SLACK_SECONDS
@@ -403,6 +425,7 @@ class Availability(Listener):
                     "liveness of requests",
                     f"{request.member.name} rejected a {request.kind.__name__} from {request.begun:.3f} s "
                     f"({error}), although it was part of the healthy quorum of {leader}",
+                    **call.facts(),
                 )
 
     def _serving_leader(self, member: Member, since: float) -> str:
@@ -422,12 +445,12 @@ class Availability(Listener):
         for number, member in self._world.members.items():
             if member.running is None or (node := member.node) is None:
                 continue
-            is_leaking = node.waiting > len(member.running.requests)
+            is_leaking = node.waiting > self._calls_at(member)
             start = now - node.config.request_timeout - SLACK_SECONDS
             since = self._since(("waiters", number), is_leaking or now)
             if since <= start and self._serving_leader(member, start):
                 detail = f"{member.name} has had more waiters than requests for {now - start:g} s"
-                self._world.fail("bounds", f"{detail}, now {node.waiting}")
+                self._world.fail("bounds", f"{detail}, now {node.waiting}", members=(number,))
 
 
 def _follows(state: Status, leadership: _Leadership) -> bool:

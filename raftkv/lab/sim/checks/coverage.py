@@ -48,6 +48,7 @@ MARKS: dict[str, str] = {
     "one",
     "too few sound disks": "corruption left too few members to serve, and none returned a wrong result",
     "wiped member refused": "a member restarted with an empty disk, and a peer rejected it",
+    "vote not counted": "the voting rule dropped a vote from a wiped member or an open seat",
     "lost entries replicated again": "a restarted follower lacked entries that it had acknowledged",
     "stalled leader handed over": "a leader whose disk had stalled transferred its leadership",
     "torn tail cut": "a member truncated an incomplete batch from its WAL at startup",
@@ -71,6 +72,7 @@ _MARK_OF_EVENT: dict[type, str] = {
     trace.SnapshotFailed: "snapshot given up",
     trace.PeerLostEntries: "lost entries replicated again",
     trace.DiskStalled: "stalled leader handed over",
+    trace.VoteNotCounted: "vote not counted",
     trace.TornTailCut: "torn tail cut",
 }
 
@@ -202,7 +204,7 @@ class Coverage(Listener):
     def arrived(self, message: Message) -> None:
         if isinstance(message, messages.RequestVote | messages.RequestVoteReply):
             member = self._world.members[message.source]
-            if member.node is None or member.disk.capacity is None:
+            if member.node is None or (member.disk.capacity is None and member.node.wal.has_space):
                 return
             if member.node.wal.hard_state.term > self._ledger.members[member.number].hard_state.term:
                 self._hit("vote went ahead of entries on a full disk")

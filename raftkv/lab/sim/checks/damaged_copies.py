@@ -5,7 +5,6 @@ Reading a copy takes about a millisecond and affects nothing else.
 """
 
 from collections.abc import Coroutine, Sequence
-from contextlib import AsyncExitStack
 from random import Random
 from typing import Any, TypeVar
 
@@ -18,7 +17,7 @@ from raftkv.lab.sim.world.world import describe_error
 from raftkv.server.node.snapshots.restore import load_newest
 from raftkv.server.storage.recovery import RecoveredLog, read_log
 from raftkv.server.storage.replay import Replay
-from raftkv.server.storage.snapshots import SnapshotDirectory, snapshot_name
+from raftkv.server.storage.snapshots import SnapshotReader, snapshot_name
 
 T = TypeVar("T")
 
@@ -80,9 +79,8 @@ def _damage_snapshots(disk: SimDisk, replay: Replay, random: Random) -> str | No
     after = f"after the corruption '{'; '.join(hits)}'"
     is_lost = count == 0 and replay.base_index > 0
     try:
-        _, kept, _ = _complete(
-            load_newest(SnapshotDirectory(disk, SNAPSHOTS), replay.snapshots, replay.base_index)
-        )
+        loading = load_newest(SnapshotReader(disk, SNAPSHOTS), replay.snapshots, replay.base_index)
+        kept = _complete(loading).kept
     except FormatTooNew:
         return None
     except SnapshotDamaged:
@@ -101,7 +99,7 @@ def _content(replay: Replay) -> tuple[object, ...]:
 
 def read_wal(disk: SimDisk, into: RecoveredLog | None = None) -> Replay:
     """Run recovery on a copied disk. For ``into`` and the errors, see ``read_log``."""
-    return _complete(read_log(disk, LOG, AsyncExitStack(), into=into, sync=False)).replay
+    return _complete(read_log(disk, LOG, into=into)).replay
 
 
 def _complete(work: Coroutine[Any, Any, T]) -> T:

@@ -45,7 +45,7 @@ class DurabilityCheck(Listener):
     def sent(self, message: Message) -> None:
         """Fail the run if the message's term, vote or acknowledged index is not in the sender's WAL."""
         member = self._world.members[message.source]
-        if member.node is None or type(message) in PRE_VOTE_MESSAGES:
+        if member.node is None or member.is_shut_out or type(message) in PRE_VOTE_MESSAGES:
             return
         wal, candidate, found = member.node.wal, vote_in(message), ""
         term, vote, _ = wal.hard_state if candidate == NO_NODE else _after_power_loss(member).hard_state
@@ -58,7 +58,12 @@ class DurabilityCheck(Listener):
         elif type(message) is AppendEntriesReply and message.success and wal.last_index < message.index:
             found = f"entries up to {wal.last_index}"
         if found:
-            self._world.fail(CHECK, f"{member.name} sent {plain(message)} while its disk held {found}")
+            self._world.fail(
+                CHECK,
+                f"{member.name} sent {plain(message)} while its disk held {found}",
+                members=(member.number,),
+                is_wrong_step=True,
+            )
 
     def stepped(self, step: Step) -> None:
         """Fail the run if a restart would not read the Writes that are reported to a core as durable."""
@@ -66,20 +71,21 @@ class DurabilityCheck(Listener):
             return
         member, record = self._world.members[step.node_id], self._ledger.members[step.node_id]
         done = [write for write in record.pending if write.number <= step.event.number]
-        ballots = [state[:2] for state in (record.hard_state, *(one.hard_state for one in done)) if state]
+        states = [record.hard_state, *(one.hard_state for one in done)]
+        ballots = [state.term_and_vote for state in states if state]
         self._batches[member.number] += 1
         only_appends = len(set(ballots)) == 1 and not any(one.truncate_from or one.snapshot for one in done)
         if only_appends and self._batches[member.number] % APPENDS_PER_READ:
             return
         found, expected = _after_power_loss(member), record.disk_after(len(done), self._ledger.committed)
-        ahead = [one.hard_state[:2] for one in record.pending if one.hard_state and one not in done]
-        if (ballot := found.hard_state[:2]) not in (ballots[-1], *ahead):
+        ahead = [one.hard_state.term_and_vote for one in record.pending if one.hard_state and one not in done]
+        if (ballot := found.hard_state.term_and_vote) not in (ballots[-1], *ahead):
             problem = f"(term, vote) {ballots[-1]} is durable, but a restart would read {ballot}"
         elif found.last_index != len(expected) or not all(map(expected.holds, found.entries)):
             problem = f"entries up to {len(expected)} are durable, but a restart would read another log"
         else:
             return
-        self._world.fail(WRITTEN, f"{member.name} told its core that {problem}")
+        self._world.fail(WRITTEN, f"{member.name} told its core that {problem}", members=(member.number,))
 
     def disk_called(self, member: Member, action: str, path: str) -> None:
         """Fail the run if recovery depends on the order in which unsynced deletions reach the disk."""
@@ -90,7 +96,11 @@ class DurabilityCheck(Listener):
                 with default_sizes():
                     read_wal(member.disk.power_loss(PowerLoss.SECTORS, self._power_losses))
             except StorageCorrupt as error:
-                self._world.fail(WRITTEN, f"{member.name} could not start after a power loss now: {error}")
+                self._world.fail(
+                    WRITTEN,
+                    f"{member.name} could not start after a power loss now: {error}",
+                    members=(member.number,),
+                )
             except StorageError:
                 return  # there is no log yet
 

@@ -1,32 +1,28 @@
 """Checks at the end of a run.
 
 Raft's invariants are checked after every step by the invariant observer. The checks here need the whole run:
-they replay the committed log and compare it with the clients' responses, the snapshot files and every
-member's state.
+they compare the clients' responses, the snapshot files and every member's state with the model.
 """
 
-from collections.abc import Iterable
-from contextlib import closing
-from math import isinf
+from collections.abc import Sequence
+from math import ceil, isinf
 
+from raftkv.errors import RaftKvError
 from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
 from raftkv.lab.checkers.verdict import Validity
-from raftkv.lab.sim.checks.reference import Reference
+from raftkv.lab.sim.api.content import difference_from_model, machine_in
+from raftkv.lab.sim.api.history import History, history_of
 from raftkv.lab.sim.difference import difference
+from raftkv.lab.sim.failure import CheckFailed
 from raftkv.lab.sim.world.events import Listener
-from raftkv.lab.sim.world.limits import default_sizes
 from raftkv.lab.sim.world.members import CLUSTER_ID, SNAPSHOTS
-from raftkv.lab.sim.world.world import CheckFailed, World
+from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads.port import Finding
-from raftkv.lab.workloads.record import operation_text
+from raftkv.lab.workloads.record import MAX_CLIENTS, operation_text
 from raftkv.raft import Snapshot
 from raftkv.server.node.node import Node
-from raftkv.server.state.leases import Leases
-from raftkv.server.state.mvcc.dump import CHANGES, VERSIONS
-from raftkv.server.state.mvcc.store import Store
-from raftkv.server.state.sections import unpack_block
 from raftkv.server.storage.snapshot_format import SnapshotDecoder, SnapshotMeta
 from raftkv.trace import Event, SnapshotTaken
 
@@ -36,6 +32,8 @@ MAX_EXTRA_ENTRIES = 5_500
 This allows for the tail retained for slow followers, plus one batch.
 """
 
+MAX_CHECKED_SNAPSHOTS = 16
+"""Snapshot files of a run that are loaded and compared. Of more files, an evenly spaced sample is."""
 
 CHECK_NAMES = {MvccKv.name: "linearizability", CasRegister.name: "linearizability"}
 """The check name for each model whose verdicts do not name an anomaly."""
@@ -48,10 +46,19 @@ def anomaly_of(finding: Finding) -> CheckFailed | None:
         return None
     if verdict.anomalies:
         name, description, operations = verdict.anomalies[0]
-        return CheckFailed(name, description, max(map(_ended, operations), default=None))
+        return _noticed_in(operations, name, description)
     parts = [verdict.reason, *(f"cannot be linearized: {operation_text(one)}" for one in verdict.refused[:3])]
     text = f"{verdict.validity.value}: {'; '.join(filter(None, parts))}"
-    return CheckFailed(CHECK_NAMES.get(model, model), text, max(map(_ended, verdict.refused), default=None))
+    return _noticed_in(verdict.refused, CHECK_NAMES.get(model, model), text)
+
+
+def _noticed_in(operations: Sequence[Operation], check: str, detail: str) -> CheckFailed:
+    if not operations:
+        return CheckFailed(check, detail)
+    last = max(operations, key=_ended)
+    return CheckFailed(
+        check, detail, _ended(last), client=last.process % MAX_CLIENTS, request=operation_text(last)
+    )
 
 
 def _ended(operation: Operation) -> float:
@@ -60,29 +67,12 @@ def _ended(operation: Operation) -> float:
     return operation.call if ended is None or isinf(ended) else ended
 
 
-def snapshot_rows(blocks: Iterable[tuple[str, int, bytes]]) -> dict[str, list[object]]:
-    """Return a snapshot's logical content by section.
-
-    The store's block boundaries depend on which writes arrived during the dump, so its blocks are split into
-    rows. So are those of the leases, whose size a scenario may set.
-    """
-    found: dict[str, list[object]] = {}
-    for part, version, data in blocks:
-        rows = found.setdefault(f"{part} v{version}", [])
-        match block := unpack_block(data):
-            case (int(kind), tuple(some)) if part == Store.name and kind in (VERSIONS, CHANGES):
-                rows += [(kind, row) for row in some]
-            case _:
-                rows += block if part == Leases.name else [block]
-    return found
-
-
 class SnapshotRecorder(Listener):
-    """Keeps every snapshot file that a member writes, for comparison with the replayed log."""
+    """Keeps every snapshot file that a member writes, for comparison with the model."""
 
     def __init__(self, world: World) -> None:
         self._world = world
-        self._files: dict[int, dict[bytes, str]] = {}  # by index: each content, and who wrote it first
+        self._files: dict[int, dict[bytes, int]] = {}  # by index: each content, and who wrote it first
         world.subscribe(self)
 
     def happened(self, node: int, event: Event) -> None:
@@ -91,38 +81,46 @@ class SnapshotRecorder(Listener):
             for path in member.disk.names:
                 if path.startswith(start) and path.endswith(".snap"):
                     files = self._files.setdefault(event.snapshot_index, {})
-                    files.setdefault(bytes(member.disk.content(path)), member.name)
+                    files.setdefault(bytes(member.disk.content(path)), node)
 
-    def compare(self) -> str | None:
-        """Describe the first snapshot that differs from the state at its index, or return None."""
-        for index, files in sorted(self._files.items()):
-            expected = self._expected(index)
-            for content, name in files.items():
-                decoder = SnapshotDecoder(f"the snapshot of {name} at index {index}")
-                rows = snapshot_rows(decoder.feed(content))
-                if found := difference({"header": decoder.meta, **rows}, expected, "snapshot"):
-                    return f"the snapshot of {name} at index {index} differs from the log: {found}"
-        return None
+    def check(self) -> None:
+        """Raise CheckFailed for the first snapshot that differs from the model at its index."""
+        files = [(index, content) for index in sorted(self._files) for content in self._files[index]]
+        stride = max(1, ceil(len(files) / MAX_CHECKED_SNAPSHOTS))
+        for position, (index, content) in enumerate(files):
+            if not self._world.applies("snapshot content", position % stride == 0):
+                continue
+            if found := self._difference(index, content):
+                member = self._files[index][content]
+                detail = f"the snapshot of n{member} at index {index} differs from the log: {found}"
+                raise CheckFailed("snapshot content", detail, members=(member,), log_index=index)
 
-    def _expected(self, index: int) -> dict[str, object]:
-        ledger = self._world.observer.ledger
+    def _difference(self, index: int, content: bytes) -> str:
+        ledger, history = self._world.observer.ledger, history_of(self._world)
+        decoder = SnapshotDecoder("the file")
+        try:
+            machine = machine_in(decoder, content)
+        except RaftKvError as error:
+            return str(error)
+        store = history.states[index].store
         snapshot = Snapshot(index, ledger.committed[index - 1].term, ledger.configuration_at(index))
-        machine = self._world.get(Reference).at(index).machine
-        with default_sizes(), closing(machine.view()) as view:
-            meta = SnapshotMeta(CLUSTER_ID, snapshot, view.revision, view.compact_revision, view.keys)
-            return {"header": meta, **snapshot_rows(view.blocks())}
+        header = SnapshotMeta(CLUSTER_ID, snapshot, store.revision, store.compact_revision, len(store.now))
+        return difference(decoder.meta, header, "header") or difference_from_model(machine, index, history)
 
 
-def equal_content(node: Node, reference: Reference) -> str | None:
-    """Describe how a member's state differs from the replayed log, or return None."""
-    found = reference.difference(node.machine, node.applied_index)
-    where = f"the state of n{node.member_id} at index {node.applied_index}"
-    return f"{where} differs from the committed log: {found}" if found else None
+def check_content(node: Node, history: History) -> None:
+    """Raise CheckFailed if a member's state differs from the model."""
+    index = node.applied_index
+    if found := difference_from_model(node.machine, index, history):
+        detail = f"the state of n{node.member_id} at index {index} differs from the committed log: {found}"
+        raise CheckFailed("equal content", detail, members=(node.member_id,), log_index=index)
 
 
-def bounded(node: Node, snapshot_count: int) -> str | None:
-    """Describe a log that has outgrown its bound, or return None."""
-    status = node.status()
-    held = status.log.last_index - status.log.first_index + 1
+def check_bounds(node: Node, snapshot_count: int) -> None:
+    """Raise CheckFailed if a member's log has outgrown its bound."""
+    log = node.status().log
+    held = log.last_index - log.first_index + 1
     limit = 3 * snapshot_count + MAX_EXTRA_ENTRIES
-    return f"the log holds {held} entries; the limit is {limit}" if held > limit else None
+    if held > limit:
+        detail = f"the log holds {held} entries; the limit is {limit}"
+        raise CheckFailed("bounds", detail, members=(node.member_id,))

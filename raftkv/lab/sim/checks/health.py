@@ -40,9 +40,8 @@ class Health(Listener):
         self._processes: dict[int, tuple[Process | None, float]] = {}  # with the clock's offset
         self._ongoing: set[object] = set()  # the members and links that were faulty at the last update
         self._voter_sets: set[tuple[int, ...]] = set()
-        self._named: set[tuple[int, int]] = (
-            set()
-        )  # a member, and an added voter whose storage id it has applied
+        # Pairs of a member, and an added voter whose storage id it has applied.
+        self._named: set[tuple[int, int]] = set()
         self.reconfigured_at = 0.0
         """The time of the latest change of any member's voter set, or of the voters that it may count."""
         world.subscribe(self)
@@ -122,7 +121,7 @@ class Health(Listener):
             return max(hung, 0.0) + fsync
         if member.running is None or member.node is None or member.running.incarnation.paused:
             return 0.0
-        if member.running.is_stopping:
+        if member.running.is_stopping or member.stalled_until > self._world.loop.now:
             return 0.0
         if member.wiped or member.corrupted or member.disk.is_faulty or abs(member.drift - 1) > MAX_DRIFT:
             return 0.0

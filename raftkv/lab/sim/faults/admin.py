@@ -56,7 +56,9 @@ async def _save(world: World, member: Member, node: Node, kind: str) -> None:
         content = await backup.file.read(0, backup.size + 1)
     if not content or len(content) != backup.size:
         world.fail(
-            CHECK, f"{member.name} announced a backup of {backup.size} bytes, but wrote {len(content)}"
+            CHECK,
+            f"{member.name} announced a backup of {backup.size} bytes, but wrote {len(content)}",
+            members=(member.number,),
         )
     elif kind != "etcd":
         decoder = SnapshotDecoder("the backup")
@@ -64,6 +66,10 @@ async def _save(world: World, member: Member, node: Node, kind: str) -> None:
             decoder.feed(content)
             decoder.finish()
         except SnapshotDamaged as error:
-            world.fail(CHECK, f"{member.name} wrote a corrupt backup: {error}")
+            world.fail(CHECK, f"{member.name} wrote a corrupt backup: {error}", members=(member.number,))
         if decoder.meta is not None and decoder.meta.snapshot.index < applied:
-            world.fail(CHECK, f"{member.name} wrote a backup that lacks the applied entry {applied}")
+            world.fail(
+                CHECK,
+                f"{member.name} wrote a backup that lacks the applied entry {applied}",
+                members=(member.number,),
+            )

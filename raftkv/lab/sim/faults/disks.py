@@ -82,7 +82,9 @@ def _check_damage(words: tuple[str, ...]) -> None:
 @fault_kind("damage", MEMBER, _FILE, one_of(DAMAGE_KINDS), check=_check_damage, title="corrupted file")
 def _damage(driver: Driver, fault: Fault) -> Effect:
     """Corrupt a file of a stopped member, or the snapshot that a running member would send to peers."""
-    member, (where, how), only = driver.member_of(fault), fault.words[1:], ""
+    member = driver.member_of(fault)
+    where, how = fault.words[1:]
+    only = ""
     if member.running is not None:
         if where == "wal" or member.node is None or (snapshot := member.node.status().snapshot) is None:
             return False

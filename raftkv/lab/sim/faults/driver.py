@@ -10,11 +10,13 @@ from random import Random
 from typing import Any, NamedTuple, TypeVar
 
 from raftkv.errors import ConfigError
+from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.scenario import Fault, member_number
 from raftkv.lab.sim.world.members import Member
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import ChangeKind, Part, Role
 from raftkv.raft.quorum import is_majority
+from raftkv.server.state.cluster_version import WITH_NAMED_VOTERS
 
 T = TypeVar("T")
 
@@ -145,8 +147,27 @@ def is_leader(member: Member) -> bool:
     return member.node is not None and member.node.status().role is Role.LEADER
 
 
+def can_elect(world: World, voters: Sequence[int], members: Sequence[int]) -> bool:
+    """Return whether ``members`` are a majority of ``voters`` even after a restart.
+
+    An open seat then does not count, unless there are only two voters; see ``raftkv.server.node.voting``.
+    """
+    cluster = history_of(world).states[-1].cluster
+    if cluster.level >= WITH_NAMED_VOTERS and len(voters) > 2:
+        members = [one for one in members if one in cluster.storage_ids]
+    return is_majority(voters, members)
+
+
 class NotAMemberYet(ConfigError):
     """A fault names a member that has not been added."""
+
+
+class _Undecided(NamedTuple):
+    """A fault whose effect is known only when it ends."""
+
+    fault: Fault
+    name: str
+    had_effect: Callable[[], bool]
 
 
 class Driver:
@@ -163,7 +184,7 @@ class Driver:
         self._active: dict[object, None] = {}
         self._active_since = 0.0
         self._counting = True
-        self._undecided: list[tuple[Fault, str, Callable[[], bool]]] = []
+        self._undecided: list[_Undecided] = []
         self._random = Random(f"{world.scenario.seed}:roles")
         self._instances: dict[object, Any] = {cls: cls(self) for cls in _PER_RUN}
 
@@ -187,7 +208,7 @@ class Driver:
         if effect := kind.inject(self, fault):
             world.events.injected(fault)
         if name and callable(effect):
-            self._undecided.append((fault, name, effect))
+            self._undecided.append(_Undecided(fault, name, effect))
         elif name and effect:
             world.marks[f"fault {name}"] += 1
 
@@ -205,10 +226,10 @@ class Driver:
 
     def _decide(self, fault: Fault | None) -> None:
         """Count the effect of a fault that has ended, or of all faults."""
-        for one in [one for one in self._undecided if fault is None or one[0] is fault]:
+        for one in [one for one in self._undecided if fault is None or one.fault is fault]:
             self._undecided.remove(one)
-            if one[2]():
-                self.world.marks[f"fault {one[1]}"] += 1
+            if one.had_effect():
+                self.world.marks[f"fault {one.name}"] += 1
 
     def began(self, token: object) -> None:
         """Count the time from now until ``ended(token)`` as time with an active fault."""
@@ -276,4 +297,6 @@ class Driver:
         intact = [
             one for one, m in members.items() if not (m.gone or m.corrupted or m.wiped or one == without)
         ]
-        return all(is_majority(one, intact) for one in [*self.world.voter_sets(members), *further] if one)
+        return all(
+            can_elect(self.world, one, intact) for one in [*self.world.voter_sets(members), *further] if one
+        )

@@ -7,10 +7,12 @@ started before the majority is chosen.
 import asyncio
 from collections.abc import Sequence
 
+from raftkv.lab.sim.failure import CheckFailed
+from raftkv.lab.sim.faults.driver import can_elect
 from raftkv.lab.sim.faults.network import links_between
 from raftkv.lab.sim.scenario import OFF, RELIABLE, Link, Scenario
 from raftkv.lab.sim.world.members import MAX_DRIFT, NOT_HEALED, Member
-from raftkv.lab.sim.world.world import CheckFailed, World
+from raftkv.lab.sim.world.world import World
 from raftkv.raft.quorum import is_majority
 from raftkv.text.values import plain
 
@@ -25,10 +27,12 @@ async def start_all(world: World) -> None:
     deadline = world.loop.now + START_SECONDS
     for member in world.members.values():
         _repair(world, member)
-    while late := [one.name for one in world.members.values() if one.running and not one.node]:
+    while late := [one for one in world.members.values() if one.running and not one.node]:
         if world.loop.now > deadline:
             raise CheckFailed(
-                "liveness of members", f"{', '.join(late)} neither started nor reported an error"
+                "liveness of members",
+                f"{', '.join(one.name for one in late)} neither started nor reported an error",
+                members=tuple(one.number for one in late),
             )
         await asyncio.sleep(POLL_SECONDS)
 
@@ -72,7 +76,9 @@ def has_majority(world: World, scenario: Scenario, chosen: list[Member]) -> bool
     voters = world.voters()
     if not is_majority(voters, [one.number for one in chosen]):
         raise CheckFailed(
-            "liveness of members", f"no majority of {plain(voters)} can be started: {describe_gone(world)}"
+            "liveness of members",
+            f"no majority of {plain(voters)} can be started: {describe_gone(world)}",
+            members=voters,
         )
     return True
 
@@ -130,4 +136,4 @@ def _lacks_majority(
     """Return a voter set, committed or in a chosen member's log, in which the chosen lack a majority."""
     numbers = [member.number for member in chosen]
     voter_sets = [*world.voter_sets(numbers), *further]
-    return next((voters for voters in voter_sets if not is_majority(voters, numbers)), None)
+    return next((voters for voters in voter_sets if not can_elect(world, voters, numbers)), None)

@@ -1,9 +1,8 @@
 """Operator mistakes that take acknowledged data from a member: a wiped disk, and a rolled-back one.
 
-Each happens only where a correct cluster must survive it, and does nothing otherwise:
+Each does nothing where the limits in docs/deployment/disaster-recovery.md say that data may be lost:
 
-- A disk is wiped only when every member has the record of its storage id on disk, and at most one in a run.
-  None is wiped in a cluster that began with one member: that member would elect itself before it is stopped.
+- No disk is wiped before the cluster has reached level 5, nor those of a majority of the founders or voters.
 - A follower is rolled back only when its term and vote are unchanged since the copy, and a majority without
   it holds the entries that it loses.
 """
@@ -12,14 +11,15 @@ from collections.abc import Iterable
 from functools import partial
 
 from raftkv.lab.invariants.ledger import DiskState
+from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.faults.driver import MEMBER, Driver, Effect, fault_kind, per_run
 from raftkv.lab.sim.scenario import Fault
 from raftkv.lab.sim.world.disk import PowerLoss, SimDisk
 from raftkv.lab.sim.world.events import on
 from raftkv.lab.sim.world.members import Member
-from raftkv.raft import EntryKind, Message, Part
+from raftkv.raft import Message, Part
 from raftkv.raft.quorum import is_majority
-from raftkv.server.state.commands import RecordStorage, cluster_record_in
+from raftkv.server.state.cluster_version import WITH_NAMED_VOTERS
 
 CHECK = "wiped member accepted"
 
@@ -32,44 +32,56 @@ class LostData:
         self._world = driver.world
         self._ledger = driver.world.observer.ledger
         self._copies: dict[int, tuple[SimDisk, DiskState]] = {}
-        self._wiped: Member | None = None
-        self._with_record: list[int] = []  # the members at the time of the wipe
 
     def wipe(self, member: Member) -> bool:
         """Replace the disk of a member that is down by an empty one. Return False if it may not be."""
-        if member.running is not None or self._wiped is not None:
-            return False
-        if self._world.scenario.nodes == 1 or not self._is_recorded(member):
+        if member.running is not None or member.wiped or not self._is_protected(member):
             return False
         self._world.replace_disk(member)
-        member.wiped, self._wiped = True, member
-        self._with_record = list(self._world.members)
-        on(self._world.events, "arrived", self._check_shut_out)
+        member.wiped = True
+        history = history_of(self._world)
+        named = (
+            index for index, state in enumerate(history.states) if member.number in state.cluster.storage_ids
+        )
+        if index := next(named, 0):
+            member.is_shut_out = True
+            on(self._world.events, "arrived", partial(self._check_shut_out, member, self._holders_of(index)))
+        elif member.number in self._ledger.members:  # its seat is open, so it may begin again
+            self._ledger.wiped(member.number)
+            on(self._world.events, "arrived", partial(self._note_restart, member, member.starts))
         return True
 
-    def _is_recorded(self, member: Member) -> bool:
-        """Whether every member has the committed record of this member's storage id on its disk."""
-        for entry in self._ledger.committed[:]:
-            record = cluster_record_in(entry.data) if entry.kind == EntryKind.COMMAND else None
-            if isinstance(record, RecordStorage) and record.member == member.number:
-                records = [self._ledger.members.get(number) for number in self._world.members]
-                return all(one is not None and one.holds(entry) for one in records)
+    def _is_protected(self, member: Member) -> bool:
+        """Return whether the documented limits promise that the cluster survives the wipe of a member."""
+        world = self._world
+        wiped = [member.number, *(number for number, one in world.members.items() if one.wiped)]
+        if is_majority(range(1, world.scenario.nodes + 1), wiped):
+            return False
+        for index, state in enumerate(history_of(world).states):
+            if state.cluster.level >= WITH_NAMED_VOTERS:
+                return set(state.cluster.members) <= {*self._holders_of(index), *world.removed()}
         return False
 
-    def _check_shut_out(self, message: Message) -> None:
-        """Fail the run if a member that existed at the wipe accepts a message from the wiped one.
+    def _holders_of(self, index: int) -> list[int]:
+        """Return the members that have a committed entry on their disks."""
+        entry = self._ledger.committed[index - 1]
+        return [number for number, record in self._ledger.members.items() if record.holds(entry)]
+
+    def _check_shut_out(self, wiped: Member, informed: list[int], message: Message) -> None:
+        """Fail the run if a member that had the wiped one's storage id in its log accepts its message.
 
         Once its removal is applied, the wiped member is in no quorum, and may connect to learn of that.
         """
-        wiped = self._wiped
-        if wiped is None or message.source != wiped.number:
+        if message.source != wiped.number or self._world.members[message.target].wiped:
             return
         receiver = self._world.members[message.target].node
-        if receiver is not None and wiped.number in receiver.ready_loop.applied.configuration.removed:
+        if receiver is not None and wiped.number in receiver.applier.applied.configuration.removed:
             return
-        if self._is_of_this_start(wiped, message) and message.target in self._with_record:
+        if self._is_of_this_start(wiped, message) and message.target in informed:
             self._world.fail(
-                CHECK, f"n{message.target} accepted {message} from {wiped.name}, whose disk was wiped"
+                CHECK,
+                f"n{message.target} accepted {message} from {wiped.name}, whose disk was wiped",
+                members=(message.target, wiped.number),
             )
 
     def copy(self, member: Member) -> None:
@@ -80,7 +92,8 @@ class LostData:
 
     def roll_back(self, member: Member, further: Iterable[tuple[int, ...]]) -> bool:
         """Restore a stopped follower's disk from its last copy. ``further`` lists in-flight voter sets."""
-        if member.running is not None or member.corrupted or self._wiped or member.number not in self._copies:
+        any_wiped = any(one.wiped for one in self._world.members.values())
+        if member.running is not None or member.corrupted or any_wiped or member.number not in self._copies:
             return False
         disk, earlier = self._copies.pop(member.number)
         now = self._ledger.members[member.number].disk_state()

@@ -163,6 +163,7 @@ class Operator:
                 UNSAFE,
                 f"{request.member.name} passed on {request.text} to the leader, although it would reach only "
                 f"{left} of the {size} voters afterwards",
+                members=(request.member.number,),
             )
 
     def _check_in_progress(self, request: _Request, error: errors.ChangeRefused) -> None:
@@ -177,7 +178,9 @@ class Operator:
         request.idle_refusals = request.idle_refusals + 1 if is_idle else 0
         if request.idle_refusals == MAX_IDLE_REFUSALS:
             detail = f"{request.text} is retried because of '{error}', although no change is in progress"
-            self._world.fail(WRONG_REFUSAL, f"{request.member.name}: {detail}")
+            self._world.fail(
+                WRONG_REFUSAL, f"{request.member.name}: {detail}", members=(request.member.number,)
+            )
 
     def _refused(self, request: _Request, error: errors.RaftKvError, max_learners: int) -> None:
         self._world.hit(REFUSED)
@@ -190,14 +193,18 @@ class Operator:
         objections = [one.objections(request.change, request.target, max_learners) for one in lists]
         if isinstance(error, INVALID) and not any(type(error) in one for one in objections):
             detail = f"{request.text} was refused with '{error}', which was never true during the request"
-            self._world.fail(WRONG_REFUSAL, f"{request.member.name}: {detail}")
+            self._world.fail(
+                WRONG_REFUSAL, f"{request.member.name}: {detail}", members=(request.member.number,)
+            )
 
     def _accepted(self, request: _Request, members: list[cluster.Member]) -> None:
         self.check_log()
         name, entries = request.member.name, self._entries_of(request)
         if len(entries) != 1:
             self._world.fail(
-                "wrong answer", f"{name}: {request.text} succeeded with {len(entries)} log entries"
+                "wrong answer",
+                f"{name}: {request.text} succeeded with {len(entries)} log entries",
+                members=(request.member.number,),
             )
             return
         index = entries[0].index
@@ -206,7 +213,7 @@ class Operator:
             expected = {one: (urls, one in known.learners) for one, urls in known.urls.items()}
             if listed != expected:
                 detail = f"{request.text} returned the members {listed}; at index {index} they are {expected}"
-                self._world.fail("wrong answer", f"{name}: {detail}")
+                self._world.fail("wrong answer", f"{name}: {detail}", members=(request.member.number,))
 
     def _entries_of(self, request: _Request) -> list[Entry]:
         """Return the entries of a request in any member's log, committed or not."""
@@ -221,7 +228,7 @@ class Operator:
 
     def _changed_although_refused(self, request: _Request, index: int) -> None:
         detail = f"{request.text} was refused with '{request.refusal}', but is in the log at index {index}"
-        self._world.fail(WRONG_REFUSAL, f"{request.member.name}: {detail}")
+        self._world.fail(WRONG_REFUSAL, f"{request.member.name}: {detail}", members=(request.member.number,))
 
     # ---------------------------------------------------------------- the log
 
@@ -251,7 +258,12 @@ class Operator:
             reasons = self._lag_of(target.id, entry.index - 1)
         if reasons:
             what = f"'{change.kind} n{target.id}' at index {entry.index} in term {entry.term}"
-            world.fail(UNSAFE, f"n{leader} committed {what}, although {' and '.join(reasons)}")
+            world.fail(
+                UNSAFE,
+                f"n{leader} committed {what}, although {' and '.join(reasons)}",
+                members=(leader,),
+                log_index=entry.index,
+            )
 
     def _lag_of(self, number: int, last_index: int) -> list[str]:
         """Return a reason if a learner's log is too short even now, and has never lost committed entries."""
@@ -280,15 +292,25 @@ class Operator:
             self._world.hit(REFUSED)
             if not objection or node.status().transferee != before.transferee:
                 cause = "started it all the same" if objection else "is the leader, and the target a voter"
-                self._world.fail(WRONG_REFUSAL, f"{member.name} refused {what} ({error}), but {cause}")
+                self._world.fail(
+                    WRONG_REFUSAL,
+                    f"{member.name} refused {what} ({error}), but {cause}",
+                    members=(member.number,),
+                )
             return
         except errors.TransferTimedOut:
             pass
         else:
             if not objection and target not in self._world.observer.ledger.leaders.values():
-                self._world.fail("wrong answer", f"{member.name} confirmed {what}, which never led")
+                self._world.fail(
+                    "wrong answer",
+                    f"{member.name} confirmed {what}, which never led",
+                    members=(member.number,),
+                )
         if objection:
-            self._world.fail(UNSAFE, f"{member.name} accepted {what}, although {objection}")
+            self._world.fail(
+                UNSAFE, f"{member.name} accepted {what}, although {objection}", members=(member.number,)
+            )
 
     async def compact_future(self, member: Member, node: Node) -> None:
         """Request the compaction of a future revision, which must be refused."""
@@ -298,9 +320,13 @@ class Operator:
         except errors.FutureRevision:
             self._world.hit(REFUSED)
             if node.machine.store.compact_revision > node.machine.store.revision:
-                self._world.fail(WRONG_REFUSAL, f"{member.name} refused {what}, but carried it out")
+                self._world.fail(
+                    WRONG_REFUSAL,
+                    f"{member.name} refused {what}, but carried it out",
+                    members=(member.number,),
+                )
         else:
-            self._world.fail(UNSAFE, f"{member.name} accepted {what}")
+            self._world.fail(UNSAFE, f"{member.name} accepted {what}", members=(member.number,))
 
 
 class _Intercepted:

@@ -1,10 +1,14 @@
 """Faults of a member's process and clock."""
 
+from collections.abc import Callable
+from math import inf
+
 from raftkv.errors import ConfigError
 from raftkv.lab.sim.faults.driver import FACTOR, MEMBER, Driver, Effect, fault_kind, one_of
 from raftkv.lab.sim.scenario import Fault, Link, parse_seconds
 from raftkv.lab.sim.world.io_faults import KILL
 from raftkv.lab.sim.world.members import Member
+from raftkv.lab.sim.world.states import MemberStates
 from raftkv.lab.sim.world.world import OUTCOMES
 
 WRITING_SECONDS = 0.1
@@ -14,6 +18,11 @@ The scenario's ``start`` may come before that.
 """
 
 WRITING_POLL_SECONDS = 0.0003
+
+STALLED_SLICE_SECONDS = 0.01
+"""Duration of a slice during ``stall-apply``. The member handles its messages between two slices."""
+
+SLICES_BEFORE_STALL = 3
 
 
 @fault_kind("crash", MEMBER, one_of(OUTCOMES), options=["writing"])
@@ -108,6 +117,33 @@ def _suspend(driver: Driver, fault: Fault, member: Member, links: list[Link]) ->
 
     driver.schedule_end(fault, resume)
     return True
+
+
+@fault_kind("stall-apply", MEMBER, lasts=True)
+def _stall_apply(driver: Driver, fault: Fault) -> Effect:
+    """Let a member's next command of several keys last until the fault ends, as a huge one would."""
+    world, member = driver.world, driver.member_of(fault)
+    probe = world.get(MemberStates).probe_of(member.number)
+    if probe is None or member.stalled_until >= world.loop.now:
+        return False
+    end = min(world.loop.now + (fault.seconds or inf), world.scenario.safety_end)
+    member.stalled_until, applier, slices = end, probe.node.applier, 0
+    usual = applier.slice_seconds, applier.slice_keys, applier.slice_pause
+    applier.slice_seconds, applier.slice_keys, applier.slice_pause = -1.0, 1, STALLED_SLICE_SECONDS
+
+    def apply_slice(apply: Callable[[object], None], work: object) -> None:
+        nonlocal slices
+        slices += 1
+        if slices <= SLICES_BEFORE_STALL or world.loop.now >= end:
+            apply(work)
+
+    def resume() -> None:
+        applier.slice_seconds, applier.slice_keys, applier.slice_pause = usual
+
+    probe.around_apply_slice(apply_slice)
+    world.loop.call_world_at(end, resume)
+    driver.schedule_end(fault)
+    return lambda: slices > SLICES_BEFORE_STALL or probe.half_applied is not None
 
 
 def _check_rate(word: str) -> None:

@@ -8,13 +8,15 @@ from functools import partial
 from typing import NamedTuple
 
 from raftkv import trace
+from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.sim.scenario import Link
 from raftkv.lab.sim.world.disk import WRITE_CALLS
-from raftkv.lab.sim.world.events import Listener
+from raftkv.lab.sim.world.events import Listener, on
 from raftkv.lab.sim.world.held_messages import CHUNK
-from raftkv.lab.sim.world.members import SNAPSHOTS, Member
+from raftkv.lab.sim.world.members import SNAPSHOTS, Member, Startup
+from raftkv.lab.sim.world.states import STATES, MemberStates
 from raftkv.lab.sim.world.world import World
-from raftkv.raft import NO_NODE, Entry, EntryKind, Message, messages
+from raftkv.raft import NO_NODE, Entry, EntryKind, Message, Write, messages
 from raftkv.server.node.node import Node
 
 
@@ -52,10 +54,32 @@ EVENTS = {
     "offered": EventKind("it was offered a snapshot that it needs", "the leader"),
     "fetching": EventKind("it requested a snapshot chunk", "the sender"),
     "installed": EventKind("it installed a snapshot, which its WAL does not record yet", "the sender"),
+    "installing": EventKind("it is about to replace its state by a fetched snapshot"),
+    "history-compacted": EventKind("it applied a compaction of old revisions"),
+    "users-changed": EventKind("it applied a change of the users or roles"),
+    "paused": EventKind("it was paused"),
+    "disk-replaced": EventKind("its disk was wiped or rolled back"),
     "stopped": EventKind("it crashed or exited"),
     "started": EventKind("it finished recovery and joined the network"),
 }
 """The events by their name in scenarios. "It" is the member at which the event happens."""
+
+PAIRED_EVENTS = (
+    *("stopped", "paused", "elected", "deposed", "following", "voted", "truncated", "compacted"),
+    *("installing", "history-compacted", "users-changed", "change-committed", "disk-replaced"),
+)
+"""The events that a campaign tries to bring about in every state of a member."""
+
+CLUSTER_EVENTS = ("change-committed", "disk-replaced")
+"""Those of them that meet the states of all members, and not only those of their own."""
+
+
+def pair_name(state: str, event: str) -> str:
+    """Return the name under which a run counts an event that met a member in a state."""
+    return f"{event} while {state}"
+
+
+PAIRS = tuple(pair_name(state, event) for state in STATES for event in PAIRED_EVENTS)
 
 LEASE_POLL_SECONDS = 0.1
 """Seconds between two looks at the leases, and thus the most that an expiring lease has left."""
@@ -72,15 +96,54 @@ Publish = Callable[[str, int, int], None]
 
 
 class EventDetector(Listener):
-    """Observes one world and publishes its events."""
+    """Observes one world and publishes its events. It calls ``stepped`` when a state may have changed."""
 
-    def __init__(self, world: World, publish: Publish) -> None:
+    def __init__(self, world: World, publish: Publish, stepped: Callable[[int], None]) -> None:
         self._world = world
-        self._publish = publish
+        self._subscriber, self._stepped = publish, stepped
+        self._states = world.get(MemberStates)
+        self._compact_revisions: dict[int, int] = {}  # by member, before the entry that it is applying
+        self._auth_revisions: dict[int, int] = {}
         self._leading: dict[int, bool] = {}  # of each member that has ever led
         self._last_change = (1, 1)  # term and index of the newest membership change that was sent
         self._uncommitted: Entry | None = None  # that change, until it is committed
         world.subscribe(self)
+
+    def _publish(self, event: str, member: int, peer: int) -> None:
+        if event in PAIRED_EVENTS and self._world.healed_at is None:
+            met = list(self._world.members) if event in CLUSTER_EVENTS else [member]
+            self._world.pairs.update(pair_name(state, event) for one in met for state in self._states.of(one))
+        self._subscriber(event, member, peer)
+        self._stepped(member)
+
+    def recovered(self, member: Member, startup: Startup) -> None:
+        node = member.node
+        assert node is not None, f"{member.name} has not started"
+        on(node.observer, "applying", partial(self._applying, node))
+        on(node.observer, "applied", partial(self._applied, node))
+        on(node.observer, "ticked", partial(self._stepped, member.number))
+        intercept(node.applier, "install_snapshot", partial(self._install, member.number))
+
+    def _applying(self, node: Node, _entry: Entry) -> None:
+        self._compact_revisions[node.member_id] = node.machine.store.compact_revision
+        self._auth_revisions[node.member_id] = node.machine.auth.revision
+        self._stepped(node.member_id)
+
+    def _applied(self, node: Node, _entry: Entry) -> None:
+        if node.machine.store.compact_revision != self._compact_revisions[node.member_id]:
+            self._publish("history-compacted", node.member_id, NO_NODE)
+        if node.machine.auth.revision != self._auth_revisions[node.member_id]:
+            self._publish("users-changed", node.member_id, NO_NODE)
+
+    def _install(self, member: int, install: Callable[[Write], None], write: Write) -> None:
+        self._publish("installing", member, NO_NODE)
+        install(write)
+
+    def paused(self, member: Member) -> None:
+        self._publish("paused", member.number, NO_NODE)
+
+    def disk_replaced(self, member: Member) -> None:
+        self._publish("disk-replaced", member.number, NO_NODE)
 
     def attached(self, node: int) -> None:
         self._publish("started", node, NO_NODE)
@@ -158,6 +221,8 @@ class EventDetector(Listener):
             event = "vote-sent"
         if event is not None:
             self._publish(event, message.source, message.target)
+        else:
+            self._stepped(message.source)
         if self._uncommitted is not None and self._is_committed(self._uncommitted):
             self._uncommitted = None
             self._publish("change-committed", message.source, NO_NODE)

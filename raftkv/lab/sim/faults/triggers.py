@@ -1,4 +1,4 @@
-"""Triggers: faults that wait for an event instead of a time.
+"""Triggers: faults that wait for an event or a state instead of a time.
 
 ::
 
@@ -10,6 +10,8 @@ event's member as ``it``, and the other party as ``peer``. It is injected at the
 the member waits for something: its messages are then in flight, and its disk calls have not returned. If the
 fault is another trigger, ``it`` and ``peer`` in that trigger's ``on`` refer to the first event.
 
+A state counts as an event when a member enters it, or is in it when the trigger is armed.
+
 A trigger is an ordinary ``Fault`` of kind ``when``, whose duration is that of the fault it injects.
 """
 
@@ -17,7 +19,7 @@ import math
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from raftkv.errors import ConfigError
@@ -35,6 +37,8 @@ from raftkv.lab.sim.faults.driver import (
 )
 from raftkv.lab.sim.faults.trigger_events import EVENTS, EventDetector
 from raftkv.lab.sim.scenario import Fault, Scenario, member_name, member_number, parse_seconds
+from raftkv.lab.sim.world.states import STATES, MemberStates
+from raftkv.raft import NO_NODE
 
 USAGE = "at TIME when EVENT [on MEMBER] [within DURATION] [skip N] [times N] [after DURATION] FAULT ..."
 
@@ -79,8 +83,8 @@ def _duration(word: str) -> float:
 def parse_trigger(fault: Fault) -> Trigger:
     """Parse a fault of kind ``when``, but not the arguments of the fault in it. Raises ConfigError."""
     event, *words = fault.words or ("",)
-    if event not in EVENTS:
-        raise ConfigError(f"unknown event {event!r}; use one of {', '.join(EVENTS)}")
+    if event not in EVENTS and event not in STATES:
+        raise ConfigError(f"unknown event {event!r}; use one of {', '.join([*EVENTS, *STATES])}")
     if words.count(WHEN) >= MAX_DEPTH:
         raise ConfigError(f"more than {MAX_DEPTH} nested triggers")
     options: dict[str, str] = {}
@@ -111,10 +115,9 @@ def effect_of(fault: Fault) -> Fault:
         trigger = parse_trigger(fault)
         if trigger.on:
             member_number(names.get(trigger.on, trigger.on))
-        fault, names = (
-            trigger.fault,
-            {"it": "n1", "peer": "n1"} if EVENTS[trigger.event].peer else {"it": "n1"},
-        )
+        fault, names = trigger.fault, {"it": "n1"}
+        if trigger.event in EVENTS and EVENTS[trigger.event].peer:
+            names["peer"] = "n1"
         if fault.kind != WHEN and "peer" in members_in(fault.words) and "peer" not in names:
             raise ConfigError(f"the event {trigger.event!r} has no 'peer'; its member is 'it'")
     return with_members(fault, names)
@@ -137,6 +140,7 @@ class _Armed:
     trigger: Trigger
     until: float
     seen: int = 0
+    inside: set[int] = field(default_factory=set)  # the members that were last seen in its state
 
 
 @per_run
@@ -148,7 +152,9 @@ class Triggers:
         self._world = driver.world
         self._armed: dict[str, list[_Armed]] = {}
         self._is_polling = False
-        self._detector = EventDetector(self._world, self._on_event)
+        self._states = self._world.get(MemberStates)
+        self._awaited_states: dict[str, None] = {}
+        self._detector = EventDetector(self._world, self._on_event, self._look_at)
 
     def arm(self, trigger: Trigger) -> Effect:
         """Start waiting for a trigger's event. The result says whether it has fired."""
@@ -156,6 +162,10 @@ class Triggers:
         self._armed.setdefault(trigger.event, []).append(armed)
         if trigger.event == "lease-expiring" and not self._is_polling:
             self._detector.poll_leases(self._keep_polling)
+        if trigger.event in STATES:
+            self._awaited_states[trigger.event] = None
+            for member in self._world.members:
+                self._look_at(member)
         return lambda: armed.seen > trigger.skip
 
     def _keep_polling(self) -> bool:
@@ -172,21 +182,37 @@ class Triggers:
         ]
         return waiting
 
+    def _look_at(self, member: int) -> None:
+        """Count a member's entry into a state for the triggers that wait for it."""
+        for state in list(self._awaited_states):
+            waiting = self._waiting_for(state)
+            if not waiting:
+                self._awaited_states.pop(state, None)
+            is_inside = self._states.is_in(member, state)
+            for armed in tuple(waiting):
+                if not is_inside:
+                    armed.inside.discard(member)
+                elif member not in armed.inside:
+                    armed.inside.add(member)
+                    self._count(armed, member, NO_NODE)
+
     def _on_event(self, event: str, member: int, peer: int) -> None:
-        if not self._armed.get(event):
+        if self._armed.get(event):
+            for armed in tuple(self._waiting_for(event)):
+                self._count(armed, member, peer)
+
+    def _count(self, armed: _Armed, member: int, peer: int) -> None:
+        names = {"it": member_name(member), "peer": member_name(peer)}
+        trigger, loop = armed.trigger, self._world.loop
+        if trigger.on not in ("", names["it"]):
             return
-        names, loop = {"it": member_name(member), "peer": member_name(peer)}, self._world.loop
-        for armed in tuple(self._waiting_for(event)):
-            trigger = armed.trigger
-            if trigger.on not in ("", names["it"]):
-                continue
-            armed.seen += 1
-            if armed.seen <= trigger.skip:
-                continue
-            if trigger.fault.kind == WHEN and not trigger.after:
-                self._fire(trigger, names)  # the next event may happen in this same step
-            else:
-                loop.call_world_at(loop.now + trigger.after, self._fire, trigger, names)
+        armed.seen += 1
+        if armed.seen <= trigger.skip:
+            return
+        if trigger.fault.kind == WHEN and not trigger.after:
+            self._fire(trigger, names)  # the next event may happen in this same step
+        else:
+            loop.call_world_at(loop.now + trigger.after, self._fire, trigger, names)
 
     def _fire(self, trigger: Trigger, names: Mapping[str, str]) -> None:
         if self._world.healed_at is not None:

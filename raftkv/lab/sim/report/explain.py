@@ -3,9 +3,8 @@
 A step is called the first wrong one only if a check rejected that very step. Other checks see a symptom.
 """
 
-import re
 import traceback
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from operator import attrgetter
 from pathlib import Path
 from typing import NamedTuple
@@ -15,32 +14,28 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.invariants.ledger import Received, Started, Step
 from raftkv.lab.invariants.rules import RuleViolated
 from raftkv.lab.rafttest.playback import Playback
-from raftkv.lab.sim.checks.reference import LogReplay
+from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.report.failure_trace import (
+    MAX_VALUE_CHARS,
     FailureTrace,
     Note,
     ServedRequest,
     StepTrace,
     TimedStep,
     TracedOperation,
+    describe_entry,
     describe_role,
+    short,
 )
-from raftkv.lab.sim.report.headline import is_exception, is_wrong_step, one_line
 from raftkv.lab.sim.report.timeline import event_text
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Scenario, member_name
 from raftkv.lab.sim.search.core_tier import run_schedule
 from raftkv.lab.sim.world import limits
 from raftkv.lab.sim.world.members import CoreFactory
-from raftkv.lab.sim.world.world import check_of
 from raftkv.lab.user_classes import LIBRARIES
 from raftkv.lab.workloads.port import is_definite
-from raftkv.raft import Entry, EntryKind, make_core
-from raftkv.server.state.commands import decode_command
-from raftkv.text.values import plain
-
-MAX_VALUE_CHARS = 200
-"""A message, request or response is truncated to this many characters."""
+from raftkv.raft import make_core
 
 MAX_FRAMES = 4
 MAX_NOTES = 12
@@ -51,12 +46,6 @@ RECENT_SECONDS = 3.0
 NOTES_PER_TOPIC = {"election": 2, "configuration": 2, "heal": 1}
 """How many of the latest notes are reported whichever member they concern. Otherwise: one per member."""
 
-_MEMBER = re.compile(r"\bn[1-9][0-9]*\b")
-_NUMBERED_MEMBER = re.compile(r"\b[Mm]ember ([1-9][0-9]*)\b")
-_INDEX = re.compile(r"\b(?:entry|(?<!applied )index) ([1-9][0-9]*)\b")
-_REVISION = re.compile(r"(?<!start )(?<!create )\brevision ([1-9][0-9]*)\b")
-_REQUEST_TIME = re.compile(r"\ba (\w+Request) from ([\d.]+) s")
-_CLIENT = re.compile(r"\b(?:c|process )([1-9][0-9]*)\b")
 _PACKAGE = Path(raftkv.__file__).parent
 
 
@@ -117,20 +106,18 @@ def explain_schedule(commands: Sequence[str], result: Result, make: CoreFactory 
 
     if run_schedule(commands[0], play, make)[0].check != result.check or not errors:
         return []
-    steps, members, index = history.steps, _members_in(result.detail), _INDEX.search(result.detail)
+    steps, members = history.steps, _members_of(result)
     if isinstance(errors[0], RuleViolated):
         heading, lines = WRONG_STEP, _describe_step(_last_call(steps))
         members += _senders(steps[-1])
     else:
         latest = {one.step.node_id: one for one in steps}
-        heading, lines = (EXCEPTION, _frames(errors[0])) if is_exception(result.check) else (SYMPTOM, [])
+        heading, lines = (EXCEPTION, _frames(errors[0])) if result.facts.is_exception else (SYMPTOM, [])
         lines += [
             f"n{number} is {describe_role(step.after)}, with last index {last}"
             for number, (_, step, _, last) in latest.items()
         ]
-    cause = Cause(
-        heading, now, [f"the command: {commands[-1]}", *lines], members, int(index[1]) if index else 0
-    )
+    cause = Cause(heading, now, [f"the command: {commands[-1]}", *lines], members, result.facts.log_index)
     return _lines(cause, history, "step {:g}")
 
 
@@ -151,14 +138,8 @@ def _senders(timed: TimedStep) -> list[str]:
     return [member_name(event.message.source)] if isinstance(event, Received) else []
 
 
-def _members_in(text: str) -> list[str]:
-    numbered = [member_name(int(number)) for number in _NUMBERED_MEMBER.findall(text)]
-    return list(dict.fromkeys(_MEMBER.findall(text) + numbered))
-
-
-def _short(value: object) -> str:
-    text = one_line(plain(value))
-    return text if len(text) <= MAX_VALUE_CHARS else f"{text[:MAX_VALUE_CHARS]}..."
+def _members_of(result: Result) -> list[str]:
+    return [member_name(number) for number in result.facts.members]
 
 
 # ---------------------------------------------------------------- failures during the run
@@ -166,39 +147,42 @@ def _short(value: object) -> str:
 
 def _failed_step(trace: FailureTrace, result: Result) -> Cause:
     """Describe the last step of the member that failed, and where its exception came from."""
-    members, index = _members_in(result.detail), _INDEX.search(result.detail)
-    errors = [
-        error
-        for error in trace.errors
-        if check_of(error) == result.check or (str(error) and str(error) in result.detail)
-    ]
+    members, facts = _members_of(result), result.facts
     steps = [one for one in trace.steps if not members or member_name(one.step.node_id) == members[0]]
     if result.check == "disruption":
         steps = [one for one in steps if one.step.before and one.step.before.leader != one.step.after.leader]
+    is_core_step = result.check.startswith("rule ") or result.check in ("disruption", "sent before durable")
+    if steps and is_core_step:
+        heading = WRONG_STEP if facts.is_wrong_step else "the step in which it lost its leadership"
+        lines = _describe_step(_last_call(steps))
+        return Cause(heading, steps[-1].at, lines, members + _senders(steps[-1]), facts.log_index)
     lines = []
-    if errors and not isinstance(errors[0], RuleViolated):
-        lines += _frames(errors[0])
-    for operation in [one for one in trace.operations if one.outcome == "wrong"][:1]:
-        lines += _describe_operation(trace, operation)
-    is_step = result.check.startswith("rule ") or result.check in ("disruption", "sent before durable")
-    if steps and is_step:
-        lines += _describe_step(_last_call(steps))
-        members += _senders(steps[-1])
-    elif not is_exception(result.check) or not lines:
-        lines += [f"{name} {trace.states[name]}" for name in members if name in trace.states]
-        if index and index[0].startswith("entry"):
-            lines += map(
-                _describe_entry, trace.world.observer.ledger.committed[int(index[1]) - 1 : int(index[1])]
-            )
-    elif steps:
-        lines.append(f"{members[0] if members else 'the member'} was {describe_role(steps[-1].step.after)}")
-    at = steps[-1].at if steps and is_step else result.failed_at
-    is_wrong = is_wrong_step(result.check, result.detail)
-    heading = WRONG_STEP if is_wrong else EXCEPTION if is_exception(result.check) else SYMPTOM
-    heading = (
-        "the step in which it lost its leadership" if result.check == "disruption" and steps else heading
-    )
-    return Cause(heading, at, lines or [result.detail], members, int(index[1]) if index else 0)
+    if trace.errors and (facts.is_exception or result.check in ("loose end", "callback")):
+        lines += _frames(trace.errors[0])
+    if wrong := [one for one in trace.operations if one.outcome == "wrong"]:
+        lines += _describe_operation(trace, wrong[0])
+    lines += [f"{name} {trace.states[name]}" for name in members if name in trace.states]
+    lines += _describe_facts(trace, result)
+    heading = SYMPTOM
+    if facts.is_wrong_step:
+        heading = WRONG_STEP
+    elif facts.is_exception:
+        heading = EXCEPTION
+    return Cause(heading, result.failed_at, lines or [result.detail], members, facts.log_index)
+
+
+def _describe_facts(trace: FailureTrace, result: Result) -> list[str]:
+    """Describe the call, the committed entry and the revision that a failure is about."""
+    facts, lines = result.facts, []
+    with limits.applied(trace.world.scenario.options):  # some limits are part of the state machine
+        history = history_of(trace.world)
+    if facts.call in trace.calls:
+        lines += _describe_call(trace.calls[facts.call])
+    if 0 < facts.log_index <= len(history.entries):
+        lines.append(describe_entry(history.entries[facts.log_index - 1]))
+    if index := history.index_of.get(facts.revision):
+        lines.append(f"revision {facts.revision} was made by {describe_entry(history.entries[index - 1])}")
+    return lines
 
 
 def _frames(error: BaseException) -> list[str]:
@@ -230,7 +214,7 @@ def _describe_step(timed: TimedStep) -> list[str]:
     """Describe a step of a core: its input, the changes of state, and the messages sent."""
     step = timed.step
     before, after = step.before or step.after, step.after
-    what = f"receives {_short(step.event.message)}" if isinstance(step.event, Received) else event_text(step)
+    what = f"receives {short(step.event.message)}" if isinstance(step.event, Received) else event_text(step)
     lines = [f"{member_name(step.node_id)}, {describe_role(before)}: {what}"]
     pairs = {
         "role": (before.role.value, after.role.value),
@@ -249,15 +233,15 @@ def _describe_step(timed: TimedStep) -> list[str]:
     if after.log.last_index == timed.last_after:  # the log is a live view
         lines.append(f"its log ends with {', '.join(f'{one} (term {after.log.term(one)})' for one in tail)}")
     if applied := [entry.index for ready in step.effects for entry in ready.committed]:
-        lines.append(f"passes on entries to be applied: {_short(applied)}")
+        lines.append(f"passes on entries to be applied: {short(applied)}")
     reads = [read.index for ready in step.effects for read in ready.reads]
     lines += [f"releases a read at index {index}" for index in reads[:1]]
-    return lines + [f"sends {_short(message)}" for message in step.sent[:2]]
+    return lines + [f"sends {short(message)}" for message in step.sent[:2]]
 
 
 def _stuck(trace: FailureTrace, result: Result) -> Cause:
     """Describe what each member is waiting for, and since when the first one named has not moved."""
-    members = _members_in(result.detail) or list(trace.states)
+    members = _members_of(result) or list(trace.states)
     lines = [f"{name} {state}" for name, state in trace.states.items()]
     moves = [
         one
@@ -276,12 +260,11 @@ def _unserved(trace: FailureTrace, result: Result) -> list[str]:
     """Describe the request that was refused or not answered, if that is what the check found."""
     if not result.check.endswith(("requests", "clients", "last words")):
         return []
-    failed = [one for one in trace.calls if one.error or one.ended is None or one.ended > result.failed_at]
-    if named := _REQUEST_TIME.search(result.detail):
-        failed = [
-            one for one in failed if f"{one.begun:.3f}" == named[2] and type(one.message).__name__ == named[1]
-        ]
-        failed = [one for one in failed if result.detail.startswith(f"{one.member} ")]
+    failed = [
+        one for one in trace.calls.values() if one.error or one.ended is None or one.ended > result.failed_at
+    ]
+    if named := trace.calls.get(result.facts.call):
+        failed = [named]
     else:
         failed = [one for one in failed if one.begun >= (trace.world.healed_at or 0.0)]
     if not failed:
@@ -291,7 +274,7 @@ def _unserved(trace: FailureTrace, result: Result) -> list[str]:
     outcome = f"failed with {type(call.error).__name__}: {call.error}" if is_refused else "got no answer"
     outcome = outcome.removesuffix(": ")
     others = "" if named else f"; {len(failed)} requests have failed since the faults ended"
-    return [f"the request {_short(call.message)} to {call.member} at {call.begun:.3f} s {outcome}{others}"]
+    return [f"the request {short(call.message)} to {call.member} at {call.begun:.3f} s {outcome}{others}"]
 
 
 # ---------------------------------------------------------------- failures of the final checks
@@ -304,56 +287,41 @@ def _diverged(trace: FailureTrace, scenario: Scenario, make: CoreFactory) -> Cau
     closer = FailureTrace(range(found.previous + 1, found.applied + 1))
     run_scenario(scenario, make, closer.follow)
     at, member, index, previous, difference = closer.divergence or found
-    lines = [f"the state of {member} first differs from a replay of the log at index {index}: {difference}"]
+    lines = [f"the state of {member} first differs from the model at index {index}: {difference}"]
     if previous == index - 1:
-        lines.append(
-            f"it had just applied {_describe_entry(trace.world.observer.ledger.committed[previous])}"
-        )
+        lines.append(f"it had just applied {describe_entry(trace.world.observer.ledger.committed[previous])}")
     return Cause(WRONG_STEP if previous == index - 1 else "first wrong state", at, lines, [member])
-
-
-def _describe_entry(entry: Entry) -> str:
-    what = _short(decode_command(entry.data).request) if entry.kind == EntryKind.COMMAND else "no command"
-    return f"entry {entry.index} of term {entry.term}: {what}"
-
-
-def _effective_entries(trace: FailureTrace) -> Iterator[Entry]:
-    """Yield the committed commands that made a new revision."""
-    replay = LogReplay(committed := trace.world.observer.ledger.committed)
-    for entry in committed[:]:
-        revision = replay.machine.store.revision
-        replay.run(entry.index)
-        if replay.machine.store.revision != revision and entry.kind == EntryKind.COMMAND:
-            yield entry
 
 
 def _failed_but_applied(trace: FailureTrace) -> Cause | None:
     """Describe the first write that returned a definite error but still changed the store."""
-    failed = [one for one in trace.calls if isinstance(one.error, RaftKvError) and is_definite(one.error)]
-    for entry in _effective_entries(trace) if failed else ():
-        request = decode_command(entry.data).request
+    failed = [
+        one for one in trace.calls.values() if isinstance(one.error, RaftKvError) and is_definite(one.error)
+    ]
+    history = history_of(trace.world)
+    for index, write in history.writes.items():
+        if isinstance(write.result, type):
+            continue
+        entry, request = history.entries[index - 1], write.command.request
         for call in failed:
-            if call.message == request and sum(one.message == request for one in trace.calls) == 1:
+            if call.message == request and sum(one.message == request for one in trace.calls.values()) == 1:
                 lines = [f"{call.member} reported that a write had failed, but it took effect"]
-                lines += [*_describe_call(call), f"it is committed as {_describe_entry(entry)}"]
+                lines += [*_describe_call(call), f"it is committed as {describe_entry(entry)}"]
                 return Cause(WRONG_ANSWER, call.ended or 0.0, lines, [call.member], entry.index)
     return None
 
 
 def _wrong_answer(trace: FailureTrace, result: Result) -> Cause:
     """Describe the request at which the checker found the anomaly."""
-    lines, members = [], _members_in(result.detail)
-    clients = {f"c{number}" for number in _CLIENT.findall(result.detail)}
+    lines, members = [], _members_of(result)
     seen = [one for one in trace.operations if result.failed_at in (one.ended, one.begun)]
-    seen = [one for one in seen if one.client in clients] if clients else seen
+    if result.facts.client:
+        seen = [one for one in seen if one.client == f"c{result.facts.client}"]
     if len(seen) == 1:  # clients often act at the same instant, and a guess would accuse an innocent one
         lines += _describe_operation(trace, seen[0])
         members.insert(0, seen[0].via)
-    if revision := _REVISION.search(result.detail):
-        with limits.applied(trace.world.scenario.options):
-            made = list(_effective_entries(trace))[max(int(revision[1]) - 2, 0) : int(revision[1]) - 1]
-        lines += [f"revision {revision[1]} was made by {_describe_entry(entry)}" for entry in made]
-    lines.append("no sampled state of a member differed from raftkv's own replay of the committed log")
+    lines += [line for line in _describe_facts(trace, result) if line not in lines]
+    lines.append("no sampled state of a member differed from the model")
     return Cause("where the check noticed it (the cause may be earlier)", result.failed_at, lines, members)
 
 
@@ -364,13 +332,14 @@ def _describe_operation(trace: FailureTrace, operation: TracedOperation) -> list
 
 
 def _describe_call(call: ServedRequest) -> list[str]:
+    sender = f" from c{call.client}" if call.client else ""
+    arrival = f"{call.member} received {short(call.message)}{sender} at {call.begun:.3f} s"
     if call.state is None:
-        return []
+        return [f"{arrival}, and has not answered"]
     error = call.error
-    answer = f"{type(error).__name__}: {error}" if isinstance(error, RaftKvError) else _short(call.response)
+    answer = f"{type(error).__name__}: {error}" if isinstance(error, RaftKvError) else short(call.response)
     return [
-        f"{call.member} received {_short(call.message)} at {call.begun:.3f} s, when the cluster had "
-        f"committed index {call.committed}",
+        f"{arrival}, when the cluster had committed index {call.committed}",
         f"it answered at {call.ended:.3f} s as {describe_role(call.state)}, with commit index "
         f"{call.state.commit_index} and applied index {call.state.applied_index}",
         f"the answer: {answer}",
@@ -387,7 +356,7 @@ def _related(notes: Iterable[Note], cause: Cause) -> list[Note]:
         if note.at > cause.at or (note.topic == "exit" and note.at == cause.at):
             continue
         if note.topic == "fault":
-            named = _members_in(note.text)
+            named = note.targets
             if note.until >= cause.at - RECENT_SECONDS and (not named or {*named} & {*cause.members}):
                 found.setdefault(("fault", ""), []).append(note)
         elif note.topic in NOTES_PER_TOPIC:
@@ -402,7 +371,9 @@ def _related(notes: Iterable[Note], cause: Cause) -> list[Note]:
 def _history_of_entry(history: StepTrace, cause: Cause) -> list[Note]:
     """Return notes on which leaders appended an entry at the index involved, and which committed it."""
     notes, index, is_committed = [], cause.entry, False
-    for at, step, last_before, last_after in history.steps if index else ():
+    if not index:
+        return []
+    for at, step, last_before, last_after in history.steps:
         before, after, name = step.before, step.after, member_name(step.node_id)
         if before is None or at > cause.at:
             continue

@@ -3,20 +3,28 @@
 A run is deterministic, so a failing one is simply repeated with this listener, and passing runs cost nothing.
 """
 
-import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, NamedTuple
 
+from raftkv.errors import RequestError
+from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.invariants.ledger import Step
 from raftkv.lab.invariants.rules import Violation
-from raftkv.lab.sim.checks.reference import Reference
+from raftkv.lab.sim.api.content import difference_from_model
+from raftkv.lab.sim.api.history import history_of
+from raftkv.lab.sim.faults.driver import KINDS, members_in
+from raftkv.lab.sim.report.headline import one_line
 from raftkv.lab.sim.scenario import Fault, Operation, member_name
+from raftkv.lab.sim.world.calls import ClientStream
 from raftkv.lab.sim.world.events import Listener, on
 from raftkv.lab.sim.world.members import Member, Startup
+from raftkv.lab.sim.world.states import STATES, MemberStates
 from raftkv.lab.sim.world.world import World
-from raftkv.raft import Configuration, Entry, Role, Status
+from raftkv.raft import Configuration, Entry, EntryKind, Role, Status, Write
+from raftkv.server.state.commands import decode_command
+from raftkv.text.values import plain
 from raftkv.trace import (
     DiskStalled,
     Event,
@@ -28,10 +36,14 @@ from raftkv.trace import (
     SnapshotOffered,
     SnapshotTaken,
     TornTailCut,
+    VoteNotCounted,
     describe,
 )
 
 MAX_FAULT_CHARS = 90
+
+MAX_VALUE_CHARS = 200
+"""A message, request or response is truncated to this many characters."""
 
 STRIDE = 40
 """Entries between two comparisons of a member's state with the log, which are expensive."""
@@ -42,6 +54,7 @@ EVENT_TOPICS: dict[type, str] = {
     SnapshotTaken: "snapshot",
     SnapshotOffered: "offer",
     SnapshotInstalled: "install",
+    VoteNotCounted: "dropped vote",
     **dict.fromkeys((SnapshotFailed, SnapshotDamaged, TornTailCut, PeerLostEntries, DiskStalled), "disk"),
 }
 """The members' events that can bear on a failure, with the topic of their notes."""
@@ -55,6 +68,7 @@ class Note(NamedTuple):
     member: str
     text: str
     until: float = 0.0
+    targets: tuple[str, ...] = ()  # the members that a fault names
 
 
 class TimedStep(NamedTuple):
@@ -76,10 +90,12 @@ class StepTrace(Listener):
         self.stopped = False
         self._last_indexes: dict[int, int] = {}
 
-    def note(self, topic: str, member: str, text: str, seconds: float = 0.0) -> None:
+    def note(
+        self, topic: str, member: str, text: str, seconds: float = 0.0, targets: tuple[str, ...] = ()
+    ) -> None:
         """Add a note."""
         if not self.stopped:
-            self.notes.append(Note(self._clock(), topic, member, text, self._clock() + seconds))
+            self.notes.append(Note(self._clock(), topic, member, text, self._clock() + seconds, targets))
 
     def happened(self, node: int, event: Event) -> None:
         """Note an event of a member, if it can bear on a failure."""
@@ -118,7 +134,9 @@ class StepTrace(Listener):
 
 def describe_configuration(configuration: Configuration) -> str:
     """List the voters and the learners."""
-    voters, learners = (" ".join(map(member_name, one)) for one in configuration[:2])
+    voters, learners = (
+        " ".join(map(member_name, one)) for one in (configuration.voters, configuration.learners)
+    )
     return f"voters {voters or 'none'}" + (f", learners {learners}" if learners else "")
 
 
@@ -136,6 +154,7 @@ class ServedRequest:
 
     begun: float
     member: str
+    client: int
     message: Any
     committed: int  # the highest index that was committed anywhere when the request arrived
     ended: float | None = None
@@ -180,7 +199,7 @@ class FailureTrace(StepTrace):
         self.divergence: Divergence | None = None
         self._closely = closely
         self._compared: dict[int, int] = {}  # by member: the last index at which it was right
-        self.calls: list[ServedRequest] = []
+        self.calls: dict[int, ServedRequest] = {}  # by the number of the call
         self.operations: list[TracedOperation] = []
         self._open: dict[int, TracedOperation] = {}  # by the id of the operation
         self.errors: list[BaseException] = []
@@ -199,25 +218,44 @@ class FailureTrace(StepTrace):
                 if member.node is not None and member.node.status().commit_index == member.node.applied_index:
                     self._compare(member, member.node.applied_index)
             self.states = {one.name: _describe_member(self.world, one) for one in self.world.members.values()}
-        self.errors += [one["exception"] for _, one in self.world.loop.failures if "exception" in one]
+
+    def raised(self, error: BaseException) -> None:
+        self.errors.append(error)
 
     def violated(self, step: Step, violation: Violation) -> None:
         self.failed()
 
     def recovered(self, member: Member, startup: Startup) -> None:
-        if member.node is not None and self._closely is not None:
+        assert member.node is not None, f"{member.name} has not started"
+        on(member.node.observer, "refused", partial(self._refused, member))
+        intercept(member.node.applier, "install_snapshot", partial(self._install, member))
+        if self._closely is not None:
             self._compared[member.number] = member.node.applied_index
             self._compare(member, member.node.applied_index)
             on(member.node.observer, "applied", partial(self._applied, member, self._closely))
+
+    def _refused(self, member: Member, command: object) -> None:
+        self.note("refused command", member.name, f"could not append its own command {short(command)}")
+
+    def _install(self, member: Member, install: Callable[[Write], None], write: Write) -> None:
+        self._note_half_done(member, "began to install a snapshot")
+        install(write)
+
+    def going_down(self, member: Member) -> None:
+        self._note_half_done(member, "went down")
+
+    def _note_half_done(self, member: Member, what: str) -> None:
+        if unfinished := _unfinished_work(self.world, member):
+            self.note(what, member.name, f"{what} with unfinished work: {'; '.join(unfinished)}")
 
     def _applied(self, member: Member, closely: range, entry: Entry) -> None:
         if entry.index in closely or entry.index % STRIDE == 0:
             self._compare(member, entry.index)
 
     def _compare(self, member: Member, index: int) -> None:
-        if self._closely is not None and self.divergence is None and member.node and not member.wiped:
+        if self._closely is not None and self.divergence is None and member.node and not member.is_shut_out:
             previous, self._compared[member.number] = self._compared[member.number], index
-            if found := self.world.get(Reference).difference(member.node.machine, index):
+            if found := difference_from_model(member.node.machine, index, history_of(self.world)):
                 self.divergence = Divergence(self.world.loop.now, member.name, index, previous, found)
 
     def crashed(self, node: int, outcome: str = "") -> None:
@@ -228,45 +266,77 @@ class FailureTrace(StepTrace):
         self.note("stop", f"n{node}", how)
 
     def exited(self, member: Member, errors: list[BaseException]) -> None:
-        self.errors += errors
-        self.note("exit", member.name, f"stopped: {errors[0] if errors else 'no error'}")
+        self.note("exit", member.name, f"stopped: {plain(errors[0]) if errors else 'no error'}")
 
     def injected(self, fault: Fault) -> None:
         if fault.kind not in ("start", "kill", "crash", "snapshot", "when"):  # their effects are noted
-            self.note("fault", "", f"fault: {fault.text:.{MAX_FAULT_CHARS}}", fault.seconds)
+            named = members_in(fault.words)
+            targets = tuple(one.name for one in self.world.members.values() if one.name in named)
+            seconds = fault.seconds
+            if KINDS[fault.kind].lasts and not seconds:
+                seconds = self.world.scenario.safety_end - self.world.loop.now
+            self.note("fault", "", f"fault: {fault.text:.{MAX_FAULT_CHARS}}", seconds, targets)
 
     def healed(self, members: list[Member]) -> None:
         self.note("heal", "", f"all faults of {', '.join(member.name for member in members)} ended")
 
     def requested(self, operation: Operation, requests: list[Any]) -> None:
-        self.operations.append(TracedOperation(self.world.loop.now, *operation[1:], requests))
+        self.operations.append(
+            TracedOperation(self.world.loop.now, operation.client, operation.via, operation.words, requests)
+        )
         self._open[id(operation)] = self.operations[-1]
 
     def calls_of(self, operation: TracedOperation) -> list[ServedRequest]:
         """Return those requests of an operation that reached a member."""
         sent = {id(request) for request in operation.requests}
-        return [call for call in self.calls if id(call.message) in sent and call.begun >= operation.begun]
+        return [
+            call for call in self.calls.values() if id(call.message) in sent and call.begun >= operation.begun
+        ]
 
     def responded(self, operation: Operation, outcome: str, answer: object) -> None:
         found = self._open.pop(id(operation))
         found.ended, found.outcome = self.world.loop.now, outcome
 
-    def serving(self, member: Member, request: Any, task: "asyncio.Task[Any]") -> None:
-        world, node = self.world, member.node
-        message = getattr(request, "request", request)  # the API workloads wrap their requests
-        call = ServedRequest(world.loop.now, member.name, message, len(world.observer.ledger.committed))
-        self.calls += [] if self.stopped else [call]
+    def serving(self, member: Member, stream: ClientStream) -> None:
+        if not self.stopped and stream.is_unary:
+            call, committed = stream.call, self.world.observer.ledger.committed.end
+            self.calls[call.number] = ServedRequest(
+                self.world.loop.now, member.name, call.client, call.request, committed
+            )
 
-        def done(task: "asyncio.Task[Any]") -> None:
-            if node is None or task.cancelled():
-                return
-            call.ended, call.state, call.error = world.loop.now, node.status(), task.exception()
-            if call.error is None:
-                call.response = task.result()
-            else:
-                self.errors.append(call.error)
+    def served(self, member: Member, stream: ClientStream) -> None:
+        served, answer = self.calls.get(stream.call.number), stream.call.answer
+        if served is None or member.node is None or answer is None:
+            return
+        served.ended, served.state = self.world.loop.now, member.node.status()
+        if not isinstance(answer, Exception):
+            served.response = answer
+            return
+        served.error = answer
+        if not isinstance(answer, RequestError):  # such an error is the request's regular result
+            self.note(
+                "refused call", member.name, f"ended the request {short(served.message)} with: {answer}"
+            )
 
-        task.add_done_callback(done, context=world.loop.world)
+
+def short(value: object) -> str:
+    """Return a value as one line of at most ``MAX_VALUE_CHARS``."""
+    text = one_line(plain(value))
+    return text if len(text) <= MAX_VALUE_CHARS else f"{text[:MAX_VALUE_CHARS]}..."
+
+
+def describe_entry(entry: Entry) -> str:
+    """Describe an entry and its request."""
+    what = short(decode_command(entry.data).request) if entry.kind == EntryKind.COMMAND else "no command"
+    return f"entry {entry.index} of term {entry.term}: {what}"
+
+
+def _unfinished_work(world: World, member: Member) -> list[str]:
+    states = world.get(MemberStates)
+    texts = {state: STATES[state].text for state in states.of(member.number)}
+    if (probe := states.probe_of(member.number)) is not None and probe.half_applied is not None:
+        texts["half-applied"] = f"it has applied a part of {describe_entry(probe.half_applied)}"
+    return list(texts.values())
 
 
 def _describe_member(world: World, member: Member) -> str:
@@ -285,7 +355,6 @@ def _describe_member(world: World, member: Member) -> str:
         (bool(unreachable), f"its messages to {' '.join(unreachable)} are lost"),
         (state.durable_index < last, f"it waits for its disk, which has {state.durable_index} entries"),
         (not node.wal.has_space, "its WAL has no space"),
-        (node.installer.fetcher.is_fetching, "it is fetching a snapshot"),
         (bool(state.transferee), f"it is transferring leadership to n{state.transferee}"),
         (state.configuration_index > commit, f"uncommitted: {describe_configuration(state.configuration)}"),
         (is_leader and member.number not in state.configuration.voters, "it is not a voter"),
@@ -303,4 +372,4 @@ def _describe_member(world: World, member: Member) -> str:
         facts.append(
             (peer.match_index < commit or peer.state != "replicate", f"for n{number} it {waits} ({where})")
         )
-    return "; ".join([text, *(fact for applies, fact in facts if applies)])
+    return "; ".join([text, *_unfinished_work(world, member), *(fact for applies, fact in facts if applies)])

@@ -2,6 +2,8 @@
 
 import re
 
+from raftkv.lab.sim.failure import Facts
+
 SENTENCES = {
     "sent before durable": "A member sent a message before the state that it promises was on its disk.",
     "reported before durable": "A member took state for durable that a restart would not have recovered.",
@@ -29,7 +31,7 @@ SENTENCES = {
     "exactly once": "The store has a change that was applied twice, or that no successful request made.",
     "equal content": "A member's state differs from what its committed log produces.",
     "model response": "A response differs from that of the reference model of etcd.",
-    "model content": "A member's state differs from that of the reference model of etcd.",
+    "model token": "A member accepted a token that was not valid, or refused one that was.",
     "model watch": "A watch stream differs from that of the reference model of etcd.",
     "model lease": "A lease ended earlier or later than its TTL allows.",
     "model lock": "A lock or an election had the wrong holder, or left a contender waiting.",
@@ -40,19 +42,8 @@ SENTENCES = {
 }
 """The sentence for each check that is not an invariant, an exception or an anomaly of a workload."""
 
-NOTICED_LATER = (
-    *("missed wake-up", "housekeeping", "lease overdue", "leader with a bad disk", "message storm"),
-    *("recovered log", "restored state", "peer addresses", "wiped member accepted"),
-)
-"""The step checks that see the result of an earlier step, or of one that was not taken."""
-
-MAX_CHARS = 200
-"""A sentence that is taken from the detail of a step check is truncated to this many characters."""
-
-_EXCEPTION = re.compile(r"([A-Z][A-Za-z]*[a-z]) in ([\w.<>]+)")
-_VIOLATION = re.compile(r"(?:thesis|paper) [^:]*: (.*?) Member (\d+): ", re.DOTALL)
-_WRONG_STEP = re.compile(r"(n[0-9]+ .*) \(term [0-9]+, applied index [0-9]+\)", re.DOTALL)
-_FIRST_MEMBER = re.compile(r"n[1-9][0-9]*\b")
+MAX_CHARS = 220
+"""The summary of a failure is truncated to this many characters."""
 
 
 def one_line(text: str) -> str:
@@ -60,30 +51,13 @@ def one_line(text: str) -> str:
     return re.sub(r"\.{4,}", "...", " ".join(text.split()))
 
 
-def is_exception(check: str) -> bool:
-    """Return whether a check's name stands for an unexpected exception."""
-    return _EXCEPTION.fullmatch(check) is not None
-
-
-def is_wrong_step(check: str, detail: str) -> bool:
-    """Return whether a check has rejected the very step in which it failed, and not an omission before it."""
-    is_step_check = _WRONG_STEP.fullmatch(detail) is not None and check not in NOTICED_LATER
-    return is_step_check or check.startswith("rule ") or check == "sent before durable"
-
-
-def headline(check: str, detail: str) -> str:
+def headline(check: str, facts: Facts) -> str:
     """Return one plain sentence that says what went wrong."""
     if check in SENTENCES:
         return SENTENCES[check]
-    if check.startswith("rule ") and (violation := _VIOLATION.search(detail)):
-        return f"Member n{violation[2]} violated an invariant: {' '.join(violation[1].split())}"
-    member = _FIRST_MEMBER.match(detail)
-    who = f"Member {member[0]}" if member else "A member"
-    if exception := _EXCEPTION.fullmatch(check):
-        what = "failed an assertion" if exception[1] == "AssertionError" else f"raised {exception[1]}"
-        return f"{who} {what} in {exception[2]}."
-    if step := _WRONG_STEP.fullmatch(detail):
-        return f"Member {one_line(step[1]):.{MAX_CHARS}}."
-    if member:
-        return f"{who} failed the check '{check}'."
+    if facts.summary:
+        summary = one_line(facts.summary)
+        return summary if len(summary) <= MAX_CHARS else f"{summary[:MAX_CHARS]}..."
+    if facts.members:
+        return f"Member n{facts.members[0]} failed the check '{check}'."
     return f"What the clients observed violates the guarantee '{check}'."

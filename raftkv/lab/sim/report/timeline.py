@@ -6,7 +6,6 @@ seconds. The functions that need the simulator therefore import it themselves.
 
 from __future__ import annotations
 
-import re
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -59,15 +58,6 @@ MAX_PENDING_MESSAGES = 1000
 KEY_FIELDS = ("role", "term", "vote", "snapshot")
 """A step that changes one of these fields gets the highest weight."""
 
-LOG_INDEX = re.compile(
-    r"(?:\b(?:entry|entries|index|indexes|position|a change at)|commitIndex went from \d+ to"
-    r"|matchIndex of member \d+ is|its own is \(\d+,) \[?([1-9]\d*)"
-)
-"""Finds the offending log index in the detail of a violation (see ``raftkv.lab.invariants.rules``)."""
-
-OTHER_MEMBER = re.compile(r"(?:the log of leader|matchIndex of member) (\d+)")
-"""Finds the member whose log a detail is about, if that is not the member that took the step."""
-
 _ROW_OF = partial(entry_row, name=member_name)
 
 CRASHES: Mapping[str, str] = {
@@ -119,7 +109,7 @@ class RunTimeline(Listener):
         self._operations: list[dict[str, Any]] = []
         self._open_operations: dict[int, dict[str, Any]] = {}  # by the id of the operation
         self.violations: list[tuple[int, Violation]] = []
-        self._stops: list[int] = []
+        self._stops: dict[str, int] = {}  # by member: the step in which it last stopped on its own
         self._weights = MessageWeights()
 
     def follow(self, world: World) -> None:
@@ -164,7 +154,7 @@ class RunTimeline(Listener):
         from raftkv.lab.sim.world.world import describe_error
 
         why = "; ".join(describe_error(one, located=False) for one in errors) or "no error"
-        self._stops.append(self._add(member.name, f"stops: {shortened(why, 500)}", state="down"))
+        self._stops[member.name] = self._add(member.name, f"stops: {shortened(why, 500)}", state="down")
         self._lane(member.name).ended()
 
     def paused(self, member: Member) -> None:
@@ -272,28 +262,33 @@ class RunTimeline(Listener):
     def failure(self, result: Result, step: int | None = None) -> dict[str, Any]:
         """Describe the failure and locate it: at ``step``, a violation, a member's stop, or the end."""
         found: dict[str, Any] = {"check": result.check, "rule": "", "source": "", "detail": result.detail}
-        lanes = list(self._lanes)
-        steps = [
-            one for one in self._stops if result.detail.startswith(f"{lanes[self._steps[one]['lane']]}: ")
-        ]
-        for at, violation in [one for one in self.violations if str(one[1]) in result.detail][:1]:
+        culprit = member_name(result.facts.members[0]) if result.facts.members else ""
+        steps = []
+        if culprit in self._stops and self._steps[self._stops[culprit]]["t"] == _rounded(result.failed_at):
+            steps = [self._stops[culprit]]
+        violations = [(at, one) for at, one in self.violations if result.check == f"rule {one.rule.name}"]
+        if violations:
+            at, violation = violations[0]
             found |= {
                 "rule": violation.rule.text,
                 "source": violation.rule.citation,
                 "detail": violation.detail,
             }
-            found |= self.locate(member_name(violation.node_id), violation.detail)
+            found |= self.locate(violation)
             steps = [at]
         if step is None:
             step = steps[0] if steps else self._add("", f"{result.check}: {shortened(result.detail, 500)}")
-        return {"step": step, **found, "headline": headline(result.check, result.detail)}
+        return {"step": step, **found, "headline": headline(result.check, result.facts)}
 
-    def locate(self, member: str, detail: str) -> dict[str, int]:
-        """Return a failure's ``lane`` and ``index``, given a violation's member and detail."""
-        if (other := OTHER_MEMBER.search(detail)) and member_name(int(other[1])) in self._lanes:
-            member = member_name(int(other[1]))
-        index = LOG_INDEX.search(detail)
-        return {"lane": self._lane(member).number, **({"index": int(index[1])} if index else {})}
+    def locate(self, violation: Violation) -> dict[str, int]:
+        """Return the ``lane`` of a violation, and its ``index`` if it is about an entry."""
+        name = member_name(violation.log_of)
+        if name not in self._lanes:
+            name = member_name(violation.node_id)
+        place = {"lane": self._lane(name).number}
+        if violation.log_index:
+            place["index"] = violation.log_index
+        return place
 
     def _add(self, name: str, text: str, *, weight: int = 2, **values: str) -> int:
         """Add a step to a member's lane, or to none if ``name`` is "". Return its number."""

@@ -1,81 +1,65 @@
-"""Steering: seeds that aim at the coverage marks and the faults that a campaign has hit least.
+"""Steering: seeds that aim at the pairs of a state and an event that a campaign has not seen.
 
-An aimed seed runs only the few patterns that lead to its targets. Its number names the aim, so it replays
-and shrinks like any other seed.
+The number of an aimed seed spells out its aim, so it replays and shrinks like any other seed. In the seed
+1,014,030,257, for example, 014 is the turn, 03 the state, and 0257 a bit mask of the events.
 """
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
-FIRST_AIMED = 10**9
-MAX_AIMS = 100
-MAX_TURNS = 10**5
-"""The seed ``FIRST_AIMED + MAX_AIMS * turn + number`` has the aim with that number, for this many turns."""
+from raftkv.lab.sim.faults.trigger_events import PAIRED_EVENTS, pair_name
+from raftkv.lab.sim.search.patterns.pairs import events_in
+from raftkv.lab.sim.world.states import STATES
 
-ROUND_SEEDS = 15
-AIMED_PER_ROUND = 5
+FIRST_AIMED = 10**9
+TURN_STRIDE, STATE_STRIDE = 10**6, 10**4
+
+ROUND_SEEDS = 5
+AIMED_PER_ROUND = 2
 """After each ``ROUND_SEEDS`` ordinary seeds, a campaign runs this many aimed ones."""
+
+AIMED_STATES = tuple(state for state in STATES if state != "founding")
+"""A cluster is founded only once, so every aimed seed begins with one episode in that state."""
 
 
 class Aim(NamedTuple):
-    """Coverage marks and kinds of fault, and the patterns that reach them. Both are separated by commas.
+    """A state, and the events that a member should meet in it. ``turn`` tells equal aims apart."""
 
-    ``profile`` names the profile whose ``kinds`` and other fields are replaced; see ``generate.Profile``.
-    """
+    state: str
+    events: tuple[str, ...]
+    turn: int = 0
 
-    targets: str
-    kinds: str
-    profile: str = "kv"
-    pause_seconds: float = 0.15
-    options: tuple[tuple[str, str], ...] = ()
-    clients: tuple[int, ...] = (4, 8, 16)
-
-
-_SNAPSHOTS = (("snapshot-count", "10"),)
-_SHORT_WAL = (("snapshot-count", "100000"), ("kept-snapshots", "1"), ("segment-bytes", "2048"))
-
-AIMS = (
-    Aim("lease expiry refused", "refusing leaders", "lease"),
-    Aim("restart after a long truncation", "long tails", "kv", 0.05, _SHORT_WAL, (32,)),
-    Aim("wipe, wiped member refused", "wipe"),
-    Aim("rollback, lost entries replicated again", "rollback", pause_seconds=0.05),
-    Aim("former leader leads again, rivals in one term, vote refused", "divergent logs, repeated leaders"),
-    Aim("configuration rolled back, old message from a removed member", "interrupted changes, old messages"),
-    Aim("old reply to a new leadership", "late replies, old messages"),
-    Aim(
-        "snapshot replaced a conflicting log, snapshot replaced a longer log, two snapshots in a row, "
-        "snapshot installed while the leader changed, crash during an install",
-        "snapshot installs",
-    ),
-    Aim("damaged snapshot made anew, snapshot given up", "install races"),
-    Aim("vote went ahead of entries on a full disk, full-disk", "exhausted wal", pause_seconds=0.05),
-    Aim("stalled leader handed over, hung-disk", "stalled leaders"),
-    Aim("paused leader replaced, leader-freeze, shutdown", "pause, shutdown"),
-    Aim("rot, fallback to an older snapshot, damaged disk survived", "rot", options=_SNAPSHOTS),
-    Aim("damage, damaged disk refused, too few sound disks", "", "beyond", options=_SNAPSHOTS),
-    Aim("promote, remove, removed member told", "members"),
-    Aim("member, move-leader, compact-future, operator request refused", "operator"),
-)
+    @property
+    def seed(self) -> int:
+        """The seed that has this aim."""
+        mask = sum(1 << PAIRED_EVENTS.index(event) for event in self.events)
+        return FIRST_AIMED + TURN_STRIDE * self.turn + STATE_STRIDE * AIMED_STATES.index(self.state) + mask
 
 
-def aim_of(seed: int) -> tuple[Aim, int] | None:
-    """Return the aim of a seed and its turn, or None for an ordinary seed."""
-    turn, number = divmod(seed - FIRST_AIMED, MAX_AIMS)
-    return (AIMS[number], turn) if 0 <= turn < MAX_TURNS and number < len(AIMS) else None
+def aim_of(seed: int) -> Aim | None:
+    """Return the aim of a seed, or None for an ordinary seed."""
+    turn, rest = divmod(seed - FIRST_AIMED, TURN_STRIDE)
+    state, mask = divmod(rest, STATE_STRIDE)
+    if turn < 0 or state >= len(AIMED_STATES):
+        return None
+    events = tuple(event for bit, event in enumerate(PAIRED_EVENTS) if mask & (1 << bit))
+    return Aim(AIMED_STATES[state], events, turn)
 
 
 def steered(seeds: Iterable[int], hits: Callable[[str], int]) -> Iterator[int]:
-    """Yield ``seeds`` in rounds, each followed by aimed ones. ``hits`` counts a target's hits so far."""
-    tries: Counter[int] = Counter()
+    """Yield ``seeds`` in rounds, each followed by aimed ones. ``hits`` counts a pair's hits so far."""
+    tries: Counter[str] = Counter()
 
-    def neglect(number: int) -> int:
-        # Its own tries count too, so that a target which cannot be hit does not take every turn.
-        return min(map(hits, AIMS[number].targets.split(", "))) + tries[number]
+    def unseen_in(state: str) -> tuple[str, ...]:
+        return tuple(event for event in events_in(state) if not hits(pair_name(state, event)))
 
     for count, seed in enumerate(seeds, 1):
         yield seed
-        for turn in range(seed, seed + (0 if count % ROUND_SEEDS else AIMED_PER_ROUND)):
-            number = min(range(len(AIMS)), key=neglect)
-            tries[number] += 1
-            yield FIRST_AIMED + MAX_AIMS * (turn % MAX_TURNS) + number
+        if count % ROUND_SEEDS:
+            continue
+        for turn in range(seed, seed + AIMED_PER_ROUND):
+            # The states take turns, because some of their pairs are impossible and will never be seen.
+            state = min(AIMED_STATES, key=lambda state: (tries[state], -len(unseen_in(state))))
+            tries[state] += 1
+            yield Aim(state, unseen_in(state), turn).seed

@@ -105,7 +105,8 @@ def _without(scenario: Scenario, missing: frozenset[Part]) -> Scenario:
         options.pop("lease-reads", None)  # a member refuses to start with it
     spared = replace(scenario, faults=faults, heal=heal, options=options)
     orphans = {item for item, _ in strangers_in(spared)}  # they concern members that are no longer added
-    return replace(spared, faults=tuple(fault for fault in faults if fault not in orphans))
+    operations = tuple(one for one in scenario.operations if one not in orphans)
+    return replace(spared, faults=tuple(one for one in faults if one not in orphans), operations=operations)
 
 
 def run_seed(job: Job, seed: int) -> Result:
@@ -215,6 +216,7 @@ class Totals:
     events: Counter[str] = field(default_factory=Counter)
     messages: Counter[str] = field(default_factory=Counter)
     coverage: Counter[str] = field(default_factory=Counter)
+    pairs: Counter[str] = field(default_factory=Counter)
     in_force: Counter[tuple[str, bool]] = field(default_factory=Counter)
     check_seconds: Counter[str] = field(default_factory=Counter)
     tiers: dict[str, TierTotals] = field(default_factory=lambda: {tier.value: TierTotals() for tier in Tier})
@@ -226,7 +228,8 @@ class Totals:
             self.failed[result.seed] = result.check
         if tier := self.tiers.get(result.tier):
             tier.seeds += 1
-            tier.failed += not result.passed
+            if not result.passed:
+                tier.failed += 1
             tier.cpu_seconds += result.cpu_seconds
         self.operations += result.operations
         self.completed += result.completed
@@ -236,10 +239,15 @@ class Totals:
         self.run_seconds += result.seconds
         for name, count in result.marks.items():
             prefix, _, kind = name.partition(" ")
-            counter = {"fault": self.faults, "drawn": self.drawn}.get(prefix, self.events)
-            counter[name if counter is self.events else kind] += count
+            if prefix == "fault":
+                self.faults[kind] += count
+            elif prefix == "drawn":
+                self.drawn[kind] += count
+            else:
+                self.events[name] += count
         self.messages.update(result.messages)
         self.coverage.update(result.coverage)
+        self.pairs.update(result.pairs)
         self.in_force.update(result.in_force)
         for check, seconds in result.check_seconds.items():
             self.check_seconds[check] += seconds  # type: ignore[assignment]  # counters count seconds as well
@@ -249,9 +257,9 @@ class Totals:
         """The CPU time of all seeds, in seconds."""
         return sum(tier.cpu_seconds for tier in self.tiers.values())
 
-    def hits(self, target: str) -> int:
-        """Return how often a coverage mark was hit, or a kind of fault had an effect."""
-        return self.coverage[target] + self.faults[target]
+    def hits(self, pair: str) -> int:
+        """Return how often an event has met a member in a state; see ``pair_name``."""
+        return self.pairs[pair]
 
     @property
     def in_force_shares(self) -> dict[str, float]:
@@ -305,12 +313,12 @@ def cluster_executor(address: str) -> Iterator[tuple[Executor, int]]:
     except ImportError as error:
         raise ConfigError(f"--dask needs Dask: {pip_install('raftkv[dask]')}") from error
     try:
-        client = Client(address, timeout=DASK_CONNECT_SECONDS, set_as_default=False)  # type: ignore[no-untyped-call]
+        client = Client(address, timeout=DASK_CONNECT_SECONDS, set_as_default=False)
     except (OSError, ValueError) as error:
         raise ConfigError(f"--dask {address}: {error}") from error
     with client:
-        threads = sum(client.nthreads().values())  # type: ignore[no-untyped-call]
+        threads = sum(client.nthreads().values())
         if not threads:
             raise ConfigError(f"--dask {address}: the scheduler has no workers")
-        with client.get_executor(pure=False) as executor:  # type: ignore[no-untyped-call]
+        with client.get_executor(pure=False) as executor:
             yield executor, 2 * threads

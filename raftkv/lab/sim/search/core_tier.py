@@ -19,11 +19,12 @@ from raftkv.lab.rafttest.playback import Playback
 from raftkv.lab.rafttest.script import Setup
 from raftkv.lab.rafttest.shrink import Script, shrink
 from raftkv.lab.rafttest.swarm import first_command, play_random
+from raftkv.lab.sim.failure import Facts
 from raftkv.lab.sim.run import Result
 from raftkv.lab.sim.search.shrink import LimitReached, Limits
 from raftkv.lab.sim.world.endless import interrupting_endless_loops
 from raftkv.lab.sim.world.limits import applied
-from raftkv.lab.sim.world.world import check_of, describe_error
+from raftkv.lab.sim.world.world import check_of, describe_error, facts_of
 from raftkv.raft import make_core
 
 BATCH = 10
@@ -85,6 +86,7 @@ def run_schedule(
         result.check, result.detail = LIVENESS, str(error)
     except Exception as error:  # noqa: BLE001 - any exception of a core is a finding
         result.check, result.detail = check_of(error), describe_error(error)
+        result.facts = Facts(**facts_of(error))
     states = [(*one.disk.hard_state, len(one.applied)) for members in disks for one in members.values()]
     result.step = 0 if result.passed else len(commands)
     result.digest, result.seconds = _digest(f"{commands} {states}"), time.perf_counter() - begun

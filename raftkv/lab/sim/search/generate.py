@@ -11,28 +11,33 @@ must never return a wrong result.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from math import ceil
 from random import Random
 
 from raftkv.errors import ConfigError
-from raftkv.lab.sim.api.generate import API_WORKLOADS, generate_operations
+from raftkv.lab.sim.api.generate import API, API_WORKLOADS, generate_operations
 from raftkv.lab.sim.scenario import OFF, SAFETY_END, Conditions, DiskSpeed, Heal, Operation, Scenario
+from raftkv.lab.sim.search.aims import AIMED_STATES, Aim
 from raftkv.lab.sim.search.patterns.disk_calls import storage_limits
 from raftkv.lab.sim.search.patterns.events import (
     EVENT_PATTERNS,
-    EXHAUSTED_WAL,
     INSTALL_RACES,
     SNAPSHOT_INSTALLS,
     short_retention,
 )
-from raftkv.lab.sim.search.patterns.overlays import with_long_fault, with_operator_requests
-from raftkv.lab.sim.search.patterns.timed import DISK_KINDS, SELF_DRAWN, WARM_UP_SECONDS, generate_faults
+from raftkv.lab.sim.search.patterns.overlays import (
+    as_read,
+    with_calls_to_newcomers,
+    with_learner,
+    with_long_fault,
+    with_operator_requests,
+)
+from raftkv.lab.sim.search.patterns.pairs import with_pairs
+from raftkv.lab.sim.search.patterns.timed import DISK_KINDS, SELF_DRAWN, generate_faults
 from raftkv.lab.sim.world.limits import draw_limits
 from raftkv.lab.workloads import NAMES, make
 from raftkv.lab.workloads.kv import SIZES, STYLES, KvWorkload, key_names
-from raftkv.lab.workloads.lock import UNFENCED
-from raftkv.lab.workloads.mixed import MixedWorkload
 
 OTHERS = (OFF, OFF, "cut", "deaf", "mute")
 """Weighted choices for the fate of members that are not healed."""
@@ -40,16 +45,23 @@ OTHERS = (OFF, OFF, "cut", "deaf", "mute")
 BURST_INTERVALS_SECONDS = (0.0, 0.25, 0.5, 0.5)
 """Choices for the interval in seconds at which all clients send together; 0 means independently."""
 
+AIMED_SECONDS = 16.0
+"""Length of an aimed seed's safety phase: about six episodes."""
+
+AIMED_NETWORK, AIMED_DISK = Conditions(0.001, 0.004), DiskSpeed(0.001, 0.003)
+"""The speeds in an aimed seed. The times in the recipes are too short for much slower links or disks."""
+
 READ_ONLY_SHARE = 0.25
-"""The fraction of ``kv`` seeds that have read-only periods."""
+"""The fraction of ``api`` and ``kv`` seeds that have read-only periods."""
 
 MAX_READ_ONLY_SECONDS = 10.0
 """The maximum length of a read-only period, in seconds."""
 
-LEASE_READ_WORKLOADS = ("register", "append", "set", "counter", "bank")
-"""The workloads that sometimes run with lease reads too. ``kv`` has a profile for that."""
+LEASE_READ_WORKLOADS = (API, "register", "append", "set", "counter", "bank")
+"""The workloads that sometimes run with lease reads too."""
 
-READS = ("get", "past", "scan", "list")
+API_OPTIONS = {"checkpoint-seconds": "1", "auth-token-ttl": "2", "max-request-bytes": "700"}
+"""Options whose promises only the ``api`` workload puts to the test, with values that a short run reaches."""
 
 
 DEFAULT_SIZES = {
@@ -83,15 +95,10 @@ class Profile:
     sizes: dict[str, tuple[str, ...]] = field(default_factory=lambda: dict(DEFAULT_SIZES))
     options: tuple[tuple[str, str], ...] = ()
     damage: tuple[int, ...] = ()
-    workloads: tuple[str, ...] = (KvWorkload.name,)
+    workloads: tuple[str, ...] = (API,)
     light: bool = False
+    aim: Aim | None = None
 
-
-OTHER_WORKLOADS = tuple(name for name in NAMES if name not in (KvWorkload.name, UNFENCED)) + API_WORKLOADS
-"""All other workloads that a correct cluster passes."""
-
-WORKLOADS = (KvWorkload.name,) * (len(OTHER_WORKLOADS) + 1) + (MixedWorkload.name,) + OTHER_WORKLOADS
-"""Weighted choices: half of the seeds use ``kv``, on whose guarantees the other workloads build."""
 
 DEFAULT_KINDS = {
     "partition": 0.6,
@@ -105,7 +112,7 @@ DEFAULT_KINDS = {
     "pause": 0.3,
     "weather": 0.5,
     "slow disk": 0.3,
-    "full disk": 0.15,
+    "full disk": 0.3,
     "disk error": 0.25,
     "io error": 0.35,
     "crash point": 0.35,
@@ -116,7 +123,9 @@ DEFAULT_KINDS = {
     "members": 0.3,
     "snapshot": 0.4,
     "lag": 0.3,
-    **{name: odds for name, (odds, _) in EVENT_PATTERNS.items() if odds},
+    **{name: odds for name, (odds, _) in EVENT_PATTERNS.items()},
+    "pairs": 0.5,
+    "learner": 0.25,
     "long fault": 0.15,
     "operator": 0.25,
     **SELF_DRAWN,
@@ -131,7 +140,7 @@ BEYOND_KINDS = {
 PROFILES: dict[str, Profile] = {
     profile.name: profile
     for profile in (
-        Profile("default", DEFAULT_KINDS, workloads=WORKLOADS),
+        Profile("default", DEFAULT_KINDS),
         Profile("calm", {}),
         Profile("beyond", BEYOND_KINDS, damage=(1, 1, 2, 3)),
         Profile("lease-reads", DEFAULT_KINDS, options=(("lease-reads", "true"),)),
@@ -161,7 +170,7 @@ def generate_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:
         "election-timeout": str(timeout),
         **dict(profile.options),
     }
-    if EXHAUSTED_WAL in kinds:
+    if "full disk" in kinds:  # so that the reserved segments are soon used up
         options["segment-bytes"] = "1024"
     if SNAPSHOT_INSTALLS in kinds or INSTALL_RACES in kinds:
         options |= short_retention(Random(f"{seed}:retention"))
@@ -177,7 +186,9 @@ def generate_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:
         options = storage_limits(Random(f"{seed}:storage limits")) | options
     faults, partitions = generate_faults(seed, nodes, kinds, profile.kinds, profile.damage)
     workload = Random(f"{seed}:workload").choice(profile.workloads)
-    if kinds:
+    if workload not in API_WORKLOADS:
+        options.pop("streams", None)  # their clients expect that a healthy member accepts a stream
+    if kinds or profile.aim:
         options = _task_options(Random(f"{seed}:tasks"), workload) | options
     scenario = Scenario(
         nodes=nodes,
@@ -192,11 +203,29 @@ def generate_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:
         beyond_repair=bool(profile.damage),
         partitions=partitions,
     )
+    return _with_overlays(scenario, profile, kinds)
+
+
+def _with_overlays(scenario: Scenario, profile: Profile, kinds: list[str]) -> Scenario:
+    if scenario.nodes >= 3 and profile.aim is not None:
+        scenario = with_pairs(_for_aiming(scenario), profile.aim.state, profile.aim.events)
+    elif scenario.nodes >= 3 and "pairs" in kinds:
+        scenario = with_pairs(scenario, Random(f"{scenario.seed}:state").choice(AIMED_STATES))
     if "long fault" in kinds and not profile.damage:
         scenario = with_long_fault(scenario)
+    if "learner" in kinds:
+        scenario = with_learner(scenario)
     if "operator" in kinds and not profile.damage:
         scenario = with_operator_requests(scenario)
-    return scenario
+    return with_calls_to_newcomers(scenario)
+
+
+def _for_aiming(scenario: Scenario) -> Scenario:
+    """Shorten a scenario, and give it the conditions under which an episode reaches its state."""
+    assert scenario.heal is not None, "a generated scenario has a heal line"
+    operations = [one for one in scenario.operations if one.at < AIMED_SECONDS and one.words[0] != "slow"]
+    heal = scenario.heal._replace(at=AIMED_SECONDS)
+    return replace(scenario, operations=tuple(operations), heal=heal, network=AIMED_NETWORK, disk=AIMED_DISK)
 
 
 def _task_options(random: Random, workload: str) -> dict[str, str]:
@@ -204,9 +233,11 @@ def _task_options(random: Random, workload: str) -> dict[str, str]:
     options = {"snapshot-retry-seconds": "3"}  # the default is longer than the liveness phase
     if random.random() < 0.3:
         options["corruption-check-seconds"] = "3"
-    if random.random() < 0.7 and workload == KvWorkload.name:  # others may need their history
+    if workload == API:
+        options |= {name: value for name, value in API_OPTIONS.items() if random.random() < 0.3}
+    if random.random() < 0.4 and workload in (API, KvWorkload.name):  # others may need their history
         options["auto-compaction-seconds"] = "2"
-    if random.random() < 0.4 and workload in LEASE_READ_WORKLOADS:
+    if random.random() < 0.25 and workload in LEASE_READ_WORKLOADS:
         options["lease-reads"] = "true"
     return options
 
@@ -235,9 +266,11 @@ def _generate_operations(seed: int, profile: Profile, nodes: int, name: str) -> 
     """Generate the operations of all clients. Each client runs its own sequentially."""
     found = _generate_kv_operations(Random(f"{seed}:clients"), profile, nodes)
     if name == KvWorkload.name:
-        return _with_read_only_periods(Random(f"{seed}:quiet"), found)
+        return _with_read_only_periods(Random(f"{seed}:quiet"), found, name)
     if name in API_WORKLOADS:
-        return generate_operations(Random(f"{seed}:words"), name, found, nodes)
+        slots = found if profile.light else found[::2]  # these requests cost about twice as much
+        found = generate_operations(Random(f"{seed}:words"), name, slots, nodes)
+        return _with_read_only_periods(Random(f"{seed}:quiet"), found, name)
     clients, random = len({one.client for one in found}), Random(f"{seed}:words")
     workload = make(name, clients=clients, random=random)
     return tuple(one._replace(words=workload.draw(random, int(one.client[1:]))) for one in found)
@@ -256,7 +289,7 @@ def _generate_kv_operations(random: Random, profile: Profile, nodes: int) -> tup
         client = f"c{number}"
         home = f"n{random.randint(1, nodes)}"
         roams = random.random() < 0.7
-        at = random.uniform(0.5, 1.0)
+        at = random.uniform(0.0, 1.0)
         while at < SAFETY_END + 2:
             via = f"n{random.randint(1, nodes)}" if roams else home
             words = workload.draw(random, number)
@@ -265,7 +298,9 @@ def _generate_kv_operations(random: Random, profile: Profile, nodes: int) -> tup
     return tuple(sorted(found, key=lambda operation: operation.at))
 
 
-def _with_read_only_periods(random: Random, operations: tuple[Operation, ...]) -> tuple[Operation, ...]:
+def _with_read_only_periods(
+    random: Random, operations: tuple[Operation, ...], workload: str
+) -> tuple[Operation, ...]:
     """Turn the writes of a few periods into reads.
 
     While the log does not grow, a disconnected member stays up to date and can win an election. A period
@@ -273,21 +308,13 @@ def _with_read_only_periods(random: Random, operations: tuple[Operation, ...]) -
     """
     if random.random() >= READ_ONLY_SHARE:
         return operations
-    begins = [random.uniform(WARM_UP_SECONDS, SAFETY_END) for _ in range(random.randint(1, 3))]
+    begins = [random.uniform(2.0, SAFETY_END) for _ in range(random.randint(1, 3))]
     times = [(begin, begin + random.uniform(1, MAX_READ_ONLY_SECONDS)) for begin in begins]
 
     def is_quiet(at: float) -> bool:
         return any(begin <= at < end for begin, end in times)
 
-    return tuple(_as_read(one) if is_quiet(one.at) else one for one in operations)
-
-
-def _as_read(operation: Operation) -> Operation:
-    """Replace a write with a read of the same key."""
-    words = operation.words
-    if words[0] in READS:
-        return operation
-    return operation._replace(words=("get", words[1] if len(words) > 1 else "k1"))
+    return tuple(as_read(one, workload) if is_quiet(one.at) else one for one in operations)
 
 
 def _on_beat(at: float, beat: float) -> float:

@@ -289,7 +289,8 @@ class _Search:
             if fault.kind != "cut" or len(fault.words) < 2 or position >= len(fault.words):
                 return
             words = fault.words[:position] + fault.words[position + 1 :]
-            position += not self._try(with_fault(self.best, number, fault._replace(words=words)))
+            if not self._try(with_fault(self.best, number, fault._replace(words=words))):
+                position += 1
 
     def _remove_operations(self) -> None:
         self._try(replace(self.best, operations=()), RETRY_SEEDS)
@@ -382,8 +383,10 @@ def simpler_faults(fault: Fault) -> Iterator[Fault]:
         for position, word in enumerate(words):
             if word in TRIGGER_OPTIONS:
                 yield fault._replace(words=words[:position] + words[position + 2 :])
-    elif KINDS[fault.kind].waits and words[3] != "0":
-        yield fault._replace(words=(*words[:3], "0", *words[4:]))
+    elif KINDS[fault.kind].waits:
+        member, call, files, skipped, *rest = words
+        if skipped != "0":
+            yield fault._replace(words=(member, call, files, "0", *rest))
 
 
 def with_operation(scenario: Scenario, number: int, operation: Operation) -> Scenario:

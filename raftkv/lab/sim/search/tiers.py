@@ -13,10 +13,9 @@ from enum import Enum
 from typing import NamedTuple
 
 from raftkv.errors import ConfigError
-from raftkv.lab.sim.api.generate import API
+from raftkv.lab.sim.api.generate import API, SESSIONS
 from raftkv.lab.sim.search.aims import aim_of
-from raftkv.lab.sim.search.generate import OTHER_WORKLOADS, PROFILES, Profile
-from raftkv.lab.workloads.kv import KvWorkload
+from raftkv.lab.sim.search.generate import PROFILES, Profile
 
 
 class Tier(Enum):
@@ -35,20 +34,22 @@ CAMPAIGNS = (DEFAULT, *(tier.value for tier in Tier))
 
 _C, _S, _L, _H = Tier
 CYCLE = (_L, _C, _S, _L, _L, _C, _S, _H, _L, _C, _S, _L, _L, _C, _H)
-"""The tiers of consecutive seeds. Core, state, light and heavy get about 10, 20, 35 and 35 % of CPU time."""
+"""The tiers of consecutive seeds."""
 
-DEFAULT_SEED_COUNT = 4 * len(CYCLE)
+DEFAULT_SEED_COUNT = 3 * len(CYCLE)
 """The ordinary seeds of the default campaign. With the aimed ones, it takes about 60 CPU seconds."""
 
-SEED_SECONDS = {DEFAULT: 0.7, "core": 0.3, "state": 0.7, "light": 0.5}
+SEED_SECONDS = {DEFAULT: 0.9, "core": 0.3, "state": 0.9, "light": 0.9}
 HEAVY_SEED_SECONDS = 2.0
 """The approximate CPU time of a seed in each campaign, and in all others."""
 
-ROTATION = (KvWorkload.name, "lease-reads", *OTHER_WORKLOADS, "beyond")
-"""The profiles that the light and the heavy tier each run in turn: all workloads, lease reads, corruption."""
+ROTATION = (API, "lease-reads", API, API, SESSIONS, API, API, API, API, "beyond")
+"""The profiles that the light and the heavy tier each run in turn. The model judges the responses in all."""
 
 SIZES = {Tier.STATE: (1, 3, 1), Tier.LIGHT: (3, 5, 3, 1, 3, 5, 3, 2, 3, 5, 4), Tier.HEAVY: (3, 3, 5)}
 """The cluster sizes with which each profile runs in turn."""
+
+AIMED_SIZES = (3, 3, 3, 3, 3, 3, 5)
 
 LINK_FAULTS = ("partition", "leader cut", "coups", "lag", "weather")
 """The fault kinds that a single member is spared, because it has no links."""
@@ -87,19 +88,14 @@ def plan_of(seed: int, campaign: str = DEFAULT, nodes: int = 0) -> SeedPlan:
             names = ", ".join(dict.fromkeys((*CAMPAIGNS, *PROFILES)))
             raise ConfigError(f"unknown profile {campaign!r}; use one of {names}")
         return SeedPlan(Tier.HEAVY, PROFILES[campaign], nodes or USUAL_SIZE)
-    if campaign == DEFAULT and (aimed := aim_of(seed)) is not None:
-        (_, kinds, name, pause_seconds, options, clients), turn = aimed
-        profile = replace(
-            lightened(PROFILES[name]), pause_seconds=pause_seconds, options=options, clients=clients
-        )
-        profile = replace(profile, kinds=dict.fromkeys(filter(None, kinds.split(", ")), 1.0))
-        return SeedPlan(Tier.LIGHT, profile, nodes or SIZES[Tier.HEAVY][turn % len(SIZES[Tier.HEAVY])])
+    if campaign == DEFAULT and (aim := aim_of(seed)) is not None:
+        profile = replace(lightened(PROFILES[API]), kinds={"small limits": 0.5}, aim=aim)
+        return SeedPlan(Tier.LIGHT, profile, nodes or AIMED_SIZES[aim.turn % len(AIMED_SIZES)])
     tier, turn = _tier_and_turn(seed) if campaign == DEFAULT else (Tier(campaign), seed)
     if tier is Tier.STATE:
         return SeedPlan(tier, PROFILES[API], nodes or SIZES[tier][turn % len(SIZES[tier])])
-    lap, position = divmod(turn, len(ROTATION))
-    profile, sizes = PROFILES[ROTATION[position]], SIZES.get(tier, (USUAL_SIZE,))
-    size = nodes or sizes[(lap + position) % len(sizes)]
+    profile, sizes = PROFILES[ROTATION[turn % len(ROTATION)]], SIZES.get(tier, (USUAL_SIZE,))
+    size = nodes or sizes[turn % len(sizes)]
     if size == 1:
         profile = replace(
             profile, kinds={kind: odds for kind, odds in profile.kinds.items() if kind not in LINK_FAULTS}

@@ -12,8 +12,7 @@ from raftkv.lab.sim.scenario import Fault, Link, Operation
 from raftkv.raft import Message
 
 if TYPE_CHECKING:  # the course uses a listener without the simulated server
-    import asyncio
-
+    from raftkv.lab.sim.world.calls import ClientStream
     from raftkv.lab.sim.world.members import Member, Startup
     from raftkv.server.node.transport import Introduction
 
@@ -30,6 +29,9 @@ class Listener(Tracer):
 
     def failed(self) -> None:
         """Observe that a check has failed. The members are still running."""
+
+    def raised(self, error: BaseException) -> None:
+        """Observe an unexpected error of a member, which is about to fail the run."""
 
     def starting(self, member: Member) -> None:
         """Observe that a member's process starts."""
@@ -94,8 +96,11 @@ class Listener(Tracer):
     def responded(self, operation: Operation, outcome: str, answer: object) -> None:
         """Observe an operation's outcome, and the ``answer`` in the client's history."""
 
-    def serving(self, member: Member, request: Any, task: asyncio.Task[Any]) -> None:
-        """Observe that a client's request has reached a member, where ``task`` handles it."""
+    def serving(self, member: Member, stream: ClientStream) -> None:
+        """Observe that a member begins a client's call."""
+
+    def served(self, member: Member, stream: ClientStream) -> None:
+        """Observe that a call has ended at its member, with ``stream.call.answer``."""
 
 
 def subscribe(hub: object, listener: object) -> None:

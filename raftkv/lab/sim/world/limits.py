@@ -55,7 +55,7 @@ LIMITS = {
     "pending-bytes": Limit((200, 2000), flag="max_uncommitted_bytes"),
     "streams": Limit((4, 8), flag="max_streams"),
     "quota-bytes": Limit((2000, 8000), flag="quota_backend_bytes"),
-    "proposal-batch": Limit((1, 2, 3), "node.proposals:FULL_BATCH"),
+    "proposal-batch": Limit((1, 2, 3), "node.inbox:FULL_BATCH"),
     "dedup-window": Limit((2, 4, 7, 16, 64), "state.dedup:WINDOW", replicated=True),
     "dedup-boots": Limit((1, 2), "state.dedup:MAX_BOOTS", replicated=True),
     "scheduler-batch": Limit((1, 2), "runtime.scheduler:MAX_BATCH_SLICES"),

@@ -290,9 +290,11 @@ def close_tasks(owner: Incarnation) -> None:
     closed.
     """
     previous_hook, sys.unraisablehook = sys.unraisablehook, _ignore_unraisable
+    outside = OWNER.set(owner)
     try:
         _close_all(owner)
     finally:
+        OWNER.reset(outside)
         sys.unraisablehook = previous_hook
 
 
@@ -301,7 +303,9 @@ def _ignore_unraisable(_unraisable: object) -> None:
 
 
 def _close_all(owner: Incarnation) -> None:
-    for task in owner.tasks:
+    while owner.tasks:  # a ``finally`` block may start another task
+        task = next(iter(owner.tasks))
+        del owner.tasks[task]
         task._log_destroy_pending = False
         coroutine = task.get_coro()
         for _ in range(MAX_CLOSE_ATTEMPTS):
@@ -312,7 +316,6 @@ def _close_all(owner: Incarnation) -> None:
             except BaseException:  # noqa: BLE001 - errors of a crashed member do not matter
                 break
             break
-    owner.tasks.clear()
 
 
 def _record_failure(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:

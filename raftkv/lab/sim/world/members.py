@@ -10,11 +10,11 @@ from typing import Any, NamedTuple
 from raftkv.errors import RaftKvError
 from raftkv.lab.cores.checked import CheckedCore
 from raftkv.lab.invariants.rules import Observer
+from raftkv.lab.sim.world.connection import Connection
 from raftkv.lab.sim.world.disk import SimDisk
 from raftkv.lab.sim.world.io_faults import IoFaults
 from raftkv.lab.sim.world.limits import limits_in
 from raftkv.lab.sim.world.loop import Incarnation
-from raftkv.lab.sim.world.services import Services
 from raftkv.raft import Consensus, Entry, HardState, Snapshot, bootstrap_entry
 from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
 from raftkv.server.config import Config
@@ -93,8 +93,8 @@ class Sizes(NamedTuple):
         if self.chunk_bytes:
             restored.store.chunk_bytes = self.chunk_bytes
         if self.tiny_slices:
-            node.ready_loop.slice_seconds = -1.0
-            node.ready_loop.slice_keys, node.ready_loop.slice_pause = 1, SLICE_PAUSE_SECONDS
+            node.applier.slice_seconds = -1.0
+            node.applier.slice_keys, node.applier.slice_pause = 1, SLICE_PAUSE_SECONDS
 
 
 CoreFactory = Callable[..., Consensus]
@@ -107,7 +107,7 @@ class Process:
 
     incarnation: Incarnation
     node: Node | None = None
-    services: Services | None = None
+    connection: Connection | None = None
     restored: Snapshot | None = None
     started: int = 0  # see ``Identity``
     requests: dict[Any, None] = field(default_factory=dict)
@@ -133,6 +133,8 @@ class Member:
     damaged: set[str] = field(default_factory=set)  # the paths of the corrupted files
     wiped: bool = False
     rolled_back: bool = False
+    is_shut_out: bool = False  # it was wiped after the cluster had recorded its storage id
+    stalled_until: float = -1.0  # see the fault ``stall-apply``
     hung_until: float = 0.0
     drift: float = 1.0
     offset: float = 0.0
@@ -188,8 +190,9 @@ class MemberFactory:
             resources.push_async_callback(wal.close)
             if recovered.torn is not None:
                 emit(recovered.torn)
+            # It is not closed. A server first ends the calls that use its files, such as a backup, but
+            # simulated calls last until the process has ended.
             folder = SnapshotDirectory(disk, SNAPSHOTS)
-            resources.push_async_callback(folder.close)
             restored = await restore(wal, recovered, folder, emit)
             running.restored = restored.snapshot
             config = self._config(member.name)
@@ -207,8 +210,8 @@ class MemberFactory:
             )
             self._sizes.set_core(core)
             startup = Startup(core, recovered)
-            # To the cluster's observer a wiped member stays down; its replacement is observed on its own.
-            observer = None if member.wiped else self._observer
+            # To the cluster's observer a member that is shut out stays down. It is observed on its own.
+            observer = None if member.is_shut_out else self._observer
             core = CheckedCore(
                 core, recovered.hard_state, restored.entries, restored.snapshot, observer=observer
             )
@@ -223,7 +226,7 @@ class MemberFactory:
                 emit=emit,
             )
             self._sizes.set_node(running.node, restored)
-            running.services = Services(running.node)
+            running.connection = Connection(running.node)
             self._on_start(member, startup)
             await running.node.run()
 

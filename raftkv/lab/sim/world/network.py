@@ -160,6 +160,10 @@ class SimNetwork:
         self._on_frame(*link[::-1], answer)
         return answer
 
+    def has_stream(self, link: Link) -> bool:
+        """Return whether messages can arrive on the link without another handshake."""
+        return link in self._streams
+
     def connection(self, link: Link) -> Connection | None:
         """Describe the link's connection, or return None if it is down. Its age is not modelled."""
         is_up = not self.is_cut(link) and link not in self._down and link[1] in self._receivers
@@ -392,6 +396,10 @@ class SimTransport:
     async def fetch_snapshot(self, peer: int, index: int, term: int, offset: int) -> SnapshotChunk:
         """Fetch one snapshot chunk from a peer."""
         return await self._network.fetch((self._member, peer), index, term, offset)
+
+    def has_stream_from(self, peer: int) -> bool:
+        """Return whether a stream from this peer is open."""
+        return self._network.has_stream((peer, self._member))
 
     def connection(self, peer: int) -> Connection | None:
         """Describe the connection to a peer, or return None if it is down."""

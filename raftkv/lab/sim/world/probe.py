@@ -30,9 +30,9 @@ class Probe(StepObserver):
     def __init__(self, world: World, member: Member) -> None:
         running = member.running
         assert running is not None and running.node is not None, f"{member.name} has not started"
-        assert running.services is not None, f"{member.name} has no services"
+        assert running.connection is not None, f"{member.name} has no connection"
         self.world, self.member, self.incarnation = world, member, running.incarnation
-        self.node, self.services = (node := running.node), running.services
+        self.node, self.connection = (node := running.node), running.connection
         self.core, self.waiters, self.barrier = node._core, node._waiters, node._barrier
         self.store, self.transfer = node._store, node._transfer
         self.loop_wake, self.writer_wake = node._wake, node._writer._wake
@@ -81,19 +81,34 @@ class Probe(StepObserver):
         """Whether the snapshotter is going to delete the files that are no longer needed."""
         return self.node.snapshotter._clean_up_due
 
+    @property
+    def half_applied(self) -> Entry | None:
+        """The entry of which some slices are applied, and others are not."""
+        applier = self.node.applier
+        return applier.backlog[0] if applier._applying is not None and applier.backlog else None
+
+    @property
+    def has_reads_at_barrier(self) -> bool:
+        """Whether reads wait for a ReadIndex round."""
+        return bool(self.barrier._in_flight)
+
+    @property
+    def has_expired_leases(self) -> bool:
+        """Whether the lessor has decided to expire a lease that still exists."""
+        return bool(self.node.lessor._expired)
+
     def work_of_loop(self) -> str:
         """Describe work that waits for the Ready loop, apart from the core's, or return ""."""
-        node, loop, barrier = self.node, self.node.ready_loop, self.barrier
-        if loop._inbox or loop._peer_events or loop._has_new_stream:
+        node, inbox, barrier = self.node, self.node.inbox, self.barrier
+        if inbox._messages or inbox._peer_events or inbox._has_new_stream:
             return "input from a peer"
-        if loop._committed or node.installer._fetched is not None:
+        if node.applier.backlog or node.installer._fetched is not None:
             return "committed state"
         if barrier._queued and not barrier._in_flight:
             return "a read"
         if barrier._in_flight and 0 < barrier._index <= self.index:
             return "a confirmed read"
-        is_new = (loop.leader, loop.term) != (self.core.leader, self.core.current_term)
-        return "a change of leader" if is_new else ""
+        return "" if node.known_leader.is_current else "a change of leader"
 
     def leaked_bytes(self) -> str:
         """Describe bytes that count against a limit although nothing is waiting, or return ""."""
@@ -114,6 +129,10 @@ class Probe(StepObserver):
     def around_append(self, hook: Hook) -> None:
         """Intercept the WAL's write of a batch."""
         self.node.wal._append = partial(hook, self.node.wal._append)
+
+    def around_apply_slice(self, hook: Hook) -> None:
+        """Intercept a slice of a large command."""
+        self.node.applier._apply_slice = partial(hook, self.node.applier._apply_slice)
 
     def around_wait_for_space(self, hook: Hook) -> None:
         """Intercept the writer's wait on a full disk."""

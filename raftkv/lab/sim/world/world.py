@@ -11,9 +11,10 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from contextlib import aclosing, asynccontextmanager
 from functools import partial
 from hashlib import blake2b
+from itertools import count
 from random import Random
 from struct import Struct
-from typing import Any, TypeVar
+from typing import Any, TypeVar, Unpack
 
 from raftkv.client.errors import OutcomeUnknown
 from raftkv.errors import (
@@ -30,10 +31,13 @@ from raftkv.errors import (
 )
 from raftkv.lab.invariants.ledger import Step
 from raftkv.lab.invariants.rules import Observer, RuleViolated
+from raftkv.lab.sim.failure import CheckFailed, FactFields
 from raftkv.lab.sim.scenario import Scenario
+from raftkv.lab.sim.world.calls import NO_METADATA, ApiCall, ClientStream, Metadata
+from raftkv.lab.sim.world.connection import Connection
 from raftkv.lab.sim.world.disk import WRITE_CALLS, FailedEffect, Failure, PowerLoss, SimDisk
 from raftkv.lab.sim.world.endless import EndlessLoop
-from raftkv.lab.sim.world.events import Listener, subscribe
+from raftkv.lab.sim.world.events import Listener, on, subscribe
 from raftkv.lab.sim.world.io_faults import ERRORS, KILL, RESTART_SECONDS
 from raftkv.lab.sim.world.limits import LIMITS, flags_of
 from raftkv.lab.sim.world.loop import Incarnation, SimLoop, close_tasks
@@ -51,10 +55,10 @@ from raftkv.lab.sim.world.members import (
     peer_url,
 )
 from raftkv.lab.sim.world.network import SimNetwork, SimTransport
-from raftkv.lab.sim.world.services import BLOCKING_REQUESTS, Stream, Streamed
 from raftkv.lab.user_classes import in_words
 from raftkv.lab.workloads.port import NotSent
 from raftkv.raft import make_core
+from raftkv.schema.methods import BLOCKING_REQUESTS
 from raftkv.server.config import Config
 from raftkv.server.node.node import Node
 from raftkv.server.node.transport import SnapshotChunk
@@ -63,6 +67,9 @@ from raftkv.trace import Event
 T = TypeVar("T")
 
 OUTCOMES = {name: PowerLoss[name.upper()] for name in ("nothing", "all", "prefix", "torn", "sectors")}
+
+STOPPING_ERRORS = (StorageError, MemberRemoved, MemberRefused)
+"""The errors with which a fault may stop a member. Any other that stops one is a bug."""
 
 CORRUPTION_ERRORS = (StorageCorrupt, SnapshotDamaged, FormatTooNew, PeerProtocolError)
 """Errors that indicate corrupt data. They fail the run unless the member's disk was corrupted."""
@@ -82,8 +89,8 @@ PROGRESS_NOTIFY_INTERVAL = "700ms"
 TRANSFER_SECONDS = 0.5
 """Seconds that a leader waits for its successor before it shuts down, as in ``raftkv.server.main``."""
 
-CLIENT_LATENCY_SECONDS = 0.0005
-"""One-way latency between a client and a member, in seconds."""
+DRAIN_SECONDS = 0.05
+"""Seconds between the end of a stopping member's streams and the end of its node."""
 
 _ARRIVAL = Struct("<QQd")
 """A frame's source, target and arrival time, as hashed into the digest."""
@@ -98,25 +105,12 @@ OPTIONS = {
     **dict.fromkeys(DURATIONS, int),
     "lease-reads": bool,
     **dict.fromkeys(("snapshot-count", "heartbeat-interval", "election-timeout", "max-learners"), int),
-    "max-txn-ops": int,
+    **dict.fromkeys(("max-txn-ops", "max-request-bytes", "auth-token-ttl"), int),
 }
 """The server flags that a scenario may set, with their types."""
 
 MAX_LEARNERS = 100
 """The default of the option ``max-learners``: so many that the scenario decides how many there are."""
-
-
-class CheckFailed(Exception):
-    """A check failed.
-
-    ``check`` is its name, ``detail`` the description, and ``at`` the time (None for now).
-    """
-
-    def __init__(self, check: str, detail: str, at: float | None = None) -> None:
-        super().__init__(f"{check}: {detail}")
-        self.at = at
-        self.check = check
-        self.detail = detail
 
 
 class _Invariants(Observer):
@@ -153,10 +147,13 @@ class World:
         self.members: dict[int, Member] = {}
         self.marks: Counter[str] = Counter()
         self.coverage: Counter[str] = Counter()
+        self.pairs: Counter[str] = Counter()
         self.in_force: Counter[tuple[str, bool]] = Counter()
         self._instances: dict[object, Any] = {}
         self.failures: list[CheckFailed] = []
         self.stopped_incarnations: list[Incarnation] = []
+        self._connections: list[Connection] = []
+        self._call_numbers = count(1)
         self.healed_at: float | None = None
         self._digest = blake2b(digest_size=16)
         self.random = Random(f"{scenario.seed}:world")
@@ -199,10 +196,17 @@ class World:
         """Count that the run has reached a coverage mark; see ``checks/coverage.py``."""
         self.coverage[mark] += 1
 
-    def fail(self, check: str, detail: str) -> None:
+    def fail(self, check: str, detail: str, **facts: Unpack[FactFields]) -> None:
         """Record a failed check."""
-        self.failures.append(CheckFailed(check, detail, self.loop.now))
+        self.failures.append(CheckFailed(check, detail, self.loop.now, **facts))
         self.events.failed()
+
+    def fail_with(self, member: Member, error: BaseException) -> None:
+        """Record an unexpected error of a member as a failed check."""
+        self.events.raised(error)
+        self.fail(
+            check_of(error), f"{member.name}: {describe_error(error)}", **facts_of(error, member.number)
+        )
 
     # ---------------------------------------------------------------- members
 
@@ -258,6 +262,8 @@ class World:
 
         async def stop() -> None:
             await node.transfer_before_stop(TRANSFER_SECONDS)
+            node.streams.stop()
+            await asyncio.sleep(DRAIN_SECONDS)
             assert running.task is not None, f"{member.name} has started"
             running.task.cancel()
 
@@ -278,6 +284,13 @@ class World:
         self.events.disk_replaced(member)
 
     def _recovered(self, member: Member, startup: Startup) -> None:
+        running = member.running
+        assert running is not None and running.connection is not None, f"{member.name} has not started"
+        self._connections.append(running.connection)
+        on(running.connection, "opened", lambda stream: self.events.serving(member, stream))
+        on(running.connection, "closed", lambda stream: self.events.served(member, stream))
+        on(running.connection, "closed", lambda stream: running.requests.pop(stream.over, None))
+        on(running.connection, "raised", partial(self.fail_with, member))
         self.events.recovered(member, startup)
 
     def _stop(self, member: Member) -> None:
@@ -310,15 +323,25 @@ class World:
             and not (isinstance(one, SnapshotDamaged) and "read" in failed)
         ]
         for one in found:
-            if not is_expected(one):
-                self.fail(check_of(one), f"{member.name}: {describe_error(one)}")
+            if not isinstance(one, STOPPING_ERRORS):
+                self.fail_with(member, one)
             elif one in corruption and not member.corrupted:
-                self.fail("refused start", f"{member.name} reported corruption on an intact disk: {one}")
+                self.fail(
+                    "refused start",
+                    f"{member.name} reported corruption on an intact disk: {one}",
+                    members=(member.number,),
+                )
             elif isinstance(one, StorageError) and not (failed or member.corrupted):
-                self.fail("refused start", f"{member.name} reported a disk error, but no call failed: {one}")
+                self.fail(
+                    "refused start",
+                    f"{member.name} reported a disk error, but no call failed: {one}",
+                    members=(member.number,),
+                )
             elif isinstance(one, MemberRefused) and not member.wiped:
                 self.fail(
-                    "refused start", f"{member.name} was rejected although its disk was not wiped: {one}"
+                    "refused start",
+                    f"{member.name} was rejected although its disk was not wiped: {one}",
+                    members=(member.number,),
                 )
         self.events.going_down(member)
         self._stop(member)
@@ -408,6 +431,11 @@ class World:
             initial_advertise_peer_urls=(peer_url(int(name[1:])),),
             advertise_client_urls=(f"http://{name}:2379",),
             experimental_watch_progress_notify_interval=PROGRESS_NOTIFY_INTERVAL,
+            listen_client_urls=("https://localhost:2379",),
+            client_cert_auth=True,  # the connection states the name in a certificate; no file is read
+            trusted_ca_file="ca.pem",
+            cert_file="member.pem",
+            key_file="member.key",
             **settings,
         )
 
@@ -418,6 +446,8 @@ class World:
             if member.running is not None:
                 self.loop.end(member.running.incarnation)
                 self.stopped_incarnations.append(member.running.incarnation)
+        for connection in self._connections:
+            connection.close()
         clients = Incarnation("clients")  # tasks that were still running when a check failed
         clients.tasks.update(dict.fromkeys(asyncio.all_tasks(self.loop)))
         for incarnation in (*self.stopped_incarnations, clients):
@@ -448,97 +478,57 @@ class World:
 
     # ---------------------------------------------------------------- clients
 
-    async def ask(self, member: Member, message: Any) -> Any:
-        """Send a client request to a member and return the response.
+    def new_call(
+        self, member: Member, request: Any, metadata: Metadata = NO_METADATA, client: int = 0
+    ) -> ApiCall:
+        """Create the record of a request that a client is about to send."""
+        number, committed = next(self._call_numbers), self.observer.ledger.committed.end
+        return ApiCall(request, metadata, number, client, member.number, self.loop.now, committed)
 
-        Raises NotSent if the member is down, OutcomeUnknown if the connection is lost, or the service's
-        error.
+    async def ask(self, call: ApiCall) -> Any:
+        """Send a unary call and return the response.
+
+        Raises NotSent if the member is down, OutcomeUnknown if the connection is lost, or the member's error.
+
+        If the client gives up, every second call is cancelled at the member. The others run on, as they would
+        if the client's machine had vanished. A wait for a lock is always cancelled.
         """
-        answer: asyncio.Future[Any] = self.loop.create_future()
-        self._after_latency(self._deliver, member, message, answer)
-        return await answer
-
-    def _after_latency(self, callback: Callable[..., object], *arguments: object) -> None:
-        self.loop.call_world_at(self.loop.now + CLIENT_LATENCY_SECONDS, callback, *arguments)
-
-    def _deliver(self, member: Member, message: Any, answer: "asyncio.Future[Any]") -> None:
-        """Deliver a request. This uses callbacks because a task per request would slow the run down."""
-        running = member.running
-        if answer.done():
-            return
-        if running is None or running.services is None:
-            answer.set_exception(NotSent(f"{member.name} is down"))
-            return
-
-        back = partial(self._after_latency, _complete, answer)
-        task = self._spawn(running, running.services.serve(message), answer, back)
-        self.events.serving(member, message, task)
-        if isinstance(message, BLOCKING_REQUESTS):
-            answer.add_done_callback(
-                lambda _: self._after_latency(task.cancel) if answer.cancelled() else None
-            )
+        stream = ClientStream(self.loop, call, is_unary=True)
+        self._send(stream, is_cancellable=call.number % 2 == 0 or isinstance(call.request, BLOCKING_REQUESTS))
+        return await stream.over
 
     @asynccontextmanager
-    async def watch(self, member: Member, request: Streamed) -> AsyncIterator[AsyncIterator[Any]]:
-        """Open a response stream from a member for the duration of the context.
-
-        The iterator raises NotSent if the member is down, OutcomeUnknown if the connection is lost, or the
-        service's error.
-        """
-        stream = Stream(self.loop, CLIENT_LATENCY_SECONDS)
-        self._after_latency(self._open_watch, member, request, stream)
+    async def open(self, stream: ClientStream) -> AsyncIterator[AsyncIterator[Any]]:
+        """Keep a streaming call open for the duration of the context. The iterator raises like ``ask``."""
+        self._send(stream, is_cancellable=True)
         try:
             async with aclosing(stream.responses()) as responses:
                 yield responses
         finally:
             stream.over.cancel()
 
-    def _open_watch(self, member: Member, request: Streamed, stream: Stream) -> None:
-        running = member.running
-        if stream.over.done():
-            return
-        if running is None or running.services is None:
-            stream.over.set_exception(NotSent(f"{member.name} is down"))
-            return
+    def _send(self, stream: ClientStream, *, is_cancellable: bool) -> None:
+        member = self.members[stream.call.member]
 
-        ended = partial(self._after_latency, _complete, stream.over)
-        task = self._spawn(running, running.services.feed(request, stream.send), stream.over, ended)
-        stream.over.add_done_callback(lambda over: self._after_latency(task.cancel))
+        def arrive() -> None:
+            running = member.running
+            if stream.over.done():
+                return
+            if running is None or running.connection is None:
+                stream.over.set_exception(NotSent(f"{member.name} is down"))
+                return
+            running.requests[stream.over] = None
+            running.connection.accept(stream)
+            if is_cancellable:
+                stream.over.add_done_callback(partial(reset_if_cancelled, running.connection))
 
-    async def _call(self, running: Process, work: Coroutine[Any, Any, Any]) -> Any:
-        """Run ``work`` in a member and return its result. Raises OutcomeUnknown if the member stops first."""
-        answer: asyncio.Future[Any] = self.loop.create_future()
-        self._spawn(running, work, answer, partial(_complete, answer))
-        try:
-            return await answer
-        finally:
-            running.requests.pop(answer, None)
+        def reset_if_cancelled(connection: Connection, over: "asyncio.Future[Any]") -> None:
+            if over.cancelled():
+                stream.after_latency(connection.reset, stream)
 
-    def _spawn(
-        self,
-        running: Process,
-        work: Coroutine[Any, Any, Any],
-        answer: "asyncio.Future[Any]",
-        then: Callable[["asyncio.Task[Any]", BaseException | None], None],
-    ) -> "asyncio.Task[Any]":
-        """Start ``work`` in a member and call ``then`` when it finishes.
+        stream.after_latency(arrive)
 
-        If the member stops first, fail ``answer``.
-        """
-        running.requests[answer] = None
-        task = self.loop.spawn(running.incarnation, work, "request")
-
-        def done(task: "asyncio.Task[Any]") -> None:
-            running.requests.pop(answer, None)
-            running.incarnation.tasks.pop(task, None)
-            error = None if task.cancelled() else task.exception()
-            if error is not None and not is_expected(error):
-                self.fail(check_of(error), f"{running.incarnation.name}: {describe_error(error)}")
-                error = OutcomeUnknown("internal error")
-            then(task, error)
-
-        task.add_done_callback(done, context=self.loop.world)
-        return task
+    # ---------------------------------------------------------------- work for peers and operators
 
     async def _serve_snapshot(self, member: int, index: int, term: int, offset: int) -> SnapshotChunk | None:
         chunk: SnapshotChunk | None = await self._for_peer(
@@ -556,7 +546,7 @@ class World:
         if running is None or running.node is None:
             raise PeerUnavailable(f"member {member} is down")
         try:
-            return await self._call(running, work(running.node))
+            return await self.call_in(self.members[member], work(running.node))
         except OutcomeUnknown as error:
             raise PeerUnavailable(f"member {member} went down") from error
 
@@ -565,8 +555,22 @@ class World:
 
         Raises OutcomeUnknown if the member stops first, or the error of ``work``.
         """
-        assert member.running is not None, f"{member.name} is down"
-        return await self._call(member.running, work)
+        running = member.running
+        assert running is not None, f"{member.name} is down"
+        answer: asyncio.Future[Any] = self.loop.create_future()
+        running.requests[answer] = None
+
+        def done(task: "asyncio.Task[Any]") -> None:
+            running.requests.pop(answer, None)
+            running.incarnation.tasks.pop(task, None)
+            error = None if task.cancelled() else task.exception()
+            if error is not None and not is_expected(error):
+                self.fail_with(member, error)
+                error = OutcomeUnknown("internal error")
+            _complete(answer, task, error)
+
+        self.loop.spawn(running.incarnation, work, "request").add_done_callback(done, context=self.loop.world)
+        return await answer
 
     def run_in(self, member: Member, work: Callable[[], Coroutine[Any, Any, Any]], name: str) -> None:
         """Start ``work`` in a running member without waiting for it."""
@@ -576,7 +580,7 @@ class World:
         def done(task: "asyncio.Task[None]") -> None:
             error = None if task.cancelled() else task.exception()
             if error is not None:
-                self.fail(check_of(error), f"{member.name}: {describe_error(error)}")
+                self.fail_with(member, error)
 
         task.add_done_callback(done, context=self.loop.world)
 
@@ -597,12 +601,32 @@ def check_of(error: BaseException) -> str:
         return f"rule {error.violation.rule.name}"
     if isinstance(error, EndlessLoop):
         return "progress"
+    kind = AssertionError if isinstance(error, AssertionError) else type(error)
+    return f"{kind.__name__}{_origin_of(error)}"
+
+
+def _origin_of(error: BaseException) -> str:
+    """Return " in " and the function that raised an error, or "" if it was never raised."""
     place = error.__traceback__
     while place is not None and place.tb_next is not None:
         place = place.tb_next
-    where = f" in {place.tb_frame.f_code.co_qualname}" if place is not None else ""
-    kind = AssertionError if isinstance(error, AssertionError) else type(error)
-    return f"{kind.__name__}{where}"
+    return f" in {place.tb_frame.f_code.co_qualname}" if place is not None else ""
+
+
+def facts_of(error: BaseException, member: int = 0) -> FactFields:
+    """Return the facts of the failure that an unexpected error is. ``member`` raised it, if that is known."""
+    if isinstance(error, RuleViolated):
+        violation = error.violation
+        return FactFields(
+            members=tuple(dict.fromkeys((violation.node_id, violation.log_of))),
+            log_index=violation.log_index,
+            summary=f"Member n{violation.node_id} violated an invariant: {violation.rule.text}",
+            is_wrong_step=True,
+        )
+    who = f"Member n{member}" if member else "A member"
+    what = "failed an assertion" if isinstance(error, AssertionError) else f"raised {type(error).__name__}"
+    summary = f"{who} {what}{_origin_of(error)}."
+    return FactFields(members=(member,) if member else (), summary=summary, is_exception=True)
 
 
 def describe_error(error: BaseException, *, located: bool = True) -> str:
@@ -611,7 +635,7 @@ def describe_error(error: BaseException, *, located: bool = True) -> str:
     Only an unexpected exception is named by its type, which is needed to find the bug. With ``located``, such
     an exception or a failed assertion also gets the line of the user's own code that it came from, if any.
     """
-    if isinstance(error, RuleViolated | RaftKvError | EndlessLoop):
+    if isinstance(error, RuleViolated | RaftKvError | EndlessLoop) and str(error):
         return str(error)
     name = type(error).__name__
     text = in_words(error) if located else f"{name}: {error}".removesuffix(": ")

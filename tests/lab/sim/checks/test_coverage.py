@@ -245,7 +245,7 @@ def test_vote_saved_ahead_on_a_full_disk_hits_a_mark(
     member = scene.world.members[1]
     member.disk.capacity = capacity
     assert member.running is not None
-    wal = SimpleNamespace(hard_state=HardState(saved_term, 2))
+    wal = SimpleNamespace(hard_state=HardState(saved_term, 2), has_space=capacity is None)
     member.running.node = SimpleNamespace(wal=wal)  # type: ignore[assignment]
     scene.world.observer.ledger.members[1].hard_state = HardState(2, 0)
     scene.world.events.arrived(RequestVoteReply(1, 2, 3, True))
@@ -282,5 +282,5 @@ def rows(page: str, heading: str) -> dict[str, str]:
 
 
 def test_the_page_lists_every_fault() -> None:
-    cells = rows("simulator-scripts.md", "| fault | arguments and effect |")
+    cells = rows("simulator-scripts.md", "| fault | example | effect |")
     assert {name.strip("`") for cell in cells for name in cell.split(", ")} == set(KINDS)

@@ -9,7 +9,7 @@ from raftkv.lab.sim import run
 from raftkv.lab.sim.checks import steps
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import parse_scenario
-from raftkv.server.node.loop import ReadyLoop
+from raftkv.server.node.applier import Applier
 from raftkv.server.node.proposals import Waiters
 from raftkv.server.node.read_index import ReadBarrier
 from raftkv.server.node.renewals import RenewalBatcher
@@ -83,7 +83,14 @@ NO_SPACE = script(
 )
 
 BUGS = [
-    ("read round", READS, KvService, "range", "not request.serializable", "request.serializable"),
+    (
+        "read round",
+        READS.replace("get k1", "list k1 k2"),
+        KvService,
+        "range",
+        "not request.serializable",
+        "request.serializable",
+    ),
     (
         "read round",
         READS,
@@ -101,7 +108,7 @@ BUGS = [
         " and applied_index >= self._index",
         "",
     ),
-    ("apply order", WRITES, ReadyLoop, "_handle_ready", "+= ready.committed", "+= ready.committed * 2"),
+    ("apply order", WRITES, Applier, "submit", "+= committed", "+= committed * 2"),
     ("apply once", WRITES, Sessions, "admit", "session.admit(sequence)", "session.admit(sequence) or True"),
     (
         "apply result",
@@ -133,7 +140,7 @@ BUGS = [
     ("housekeeping", WRITES, Waiters, "close", "-= len(waiter.data)", "-= 0"),
     ("needed file", SEGMENTS, Wal, "release", "s.last_index <= index", "s.last_index <= index + 99"),
     ("needed file", RESTART, SnapshotStore, "prune", "*self.kept)}", "*self.kept[-1:])}"),
-    ("peer addresses", JOIN, ReadyLoop, "_install_snapshot", "self._peers.addresses.learn(", "list("),
+    ("peer addresses", JOIN, Applier, "install_snapshot", "self._peers.addresses.learn(", "list("),
     ("watch events", WATCH, Watches, "_deliver", "< watcher.next_revision", "<= watcher.next_revision"),
     ("watch progress", WATCH, WatchStream, "_tick", "watches.delivered", "watches.delivered + 1"),
     ("lease renewal", LEASE, Lessor, "keep_alive", "return granted", "return granted + 1"),
@@ -192,7 +199,7 @@ def test_only_the_probe_may_touch_private_names_of_the_store():
         "probe.py",
     ]
     with pytest.raises(AssertionError, match="_apply is private"):
-        intercept(ReadyLoop, "_apply", print)
+        intercept(Applier, "_apply", print)
 
 
 def test_every_module_of_checks_is_loaded():

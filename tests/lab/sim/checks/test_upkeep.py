@@ -9,7 +9,9 @@ from raftkv.lab.sim.scenario import parse_scenario
 from raftkv.lab.sim.world.events import on
 from raftkv.raft.core import Raft
 from raftkv.server.compaction_policy import Periodic
-from raftkv.server.node.loop import ReadyLoop
+from raftkv.server.node.applier import Applier
+from raftkv.server.node.clock import Clock
+from raftkv.server.node.inbox import Inbox
 from raftkv.server.node.membership import MembershipChanges
 from raftkv.server.node.node import Node
 from raftkv.server.node.peers import Peers
@@ -80,11 +82,11 @@ ALARM = script(
 BUGS = [
     ("lease expiry", ALARM, Lessor, "_expire_due", "self._machine.alarms.check", "str"),
     ("snapshot content", BACKUP, SnapshotDraft, "finish", "self._encoder.end()", "bytes(8)"),
-    ("read round", LEASE_READS, ReadyLoop, "_next_ready", "self._tick()", "pass"),
+    ("read round", LEASE_READS, Clock, "catch_up", "self._tick()", "pass"),
     ("missed wake-up", WRITES, Proposals, "submit", "self._wake()", "pass"),
     ("missed wake-up", WRITES, ReadBarrier, "wait", "self._wake()", "pass"),
-    ("missed wake-up", WRITES, ReadyLoop, "receive", "self._wake.set()", "pass"),
-    ("missed wake-up", READS_DURING_INSTALL, ReadyLoop, "_install_snapshot", "self._wake.set()", "pass"),
+    ("missed wake-up", WRITES, Inbox, "receive", "self._wake.set()", "pass"),
+    ("missed wake-up", READS_DURING_INSTALL, Applier, "install_snapshot", "self._wake()", "pass"),
     ("missed wake-up", ALONE, Node, "_on_persisted", "self._wake.set()", "pass"),
     ("missed wake-up", SHUTDOWN, Node, "stop", "self._waiters.stop()", "pass"),
     ("housekeeping", SNAPSHOTS, Snapshotter, "applied", "self._due.set()", "pass"),

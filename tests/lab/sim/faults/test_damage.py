@@ -10,7 +10,6 @@ from typing import NamedTuple
 import pytest
 
 from raftkv.errors import ConfigError, SnapshotDamaged, StorageCorrupt
-from raftkv.lab.sim.checks.reference import LogReplay
 from raftkv.lab.sim.faults.damage import (
     DAMAGE_KINDS,
     MAX_ZEROED_SECTORS,
@@ -22,6 +21,7 @@ from raftkv.lab.sim.faults.damage import (
 from raftkv.lab.sim.scenario import Scenario
 from raftkv.lab.sim.world.disk import SECTOR_BYTES, SimDisk
 from raftkv.lab.sim.world.members import LOG, SEGMENT_BYTES, SNAPSHOTS
+from raftkv.raft import EntryKind, decode_configuration
 from raftkv.server.node.snapshots.restore import restore
 from raftkv.server.storage import recovery
 from raftkv.server.storage.snapshots import SnapshotDirectory
@@ -163,9 +163,11 @@ async def read(disk: SimDisk) -> Content:
     finally:
         await directory.close()
         await wal.close()
-    replay = LogReplay(list(restored.entries))
-    replay.machine = restored.machine
-    replay.run()
+    for entry in restored.entries:
+        if entry.kind == EntryKind.COMMAND:
+            restored.machine.apply_command(entry.index, entry.data, entry.term)
+        elif entry.kind == EntryKind.CONFIGURATION:
+            restored.machine.apply_configuration(entry.index, decode_configuration(entry.data)[1])
     state = recovered.hard_state
     last_index = recovered.base_index + len(recovered.entries)
     return Content((state.term, state.vote), last_index, restored.machine.digest())

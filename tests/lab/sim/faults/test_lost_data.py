@@ -7,7 +7,8 @@ import pytest
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.sim.faults.lost_data import CHECK
-from raftkv.lab.sim.scenario import DiskSpeed, Scenario
+from raftkv.lab.sim.run import run_scenario
+from raftkv.lab.sim.scenario import DiskSpeed, Scenario, parse_scenario
 from raftkv.lab.sim.world.events import on
 from raftkv.raft.core import Raft
 from raftkv.schema.kv import PutRequest, RangeRequest
@@ -160,14 +161,59 @@ def test_the_wiped_founder_of_a_grown_cluster_stops_when_a_peer_connects(make_cl
     founder = cluster.member(1)
     cluster.play("kill n1")
     cluster.world.replace_disk(founder)
-    founder.wiped = True
+    founder.wiped = founder.is_shut_out = True
     cluster.play("start n1")
     cluster.wait_for(lambda: founder.running is None, 2.5)  # simulated peers connect when they campaign
     cluster.put(2, b"new")
     assert (cluster.keys(2), cluster.world.failures) == ([b"new", b"old"], [])
 
 
-def test_a_disk_is_not_wiped_before_every_member_has_its_record():
+def test_a_newcomer_with_an_open_seat_is_wiped_and_begins_again(cluster):
+    cluster.play("add n4 voter", "hold n4>* append-reply for 1")
+    cluster.run(0.5)
+    cluster.restart(4, "wipe")
+    newcomer, ids = cluster.member(4), cluster.member(1).node.machine.storage_ids
+    cluster.wait_for(lambda: ids.of(4))
+    assert newcomer.wiped and ids.of(4) == newcomer.node.wal.storage_id and cluster.world.failures == []
+
+
+def test_a_newcomer_that_began_again_is_checked_like_any_leader():
+    """A check that skipped it would not know who had answered the keepalive."""
+    lines = [
+        "# raftkv scenario 1",
+        "workload api",
+        "at 3 add n4 voter",
+        "at 3 hold n4>* append-reply for 1",
+        "at 3.5 restart n4 kill for 0.1",
+        "at 3.55 wipe n4",
+        "at 6 transfer n4",
+        "at 7 c1 via n1 keepalive ID=7",
+        "heal at 8",
+    ]
+    result = run_scenario(parse_scenario("\n".join(lines)), safety_only=True)
+    assert result.passed, result.detail
+    assert result.marks["fault wipe"] == result.marks["fault transfer"] == result.completed == 1
+
+
+def test_ledger_keeps_the_entries_that_a_crashed_follower_had_not_stored(cluster):
+    slow, successor = cluster.followers
+    cluster.play(f"hung-disk n{slow} for 5", f"transfer n{successor}")
+    cluster.run(0.3)
+    ledger = cluster.world.observer.ledger
+    last = ledger.committed[len(ledger.committed) - 1]
+    assert ledger.members[slow].log.holds(last) and ledger.members[slow].hard_state.term < last.term
+    cluster.restart(slow)
+    assert last.term in ledger.entries[last.index]
+
+
+def test_any_minority_of_the_founders_is_wiped(make_cluster):
+    cluster = make_cluster(nodes=5)
+    for number in (1, 2, 3):
+        cluster.play(f"kill n{number}", f"wipe n{number}")
+    assert [number for number, member in cluster.world.members.items() if member.wiped] == [1, 2]
+
+
+def test_a_disk_is_not_wiped_before_the_cluster_is_protected():
     cluster = SimCluster()
     cluster.run(0.001)
     cluster.play("kill n2", "wipe n2")

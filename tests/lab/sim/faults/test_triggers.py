@@ -12,6 +12,7 @@ from raftkv.lab.sim.scenario import FORMAT, format_scenario, parse_scenario
 from raftkv.lab.sim.scenario_file import read_scenario
 from raftkv.lab.sim.search.shrink import shrink
 from raftkv.lab.sim.world.events import on
+from raftkv.lab.sim.world.states import STATES
 from raftkv.raft.membership import ConfigurationHistory
 from tests.lab.sim.cluster import SimCluster
 
@@ -107,7 +108,7 @@ def test_fault_for_a_missing_member_or_role_does_nothing(cluster):
 def test_every_event_happens():
     armed = "".join(f"at 0 when {event} release n9>n9\n" for event in EVENTS)
     story = """\
-workload lease
+workload api
 option snapshot-count 1
 at 2 transfer n1
 at 2.5 hold n1>* append for 0.5
@@ -117,8 +118,14 @@ at 6 transfer n2
 at 6.5 transfer n1
 at 7 isolate n3 both for 2
 at 7.1 add n5
-at 7.5 c1 via n2 grant 7 2
-at 7.6 c1 via n2 keepalive 7
+at 7.5 c1 via n2 grant ID=7 TTL=2
+at 7.6 c1 via n2 keepalive ID=7
+at 7.6 c1 via n2 range key=a
+at 7.6 c1 via n2 compact revision=1
+at 7.6 c1 via n2 role-add name=r
+at 11 pause n2 for 0.1
+at 11.5 kill n3
+at 11.6 wipe n3
 at 8.8 snapshot n1
 heal at 12 with n1 n2 n3
 """
@@ -179,6 +186,19 @@ def test_invalid_line_is_rejected_with_its_number(tmp_path, line, error):
 def test_unknown_fault_in_a_trigger_is_rejected_before_the_run():
     with pytest.raises(ConfigError, match="line 2: unknown fault 'flood'"):
         run_scenario(scenario_of("at 30 when elected flood it"))
+
+
+def test_state_fires_a_trigger_on_entry_and_if_it_holds_already():
+    lines = "at 0 when founding on n2 pause it for 0.1\nat 2 hung-disk n3 for 1\nat 2 c1 via n1 put k1 v\n"
+    lines += "at 2.5 when unsynced on n3 times 5 within 0.4 pause it for 0.01\nheal at 3"
+    result = run_scenario(scenario_of(lines), safety_only=True)
+    assert result.marks["trigger founding"] == result.marks["trigger unsynced"] == 1
+    assert result.pairs["paused while founding"] == result.pairs["paused while unsynced"] == 1
+
+
+def test_the_page_lists_every_state():
+    rows = "".join(f"| `{name}` | {state.text} |\n" for name, state in STATES.items())
+    assert rows in PAGE.read_text(encoding="utf-8")
 
 
 def test_the_page_lists_every_event():

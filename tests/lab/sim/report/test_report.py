@@ -1,21 +1,28 @@
 """Failure reports name the first wrong step, and what led to it."""
 
 import re
+from dataclasses import replace
 
 import pytest
 
-from raftkv.errors import NoLeader
+from raftkv.errors import FutureRevision, NoLeader
 from raftkv.lab.mutants.catalogue import BY_ID
 from raftkv.lab.mutants.mutant import installed
+from raftkv.lab.sim.failure import Facts
 from raftkv.lab.sim.report.explain import explain, explain_schedule
 from raftkv.lab.sim.report.headline import SENTENCES, headline
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import parse_scenario
 from raftkv.lab.sim.search.core_tier import run_batch
-from raftkv.server.node.loop import ReadyLoop
+from raftkv.server.api.batches import _Batch
+from raftkv.server.node.applier import Applier
+from raftkv.server.node.inbox import Inbox
 from raftkv.server.node.read_index import ReadBarrier
+from raftkv.server.node.tasks.lessor import Lessor
 from raftkv.server.service.kv import KvService
+from tests.lab.mutation import mutate
 from tests.lab.sim.checks.test_availability import without_step_checks  # noqa: F401
+from tests.lab.sim.checks.test_steps import REFUSED
 
 PUTS = "at 2 c1 via n1 put k1 a; at 2.1 c1 via n1 put k1 b; at 2.2 c1 via n1 put k1 c"
 
@@ -25,25 +32,27 @@ def report(lines):
     scenario = parse_scenario(head + lines.replace("; ", "\n"))
     result = run_scenario(scenario)
     assert not result.passed
-    return "\n".join([headline(result.check, result.detail), *explain(scenario, result)])
+    return "\n".join(
+        [headline(result.check, result.facts), *explain(scenario, replace(result, detail="reworded"))]
+    )
 
 
 def test_state_lost_in_a_snapshot_is_traced_to_the_restart():
     with installed(BY_ID["S5"]):
         text = report(f"{PUTS}; at 3 snapshot n2; at 3.5 kill n2; at 3.6 start n2; heal at 4 with n1 n2 n3")
     assert "first wrong state, at 3.6" in text and "the state of n2 first differs" in text
-    assert "state[sessions]" in text and ", expected " in text
+    assert "state[request ids]" in text and ", expected " in text
     assert "n2 took a snapshot" in text and "n2 restarted in term" in text
 
 
 def test_skipped_entry_is_named(monkeypatch):
-    apply = ReadyLoop._apply
+    apply = Applier._apply
 
     def skipping(self, entry):
         if self._member_id != 3 or b"skipped" not in entry.data:
             apply(self, entry)
 
-    monkeypatch.setattr(ReadyLoop, "_apply", skipping)
+    monkeypatch.setattr(Applier, "_apply", skipping)
     text = report(
         f"{PUTS}; at 2.5 c1 via n1 put k2 skipped; at 3 c1 via n1 put k1 d; heal at 4 with n1 n2 n3"
     )
@@ -91,8 +100,8 @@ def test_stuck_leader_says_what_it_waits_for():
 
 
 def test_elected_leader_is_not_reported_as_missing(monkeypatch):
-    receive = ReadyLoop.receive
-    monkeypatch.setattr(ReadyLoop, "receive", lambda self, one: one.target == 3 or receive(self, one))
+    receive = Inbox.receive
+    monkeypatch.setattr(Inbox, "receive", lambda self, one: one.target == 3 or receive(self, one))
     monkeypatch.setattr("raftkv.lab.sim.run.Availability", lambda world, parts: None)
     assert report("heal at 2 with n1 n2 n3").startswith("A leader was elected, but")
 
@@ -122,12 +131,59 @@ def test_run_that_does_not_fail_again_is_not_explained():
     assert explain(scenario, Result(0, "disruption")) == []
 
 
-def test_headline_of_a_step_check_is_its_detail():
-    detail = "n2 applied entry 7 directly after entry 5 (term 2, applied index 5)"
-    assert headline("apply order", detail) == "Member n2 applied entry 7 directly after entry 5."
+def test_failure_has_its_member_client_request_and_revision(monkeypatch):
+    mutate(monkeypatch, KvService, "range", "return response", "response.count += 1; return response")
+    lines = ["# raftkv scenario 1", "workload api", "at 2 c1 via n1 put key=a", "heal at 3"]
+    result = run_scenario(parse_scenario("\n".join([*lines, "at 2.5 c4 via n2 range key=a range_end=b"])))
+    facts = result.facts
+    assert (result.check, facts.members, facts.client, facts.revision) == ("model response", (2,), 4, 2)
+    assert facts.request.startswith("RangeRequest")
+
+
+def test_refused_command_is_shown(monkeypatch):
+    monkeypatch.undo()  # a step check finds it
+    mutate(monkeypatch, Lessor, "_expire", "_timers.set(lease, self._clock.now())", "_timers.drop(lease)")
+    text = report(f"{REFUSED}; option election-timeout 1000")
+    assert text.startswith("Member n1 has not expired lease 1")
+    assert "n1 could not append its own command" in text
+
+
+def test_half_applied_entry_is_shown(monkeypatch):
+    monkeypatch.undo()
+    txn = " ".join(f"success{{ request_put{{ key={key} }} }}" for key in "abcdef")
+    lines = [
+        "workload api",
+        "option tail-entries 1",
+        "at 1.8 stall-apply n3 for 1.5",
+        f"at 1.8 c1 via n1 txn {txn}",
+    ]
+    lines += ["at 1.9 isolate n3 both for 0.5", *["at 2 c1 via n1 put key=g"] * 3, "at 2.3 snapshot n1"]
+    with installed(BY_ID["S10"]):
+        text = report("; ".join([*lines, "heal at 4"]))
+    assert "n3 began to install a snapshot with unfinished work: it has applied a part of entry" in text
 
 
 @pytest.mark.parametrize("check", [*SENTENCES, "G-single", "KeyError in Raft.step", "rule unknown"])
 def test_headline_is_one_sentence(check):
-    sentence = headline(check, "n2: something")
+    sentence = headline(check, Facts(members=(2,)))
     assert sentence[0].isupper() and sentence.endswith(".") and ". " not in sentence
+
+
+def test_member_that_dies_of_a_request_error_fails_the_run(monkeypatch):
+    apply, errors = Applier._apply, [FutureRevision()]
+
+    def failing_once(self, entry):
+        if b"fatal" in entry.data and errors:
+            raise errors.pop()
+        apply(self, entry)
+
+    monkeypatch.setattr(Applier, "_apply", failing_once)
+    result = run_scenario(parse_scenario("# raftkv scenario 1\nat 3 c1 via n1 put k1 fatal\nheal at 4"))
+    assert result.facts.is_exception and "FutureRevision" in result.detail
+
+
+def test_report_names_the_client_and_an_old_fault_that_is_still_active(monkeypatch):
+    monkeypatch.undo()  # a step check finds it
+    mutate(monkeypatch, _Batch, "pass_barrier", "call.end(barrier.error)", "call.end(None)")
+    text = report(f"at 1.9 isolate n3 both; {PUTS}; at 5 c2 via n3 get k1; heal at 16")
+    assert "fault: isolate n3 both" in text and " from c2 at 5.0" in text

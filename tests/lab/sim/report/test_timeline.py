@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from raftkv.lab.invariants.ledger import Event, Received, Started, Step, Ticked
+from raftkv.lab.invariants.rules import RULES, Violation, at_index
 from raftkv.lab.rafttest.cluster import LongestTimeouts
 from raftkv.lab.sim.report.timeline import RunTimeline, Swimlane, record_timeline, write_page
 from raftkv.lab.sim.run import Result, run_scenario
@@ -403,12 +404,9 @@ def test_stop_discards_pending_messages_and_events(member: Member) -> None:
 @pytest.mark.parametrize(
     ("detail", "where"),
     [
-        ("entry 3 is from an older term, and was committed directly in term 4", {"lane": 0, "index": 3}),
-        ("the log of leader 2 lacks the committed entry 7 of term 3", {"lane": 1, "index": 7}),
-        ("commitIndex went from 2 to 9; the log ends at 4", {"lane": 0, "index": 9}),
-        ("matchIndex of member 2 is 5 before any reply", {"lane": 1, "index": 5}),
-        ("entries [4, 5] were applied but are not on its disk", {"lane": 0, "index": 4}),
-        ("last (term, index) is (3, 196), although its own is (3, 215)", {"lane": 0, "index": 215}),
+        (at_index(3, "in its own log"), {"lane": 0, "index": 3}),
+        (at_index(7, "in another log", log_of=2), {"lane": 1, "index": 7}),
+        ("entry 3 is only a word here", {"lane": 0}),
         ("voted for 2 and for 3 in term 4", {"lane": 0}),
     ],
 )
@@ -416,4 +414,4 @@ def test_violation_is_located_in_a_log(detail: str, where: dict[str, int]) -> No
     timeline = RunTimeline()
     for name in ("n1", "n2"):
         timeline.crashed(int(name[1:]))
-    assert timeline.locate("n1", detail) == where
+    assert timeline.locate(Violation(RULES[0], 1, detail)) == where

@@ -3,7 +3,6 @@
 import pytest
 
 from raftkv.lab.sim.api.check_watches import WatchFollower
-from raftkv.lab.sim.report.explain import _REVISION
 from raftkv.schema.kv import KeyValue
 from raftkv.schema.watch import Event, WatchCreateRequest, WatchResponse
 
@@ -30,5 +29,5 @@ def test_problem_is_named(sent, problem):
 
 
 def test_report_explains_the_revision_of_the_event_and_not_the_start_of_the_watch():
-    detail = "the watch (key d, start revision 122) never got Event (create revision 88, mod revision 126)"
-    assert _REVISION.search(detail)[1] == "126"
+    watch = WatchFollower(WatchCreateRequest(key=b"c", start_revision=2), 1, [A, B, C])
+    assert watch.due_revision == 4

@@ -1,60 +1,80 @@
-"""Steering: a campaign runs aimed seeds for what it has hit least, and these reach their targets."""
-
-from collections import Counter
+"""Steering: a campaign aims at the pairs of a state and an event that it has not seen, and reaches them."""
 
 import pytest
 
-from raftkv.lab.sim.checks.coverage import MARKS
+from raftkv.lab.mutants.catalogue import BY_ID
+from raftkv.lab.mutants.mutant import installed
+from raftkv.lab.sim.faults.trigger_events import EVENTS, PAIRED_EVENTS, pair_name
 from raftkv.lab.sim.run import run_scenario
-from raftkv.lab.sim.search.aims import (
-    AIMED_PER_ROUND,
-    AIMS,
-    FIRST_AIMED,
-    MAX_AIMS,
-    ROUND_SEEDS,
-    aim_of,
-    steered,
-)
-from raftkv.lab.sim.search.campaign import FAULTS, Job, Totals, run_seed
-from raftkv.lab.sim.search.generate import DEFAULT_KINDS
-from raftkv.lab.sim.search.patterns.timed import PATTERNS
+from raftkv.lab.sim.scenario import format_scenario
+from raftkv.lab.sim.scenario_file import read_scenario
+from raftkv.lab.sim.search.aims import AIMED_PER_ROUND, AIMED_STATES, ROUND_SEEDS, Aim, aim_of, steered
+from raftkv.lab.sim.search.campaign import Job, run_seed
+from raftkv.lab.sim.search.patterns.pairs import EVENT_RECIPES, STATE_RECIPES
+from raftkv.lab.sim.search.tiers import DEFAULT_SEED_COUNT
+from raftkv.lab.sim.world.states import STATES
 from raftkv.server.storage.replay import Replay
 from tests.lab.mutation import mutate
 
 
-def test_aims_name_known_targets_and_patterns():
-    for aim in AIMS:
-        assert set(aim.targets.split(", ")) <= {*MARKS, *FAULTS}
-        assert set(aim.kinds.split(", ")) <= {*DEFAULT_KINDS, *PATTERNS, ""}
+def test_every_state_and_event_has_a_recipe():
+    assert set(STATE_RECIPES) == set(STATES) and not set(STATES) & set(EVENTS)
+    assert set(EVENT_RECIPES) == set(PAIRED_EVENTS) <= set(EVENTS)
 
 
-def test_rounds_aim_at_what_was_not_hit_and_never_repeat_a_seed():
-    seeds = list(steered(range(4 * ROUND_SEEDS), lambda target: 0 if target == "wipe" else 1000))
-    aimed = [found[0] for found in map(aim_of, seeds) if found]
-    assert len(set(seeds)) == 4 * (ROUND_SEEDS + AIMED_PER_ROUND) and seeds[:ROUND_SEEDS] == [
-        *range(ROUND_SEEDS)
-    ]
-    assert len(aimed) == 4 * AIMED_PER_ROUND and all("wipe" in aim.targets for aim in aimed)
+@pytest.mark.parametrize("state", AIMED_STATES)
+def test_aimed_seed_spells_out_its_aim_and_is_a_valid_script(state, tmp_path):
+    aim = Aim(state, PAIRED_EVENTS, 12345)
+    assert aim_of(aim.seed) == aim
+    scenario, path = Job().scenario(aim.seed), tmp_path / "script.txt"
+    path.write_text(format_scenario(scenario), encoding="utf-8")
+    assert read_scenario(path).faults == scenario.faults
 
 
-def test_target_that_cannot_be_hit_does_not_take_every_turn():
-    seeds = steered(range(4 * ROUND_SEEDS), lambda target: 0)
-    assert len(Counter(found[0] for found in map(aim_of, seeds) if found)) == len(AIMS)
+def test_first_aim_is_the_pair_that_was_not_seen():
+    seeds = list(steered(range(ROUND_SEEDS), lambda pair: pair != "voted while dumping"))
+    assert seeds[:ROUND_SEEDS] == [*range(ROUND_SEEDS)] and len(seeds) == ROUND_SEEDS + AIMED_PER_ROUND
+    aim = aim_of(seeds[ROUND_SEEDS])
+    assert (aim.state, aim.events) == ("dumping", ("voted",))
 
 
-@pytest.mark.parametrize(
-    "number", [0, *(pytest.param(one, marks=pytest.mark.long) for one in range(1, len(AIMS)))]
-)
-def test_aimed_seeds_pass_and_hit_their_targets(number):
-    totals, targets = Totals(), AIMS[number].targets.split(", ")
-    for turn in range(30):
-        totals.add(run_seed(Job(), FIRST_AIMED + MAX_AIMS * turn + number))
-        if all(map(totals.hits, targets)):
-            break
-    assert not totals.failed and all(map(totals.hits, targets))
+def test_impossible_pair_does_not_take_every_turn():
+    seeds = list(steered(range(DEFAULT_SEED_COUNT), lambda pair: pair != "elected while half-applied"))
+    assert len(set(seeds)) == len(seeds)
+    assert {aim.state for aim in map(aim_of, seeds) if aim} == set(AIMED_STATES)
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("state", AIMED_STATES)
+def test_aimed_seeds_pass_and_stop_a_member_in_their_state(state):
+    for turn in range(10):
+        result = run_seed(Job(), Aim(state, ("stopped",), turn).seed)
+        assert result.passed, f"{result.check}: {result.detail}"
+        if pair_name(state, "stopped") in result.pairs:
+            return
+    pytest.fail(f"no member stopped while {state}")
+
+
+def is_found(state, event):
+    scenarios = (Job().scenario(Aim(state, (event,), turn).seed) for turn in range(8))
+    return any(not run_scenario(scenario, safety_only=True).passed for scenario in scenarios)
+
+
+@pytest.mark.slow
 def test_aimed_seed_finds_a_bug_in_recovery_after_a_long_truncation(monkeypatch):
     mutate(monkeypatch, Replay, "_truncate", "self.base_index = index - 1", "pass")
-    seeds = (FIRST_AIMED + MAX_AIMS * turn + 1 for turn in range(5))
-    assert any(not run_scenario(Job().scenario(seed), safety_only=True).passed for seed in seeds)
+    assert is_found("uncommitted", "truncated")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("mutant", "state", "event"),
+    [
+        ("W7", "out-of-space", "compacted"),
+        ("S10", "half-applied", "installing"),
+        ("M9", "open-seat", "voted"),
+    ],
+)
+def test_aimed_seed_finds_a_bug_that_needs_its_pair(mutant, state, event):
+    with installed(BY_ID[mutant]):
+        assert is_found(state, event)

@@ -12,12 +12,13 @@ from raftkv.errors import ConfigError
 from raftkv.lab.sim.faults.damage import DAMAGE_KINDS
 from raftkv.lab.sim.faults.driver import Driver, check_fault
 from raftkv.lab.sim.scenario import OFF, OTHERS, SAFETY_END, Scenario, format_scenario, parse_scenario
-from raftkv.lab.sim.search.generate import DEFAULT_KINDS, READS, generate_scenario, profile_named
+from raftkv.lab.sim.search.generate import DEFAULT_KINDS, generate_scenario, profile_named
+from raftkv.lab.sim.search.patterns.overlays import READS
 from raftkv.lab.sim.search.patterns.timed import PARTITIONS
 from raftkv.lab.sim.world.loop import SimLoop
 from raftkv.lab.sim.world.world import World
 
-DEFAULT = profile_named("default")
+DEFAULT = profile_named("kv")  # it has the default faults, and its requests are quicker to draw
 BEYOND = profile_named("beyond")
 QUIET = replace(DEFAULT, pause_seconds=60.0)
 """A profile with almost no operations. It generates quickly and has the same faults."""
@@ -39,7 +40,9 @@ def under_load() -> list[Scenario]:
 
 
 def kinds_of(scenario: Scenario) -> frozenset[str]:
-    return frozenset(fault.kind for fault in scenario.faults)
+    """Return the kinds of a scenario's faults. A stalled apply also counts as the fault of a trigger."""
+    stalls = ["stall-apply" for fault in scenario.faults if "stall-apply" in fault.words]
+    return frozenset(fault.kind for fault in scenario.faults).union(stalls)
 
 
 def test_same_seed_gives_the_same_scenario_and_other_seeds_differ() -> None:
@@ -91,17 +94,24 @@ def test_each_partition_is_counted_once_by_its_shape() -> None:
     loop.close()
 
 
+def test_faults_come_during_the_first_election() -> None:
+    early = [
+        one for one in generated() if any(fault.at < 0.2 and fault.kind == "crash" for fault in one.faults)
+    ]
+    assert len(early) > 3
+
+
 def test_without_kinds_there_are_no_faults() -> None:
     assert all(generate_scenario(seed, profile_named("calm")).faults == () for seed in range(20))
 
 
 def test_disabling_fault_kinds_changes_only_the_faults() -> None:
-    """Each aspect has its own random stream. Only a long fault also changes the operations, on purpose."""
+    """Each aspect has its own random stream. A few patterns also change or add operations, on purpose."""
     default = profile_named("default")
-    faulty = generate_scenario(5, replace(default, kinds={**default.kinds, "long fault": 0.0}))
+    faulty = generate_scenario(5, replace(default, kinds={**default.kinds, "long fault": 0.0, "pairs": 0.0}))
     calm = generate_scenario(5, profile_named("calm"))
     assert (calm.operations, calm.network, calm.disk, calm.heal) == (
-        faulty.operations,
+        tuple(one for one in faulty.operations if one.via in faulty.members),
         faulty.network,
         faulty.disk,
         faulty.heal,

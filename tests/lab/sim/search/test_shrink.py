@@ -39,7 +39,7 @@ NEEDED_OPERATION = Operation(9.456, "c2", "n1", ("put", "k3", "c2.7"))
 
 def large() -> Scenario:
     """Return a large scenario that includes the needed fault and operation."""
-    scenario = generate_scenario(3, profile_named("default"), 5)
+    scenario = generate_scenario(3, profile_named("kv"), 5)
     faults = (*scenario.faults, NEEDED_FAULT)
     operations = (*scenario.operations, NEEDED_OPERATION)
     network = Conditions(0.001, 0.02, loss=0.01)

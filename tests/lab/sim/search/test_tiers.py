@@ -7,18 +7,16 @@ import pytest
 from raftkv.lab.sim.search.campaign import Job
 from raftkv.lab.sim.search.generate import PROFILES
 from raftkv.lab.sim.search.tiers import CYCLE, DEFAULT_SEED_COUNT, ROTATION, SIZES, Tier, plan_of
-from raftkv.lab.workloads import NAMES
-from raftkv.lab.workloads.lock import UNFENCED
 
 WHOLE_NODE = (Tier.LIGHT, Tier.HEAVY)
 
 
-def test_default_campaign_has_every_tier_and_runs_the_workloads_evenly():
+def test_default_campaign_has_every_tier_and_the_model_judges_every_run():
     plans = [plan_of(seed) for seed in range(DEFAULT_SEED_COUNT)]
     assert {plan.tier for plan in plans} == set(Tier)
     light = Counter(plan.profile.name for plan in plans if plan.tier is Tier.LIGHT)
-    assert light.keys() >= {*NAMES, "lease-reads", "beyond"} - {UNFENCED}
-    assert max(light.values()) - min(light.values()) <= 1
+    assert light.keys() == set(ROTATION)
+    assert {plan.profile.workloads for plan in plans} == {("api",), ("sessions",)}
     assert all({3, 5} <= {plan.nodes for plan in plans if plan.tier is tier} for tier in WHOLE_NODE)
 
 
@@ -54,4 +52,4 @@ def test_other_profiles_run_unchanged_on_three_members():
 def test_light_runs_have_a_fraction_of_the_load():
     light, heavy = (Job(tier.value, nodes=3) for tier in WHOLE_NODE)
     assert light.plan(0).profile.light and not heavy.plan(0).profile.light
-    assert 0 < len(light.scenario(0).operations) < len(heavy.scenario(0).operations) / 4
+    assert 0 < len(light.scenario(0).operations) < len(heavy.scenario(0).operations) / 2

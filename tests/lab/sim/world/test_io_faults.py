@@ -227,11 +227,11 @@ def test_raftkv_survives_a_fault_at_every_disk_call(activity: str, outcome: str)
 def test_read_error_taken_for_the_end_of_the_log_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     read_image = recovery._read_image
 
-    async def forgiving(segment, end):
+    async def forgiving(file, size, end):
         try:
-            return await read_image(segment, end)
+            return await read_image(file, size, end)
         except StorageError:
-            return recovery._Image(b"", 0, segment.size)
+            return recovery._Image(b"", 0, size)
 
     scenario = script("at 3 kill n1", "at 3 io-error n1 read segment 0 eio", "at 3.1 start n1")
     survives(scenario)

@@ -31,12 +31,13 @@ EXCUSED = {
     "set through Sizes or tiny-slices": """
         raft.progress:MAX_APPEND_BYTES raft.progress:MAX_APPEND_ENTRIES raft.core:MAX_APPEND_BYTES
         raft.core:MAX_APPEND_ENTRIES storage.wal:SEGMENT_BYTES node.snapshots.store:CHUNK_BYTES
-        state.mvcc.slicing:SLICE_KEYS node.loop:SLICE_KEYS state.mvcc.write_txn:SLICE_KEYS
+        state.mvcc.slicing:SLICE_KEYS node.applier:SLICE_KEYS state.mvcc.write_txn:SLICE_KEYS
         state.mvcc.txn:SLICE_KEYS""",
     "not run by the simulated node": """
         node.display:MAX_COMMANDS node.display:MAX_SHOWN_BYTES node.display:MAX_TEXT_CHARS
         node.display:MAX_DECODED_BYTES
         raft.figure2:MAX_ENTRIES storage.disk:* storage.inspection:* runtime.gc:* runtime.metrics:*
+        storage.segments:TAIL_BYTES
         node.tasks.compactor:SLICES_PER_GC Config:max_waiting_logins service.kv:RANGE_CHUNK_BYTES""",
     "fixed by a file format": """
         storage.records:* storage.snapshot_format:* storage.segments:SEQUENCE_DIGITS

@@ -5,6 +5,6 @@ nothing and draw no random numbers, and therefore do not change a run. Each of t
 checks to ``base.CHECKS`` when it is imported.
 """
 
-from raftkv.lab.sim.checks.steps import apply, duties, housekeeping, leases, reads, recovery, watch
+from raftkv.lab.sim.checks.steps import apply, calls, duties, housekeeping, leases, reads, recovery, watch
 
-__all__ = ["apply", "duties", "housekeeping", "leases", "reads", "recovery", "watch"]
+__all__ = ["apply", "calls", "duties", "housekeeping", "leases", "reads", "recovery", "watch"]

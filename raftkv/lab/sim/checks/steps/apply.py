@@ -7,13 +7,15 @@ from typing import Any, NamedTuple
 
 from raftkv.errors import RequestError
 from raftkv.lab.invariants.hooks import intercept
-from raftkv.lab.sim.checks.reference import Reference
+from raftkv.lab.sim.api.content import difference_from_model
+from raftkv.lab.sim.api.history import History, history_of
 from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
-from raftkv.lab.sim.world.world import World
+from raftkv.lab.sim.difference import difference
 from raftkv.raft import Entry, EntryKind, Snapshot
 from raftkv.server.node.proposals import Waiter
 from raftkv.server.state.commands import Command, RequestId
 from raftkv.server.state.machine import Applied
+from raftkv.text.values import plain
 
 ORDER = "apply order"
 AGREEMENT = "apply result"
@@ -22,38 +24,22 @@ RESPONSE = "apply response"
 RESTORED = "restored state"
 
 
-class EntrySummary(NamedTuple):
-    """A cheap summary of an entry's result and of the state after it, which is equal on all members."""
+class StateSummary(NamedTuple):
+    """The parts of a state that are cheap enough to compare with the model after every entry."""
 
     revision: int
     compact_revision: int
     keys: int
     leases: int
     auth_revision: int
-    duplicate: bool
-    error: str
-
-
-class ApplyHistory:
-    """The first observed outcome of each entry, and the entry that executed each request."""
-
-    def __init__(self, _world: World) -> None:
-        self.outcomes: dict[int, tuple[EntrySummary, str]] = {}  # by index, with the member's name
-        self.executed: dict[RequestId, Entry] = {}
-        self.newest: dict[int, RequestId] = {}  # by member
-
-    def revision_at(self, index: int) -> int:
-        """Return the store's revision after an entry, or 0 if no member has applied it."""
-        known = self.outcomes.get(index)
-        return known[0].revision if known is not None else 0
 
 
 @step_check
 class ApplyCheck(StepCheck):
-    """Follows one incarnation's state machine."""
+    """Compares one incarnation's state machine with the model."""
 
     def start(self) -> None:
-        self._history, self._machine = self.world.get(ApplyHistory), self.node.machine
+        self._machine = self.node.machine
         self._index = self.probe.index
         self._result: Applied | None = None
         self._applying: Entry | None = None
@@ -65,11 +51,26 @@ class ApplyCheck(StepCheck):
 
     def applying(self, entry: Entry) -> None:
         if entry.index != self._index + 1:
-            self.fail(ORDER, f"applied entry {entry.index} directly after entry {self._index}")
+            self.fail(
+                ORDER,
+                f"applied entry {entry.index} directly after entry {self._index}",
+                log_index=entry.index,
+            )
         elif not self.committed.holds(entry):
-            self.fail(ORDER, f"applied entry {entry.index} of term {entry.term}, which is not committed")
-        elif self._applying and self._machine.store.revision != self._history.revision_at(self._index):
-            self.fail(ORDER, f"exposed a new revision before entry {entry.index} was fully applied")
+            self.fail(
+                ORDER,
+                f"applied entry {entry.index} of term {entry.term}, which is not committed",
+                log_index=entry.index,
+            )
+        elif (
+            self._applying
+            and self._machine.store.revision != history_of(self.world).states[self._index].store.revision
+        ):
+            self.fail(
+                ORDER,
+                f"exposed a new revision before entry {entry.index} was fully applied",
+                log_index=entry.index,
+            )
         self._result, self._applying = None, entry
 
     def applied(self, entry: Entry) -> None:
@@ -84,56 +85,63 @@ class ApplyCheck(StepCheck):
         resolve(result)
 
     def _check_outcome(self, entry: Entry, result: Applied | None) -> None:
-        machine, store = self._machine, self._machine.store
-        outcome = EntrySummary(
+        if result is not None and self._awaited.get(result.request_id, ()) is None:
+            self._awaited[result.request_id] = result, entry
+        if self.world.failures:
+            return  # the entry may not be in the committed log
+        history = history_of(self.world)
+        if result is not None and entry.kind == EntryKind.COMMAND:
+            self._check_result(entry, result, history)
+        machine, store, model = self._machine, self._machine.store, history.states[entry.index]
+        found = StateSummary(
             store.revision,
             store.compact_revision,
             store.live_keys,
             len(machine.leases),
             machine.auth.revision,
-            result is not None and result.duplicate,
-            type(result.error).__name__ if result is not None and result.error is not None else "",
         )
-        if result is not None and self._awaited.get(result.request_id, ()) is None:
-            self._awaited[result.request_id] = result, entry
-        if (known := self._history.outcomes.get(entry.index)) is None:
-            self._history.outcomes[entry.index] = outcome, self.member.name
-            self._check_effect(entry, outcome)
-            if result is not None and entry.kind == EntryKind.COMMAND:
-                self._check_once(entry, result)
-        elif known[0] != outcome:
-            differences = zip(EntrySummary._fields, outcome, known[0], strict=True)
-            field, own, other = next(one for one in differences if one[1] != one[2])
-            found = f"{field.replace('_', ' ')} {own!r} after entry {entry.index}"
-            self.fail(AGREEMENT, f"has {found}, where {known[1]} had {other!r}")
+        expected = StateSummary(
+            model.store.revision,
+            model.store.compact_revision,
+            len(model.store.now),
+            len(model.leases),
+            model.auth.revision,
+        )
+        if problem := difference(found, expected, "state"):
+            self.fail(
+                AGREEMENT,
+                f"differs from the model after entry {entry.index}: {problem}",
+                log_index=entry.index,
+            )
 
-    def _check_effect(self, entry: Entry, outcome: EntrySummary) -> None:
-        if (known := self._history.outcomes.get(entry.index - 1)) is None:
-            return
-        before = known[0]
-        if not 0 <= outcome.revision - before.revision <= 1:
-            change = f"from revision {before.revision} to {outcome.revision}"
-            self.fail(AGREEMENT, f"went {change} with the single entry {entry.index}")
-        elif (outcome.duplicate or outcome.error) and outcome[:5] != before[:5]:
-            why = outcome.error or "a duplicate"
-            self.fail(AGREEMENT, f"changed its state with entry {entry.index}, which it rejected as {why}")
-
-    def _check_once(self, entry: Entry, result: Applied) -> None:
-        history, request = self._history, result.request_id
-        first = history.executed.get(request)
-        newest = history.newest.get(request.member)
-        is_newest = newest is None or request > newest
-        if first is not None and first.data != entry.data:
-            self.fail(ONCE, f"found one request id on the different entries {first.index} and {entry.index}")
-        elif result.duplicate:
-            if is_newest:
-                self.fail(ONCE, f"dropped the new request in entry {entry.index} as a duplicate")
-        elif first is not None:
-            self.fail(ONCE, f"executed the request of entry {first.index} again in entry {entry.index}")
-        else:
-            history.executed[request] = entry
-            if is_newest:
-                history.newest[request.member] = request
+    def _check_result(self, entry: Entry, result: Applied, history: History) -> None:
+        first = history.request_ids.index_of(result.request_id)
+        if first and history.entries[first - 1].data != entry.data:
+            self.fail(
+                ONCE,
+                f"found one request id on the different entries {first} and {entry.index}",
+                log_index=entry.index,
+            )
+        elif result.duplicate and first == entry.index:
+            self.fail(
+                ONCE, f"dropped the new request in entry {entry.index} as a duplicate", log_index=entry.index
+            )
+        elif not result.duplicate and first != entry.index:
+            self.fail(
+                ONCE,
+                f"executed the request in entry {entry.index}, which is a duplicate",
+                log_index=entry.index,
+            )
+        elif (write := history.writes.get(entry.index)) is not None:
+            found = type(result.error).__name__ if result.error else "success"
+            expected = write.result.__name__ if isinstance(write.result, type) else "success"
+            if found != expected:
+                self.fail(
+                    AGREEMENT,
+                    f"applied entry {entry.index} with {found}, but the model gives {expected}",
+                    log_index=entry.index,
+                    request=plain(write.command.request),
+                )
 
     def _open(
         self, open_: Callable[..., Waiter], request: RequestId, data: bytes, command: Command | None = None
@@ -157,7 +165,11 @@ class ApplyCheck(StepCheck):
         result, entry = known
         is_own = result.error is error and (error is not None or result.response is future.result())
         if entry.data != data or result.duplicate or not is_own:
-            self.fail(RESPONSE, f"answered the request in entry {entry.index} with another result")
+            self.fail(
+                RESPONSE,
+                f"answered the request in entry {entry.index} with another result",
+                log_index=entry.index,
+            )
 
     def _on_applied(self, on_applied: Callable[[Snapshot], None], applied: Snapshot) -> None:
         if applied.index != self._index:
@@ -171,7 +183,9 @@ class ApplyCheck(StepCheck):
         self._compare_state("installed")
 
     def _compare_state(self, verb: str) -> None:
-        if found := self.world.get(Reference).difference(self._machine, self._index):
+        if found := difference_from_model(self._machine, self._index, history_of(self.world)):
             self.fail(
-                RESTORED, f"{verb} a snapshot that differs from the log at index {self._index}: {found}"
+                RESTORED,
+                f"{verb} a snapshot that differs from the log at index {self._index}: {found}",
+                log_index=self._index,
             )

@@ -1,8 +1,9 @@
 """The base class of step checks, and the list of those that every run attaches."""
 
-from typing import Any, TypeVar
+from typing import Any, TypeVar, Unpack
 
 from raftkv.lab.invariants.own_core import audit
+from raftkv.lab.sim.failure import FactFields
 from raftkv.lab.sim.world.events import Listener, subscribe
 from raftkv.lab.sim.world.members import Member, Startup
 from raftkv.lab.sim.world.probe import Probe
@@ -12,6 +13,13 @@ from raftkv.server.node.observer import StepObserver
 Check = TypeVar("Check", bound="StepCheck")
 
 CHECKS: list[type["StepCheck"]] = []
+
+NOTICED_LATER = (
+    *("missed wake-up", "housekeeping", "lease overdue", "leader with a bad disk", "message storm"),
+    *("recovered log", "restored state", "peer addresses", "wiped member accepted"),
+    *("periodic task", "call options"),
+)
+"""The step checks that see the result of an earlier step, or of one that was not taken."""
 
 
 def step_check(cls: type[Check]) -> type[Check]:
@@ -27,7 +35,11 @@ class StepCheck(StepObserver):
     """
 
     for_wiped = False
-    """Whether it checks only members with a wiped disk, which are not part of the cluster's history."""
+    """Whether it checks only members with a wiped disk.
+
+    The other checks skip a wiped member that is shut out, since it is not part of the cluster's history. They
+    do apply to one that was wiped in an open seat: it begins again, and may even become the leader.
+    """
 
     def __init__(self, probe: Probe, startup: Startup, others: dict[type, Any], *, is_own_core: bool) -> None:
         self.probe, self.startup, self.is_own_core, self._others = probe, startup, is_own_core, others
@@ -43,11 +55,16 @@ class StepCheck(StepObserver):
         check: Check = self._others[cls]
         return check
 
-    def fail(self, check: str, problem: str) -> None:
+    def fail(self, check: str, problem: str, **facts: Unpack[FactFields]) -> None:
         """Fail the run. ``problem`` continues a sentence that starts with the member's name."""
-        if self.probe.incarnation.alive:
-            where = f"term {self.node.status().term}, applied index {self.probe.index}"
-            self.world.fail(check, f"{self.member.name} {problem} ({where})")
+        if not self.probe.incarnation.alive:
+            return
+        others = [number for number in facts.get("members", ()) if number != self.member.number]
+        facts["members"] = (self.member.number, *others)
+        facts["summary"] = f"Member {self.member.name} {problem}."
+        facts["is_wrong_step"] = check not in NOTICED_LATER
+        where = f"term {self.node.status().term}, applied index {self.probe.index}"
+        self.world.fail(check, f"{self.member.name} {problem} ({where})", **facts)
 
 
 class StepChecks(Listener):
@@ -60,10 +77,11 @@ class StepChecks(Listener):
     def recovered(self, member: Member, startup: Startup) -> None:
         probe, checks = Probe(self._world, member), dict[type, StepCheck]()
         interval = probe.node.config.heartbeat_interval / 1000
-        is_own = not member.wiped and audit(startup.core, lambda: probe.local_time() / interval)
-        self._world.applies("invariants of raftkv's own core", is_own or member.wiped)
+        is_own = not member.is_shut_out and audit(startup.core, lambda: probe.local_time() / interval)
+        self._world.applies("invariants of raftkv's own core", is_own or member.is_shut_out)
         for cls in CHECKS:
-            if cls.for_wiped == member.wiped:
+            applies = member.wiped if cls.for_wiped else not member.is_shut_out
+            if applies:
                 checks[cls] = cls(probe, startup, checks, is_own_core=is_own)
         for check in checks.values():
             check.start()

@@ -11,22 +11,27 @@ from math import inf
 from typing import Any
 
 from raftkv.lab.invariants.hooks import intercept
+from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
 from raftkv.lab.sim.checks.steps.reads import ROUND
+from raftkv.lab.sim.failure import CheckFailed
 from raftkv.lab.sim.faults.lost_data import CHECK as WIPED
 from raftkv.lab.sim.world.members import Member
-from raftkv.lab.sim.world.world import CheckFailed, World
-from raftkv.raft import Message, Role, Status
+from raftkv.lab.sim.world.world import World
+from raftkv.raft import Entry, EntryKind, Message, Role, Status
+from raftkv.raft.messages import PreVoteReply, RequestVoteReply
 from raftkv.raft.quorum import acknowledged_by_majority, is_majority
 from raftkv.schema.maintenance import AlarmType
 from raftkv.server.node import transfer
-from raftkv.server.state.cluster_version import SUPPORTED_LEVEL, WITH_STORAGE_IDS
+from raftkv.server.state.cluster_version import SUPPORTED_LEVEL, WITH_NAMED_VOTERS, WITH_STORAGE_IDS
+from raftkv.server.state.commands import RecordStorage, cluster_record_in
 
 WAKE_UP = "missed wake-up"
 BAD_DISK = "leader with a bad disk"
 RECORDS = "member records"
 STORM = "message storm"
 PEERS = "peer addresses"
+VOTING = "voting rule"
 
 MAX_MESSAGES = 5_000
 MAX_MESSAGES_PER_OPERATION = 4
@@ -177,6 +182,41 @@ class RefusalCheck(StepCheck):
 
 
 @step_check
+class VotingRuleCheck(StepCheck):
+    """Checks that only the sponsor counts the vote of an open seat, which a wiped member could have taken."""
+
+    def start(self) -> None:
+        self._is_sponsor = False
+        intercept(self.probe.core, "step", self._step)
+
+    def applied(self, entry: Entry) -> None:
+        if self.world.observer.ledger.leaders.get(entry.term) != self.member.number:
+            self._is_sponsor = False
+        elif self.node.is_leader():
+            self._is_sponsor = True
+
+    def _step(self, step: Callable[[Message], None], message: Message) -> None:
+        is_vote = isinstance(message, PreVoteReply | RequestVoteReply) and message.granted
+        if is_vote and not self.world.failures and not self._may_count(message.source):
+            problem = f"counted the vote of n{message.source}, whose storage id is not in its log"
+            self.fail(VOTING, problem, members=(message.source,))
+        step(message)
+
+    def _may_count(self, voter: int) -> bool:
+        status, cluster = self.node.status(), history_of(self.world).states[self.probe.index].cluster
+        voters, log = status.configuration.voters, status.log
+        if voter in cluster.storage_ids or voter not in voters:
+            return True
+        if cluster.level < WITH_NAMED_VOTERS or len(voters) <= 2 or log.first_index > self.probe.index + 1:
+            return True
+        if self._is_sponsor:
+            return True
+        rest = log.slice(self.probe.index + 1, log.last_index) if self.probe.index < log.last_index else ()
+        records = [cluster_record_in(entry.data) for entry in rest if entry.kind == EntryKind.COMMAND]
+        return any(isinstance(record, RecordStorage) and record.member == voter for record in records)
+
+
+@step_check
 class PeerCheck(StepCheck):
     """Checks that the transport has each peer's current URLs. The simulated network itself needs none."""
 
@@ -223,4 +263,8 @@ def check_records(world: World, members: Sequence[Member]) -> None:
         elif member.number not in listed or listed[member.number].name != member.name:
             missing = "its name and client URLs"
         if missing:
-            world.fail(RECORDS, f"{member.name} is healthy, but the cluster has not recorded {missing}")
+            world.fail(
+                RECORDS,
+                f"{member.name} is healthy, but the cluster has not recorded {missing}",
+                members=(member.number,),
+            )

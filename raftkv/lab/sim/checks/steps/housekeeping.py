@@ -5,6 +5,7 @@ reaches. So the checks require that a background task has no work left when it g
 """
 
 from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
 from math import inf
 from typing import Any
 
@@ -12,6 +13,7 @@ from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
 from raftkv.lab.sim.world.events import on
 from raftkv.lab.sim.world.members import SNAPSHOTS
+from raftkv.lab.sim.world.world import DURATIONS
 from raftkv.raft import Entry, Part, Snapshot
 from raftkv.schema.kv import CompactionRequest
 from raftkv.schema.maintenance import AlarmRequest, AlarmType
@@ -23,6 +25,7 @@ from raftkv.trace import Event, SnapshotFailed, SnapshotTaken
 CHECK = "housekeeping"
 CORRUPTION = "corruption check"
 COMPACTION = "automatic compaction"
+PERIODIC = "periodic task"
 
 ROUNDING_SECONDS = 0.001
 
@@ -214,3 +217,37 @@ class AutoCompactionCheck(StepCheck):
                 age = f"which is only {now - since:.3f} s old; the retention is {self._retention:g} s"
                 self.fail(COMPACTION, f"compacts to revision {request.revision}, {age}")
         return propose(request)
+
+
+@step_check
+class PeriodicTaskCheck(StepCheck):
+    """Checks that a leader runs the tasks that its options turn on, at least once in two of their periods."""
+
+    def start(self) -> None:
+        options = self.world.scenario.options
+        self._periods = {name: int(options[name]) for name in DURATIONS if int(options.get(name, 0))}
+        self._idle_ticks = dict.fromkeys(self._periods, 0)  # a task is missing here while it runs
+        if self._periods:
+            intercept(self.node, "propose_internal", self._propose)
+            intercept(self.node.corruption_check, "checksums", partial(self._run, "corruption-check-seconds"))
+
+    def _propose(self, propose: Callable[[Any], Any], request: Any) -> Any:
+        if isinstance(request, CompactionRequest):
+            return self._run("auto-compaction-seconds", partial(propose, request))
+        return propose(request)
+
+    async def _run(self, option: str, task: Callable[[], Awaitable[Any]]) -> Any:
+        del self._idle_ticks[option]
+        try:
+            return await task()
+        finally:
+            self._idle_ticks[option] = 0
+
+    def ticked(self) -> None:
+        for option, ticks in self._idle_ticks.items():
+            is_leading = (
+                self.node.is_leader() and self.committed.term_before(self.probe.index) == self.node.term
+            )
+            self._idle_ticks[option] = ticks + 1 if is_leading else 0
+            if (seconds := (ticks - 1) * self.interval) > 2 * self._periods[option]:
+                self.fail(PERIODIC, f"has led for {seconds:.1f} s without the task of option {option}")

@@ -1,6 +1,7 @@
 """Step checks of the lessor: who may renew and expire a lease, and when.
 
-Times are read from the leader's own clock, so the bounds are exact whatever its drift and jumps.
+The leases are the model's. Times are read from the leader's own clock, so the bounds are exact whatever its
+drift and jumps.
 """
 
 from collections.abc import Awaitable, Callable
@@ -8,17 +9,21 @@ from dataclasses import dataclass
 from typing import Any
 
 from raftkv.lab.invariants.hooks import intercept
+from raftkv.lab.sim.api.history import history_of
+from raftkv.lab.sim.api.model import Lease
 from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
 from raftkv.lab.sim.checks.steps.reads import Arrival, ReadCheck
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import Entry, Role, Snapshot
 from raftkv.schema.maintenance import AlarmType
-from raftkv.server.node.leader_rpc import KeepAlive, TimeToLive
-from raftkv.server.state.commands import ExpireLease, decode_command
+from raftkv.server.node.leader_rpc import KeepAlive, KeepAliveBatch, TimeToLive
+from raftkv.server.node.tasks import lessor as lessor_limits
+from raftkv.server.state.commands import CheckpointLeases, ExpireLease
 
 EXPIRY = "lease expiry"
 RENEWAL = "lease renewal"
 OVERDUE = "lease overdue"
+CHECKPOINT = "lease checkpoint"
 
 EXPIRY_CHECK_SECONDS = 0.5
 """Seconds between two of the lessor's checks for expired leases."""
@@ -40,6 +45,9 @@ class _Timer:
     seconds: int
     grace: float = 0.0
     healthy_ticks: int = 0  # consecutive, since the last keepalive or attempt to expire a lease
+    unsaved_ticks: int = 0  # healthy ones, since the last keepalive or checkpoint
+    is_renewing: bool = False  # whether a keepalive has arrived since
+    restored: int = 0  # the most seconds that an entry has given it since, by changing its checkpoint
     expired: bool = False
 
 
@@ -60,9 +68,7 @@ class LeaseCheck(StepCheck):
         self._grace = self.node.config.election_timeout / 1000
         self._term = 0  # in which the timers were started
         self._timers: dict[int, _Timer] = {}
-        self._granted_at: dict[int, int] = {}  # by lease: the index of its grant
-        self._counts = (0, 0)  # grants and revocations
-        self._expiries = 0
+        self._leases: dict[int, Lease] = {}
         self._corrupt_ticks = 0  # since the CORRUPT alarm was raised; a round of expiries may still finish
         self._read_leases()
         intercept(lessor, "keep_alive", self._keep_alive)
@@ -75,44 +81,48 @@ class LeaseCheck(StepCheck):
         return status.term if status.role is Role.LEADER else 0
 
     def leader_changed(self, leader: int, term: int) -> None:
-        leases, now = self._machine.leases, self.probe.local_time()
         self._term = term if leader == self.node.member_id else 0
-        inherited = leases.ids() if self._term else []
-        self._timers = {lease: _Timer(now, leases.remaining(lease), self._grace) for lease in inherited}
+        self._timers = {}
+        if self._term:
+            for number, lease in self._leases.items():
+                self._timers[number] = _Timer(self.probe.local_time(), lease.seconds, self._grace)
 
     def applied(self, entry: Entry) -> None:
-        leases = self._machine.leases
-        if leases.expiries != self._expiries:
-            self._check_applied_expiry(entry)
-        if self._counts != (leases.grants, leases.revocations):
-            self._read_leases()
+        self._read_leases()
 
     def installed(self, snapshot: Snapshot) -> None:
         self._read_leases()
 
     def _read_leases(self) -> None:
-        leases = self._machine.leases
-        self._counts, self._expiries = (leases.grants, leases.revocations), leases.expiries
-        before, self._granted_at = self._granted_at, {row[0]: row[3] for row in leases.content()}
-        self._timers = {lease: timer for lease, timer in self._timers.items() if lease in leases}
-        for lease, index in self._granted_at.items():
-            if self._term and before.get(lease) != index:
-                self._timers[lease] = _Timer(self.probe.local_time(), leases.remaining(lease))
-
-    def _check_applied_expiry(self, entry: Entry) -> None:
-        request = decode_command(entry.data).request
-        if not isinstance(request, ExpireLease):
+        if self.world.failures:
+            return  # the member may be ahead of the committed log
+        before, self._leases = self._leases, history_of(self.world).states[self.probe.index].leases
+        if not self._term or before == self._leases:
             return
-        if request.term != entry.term:
-            problem = f"expired lease {request.id} in term {entry.term} for the leader of term {request.term}"
-            self.fail(EXPIRY, problem)
-        elif self._granted_at.get(request.id, 0) > request.seen:
-            self.fail(EXPIRY, f"applied the expiry of an earlier lease with id {request.id} to a new one")
+        self._timers = {number: timer for number, timer in self._timers.items() if number in self._leases}
+        for number, lease in self._leases.items():
+            if number not in before or before[number].index != lease.index:
+                self._timers[number] = _Timer(self.probe.local_time(), lease.ttl)
+            elif (timer := self._timers.get(number)) is not None:
+                timer.restored = max(timer.restored, lease.seconds)
 
     def refused(self, command: object) -> None:
         if isinstance(command, ExpireLease):
             self.world.hit("lease expiry refused")
             self._attempted(command)
+        elif isinstance(command, CheckpointLeases):
+            self._check_checkpoints(command)
+
+    def _check_checkpoints(self, command: CheckpointLeases) -> None:
+        """Check that a checkpoint holds the time that its lease has left, rounded up. 0 clears one."""
+        for checkpoint in command.checkpoints:
+            lease, seconds = checkpoint.ID, checkpoint.remaining_TTL
+            if not seconds or lease not in self._timers:
+                continue
+            self._timers[lease].unsaved_ticks = 0
+            left = self.node.lessor.seconds_left(lease)
+            if not left - ROUNDING_SECONDS <= seconds <= left + 1:
+                self.fail(CHECKPOINT, f"saved {seconds} s for lease {lease}, which has {left:.3f} s left")
 
     def _attempted(self, command: ExpireLease) -> None:
         if self._corrupt_ticks > 1:
@@ -126,13 +136,15 @@ class LeaseCheck(StepCheck):
 
     def _check_not_early(self, lease: int, timer: _Timer, left: float) -> None:
         """Check that a lease has had its time when it expires in ``left`` seconds."""
-        seconds = min(timer.seconds, self._machine.leases.remaining(lease)) + timer.grace
+        seconds = min(timer.seconds, self._leases[lease].seconds) + timer.grace
         lasts = self.probe.local_time() + max(0.0, left) - timer.since
         if lasts < seconds - ROUNDING_SECONDS:
             start = "its election" if timer.grace else "the last grant or renewal"
             self.fail(EXPIRY, f"expires lease {lease} {lasts:.3f} s after {start}, instead of {seconds:g} s")
 
     def proposed(self, command: object) -> None:
+        if isinstance(command, CheckpointLeases):
+            self._check_checkpoints(command)
         if not isinstance(command, ExpireLease):
             return
         self._attempted(command)
@@ -163,18 +175,20 @@ class LeaseCheck(StepCheck):
         for lease in leases:
             if (timer := self._timers.get(lease)) is not None:
                 timer.grace, timer.healthy_ticks = 0.0, 0  # the lessor restarts its timer on arrival
+                timer.unsaved_ticks, timer.is_renewing = 0, True
         return self._reads.arrival(), self._leading_term()
 
     def _check_renewal(self, lease: int, seconds: int, arrival: Arrival, term: int) -> None:
         self._answers.append((KeepAlive(lease), seconds))
         self._check_leader(term, f"answered a keepalive of lease {lease}")
         self._reads.check(arrival, f"a keepalive of lease {lease}")
-        granted, timer = self._machine.leases.granted(lease) or 0, self._timers.get(lease)
+        granted = self._leases[lease].ttl if lease in self._leases else 0
+        timer = self._timers.get(lease)
         if seconds != granted:
             self.fail(RENEWAL, f"renewed lease {lease} for {seconds} s, but its TTL is {granted} s")
         elif timer is not None and timer.expired:
             self.fail(RENEWAL, f"renewed lease {lease} after it had decided to expire it")
-        elif seconds and self._machine.leases.has_checkpoint(lease):
+        elif seconds and self._leases[lease].remaining:
             self.fail(RENEWAL, f"renewed lease {lease}, but left a shorter checkpoint for the next leader")
         elif seconds:
             self._timers[lease] = _Timer(self.probe.local_time(), seconds)
@@ -191,9 +205,16 @@ class LeaseCheck(StepCheck):
         """Check that retries, batches and the wire return a leader's fresh answer to this very request."""
         first = len(self._answers)
         answer = await forward(request)
-        given = [one for asked, one in self._answers[first:] if repr(asked) == repr(request)]
-        if (tuple(answer) if isinstance(answer, list) else answer) not in given:
-            self.fail(RENEWAL, f"returned {answer} for {request}, but leaders have answered {given}")
+        parts = [(request, tuple(answer) if isinstance(answer, list) else answer)]
+        if isinstance(request, KeepAliveBatch):
+            ttls = zip(request.leases, answer, strict=True)
+            parts = [(KeepAlive(lease), ttl) for lease, ttl in ttls if ttl is not None]
+        for part, result in parts:
+            given = [
+                one for asked, one in self._answers[first:] if type(asked) is type(part) and asked == part
+            ]
+            if result not in given:
+                self.fail(RENEWAL, f"returned {result} for {part}, but leaders have answered {given}")
         return answer
 
     def _check_leader(self, term: int, did: str) -> None:
@@ -210,14 +231,34 @@ class LeaseCheck(StepCheck):
         rate = (EXPIRY_CHECK_SECONDS + interval) / (EXPIRY_CHECK_SECONDS + 2 * interval)
         for lease, timer in self._timers.items():
             if not timer.expired:
-                self._check_not_early(lease, timer, self.node.lessor.seconds_left(lease))
+                left = self.node.lessor.seconds_left(lease)
+                self._check_not_early(lease, timer, left)
+                self._check_not_extended(lease, timer, left)
+                timer.unsaved_ticks = timer.unsaved_ticks + 1 if is_healthy else 0
+                self._check_saved(lease, timer, timer.unsaved_ticks * interval * rate)
             timer.healthy_ticks = timer.healthy_ticks + 1 if is_healthy else 0
-            seconds, ttl = timer.healthy_ticks * interval, self._machine.leases.granted(lease) or 0
+            seconds, ttl = timer.healthy_ticks * interval, self._leases[lease].ttl
             if seconds * rate > (RETRY_SECONDS if timer.expired else ttl + self._grace) + MAX_LATE_SECONDS:
                 since = "its last attempt" if timer.expired else "its last renewal"
                 problem = f"has not expired lease {lease} with TTL {ttl} s, {seconds:.1f} s after {since}"
                 self.fail(OVERDUE, problem)
                 timer.healthy_ticks = 0
+
+    def _check_not_extended(self, lease: int, timer: _Timer, left: float) -> None:
+        """Check that a lease has no more than its TTL left, or than its checkpoint under a new leader."""
+        longest = self._leases[lease].ttl if timer.is_renewing else max(timer.seconds, timer.restored)
+        if left > longest + self._grace + ROUNDING_SECONDS:
+            self.fail(OVERDUE, f"gives lease {lease} another {left:.3f} s, although it had only {longest} s")
+
+    def _check_saved(self, lease: int, timer: _Timer, unsaved_seconds: float) -> None:
+        """Check the promise of ``--enable-lease-checkpoint``: a long lease is saved in every period."""
+        if not self.node.config.experimental_enable_lease_checkpoint or timer.is_renewing:
+            return
+        checks_for_all = 1 + len(self._timers) // lessor_limits.MAX_CHECKPOINTS_PER_CHECK
+        period = lessor_limits.CHECKPOINT_SECONDS + (checks_for_all + 1) * EXPIRY_CHECK_SECONDS
+        if unsaved_seconds > period and self.node.lessor.seconds_left(lease) > period:
+            self.fail(CHECKPOINT, f"has written no checkpoint of lease {lease} for {unsaved_seconds:.1f} s")
+            timer.unsaved_ticks = 0
 
     def _is_healthy(self) -> bool:
         """Return whether nothing excuses this leader from expiring leases."""

@@ -1,13 +1,15 @@
 """Step checks of the read path above the core: the read barrier, and the requests that must pass it."""
 
 from collections.abc import Awaitable, Callable
-from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Unpack
 
 from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.sim.api.check_calls import AUTH_READS
-from raftkv.lab.sim.checks.steps.apply import ApplyHistory
+from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
+from raftkv.lab.sim.failure import FactFields
+from raftkv.lab.sim.world.calls import ClientStream
+from raftkv.lab.sim.world.events import on
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import ReadState
 from raftkv.schema.cluster import MemberListRequest
@@ -40,30 +42,39 @@ class ReadCheck(StepCheck):
     """
 
     def start(self) -> None:
-        self._history, self._contexts = self.world.get(ApplyHistory), self.world.get(_Contexts)
+        self._arrivals: dict[ClientStream, Arrival] = {}
+        self._contexts = self.world.get(_Contexts)
         self._rounds: dict[int, int] = {}  # by context: the round's number, from 0
         self._indexes: dict[int, int] = {}  # by round: its read index
         self.waiting: list[float] = []
         self.probe.around_read_index(self._request_index)
         intercept(self.probe.barrier, "set_read_index", self._set_read_index)
         intercept(self.probe.barrier, "wait", self._wait)
-        intercept(self.probe.services, "serve", self._serve)
+        on(self.probe.connection, "opened", self._opened)
+        on(self.probe.connection, "responded", self._responded)
 
     def arrival(self) -> Arrival:
         """Return the record of a read that arrives now."""
         return Arrival(self.committed.end, len(self._rounds))
 
-    def check(self, arrival: Arrival, what: str) -> None:
+    def check(self, arrival: Arrival, what: str, **facts: Unpack[FactFields]) -> None:
         """Fail the run unless a read that came at ``arrival`` may be served now."""
         if self.probe.index < arrival.committed:
+            facts["log_index"] = arrival.committed
             self.fail(
-                STALE, f"served {what} although index {arrival.committed} was committed before it arrived"
+                STALE,
+                f"served {what} although index {arrival.committed} was committed before it arrived",
+                **facts,
             )
             return
         for number in range(arrival.rounds, len(self._rounds)):
             if number in self._indexes and self._indexes[number] <= self.probe.index:
                 return
-        self.fail(ROUND, f"served {what} without applying the index of a ReadIndex round that began after it")
+        self.fail(
+            ROUND,
+            f"served {what} without applying the index of a ReadIndex round that began after it",
+            **facts,
+        )
 
     def _request_index(self, request_index: Callable[[int], None], context: int) -> None:
         if (self.member.number, context) in self._contexts:
@@ -88,24 +99,26 @@ class ReadCheck(StepCheck):
             self.waiting.remove(since)
         self.check(arrival, "a linearizable read")
 
-    def _serve(self, serve: Callable[..., Awaitable[Any]], request: Any, *args: Any, **kwargs: Any) -> Any:
-        work = partial(serve, request, *args, **kwargs)
-        return self._serve_read(work, request) if _is_linearizable_read(request) else work()
+    def _opened(self, stream: ClientStream) -> None:
+        if _is_linearizable_read(stream.call.request):
+            self._arrivals[stream] = self.arrival()
 
-    async def _serve_read(self, serve: Callable[[], Awaitable[Any]], request: Any) -> Any:
-        arrival, name = self.arrival(), type(request).__name__
-        response = await serve()
-        if isinstance(request, LeaseTimeToLiveRequest) and not response.grantedTTL:
-            return response  # no keys were read here; ``LeaseCheck`` checks the leader's part
-        self.check(arrival, f"a {name}")
-        if isinstance(request, RangeRequest | TxnRequest):
-            revision, least = response.header.revision, self._history.revision_at(arrival.committed)
+    def _responded(self, stream: ClientStream, response: Any) -> None:
+        call, arrival = stream.call, self._arrivals.pop(stream, None)
+        if arrival is None:
+            return
+        if isinstance(call.request, LeaseTimeToLiveRequest) and not response.grantedTTL:
+            return  # no keys were read here; ``LeaseCheck`` checks the leader's part
+        name = type(call.request).__name__
+        self.check(arrival, f"a {name}", **call.facts())
+        if isinstance(call.request, RangeRequest | TxnRequest) and response.header is not None:
+            revision = response.header.revision
+            least = history_of(self.world).states[arrival.committed].store.revision
             if revision < least:
                 problem = (
                     f"served a {name} at revision {revision}, but {least} was committed before it arrived"
                 )
-                self.fail(STALE, problem)
-        return response
+                self.fail(STALE, problem, **call.facts(revision=least))
 
 
 def _is_linearizable_read(request: Any) -> bool:

@@ -48,7 +48,11 @@ class Disks(Listener):
         if action == "make folder":
             self._directories.add((member.number, path))
         elif action == "create" and (member.number, path.rpartition("/")[0]) not in self._directories:
-            self._world.fail(FILES, f"{member.name} creates {path} in a directory that it has not made")
+            self._world.fail(
+                FILES,
+                f"{member.name} creates {path} in a directory that it has not made",
+                members=(member.number,),
+            )
 
     def disk_replaced(self, member: Member) -> None:
         self.stored.pop(member.number, None)
@@ -134,7 +138,7 @@ class RecoveryCheck(StepCheck):
             )
         (term, vote, _), old = state.hard_state, stored.durable.hard_state
         if term < old.term or (term == old.term and old.vote not in (NO_NODE, vote)):
-            self.fail(RECOVERED, f"overwrites (term, vote) {old[:2]} on its disk with {term, vote}")
+            self.fail(RECOVERED, f"overwrites (term, vote) {old.term_and_vote} on its disk with {term, vote}")
         await append(delta)
         before, stored.durable = stored.durable, state
         stored.attempted.clear()
@@ -154,7 +158,9 @@ class RecoveryCheck(StepCheck):
         for index in range(oldest + 1, state.last_index + 1):
             if stored.segments.get(index) == path:
                 self.fail(
-                    FILES, f"deleted {path} with entry {index}; its oldest snapshot is at index {oldest}"
+                    FILES,
+                    f"deleted {path} with entry {index}; its oldest snapshot is at index {oldest}",
+                    log_index=index,
                 )
                 return
 

@@ -1,4 +1,7 @@
-"""Generates faults that aim at states: triggers, old messages, and sequences that reach rare states.
+"""Generates faults that follow events: triggers, old messages, and logs that diverge or fall behind.
+
+A situation that is one state of a member plus an event needs no pattern here: ``pairs`` generates those.
+The patterns reach what a pair cannot describe, such as a certain message, or the states of two members.
 
 Each pattern is one kind of fault in a profile. Most repeat an *episode* of a few scenario lines
 throughout the run. The lines are independent faults, so shrinking can drop any of them.
@@ -12,9 +15,7 @@ from raftkv.lab.sim.faults.driver import WHEN
 from raftkv.lab.sim.faults.trigger_events import EVENTS
 from raftkv.lab.sim.scenario import SAFETY_END, Fault
 from raftkv.lab.sim.world.held_messages import KINDS
-
-FIRST_SECONDS = 1.5
-"""The time of the earliest episode, by which a leader has usually been elected."""
+from raftkv.lab.sim.world.states import STATES
 
 SNAPSHOT_INSTALLS = "snapshot installs"
 """The kind whose seeds retain almost no log after a snapshot, so that a short lag requires an install."""
@@ -22,14 +23,11 @@ SNAPSHOT_INSTALLS = "snapshot installs"
 INSTALL_RACES = "install races"
 """Another kind with that short retention, whose installs coincide with other work on snapshots."""
 
-EXHAUSTED_WAL = "exhausted wal"
-"""The kind whose seeds have the smallest segments, so that a full disk soon has no reserved space left."""
-
 _CRASHES = ("nothing", "nothing", "all", "prefix", "torn", "sectors", "kill")
 
 _FREQUENT_EVENTS = (
     *("appending", "acknowledged", "forwarding", "reading", "read-confirmed", "calling"),
-    *("writing", "syncing", "snapshotting", "fetching"),
+    *("writing", "syncing", "snapshotting", "fetching", "unsynced", "uncommitted", "at-barrier"),
 )
 """Events that come in bursts. A trigger picks one of them instead of firing on several in a row."""
 
@@ -74,7 +72,7 @@ def _when(at: float, event: str, line: str, seconds: float = 0.0, **options: flo
 def _episodes(random: Random, *gaps: float) -> Iterator[float]:
     """Yield the start times of episodes, about one of ``gaps`` seconds apart."""
     gap = random.choice(gaps)
-    at = FIRST_SECONDS + random.uniform(0, gap)
+    at = random.uniform(0, gap)
     while at < SAFETY_END - 1:
         yield at
         at += gap * random.uniform(0.6, 1.4)
@@ -94,7 +92,7 @@ def _new_election(random: Random, at: float) -> Fault:
 
 def _reaction(random: Random, event: str) -> tuple[str, float]:
     """Return a fault to inject at an event, and its duration."""
-    member = random.choice(("it", "it", "it", "peer" if EVENTS[event].peer else "leader"))
+    member = random.choice(("it", "it", "it", "peer" if event in EVENTS and EVENTS[event].peer else "leader"))
     short, long = random.uniform(0.01, 0.4), random.uniform(0.3, 2.5)
     restart = f"restart {member} {random.choice(_CRASHES)}"
     link = random.choice((f"{member}>*", f"*>{member}"))
@@ -106,6 +104,7 @@ def _reaction(random: Random, event: str) -> tuple[str, float]:
             (f"pause {member}", long),
             (f"slow-disk {member} 100", long),
             (f"full-disk {member}", long),
+            (f"stall-apply {member}", long),
             (f"snapshot {member}", 0.0),
             (f"transfer {random.choice((member, 'follower'))}", 0.0),
         )
@@ -113,25 +112,13 @@ def _reaction(random: Random, event: str) -> tuple[str, float]:
 
 
 def _triggers(random: Random, _nodes: int) -> Iterator[Fault]:
-    """Combine a few events with arbitrary faults."""
-    events = random.sample(list(EVENTS), random.randint(2, 8))
+    """Combine a few events and states with arbitrary faults."""
+    events = random.sample([*EVENTS, *STATES], random.randint(2, 8))
     for at in _episodes(random, 1.0, 2.0, 4.0):
         event = random.choice(events)
         is_frequent = event in _FREQUENT_EVENTS
         skip, times = (random.randrange(8), 1) if is_frequent else (0, random.choice((1, 1, 2, 3)))
         yield _when(at, event, *_reaction(random, event), skip=skip, times=times, after=_soon(random))
-
-
-def _interrupted_steps(random: Random, _nodes: int) -> Iterator[Fault]:
-    """Crash a member during the disk calls that follow an event, and sometimes again during its recovery."""
-    events = random.sample(("voted", "campaigning", "truncated", "offered", "installed", "compacted"), 3)
-    for at in _episodes(random, 1.5, 3.0):
-        event, crash = random.choice(events), f"restart it {random.choice(_CRASHES)}"
-        skip = random.randrange(10 if event in ("offered", "compacted") else 3)
-        down = random.uniform(0.005, 0.2)
-        yield _when(at, event, f"when writing on it within 1 skip {skip} {crash}", down)
-        if random.random() < 0.3:
-            yield _when(at, "stopped", f"when writing on it skip {random.randrange(4)} {crash}", down)
 
 
 def _old_messages(random: Random, nodes: int) -> Iterator[Fault]:
@@ -140,7 +127,7 @@ def _old_messages(random: Random, nodes: int) -> Iterator[Fault]:
     aims = random.sample(_MISLEADING, random.randint(3, len(_MISLEADING)))
     for kinds, event, link in aims:
         release = f"release {link} {kinds} {random.choice((20, 50, 100))}%"
-        yield _when(random.uniform(FIRST_SECONDS, 8), event, release, times=20, after=_soon(random))
+        yield _when(random.uniform(0, 8), event, release, times=20, after=_soon(random))
     for at in _episodes(random, 2.0, 4.0):
         member = random.choice(("leader", "follower", f"n{random.randint(1, nodes)}"))
         link = random.choice((f"{member}>*", f"*>{member}"))
@@ -187,17 +174,6 @@ def _divergent_logs(random: Random, _nodes: int) -> Iterator[Fault]:
         yield _when(at, "campaigning", f"hold {hold}", lasts + 0.1, within=2.0, times=times)
         crash, down = f"restart it {random.choice(('all', 'kill', 'prefix'))}", random.uniform(0.3, 0.7)
         yield _when(at, "elected", crash, down, within=2.0, times=times, after=lasts)
-
-
-def _repeated_leaders(random: Random, nodes: int) -> Iterator[Fault]:
-    """Pass the leadership back and forth, so that members lead again with state left from an earlier term."""
-    for at in _episodes(random, 3.0, 6.0):
-        pair = random.sample(range(1, nodes + 1), min(2, nodes))
-        gap = random.choice((0.03, 0.1, 0.3))
-        for turn in range(random.randint(3, 8)):
-            yield _fault(at + turn * gap, f"transfer n{pair[turn % len(pair)]}")
-        if random.random() < 0.5:
-            yield _when(at, "reelected", *_reaction(random, "reelected"), within=3.0, after=_soon(random))
 
 
 def _snapshot_installs(random: Random, nodes: int) -> Iterator[Fault]:
@@ -249,35 +225,6 @@ def _install_races(random: Random, nodes: int) -> Iterator[Fault]:
                 yield offered("io-error peer read snapshot 0 eio")
 
 
-def _exhausted_wal(random: Random, nodes: int) -> Iterator[Fault]:
-    """Keep a disk full until entries wait for space, and meanwhile hold elections and take snapshots."""
-    for later in _episodes(random, 7.0):
-        at, member, length = (
-            max(FIRST_SECONDS, later - 3),
-            f"n{random.randint(1, nodes)}",
-            random.uniform(4, 6),
-        )
-        if random.random() < 0.4:
-            yield _fault(at, f"transfer {member}")
-        yield _fault(at, f"full-disk {member}", length)
-        for _ in range(random.randint(4, 10)):
-            other = f"n{random.randint(1, nodes)}"
-            line = random.choice((*[f"transfer {other}"] * 4, f"snapshot {member}"))
-            yield _fault(at + random.uniform(1.5, length), line)
-        if random.random() < 0.6:
-            crash = f"restart it {random.choice(_CRASHES)}"
-            yield _when(at + length - 1, "vote-sent", crash, 0.05, on=member, within=1.0)
-    for at in _episodes(random, 2.0):  # with small segments, a torn write is often a segment's first
-        yield _when(at, "syncing", f"restart it {random.choice(('torn', 'sectors'))}", 0.05, within=1.0)
-
-
-def _stalled_leaders(random: Random, _nodes: int) -> Iterator[Fault]:
-    """Stall the disk of a new leader, whose followers have been prompt throughout its term."""
-    for at in _episodes(random, 5.0, 8.0):
-        yield _fault(at, "transfer follower")
-        yield _fault(at + 0.3, "hung-disk leader", random.uniform(2, 3.5))
-
-
 def _disturbed_install(random: Random, at: float) -> Iterator[Fault]:
     """Usually disturb the next installation of a snapshot."""
     again = random.uniform(0.4, 1.0)
@@ -296,70 +243,12 @@ def _disturbed_install(random: Random, at: float) -> Iterator[Fault]:
             yield _when(at, event, *_reaction(random, event), within=2.0, after=_soon(random))
 
 
-def _interrupted_changes(random: Random, nodes: int) -> Iterator[Fault]:
-    """Depose a leader whose membership change is uncommitted, and request another one from its successor."""
-    joiners = [f"n{number}" for number in range(nodes + 4, nodes + 7)]  # after those of the kind "members"
-    added: list[str] = []
-
-    def change() -> str:
-        if joiners and random.random() < 0.5:
-            added.append(joiners.pop(0))
-            return f"add {added[-1]} {random.choice(('voter', ''))}"
-        if added and random.random() < 0.6:
-            return f"{random.choice(('promote', 'remove'))} {random.choice(added)}"
-        return f"remove {random.choice(('follower', 'follower', 'leader'))}"
-
-    for at in _episodes(random, 3.0, 5.0):
-        if random.random() < 0.5:
-            yield _when(at, "change-appended", "isolate it both", random.uniform(1.2, 2.5), within=1.0)
-        else:
-            yield _fault(at, f"hold leader>{random.choice(('*', '*', 'follower'))} append", 0.3)
-            crash = f"restart it {random.choice(('all', 'kill'))}"
-            yield _when(at, "change-appended", crash, random.uniform(0.3, 0.8), within=0.2, after=0.1)
-        yield _fault(at + 0.001, change())
-        if random.random() < 0.3:
-            event = random.choice(("elected", "elected", "change-appended"))
-            yield _when(at, event, change(), within=3.0)
-
-
-def _refusing_leaders(random: Random, _nodes: int) -> Iterator[Fault]:
-    """Keep a leader from appending its own commands: transfers to a follower that never hears of them."""
-    for at in _episodes(random, 2.5, 4.0):
-        length = random.uniform(0.6, 2.0)
-        yield _fault(at, "hold *>* timeout-now", length)
-        for turn in range(int(length / 0.5) + 1):
-            yield _fault(at + 0.5 * turn, "transfer follower")
-
-
-def _long_tails(random: Random, _nodes: int) -> Iterator[Fault]:
-    """Let a leader collect many entries that a successor replaces, and restart it after their truncation."""
-    for at in _episodes(random, 3.0, 4.0):
-        away = random.uniform(0.4, 1.2)
-        yield _fault(at, "hold leader>* append", away + 0.1)
-        yield _fault(at + away, f"restart leader {random.choice(('all', 'kill'))}", 0.8)
-        yield _when(at + away, "campaigning", "hold *>it proposal", 0.3, within=1.0)
-        for after in (0.05, 0.35, 0.65, 0.95):  # a snapshot deletes the segment in which the tail began
-            crash = f"restart it {random.choice(_CRASHES)}"
-            yield _when(at + away, "truncated", "snapshot it", within=2.0, after=after)
-            yield _when(at + away, "truncated", crash, 0.02, within=2.0, after=after + 0.15)
-
-
 EVENT_PATTERNS: dict[str, tuple[float, Callable[[Random, int], Iterator[Fault]]]] = {
-    "triggers": (0.4, _triggers),
-    "interrupted steps": (0.3, _interrupted_steps),
+    "triggers": (0.6, _triggers),
     "old messages": (0.5, _old_messages),
     "late replies": (0.2, _late_replies),
     "divergent logs": (0.45, _divergent_logs),
-    "repeated leaders": (0.25, _repeated_leaders),
     SNAPSHOT_INSTALLS: (0.5, _snapshot_installs),
-    "interrupted changes": (0.3, _interrupted_changes),
     INSTALL_RACES: (0.3, _install_races),
-    EXHAUSTED_WAL: (0.25, _exhausted_wal),
-    "stalled leaders": (0.15, _stalled_leaders),
-    "refusing leaders": (0.0, _refusing_leaders),
-    "long tails": (0.0, _long_tails),
 }
-"""The patterns by their name in a profile, each with the probability that an ordinary seed uses it.
-
-Those with 0 run only in aimed seeds (``search/aims.py``).
-"""
+"""The patterns by their name in a profile, each with the probability that an ordinary seed uses it."""

@@ -1,9 +1,11 @@
-"""Patterns that rework a whole scenario: a single long fault, and an operator's requests."""
+"""Patterns that rework a whole scenario: a single long fault, an operator's requests, and new members."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from random import Random
 
+from raftkv.lab.sim.api.generate import API_WORKLOADS
+from raftkv.lab.sim.api.text import is_metadata
 from raftkv.lab.sim.faults.network import links_between
 from raftkv.lab.sim.scenario import DEFAULT_WORKLOAD, SAFETY_END, Fault, Operation, Scenario
 from raftkv.lab.workloads.port import OperationWords
@@ -17,6 +19,14 @@ FIRST_SECONDS = 5.5
 LAST_SECONDS = 8.0
 """No request starts this close to healing, so that its retries have ended by then."""
 
+LEARNER_SECONDS = 0.5
+"""The time at which a learner joins that stays for the whole run."""
+
+READS = ("get", "past", "scan", "list", "range", "ttl", "keepalive", "renew", "watch", "cancel", "close")
+"""Operations that append no entry."""
+
+NEWCOMER_VERBS = ("range", "put", "txn", "keepalive", "renew", "status")
+NEWCOMER_CLIENTS = ("c180", "c181", "c183", "c184", "c186", "c187")
 
 DIRECTIONS = ("both", "both", "in", "out")
 
@@ -36,9 +46,10 @@ def with_long_fault(scenario: Scenario) -> Scenario:
     faults = random.choice(_SHAPES)(random, scenario.nodes, at, seconds)
     operations = scenario.operations
     if random.random() < NO_WRITES_SHARE:
-        is_kv = scenario.workload == DEFAULT_WORKLOAD
-        early = tuple(one for one in operations if one.at < at - 0.5)
-        operations = early + tuple(_as_read(one) for one in operations if is_kv and one.at >= at - 0.5)
+        late = [one for one in operations if one.at >= at - 0.5]
+        operations = tuple(one for one in operations if one.at < at - 0.5)
+        if scenario.workload in (DEFAULT_WORKLOAD, *API_WORKLOADS):
+            operations += tuple(as_read(one, scenario.workload) for one in late)
     return replace(
         scenario,
         faults=tuple(sorted(faults, key=lambda fault: fault.at)),
@@ -48,8 +59,14 @@ def with_long_fault(scenario: Scenario) -> Scenario:
     )
 
 
-def _as_read(operation: Operation) -> Operation:
-    return operation._replace(words=("get", "k1"))
+def as_read(operation: Operation, workload: str) -> Operation:
+    """Replace a write of the workload ``kv``, ``api`` or ``sessions`` with a read."""
+    words = operation.words
+    if words[0] in READS:
+        return operation
+    if workload in API_WORKLOADS:
+        return operation._replace(words=("range", "key=a", *filter(is_metadata, words)))
+    return operation._replace(words=("get", words[1] if len(words) > 1 else "k1"))
 
 
 def _cut(number: int, nodes: int, direction: str, at: float, seconds: float) -> Fault:
@@ -108,6 +125,26 @@ _SHAPES: tuple[Callable[[Random, int, float, float], Iterator[Fault]], ...] = (
     *(_isolated, _isolated, _stopped, _leader_cut, _leader_cut, _leader_stopped),
     *(_stuck_transfer, _removed_unaware, _lagging_learner),
 )
+
+
+def with_learner(scenario: Scenario) -> Scenario:
+    """Add a learner right at the start, so that all faults of the run meet a cluster that has one."""
+    addition = Fault(LEARNER_SECONDS, "add", (f"n{scenario.nodes + 1}",))
+    return replace(scenario, faults=tuple(sorted([*scenario.faults, addition], key=lambda fault: fault.at)))
+
+
+def with_calls_to_newcomers(scenario: Scenario) -> Scenario:
+    """Repeat a few of the API's requests at each member that is added, while it may still be a learner."""
+    random = Random(f"{scenario.seed}:newcomers")
+    requests = [one.words for one in scenario.operations if one.words[0] in NEWCOMER_VERBS]
+    if scenario.workload not in API_WORKLOADS or not requests:
+        return scenario
+    operations = list(scenario.operations)
+    for fault in scenario.faults:
+        if fault.kind == "add":
+            at, via = round(fault.at + random.uniform(0.1, 0.6), 3), fault.words[0]
+            operations += [Operation(at, client, via, random.choice(requests)) for client in NEWCOMER_CLIENTS]
+    return replace(scenario, operations=tuple(sorted(operations, key=lambda operation: operation.at)))
 
 
 def with_operator_requests(scenario: Scenario) -> Scenario:

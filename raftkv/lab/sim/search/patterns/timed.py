@@ -13,7 +13,7 @@ from raftkv.lab.sim.search.patterns.disk_calls import crash_points, io_errors
 from raftkv.lab.sim.search.patterns.events import EVENT_PATTERNS
 
 WARM_UP_SECONDS = 2.0
-"""Seconds before the first fault, so that a leader has been elected."""
+"""Seconds before the first fault that takes data from a disk, so that there is some."""
 
 BLACKOUT = "blackout"
 """The fault kind that happens only once, just before healing."""
@@ -39,7 +39,7 @@ def _at_random_times(name: str, random: Random, nodes: int) -> Iterator[Fault]:
     draw = KINDS[name].draw
     assert draw is not None, f"{name} has no pattern"
     for _ in range(random.randint(2, 6)):
-        at = _round(random.uniform(WARM_UP_SECONDS, SAFETY_END - 1))
+        at = _round(random.uniform(0, SAFETY_END - 1))
         words, seconds = draw(random, random.choice(("leader", "follower", f"n{random.randint(1, nodes)}")))
         yield Fault(at, name, tuple(words.split()), _round(seconds))
 
@@ -89,12 +89,12 @@ def _focused(random: Random, kinds: list[str]) -> list[str]:
 
 
 def _generate_disk_faults(random: Random, odds: Mapping[str, float], nodes: int) -> Iterator[Fault]:
-    """Yield hung disks, follower rollbacks and at most one wipe, all within the safety phase."""
+    """Yield hung disks, follower rollbacks and wipes, all within the safety phase."""
     kinds = [
         kind for kind, probability in odds.items() if kind in DISK_KINDS and random.random() < probability
     ]
     for kind in kinds:
-        for _ in range(1 if kind == "wipe" else random.randint(1, 3)):
+        for _ in range(random.randint(1, 3)):
             member = f"n{random.randint(1, nodes)}"
             at = _round(random.uniform(WARM_UP_SECONDS, SAFETY_END - 4))
             if kind == "hung disk":
@@ -184,7 +184,7 @@ class FaultGenerator:
     def draw(self) -> tuple[Fault, ...]:
         """Return the faults in time order; none if no kind is enabled."""
         found: list[Fault] = []
-        at = WARM_UP_SECONDS
+        at = self._random.uniform(0, self._random.choice((0.2, 2.0)))  # often during the first election
         pace = self._random.choice((0.3, 0.6, 1.2, 2.0))
         kinds = [kind for kind in self._kinds if kind in self._makers]
         while kinds and at < SAFETY_END:

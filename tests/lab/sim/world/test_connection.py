@@ -7,13 +7,16 @@ import pytest
 
 from raftkv.client.errors import OutcomeUnknown
 from raftkv.lab.sim.clients import SimPort
-from raftkv.lab.sim.world.services import WINDOW
+from raftkv.lab.sim.world import wire
+from raftkv.lab.sim.world.calls import WINDOW
 from raftkv.lab.workloads.port import NotSent
 from raftkv.schema.election import CampaignRequest, LeaderRequest
 from raftkv.schema.kv import PutRequest
 from raftkv.schema.lease import LeaseGrantRequest, LeaseKeepAliveRequest
 from raftkv.schema.lock import LockRequest
 from raftkv.schema.watch import WatchCreateRequest, WatchResponse
+from raftkv.server.api.grpc import replies
+from raftkv.server.api.status import Status
 from tests.lab.sim.cluster import SimCluster
 
 MANY = 4 * WINDOW
@@ -87,7 +90,8 @@ def test_stream_ends_when_its_member_stops(
     cluster: SimCluster, request_: WatchCreateRequest | LeaderRequest
 ) -> None:
     async def story() -> None:
-        async with cluster.world.watch(cluster.member(1), request_) as responses:
+        begin = port(cluster).watch if isinstance(request_, WatchCreateRequest) else port(cluster).observe
+        async with begin(request_) as responses:
             asyncio.get_running_loop().call_later(0.3, cluster.play, "kill n1")
             async for _ in responses:
                 pass
@@ -127,3 +131,8 @@ def test_cancelled_lock_request_stops_waiting(cluster: SimCluster) -> None:
     assert node.machine.store.table.attachments.unsorted_keys_of(2) == []
     answer = cluster.loop.run_until_complete(port(cluster).call(LeaseKeepAliveRequest(3)))
     assert answer.TTL == 60
+
+
+@pytest.mark.parametrize("length", [0, 126, 127, 128, 255, 900])
+def test_status_of_any_length_is_read(length: int) -> None:
+    assert wire.status_in(replies.trailers_only(Status(3, 400, "x" * length))) == (3, "x" * length)

@@ -1,0 +1,313 @@
+"""Generates pairs: it holds a member in a state, and brings about events while it is there.
+
+Each state and each event has a recipe. Any two combine, unless one needs a leader and the other a follower.
+A recipe is a list of script lines, with times from its own beginning and these placeholders:
+
+- ``{it}`` is the member, and ``{other}`` and ``{third}`` are two more. ``{leader}`` is one of the first two.
+- ``{new}`` and ``{newer}`` are members that do not exist yet. ``{victim}`` may be wiped.
+- ``{hold}`` is the number of seconds for which a state must last, and ``{crash}`` a kind of crash.
+
+The faults of an event become triggers on the state, so they wait until the member has really entered it.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import cycle
+from random import Random
+from typing import NamedTuple
+
+from raftkv.lab.sim.api.generate import API_WORKLOADS
+from raftkv.lab.sim.faults.driver import WHEN
+from raftkv.lab.sim.faults.trigger_events import PAIRED_EVENTS
+from raftkv.lab.sim.scenario import FORMAT, Fault, Operation, Scenario, parse_scenario
+
+FIRST_CLIENT = 300
+
+FIRST_NEWCOMER = 20
+"""The number of the first member that a recipe adds, above those that the other patterns add."""
+
+SETTLE_SECONDS = 0.2
+"""Time for a leadership transfer, or for a member to enter a state."""
+
+QUICK_EVENTS = ("compacted", "voted")
+"""Events that take little time and end few states, so that an episode can have them besides its own."""
+
+QUICK_BEFORE_SHARE, QUICK_AFTER_SHARE = 0.6, 0.3
+"""The fractions of episodes that have the quick events before their own events, and after them."""
+
+CRASHES = ("nothing", "all", "prefix", "torn", "sectors", "kill")
+
+
+class Recipe(NamedTuple):
+    """The lines that bring about a state or an event, which takes about ``seconds``.
+
+    Where a line has alternatives, separated by ``|``, one is drawn. ``needs_lead`` says whether the member
+    must be the leader, or must not; None allows both. ``options`` are those that the scenario needs.
+    """
+
+    lines: Sequence[str]
+    seconds: float = 0.0
+    needs_lead: bool | None = None
+    options: Sequence[tuple[str, str]] = ()
+    recovery_seconds: float = 0.0
+    """The time that a member needs to leave the state once its cause has ended."""
+
+    def allows(self, *, leads: bool | None) -> bool:
+        """Return whether this recipe works at a member that ``leads`` or not. None leaves that open."""
+        return leads is None or self.needs_lead in (None, leads)
+
+
+_LARGE_TXN = "txn " + " ".join(f"success{{{{ request_put{{{{ key=b{one} }}}} }}}}" for one in range(8))
+_STALL = ["at 0 stall-apply {it} for {hold}", "at 0.01 c1 via {it} " + _LARGE_TXN]
+_LARGE_PUTS = [f"at 0.01 c{one} via {{leader}} put key=b value=v{one}*400" for one in range(1, 9)]
+_SMALL_PUTS = [f"at {one / 50} c{one} via {{leader}} put key=b value=v{one}*40" for one in range(1, 15)]
+_LEFT_BEHIND = [
+    "at 0 isolate {it} both for 0.4",
+    *(f"at {at} c1 via {{other}} put key=b value=missed{at}" for at in (0.05, 0.1, 0.15, 0.2)),
+    "at 0.25 snapshot {other}",
+    "at 0.25 snapshot {third}",
+]
+
+STATE_RECIPES = {
+    "founding": Recipe(["at 0 pause {third} for {hold} | at 0 slow-disk {it} 20 for {hold}"]),
+    "half-applied": Recipe(_STALL, 0.1),
+    "record-unapplied": Recipe(
+        [
+            "at 0 stall-apply {it} for {hold} | at 0 hold {leader}>{third} append for {hold}",
+            "at 0 hold {it}>* append append-reply for {hold} | at 0 stall-apply {it} for {hold}",
+            _STALL[1],
+            "at 0.05 add {new} voter | at 0.05 add {new}",
+        ],
+        0.1,
+    ),
+    "open-seat": Recipe(
+        [
+            "at 0 add {new} voter",
+            "at 0 hold *>{new} append snapshot-offer for {hold} | at 0 hold {new}>* append-reply for {hold}",
+        ]
+    ),
+    "snapshot-in-transit": Recipe(
+        [
+            *_LEFT_BEHIND,
+            "at 0 hold *>{it} chunk-reply for {hold} | at 0.4 slow-disk {it} 50 for {hold}",
+            "at {hold} release *>{it} chunk-reply",
+        ],
+        0.5,
+        needs_lead=False,
+    ),
+    "at-barrier": Recipe(
+        [
+            "at 0 hold *>{it} read-index-reply heartbeat-reply for {hold}",
+            "at 0.01 c1 via {it} range key=b as=ann",
+            "at 0.01 c2 via {it} range key=a range_end=z revision=@ timeout=300ms",
+            "at 0.01 c3 via {it} renew 1 2 as=bob",
+            "at {hold} release *>{it}",
+        ]
+    ),
+    "unsynced": Recipe(["at 0 hung-disk {it} for {hold}", *_LARGE_PUTS[:2]]),
+    "out-of-space": Recipe(
+        ["at 0 io-error {it} create segment-draft 0 enospc for {hold}", *_SMALL_PUTS],
+        0.3,
+        options=[("segment-bytes", "1024")],
+        recovery_seconds=0.7,
+    ),
+    "dumping": Recipe(
+        ["at 0 slow-disk {it} 50 for {hold}", "at 0 snapshot {it}", "at 0.5 snapshot {it}"],
+        options=[("snapshot-write-bytes", "200"), ("snapshot-sync-bytes", "200")],
+    ),
+    "uncommitted": Recipe(
+        ["at 0 hold {it}>* append for {hold}", "at 0 hold *>{other} proposal for {hold}", *_LARGE_PUTS],
+        needs_lead=True,
+        options=[("segment-bytes", "2048"), ("kept-snapshots", "1"), ("snapshot-count", "100000")],
+    ),
+    "handing-over": Recipe(
+        [
+            "at 0 c1 via {it} hold 1 0",
+            "at 0 hold {it}>{third} timeout-now for {hold}",
+            *(f"at {at} transfer {{third}}" for at in (0.9, 1.2, 1.5)),
+        ],
+        0.9,
+        needs_lead=True,
+    ),
+    "expiry-pending": Recipe(
+        [
+            "at 0 c1 via {it} grant ID=3 TTL=1",
+            "at 0 c1 via {it} put key=c lease=3",
+            "at 0.9 hold {it}>* append for 1.2",
+            "at 1.6 c1 via {it} renew 1 3 2",
+            "at 1.6 c2 via {other} renew 3 1",
+        ],
+        1.4,
+        needs_lead=True,
+    ),
+    "candidate": Recipe(
+        ["at 0 hold *>{it} vote-reply for {hold}", "at 0 transfer {it}", "at {hold} release *>{it}"],
+        needs_lead=False,
+    ),
+}
+
+EVENT_RECIPES = {
+    "stopped": Recipe(["at 0 restart {it} {crash} for 0.05 | at 0 shutdown {it}"]),
+    "paused": Recipe(["at 0 pause {it} for 0.3 | at 0 pause {it} for 1.2"], 0.4),
+    "elected": Recipe(["at 0 transfer {it}"], 0.2, needs_lead=False),
+    "deposed": Recipe(["at 0 transfer {other} | at 0 isolate {it} both for 1.2"], 0.8, needs_lead=True),
+    "following": Recipe(["at 0 restart leader {crash} for 0.4"], 0.5, needs_lead=False),
+    "voted": Recipe(["at 0 transfer {third}", "at 0.15 transfer {leader}"], 0.3),
+    "truncated": Recipe(
+        ["at 0 isolate {it} both for 1.2", "at 0.1 c1 via {it} put key=b"], 1.3, needs_lead=True
+    ),
+    "compacted": Recipe(["at 0 snapshot {it}", "at 0.05 snapshot {other}"], 0.15),
+    "installing": Recipe(_LEFT_BEHIND, 1.2, needs_lead=False),
+    "history-compacted": Recipe(
+        ["at 0.05 c1 via {other} delete key=b range_end=c", "at 0.05 c1 via {other} compact revision=@"], 0.15
+    ),
+    "users-changed": Recipe(
+        [
+            "at 0.05 c1 via {other} role-delete role=r2"
+            " | at 0.05 c1 via {other} user-password name=ann password=p1",
+            "at 0.05 c1 via {other} put key=b value=secret",
+        ],
+        0.15,
+    ),
+    "change-committed": Recipe(
+        ["at 0 add {newer} | at 0 add {newer} voter", "at 0.2 promote {newer}", "at 0.35 remove {newer}"], 0.4
+    ),
+    "disk-replaced": Recipe(
+        [
+            "at 0.1 restart {victim} kill for 0.05",
+            "at 0.11 wipe {victim}",
+            "at 0.2 restart leader kill for 1",
+        ],
+        0.8,
+    ),
+}
+
+_RESTARTS = [
+    "at 0.2 snapshot {it}",
+    "at 0.35 restart {it} {crash} for 0.02",
+    "at 0.55 snapshot {it}",
+    "at 0.7 restart {it} {crash} for 0.02",
+]
+_ROLLBACK = [
+    "at 0.3 copy-disk {third}",
+    "at 0.35 c1 via {third} put key=b value=lost",
+    "at 0.55 restart {third} kill for 0.05",
+    "at 0.56 rollback {third}",
+]
+AFTERMATHS = (_RESTARTS, _RESTARTS, _ROLLBACK, ["at 0.2 transfer {it}"])
+"""Faults that may follow a state, so that damage which it has left in memory or on disk comes to light."""
+
+LAST_AFTERMATH = [
+    "at 0 snapshot {it}",
+    "at 0.2 restart {it} all for 0.05",
+    "at 0.21 rot {it} snapshot | at 0.21 rot {it} wal",
+]
+"""Corruption, which may cost the member, and so ends some runs."""
+
+
+def events_in(state: str) -> list[str]:
+    """Return the events whose recipes combine with that of a state."""
+    leads = STATE_RECIPES[state].needs_lead
+    return [event for event in PAIRED_EVENTS if EVENT_RECIPES[event].allows(leads=leads)]
+
+
+def with_pairs(scenario: Scenario, state: str, wanted: Sequence[str] = ()) -> Scenario:
+    """Add episodes in which a member in ``state`` meets events: the ``wanted`` ones in turn, and others."""
+    random = Random(f"{scenario.seed}:pairs")
+    episodes = _Episodes(scenario, random)
+    possible = events_in(state)
+    aims = [event for event in wanted if event in possible] or possible
+    events = cycle(random.sample(aims, len(aims)))
+    at = episodes.add(0.0, "founding", [random.choice(PAIRED_EVENTS)]) + 0.3
+    while at < scenario.safety_end - 1:
+        chosen = [next(events), random.choice(aims), *random.sample(possible, random.randint(0, 1))]
+        at = episodes.add(at, state, chosen)
+    if random.random() < 0.3 and wanted:  # ordinary seeds choose their own victims
+        episodes.play(scenario.safety_end - 0.5, LAST_AFTERMATH)
+    options = {"tail-entries": "1", "election-timeout": "500", **dict(STATE_RECIPES[state].options)}
+    faults = [fault for fault in episodes.faults if fault.at < scenario.safety_end]
+    operations = episodes.operations if scenario.workload in API_WORKLOADS else []
+    return replace(
+        scenario,
+        options={**scenario.options, **options},
+        faults=tuple(sorted([*scenario.faults, *faults], key=lambda fault: fault.at)),
+        operations=tuple(sorted([*scenario.operations, *operations], key=lambda operation: operation.at)),
+    )
+
+
+class _Episodes:
+    """Collects the faults and the operations of one scenario's episodes."""
+
+    def __init__(self, scenario: Scenario, random: Random) -> None:
+        self.faults: list[Fault] = []
+        self.operations: list[Operation] = []
+        self._scenario = scenario
+        self._random = random
+        self._names: dict[str, object] = {}
+        self._newcomer = FIRST_NEWCOMER
+        self._clients = FIRST_CLIENT
+
+    def add(self, at: float, state: str, events: list[str]) -> float:
+        """Add an episode with those of ``events`` that fit together, and return the time at which it ends."""
+        random, recipe = self._random, STATE_RECIPES[state]
+        adds_member = any("add {new}" in line for line in recipe.lines)
+        if not adds_member and at < 0.7 * self._scenario.safety_end:
+            events = [one for one in events if one != "disk-replaced"]  # later episodes need the founders
+        leads, events = self._role_and_events(recipe, events)
+        hold = recipe.seconds + sum(EVENT_RECIPES[event].seconds for event in events)
+        hold += random.choice((0.2, 0.2, 0.2, 1.5))
+        self._choose_placeholders(leads=leads, adds_member=adds_member, hold=hold)
+        self.play(at, ["at 0 transfer {leader}"])
+        at += SETTLE_SECONDS
+        self.play(at, recipe.lines)
+        delay = 0.0
+        for event in events:
+            self.play(at + recipe.seconds, EVENT_RECIPES[event].lines, state, delay)
+            delay += EVENT_RECIPES[event].seconds
+        at += hold + recipe.recovery_seconds
+        if adds_member:
+            self.play(at, ["at 0.3 remove {new}"])
+        if random.random() < 0.7:
+            self.play(at, random.choice(AFTERMATHS))
+            at += 0.4
+        return at + 0.4
+
+    def _role_and_events(self, state: Recipe, events: list[str]) -> tuple[bool, list[str]]:
+        """Decide whether the member leads, and return the events that this allows, in their order."""
+        needs = [state.needs_lead, *(EVENT_RECIPES[event].needs_lead for event in events)]
+        leads = next((need for need in needs if need is not None), self._random.random() < 0.4)
+        allowed = [event for event in dict.fromkeys(events) if EVENT_RECIPES[event].allows(leads=leads)]
+        if self._random.random() < QUICK_BEFORE_SHARE:
+            allowed = [*QUICK_EVENTS, *allowed]
+        if self._random.random() < QUICK_AFTER_SHARE:
+            allowed = [*allowed, *QUICK_EVENTS]
+        return leads, sorted(allowed, key=lambda event: event == "stopped")  # a stop ends every state
+
+    def _choose_placeholders(self, *, leads: bool, adds_member: bool, hold: float) -> None:
+        it, other, third = self._random.sample(self._scenario.members, 3)
+        new, newer = f"n{self._newcomer}", f"n{self._newcomer + 1}"
+        self._newcomer += 2
+        self._names = {"it": it, "other": other, "third": third, "new": new, "newer": newer}
+        self._names["leader"] = it if leads else other
+        self._names["victim"] = new if adds_member else third
+        self._names |= {"hold": round(hold, 3), "crash": self._random.choice(CRASHES)}
+
+    def play(self, at: float, lines: Sequence[str], state: str = "", delay: float = 0.0) -> None:
+        """Add lines that begin at ``at``. With ``state``, faults begin ``delay`` after its entry instead."""
+        text = "\n".join(self._random.choice(line.split(" | ")) for line in lines)
+        script = parse_scenario(f"{FORMAT}\n{text.format_map(self._names)}")
+        for fault in script.faults:
+            if state:
+                trigger = f"{state} on {self._names['it']} within 0.7 after {delay + fault.at:.3f}".split()
+                words = (*trigger, fault.kind, *fault.words)
+                self.faults.append(Fault(round(at, 3), WHEN, words, fault.seconds))
+            else:
+                self.faults.append(fault._replace(at=round(at + fault.at, 3)))
+        for operation in script.operations:
+            verb, *fields = operation.words
+            client = f"c{self._clients + int(operation.client[1:])}"
+            words = (verb, "as=root", *fields)  # a later word names another user
+            self.operations.append(
+                Operation(round(at + delay + operation.at, 3), client, operation.via, words)
+            )
+        self._clients += len({operation.client for operation in script.operations})

@@ -1,0 +1,167 @@
+"""The client's end of a gRPC call: the record of a request, and the stream that carries it."""
+
+import asyncio
+from collections import deque
+from collections.abc import AsyncGenerator, Callable
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from raftkv.lab.sim.failure import FactFields
+from raftkv.lab.sim.world.loop import SimLoop
+from raftkv.server.config import Config
+from raftkv.text.values import plain
+
+LATENCY_SECONDS = 0.0005
+"""One-way latency between a client and a member."""
+
+WINDOW = 8
+"""Responses that a client buffers unread. With that many, it stops opening its flow-control window."""
+
+
+class Metadata(NamedTuple):
+    """The metadata of a call. Without a ``token``, the client presents a certificate for ``user``."""
+
+    user: str = ""
+    token: str = ""
+    timeout_seconds: float | None = None
+    needs_leader: bool = False
+
+
+NO_METADATA = Metadata()
+
+
+@dataclass(slots=True, eq=False)
+class ApiCall:
+    """One request, its result, and the log indexes that bound the state which it may have seen."""
+
+    request: Any
+    metadata: Metadata
+    number: int
+    """Its position among all calls of the run, from 1."""
+    client: int
+    member: int
+    begun: float
+    floor: int
+    """The highest index that any member had committed when the request was sent."""
+
+    config: Config | None = None
+    """The member's configuration, or None if the request never arrived."""
+    before: int = 0
+    """The member's applied index on arrival. ``after`` is that index when the call ended there."""
+    after: int = 0
+    clock_before: float = 0.0
+    """The member's own clock on arrival. ``clock_after`` is None until the call has ended there."""
+    clock_after: float | None = None
+    tokens_lost_up_to: int = 0
+    """The index up to which a restart or a snapshot had made the member forget tokens by then."""
+    answer: Any = None
+    """The response or the error with which the member ended the call."""
+
+    ended: float | None = None
+    ceiling: int = 0
+    """The highest index that any member had committed when the client got the result."""
+    result: Any = None
+    """The response or the error that the client got, or None if the outcome is unknown."""
+
+    @property
+    def user(self) -> str:
+        """The user that the client claims to be, or ""."""
+        return self.metadata.user
+
+    def facts(self, *, log_index: int = 0, revision: int = 0) -> FactFields:
+        """Return the facts of a failure that is about this call."""
+        return FactFields(
+            members=(self.member,),
+            log_index=log_index,
+            revision=revision,
+            client=self.client,
+            request=plain(self.request),
+            call=self.number,
+        )
+
+
+class ClientStream:
+    """One gRPC call, which begins with the request of ``call``.
+
+    The client of a unary call gets the response from the future ``over``. Any other reads ``responses``, and
+    may ``send`` more requests. Cancelling ``over`` resets the stream.
+    """
+
+    def __init__(self, loop: SimLoop, call: ApiCall, *, is_unary: bool = False) -> None:
+        self.call = call
+        self.is_unary = is_unary
+        self.over: asyncio.Future[Any] = loop.create_future()
+        self.arrived = [call]
+        """The requests that have reached the member's machine."""
+        self.unread = 0
+        """The responses that the member has sent, and of which it does not know yet that they were read."""
+        self.wake_member: Callable[[], object] = lambda: None
+        """Called when a request has arrived, or the window has opened again."""
+        self._loop = loop
+        self._responses: deque[Any] = deque()
+        self._reader: asyncio.Future[None] | None = None
+        self.over.add_done_callback(self._ended)
+
+    def after_latency(self, callback: Callable[..., object], *arguments: object) -> None:
+        """Call a function when a message that is sent now arrives at the other end."""
+        self._loop.call_world_at(self._loop.now + LATENCY_SECONDS, callback, *arguments)
+
+    # ---------------------------------------------------------------- for the client
+
+    def send(self, call: ApiCall) -> None:
+        """Send another request, without waiting for the responses to earlier ones."""
+        self.after_latency(self._request_arrived, call)
+
+    async def responses(self) -> AsyncGenerator[Any, None]:
+        """Yield the responses, then raise the stream's error if it has one."""
+        while True:
+            while self._responses:
+                self.after_latency(self._was_read)
+                yield self._responses.popleft()
+            if self.over.done():
+                await self.over
+                return
+            self._reader = self._loop.create_future()
+            await self._reader
+
+    def _request_arrived(self, call: ApiCall) -> None:
+        self.arrived.append(call)
+        self.wake_member()
+
+    def _was_read(self) -> None:
+        self.unread -= 1
+        if self.unread == WINDOW - 1:
+            self.wake_member()
+
+    # ---------------------------------------------------------------- for the member
+
+    def respond(self, response: Any) -> None:
+        """Send one response of a stream."""
+        self.unread += 1
+        self.after_latency(self._response_arrived, response)
+
+    def finish(self) -> None:
+        """End the call with ``call.answer``."""
+        self.after_latency(self._end_arrived)
+
+    def _response_arrived(self, response: Any) -> None:
+        if not self.over.done():
+            self._responses.append(response)
+            self._wake_reader()
+
+    def _end_arrived(self) -> None:
+        if self.over.done():
+            return
+        if isinstance(self.call.answer, Exception):
+            self.over.set_exception(self.call.answer)
+        else:
+            self.over.set_result(self.call.answer)
+
+    def _ended(self, over: "asyncio.Future[Any]") -> None:
+        if not over.cancelled():
+            over.exception()  # mark it as retrieved, since the client may be gone
+        self._wake_reader()
+
+    def _wake_reader(self) -> None:
+        if self._reader is not None and not self._reader.done():
+            self._reader.set_result(None)

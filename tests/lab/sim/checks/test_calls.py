@@ -1,0 +1,103 @@
+"""Bugs in batches, deadlines, tokens and the promises of options each fail a short script."""
+
+import pytest
+
+from raftkv.lab.sim.run import run_scenario
+from raftkv.lab.sim.scenario import parse_scenario
+from raftkv.server.api import routes
+from raftkv.server.api.batches import Batches
+from raftkv.server.api.routes import Routes
+from raftkv.server.auth.tokens import SimpleTokens
+from raftkv.server.node import background
+from raftkv.server.node.tasks.lessor import Lessor
+from raftkv.server.runtime.streams import OpenStreams
+from raftkv.server.service import kv
+from raftkv.server.service.auth import AuthService
+from raftkv.server.service.lease import LeaseService
+from raftkv.server.service.watch import WatchStream
+from raftkv.server.state.auth.store import AuthStore
+from tests.lab.mutation import mutate
+from tests.lab.sim.checks.test_steps import script
+
+
+def api(*lines, end=3):
+    return script("workload api", "option election-timeout 500", "at 0.9 transfer n1", *lines, end=end)
+
+
+def at_n1(*requests):
+    return [f"at 1 c1 via n1 {request}" for request in requests]
+
+
+USERS = at_n1(
+    "grant ID=1 TTL=60",
+    "put key=a lease=1",
+    "user-add name=root password=p",
+    "user-add name=ann password=p",
+    "user-grant user=root role=root",
+    "auth-enable",
+)
+LOGIN = [*USERS, "at 1.5 c1 via n1 login name=ann password=p"]
+
+READS = api("network 10ms..10ms", "at 2 c1 via n2 range key=a", "at 2.005 c2 via n2 range key=a")
+ISOLATED = api(
+    "at 1 c3 via n3 watch key=a require-leader",
+    "at 1.1 isolate n3 both for 4",
+    "at 1.2 c1 via n3 put key=a timeout=200ms",
+    "at 1.2 c2 via n3 grant TTL=5 timeout=200ms",
+    "at 3 c1 via n3 put key=b require-leader",
+    end=5,
+)
+RENEWALS = api(*USERS, "at 2 c2 via n1 renew 1 1 as=ann", "at 2 c1 via n1 login name=ann password=wrong")
+NEW_TOKEN = api(*LOGIN, "at 1.4 hung-disk n3 for 0.4", "at 1.5 c1 via n3 status token=ann")
+OLD_TOKEN = api(
+    *LOGIN, "at 2 c1 via n1 user-password name=ann password=q as=root", "at 2 c1 via n1 status token=ann"
+)
+IDLE_TOKEN = api(
+    "option auth-token-ttl 1", *LOGIN, *(f"at {at} c1 via n1 status token=ann" for at in (1.6, 2.9))
+)
+LEARNER = api("at 1.2 add n4", "at 2 c1 via n4 range key=a")
+OPTIONS = api(
+    "option checkpoint-seconds 1",
+    "option auto-compaction-seconds 1",
+    "option corruption-check-seconds 1",
+    "option max-request-bytes 200",
+    *at_n1("grant ID=1 TTL=60", "put key=a value=v*300", "watch key=z progress_notify", "put key=b"),
+    "at 6 transfer n2",
+    end=7,
+)
+
+BUGS = [
+    ("read round", READS, Batches, "after_barrier", " or batch.has_started", ""),
+    ("call options", ISOLATED, Batches, "start", "inf if seconds is None else seconds", "inf"),
+    ("call options", ISOLATED, routes, "_with_timeout", "asyncio.timeout(seconds)", "asyncio.timeout(0.1)"),
+    ("call options", ISOLATED, Routes, "_checked", "raise NoLeader", "pass"),
+    ("call options", ISOLATED, OpenStreams, "tick", "if stream.needs_leader", "if False"),
+    ("call status", ISOLATED, Routes, "_checked", "raise NoLeader", "raise RaftKvError"),
+    ("model response", RENEWALS, LeaseService, "keep_alive_batches", "node.machine.auth.enabled", "False"),
+    ("model response", RENEWALS, AuthService, "_check_password", "raise AuthFailed", "pass"),
+    ("model response", LEARNER, Routes, "_needs_no_check", " or node.is_learner", ""),
+    ("model response", OPTIONS, kv, "check_proposal", "raise RequestTooLarge", "pass"),
+    ("model token", NEW_TOKEN, Routes, "_catch_up", "await self._node.read_barrier()", "pass"),
+    ("model token", OLD_TOKEN, AuthStore, "_change_password", "self._revoke_tokens(request.name)", "pass"),
+    ("model token", IDLE_TOKEN, SimpleTokens, "principal_of", "now + self._ttl", "now + 60"),
+    ("model watch", OPTIONS, WatchStream, "_tick", "-> None:", "-> None:\n    return"),
+    ("lease checkpoint", OPTIONS, Lessor, "_expire_due", "self._log_checkpoints()", "pass"),
+    ("lease checkpoint", OPTIONS, Lessor, "_log_checkpoints", "ceil(left)", "ceil(left) - 1"),
+    ("lease overdue", OPTIONS, Lessor, "_deadline", "_leases.remaining(lease)", "_leases.granted(lease)"),
+    ("periodic task", OPTIONS, background, "_compact_automatically", "policy is not None", "False"),
+    ("periodic task", OPTIONS, background, "_check_corruption", "run(interval)", "run(60 * interval)"),
+]
+
+
+@pytest.mark.parametrize("text", dict.fromkeys(bug[1] for bug in BUGS), ids=lambda text: str(len(text)))
+def test_correct_store_passes(text):
+    result = run_scenario(parse_scenario(text))
+    assert result.passed, f"{result.check}: {result.detail}"
+
+
+@pytest.mark.parametrize("bug", BUGS, ids=lambda bug: f"{bug[0]}-{bug[3]}")
+def test_bug_is_found(monkeypatch, bug):
+    check, text, *edit = bug
+    mutate(monkeypatch, *edit)
+    result = run_scenario(parse_scenario(text))
+    assert result.check == check, result.detail
