@@ -7,9 +7,11 @@ look like the program's own.
 
 import json
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import groupby
+from operator import itemgetter
 from typing import Any, NamedTuple
 
 from raftkv.lab.chaos.systems.maelstrom.protocol import Body, excerpt
@@ -52,8 +54,10 @@ def _requests(value: Any) -> Iterator[str]:
         key = value["key"]
         forms = {"write": f"{key}={value.get('value')}", "cas": f"cas {key}={value.get('to')}"}
         yield forms.get(value["type"], f"read {key}")
-    elif isinstance(value, dict | list):
-        for part in value.values() if isinstance(value, dict) else value:
+    elif isinstance(value, dict):
+        yield from _requests(list(value.values()))
+    elif isinstance(value, list):
+        for part in value:
             yield from _requests(part)
 
 
@@ -123,13 +127,18 @@ Rpc = RequestVote | Append | Reply
 
 
 class Sent(NamedTuple):
-    """A message as it was sent. ``rpc`` is None unless it is one of the documented four."""
+    """A message as it was sent. ``rpc`` is None unless it is one of the documented four.
+
+    A reply from the grader has the ``request`` that it answers, and may be a repeat of an earlier delivery.
+    """
 
     src: str
     dest: str
     body: Body
     rpc: Rpc | None = None
     note: str = ""
+    request: "Sent | None" = None
+    is_repeat: bool = False
 
     @property
     def words(self) -> str:
@@ -140,7 +149,10 @@ class Sent(NamedTuple):
         if isinstance(self.rpc, Append):
             values["entries"] = f"[{terms(self.rpc.entries)}]"
         words = [f"{name}={value}" for name, value in values.items() if not name.endswith("_id")]
-        return excerpt(" ".join([str(kind), *words]).encode()) + (f" ({self.note})" if self.note else "")
+        text = excerpt(" ".join([str(kind), *words]).encode(errors="backslashreplace"))
+        if self.note:
+            text += f" ({self.note})"
+        return f"{text}, delivered again" if self.is_repeat else text
 
     def __str__(self) -> str:
         return f"{self.src} -> {self.dest}: {self.words}"
@@ -156,38 +168,60 @@ Facts = Mapping[str, Any]
 """The inputs from which a sender wrote a message: names, the request's fields, and indexes."""
 
 
+Formula = Callable[[Facts], Any]
+"""Computes an undocumented field from the facts."""
+
+
 @dataclass
 class Extras:
     """The undocumented fields of one kind of message, and how their values follow from the facts."""
 
     samples: list[tuple[Facts, Body]] = field(default_factory=list)
+    _formulas: dict[tuple[tuple[str, type], ...], dict[str, Formula]] = field(default_factory=dict)
 
     def learn(self, facts: Facts, body: Body, documented: Sequence[str]) -> None:
         """Add an example."""
         extras = {name: value for name, value in body.items() if name not in documented}
         self.samples = [*self.samples[-MAX_SAMPLES:], (facts, extras)]
+        self._formulas.clear()
 
     def imitate(self, facts: Facts) -> Body:
-        """Return the extra fields that the program would probably send."""
-        names = dict.fromkeys(name for _, extras in self.samples for name in extras)
-        return {name: value for name in names for value in self._guess(name, facts)}
+        """Return the extra fields that the program would probably send.
 
-    def _guess(self, name: str, facts: Facts) -> list[Any]:
-        """Return a field's value, or nothing. It is an echo, a constant, or a fact plus a constant."""
+        Finding the formulas takes milliseconds, so it is done once for all facts of the same names and types.
+        """
+        shape = tuple((name, type(value)) for name, value in facts.items())
+        if shape not in self._formulas:
+            names = dict.fromkeys(name for _, extras in self.samples for name in extras)
+            found = {name: self._formula(name, dict(shape)) for name in names}
+            self._formulas[shape] = {name: formula for name, formula in found.items() if formula}
+        return {name: formula(facts) for name, formula in self._formulas[shape].items()}
+
+    def _formula(self, name: str, types: Mapping[str, type]) -> Formula | None:
+        """Infer how the node computes an undocumented field. None leaves the field out.
+
+        The field may repeat an input, add a constant to an input, or be a constant.
+        """
         seen = [(known, extras[name]) for known, extras in self.samples if name in extras]
-        latest = seen[-1][1]
+        _, latest = seen[-1]
         if all(name in known and known[name] == value for known, value in seen):
-            return [facts[name]] if name in facts else []
+            return itemgetter(name) if name in types else None
         is_constant = all(value == latest for _, value in seen)
-        for fact, now in facts.items():
+        for fact, kind in types.items():
             pairs = [(known.get(fact), value) for known, value in seen]
-            if all(one == other for one, other in pairs) and (not is_constant or isinstance(now, str)):
-                return [now]
-            if not is_constant and all(type(one) is type(other) is type(now) is int for one, other in pairs):
+            if all(one == other for one, other in pairs) and (not is_constant or kind is str):
+                return itemgetter(fact)
+            if not is_constant and all(type(one) is type(other) is kind is int for one, other in pairs):
                 offsets = {other - one for one, other in pairs}
                 if len(offsets) == 1:
-                    return [now + offsets.pop()]
-        return [latest] if len(seen) == len(self.samples) else []
+                    return partial(_plus, fact, offsets.pop())
+        if len(seen) < len(self.samples):
+            return None
+        return lambda facts: latest
+
+
+def _plus(fact: str, offset: int, facts: Facts) -> Any:
+    return facts[fact] + offset
 
 
 @dataclass
@@ -197,7 +231,7 @@ class Dialect:
     ``empty_vote`` and ``empty_log`` are how RequestVote and AppendEntries refer to the start of the log.
     ``vote_shift`` and ``commit_shift`` are what last_log_index and leader_commit add to an entry's number
     beyond that: one field may be a length where another is an index from 0.
-    ``writes`` are entries that the program made, by the value that each writes to a key of the same number.
+    ``writes`` are entries that the program made for clients' writes, of which the grader sends copies.
     ``index_fields`` are the fields in which an entry repeats its index.
     """
 
@@ -205,7 +239,7 @@ class Dialect:
     empty_log: Place = EMPTY
     vote_shift: int = 0
     commit_shift: int = 0
-    writes: dict[int, Entry] = field(default_factory=dict)
+    writes: list[Entry] = field(default_factory=list)
     index_fields: Sequence[str] = ()
     _extras: dict[str, Extras] = field(default_factory=lambda: defaultdict(Extras))
 
@@ -253,9 +287,10 @@ class Dialect:
         body = {"type": kind, "in_reply_to": request.body.get("msg_id", 0)}
         body |= dict(zip(FIELDS[kind], rpc, strict=True))
         extras = self._extras[_reply_kind(kind, rpc)].imitate(_facts(request) | _log_facts(last))
-        is_success = isinstance(request.rpc, Append) and rpc.ok
-        note = f"up to index {self.number(request.rpc.end)}" if is_success else ""  # type: ignore[union-attr]
-        return Sent(request.dest, request.src, body | extras, rpc, note)
+        note = ""
+        if isinstance(request.rpc, Append) and rpc.ok:
+            note = f"up to index {self.number(request.rpc.end)}"
+        return Sent(request.dest, request.src, body | extras, rpc, note, request)
 
     def _entry(self, index: int, entry: Entry) -> Body:
         return entry.fields | dict.fromkeys(self.index_fields, self.number(index)) | {"term": entry.term}

@@ -2,18 +2,19 @@
 
 import asyncio
 import json
+import traceback
 from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from raftkv.classroom.project.dialect import Dialect
+from raftkv.classroom.project.lateness import MAX_STALLED_SHARE, Lateness
 from raftkv.classroom.project.observer import Observer
-from raftkv.classroom.project.peers import Interrupted, Program
+from raftkv.classroom.project.peers import Program
 from raftkv.classroom.project.probe import Undocumented, learn_dialect
 from raftkv.classroom.project.results import Grading, Result
 from raftkv.classroom.project.rule_stage import REPORT, describe, listed, play_all
-from raftkv.classroom.project.rules import Broken
+from raftkv.classroom.project.rules import Broken, NoVerdict
 from raftkv.classroom.project.stages import SAFETY, STAGES, ClusterStage, RuleStage
 from raftkv.classroom.project.trial import NotLinearizable, Trial
 from raftkv.lab.chaos.checks.coverage import Thresholds, measure
@@ -27,6 +28,7 @@ from raftkv.lab.chaos.systems.maelstrom.clients import NodeClients
 from raftkv.lab.chaos.systems.maelstrom.history import LIN_KV
 from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.node import parse_command
+from raftkv.lab.chaos.systems.maelstrom.protocol import printable
 from raftkv.lab.chaos.systems.maelstrom.run import new_record, record_run, watched
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.verdict import Validity
@@ -39,8 +41,8 @@ RESULTS = "results.json"
 TIMEOUTS_PER_STAGE = 10
 """A cluster stage fails after this many times ``--timeout``, even if it still makes a little progress."""
 
-STALL_SECONDS, MAX_STALLED_SHARE = 0.15, 0.3
-"""If the grader spends this share of a timeout in stalls this long, a lack of progress gives no verdict."""
+TRACEBACK = "grader-error.txt"
+"""The file in a stage's directory that gets an unexpected exception of the grader."""
 
 
 class Submission(NamedTuple):
@@ -72,18 +74,23 @@ async def grade(
     """
     parse_command(submission.command)
     make_run_directory(submission.out)
-    chosen, loop = dict(sorted((points or dict.fromkeys(STAGES, 1)).items())), asyncio.get_running_loop()
+    chosen = dict(sorted(points.items())) if points else dict.fromkeys(sorted(STAGES), 1)
+    loop = asyncio.get_running_loop()
     finished: dict[int, asyncio.Future[Result | None]] = {number: loop.create_future() for number in chosen}
 
     async def run_in_turn(kind: type[ClusterStage | RuleStage]) -> None:
         is_stopped = False
         for number in [one for one in chosen if isinstance(STAGES[one], kind)]:
-            if kind is RuleStage and not points and await grader.program() is None:
+            if kind is RuleStage and not points and await grader.has_own_messages():
                 finished[number].set_result(None)
                 continue
-            result = Result(number, STAGES[number].title, "skipped", observed="an earlier stage did not pass")
-            result = result if is_stopped else await grader.run(number)
-            is_stopped |= result.status != "passed" and number > 1 and not keep_going
+            if is_stopped:
+                result = Result(
+                    number, STAGES[number].title, "skipped", observed="an earlier stage did not pass"
+                )
+            else:
+                result = await grader.run(number)
+                is_stopped = result.status != "passed" and number > 1 and not keep_going
             finished[number].set_result(result)
 
     async def report_in_order() -> None:
@@ -120,37 +127,56 @@ class Grader:
         self.grading = Grading(submission.seed)
         self._submission = submission
         command = parse_command(submission.command)
-        self._program = Program(command, Dialect(), watchdog, submission.timeout, submission.seed)
+        self._program = Program(command, watchdog, submission.timeout, submission.seed)
         self._probe: asyncio.Task[bool] | None = None
 
-    async def program(self) -> Program | None:
-        """Return the program with its dialect, or None if it does not use the documented messages."""
-        self._probe = self._probe or asyncio.create_task(
-            learn_dialect(self._program, self._submission.out / "probe")
-        )
-        try:
-            await self._probe
-        except Undocumented as error:
-            self.grading.undocumented = str(error)
-            return None
-        return self._program
+    async def _probe_works(self) -> bool:
+        """Learn the program's dialect once. Return and raise what ``learn_dialect`` does."""
+        with self._program.lateness.measuring():
+            self._probe = self._probe or asyncio.create_task(
+                learn_dialect(self._program, self._submission.out / "probe")
+            )
+            try:
+                return await self._probe
+            except Undocumented as error:
+                self.grading.undocumented = _printable(str(error))
+                raise
+
+    async def has_own_messages(self) -> bool:
+        """Return whether the program is known not to use the documented messages."""
+        with suppress(Exception):  # a rule stage reports it
+            await self._probe_works()
+        return bool(self.grading.undocumented)
 
     async def run(self, number: int) -> Result:
-        """Run one stage, and write its directory."""
+        """Run one stage, and write its directory. An exception of the grader costs only this stage."""
         stage, out = STAGES[number], self._submission.out / f"stage-{number}"
         make_run_directory(out)
         repeat = command_hint(console.join(self._submission.repeat(number)))
         result = Result(number, stage.title, "passed", repeat=repeat)
-        if isinstance(stage, RuleStage):
-            return await self._run_situations(stage, out, result)
-        return await self._run_cluster(stage, out, result)
+        try:
+            with self._program.lateness.measuring():
+                if isinstance(stage, RuleStage):
+                    result = await self._run_situations(stage, out, result)
+                else:
+                    result = await self._run_cluster(stage, out, result)
+        except (NoVerdict, ChaosError) as error:
+            result = result._replace(status="error", observed=str(error))
+        except Exception as error:  # noqa: BLE001 (the other stages' results must be written)
+            (out / TRACEBACK).write_text(_printable(traceback.format_exc()), encoding="utf-8")
+            observed = f"a bug in the grader, which is not your fault: {type(error).__name__}: {error}"
+            result = result._replace(status="error", observed=observed, report=str(out / TRACEBACK))
+        return result._replace(observed=_printable(result.observed))
 
     async def _run_situations(self, stage: RuleStage, out: Path, result: Result) -> Result:
-        if (program := await self.program()) is None:
+        try:
+            await self._probe_works()
+        except Undocumented:
             observed = f"this stage needs the documented messages, but {self.grading.undocumented}"
             return result._replace(status="failed", check="protocol", observed=observed)
         clock = asyncio.get_running_loop().time
-        begun, outcomes = clock(), await play_all(stage.situations, program, out)
+        begun = clock()
+        outcomes = await play_all(stage.situations, self._program, out)
         passed = [one.situation for one in outcomes if one.was_tested and not one.error]
         self.grading.passed_situations += passed
         remarks = tuple(dict.fromkeys(remark for one in outcomes for remark in one.remarks))
@@ -159,9 +185,11 @@ class Grader:
         if (error := outcomes[-1].error) is None:
             return result
         result = result._replace(status="failed", observed=describe(outcomes[-1]))
-        if isinstance(error, Interrupted):
-            return result._replace(status="error")
-        return self._blame(result, error) if isinstance(error, Broken) else result._replace(check="protocol")
+        if isinstance(error, Broken):
+            return self._blame(result, error)
+        if isinstance(error, ChaosViolation):
+            return result._replace(check=error.check)
+        return result._replace(status="error")
 
     def _blame(self, result: Result, error: Broken) -> Result:
         self.grading.broken.add(error.rule)
@@ -170,7 +198,10 @@ class Grader:
     async def _run_cluster(self, stage: ClusterStage, out: Path, result: Result) -> Result:
         command, _, seed, timeout = self._submission
         # If the probe's cluster did not work, the dialect is a guess, and no invariant may rest on it.
-        is_watched = stage.nodes > 1 and await self.program() and self._probe and self._probe.result()
+        is_watched = False
+        if stage.nodes > 1:
+            with suppress(Undocumented, NoVerdict):
+                is_watched = await self._probe_works()
         options = RunOptions("", stage.nodes, LIN_KV, f"stage {result.stage}, {stage.title}", 0.0, seed, out)
         record = new_record(options, command, ["raftkv", *self._submission.repeat(result.stage)])
         network = MessageNetwork(
@@ -187,9 +218,8 @@ class Grader:
             record.reasons = [one.reason for one in verdicts if one.validity is Validity.UNKNOWN]
             record.verdict = verdict_of(record.findings, record.error, record.reasons)
 
-        await record_run(
-            _play(stage, Trial(clients, record.faults, seed, observer)), clients, record, out, decide
-        )
+        trial = Trial(clients, record.faults, seed, observer)
+        await record_run(_play(stage, trial, self._program.lateness), clients, record, out, decide)
         result = _judged(result._replace(report=str(out / PAGE)), record)
         if observer and (error := observer.broken):
             return self._blame(result._replace(status="failed", observed=_explain(error, observer)), error)
@@ -197,11 +227,9 @@ class Grader:
         return result
 
 
-async def _play(stage: ClusterStage, trial: Trial) -> None:
+async def _play(stage: ClusterStage, trial: Trial, lateness: Lateness) -> None:
     """Run a stage's script until it ends, the time is up, or an invariant is broken."""
     limit, observer = TIMEOUTS_PER_STAGE * trial.network.timeout, trial.observer
-    stalls: list[tuple[float, float]] = []
-    stall_watch = asyncio.create_task(_note_stalls(stalls, trial.network.clock))
     try:
         async with asyncio.timeout(limit) as timer:
             if observer:
@@ -210,28 +238,27 @@ async def _play(stage: ClusterStage, trial: Trial) -> None:
                 await stage.script(trial)
     except TimeoutError:
         if not (observer and observer.broken):
-            raise ChaosViolation("progress", f"the stage did not finish within {limit:g} s") from None
+            too_slow = ChaosViolation("progress", f"the stage did not finish within {limit:g} s")
+            raise _unless_late(too_slow, lateness.stalled_share(limit)) from None
     except ChaosViolation as error:
-        since = trial.network.clock() - trial.network.timeout
-        share = sum(end - max(begin, since) for begin, end in stalls if end > since) / trial.network.timeout
-        if error.check == "progress" and share > MAX_STALLED_SHARE:
-            text = f"the machine is too busy: the grader held up all messages for {share:.0%} of the time"
-            raise ChaosError(f"{text}, and {str(error).splitlines()[0]}") from None
-        raise
+        raise _unless_late(error, lateness.stalled_share(trial.network.timeout)) from None
     finally:
         trial.network.tap = None
-        stall_watch.cancel()
     if observer and observer.broken:
         raise ChaosViolation(SAFETY, _explain(observer.broken, observer))
 
 
-async def _note_stalls(stalls: list[tuple[float, float]], clock: Callable[[], float]) -> None:
-    """Note the periods in which this process, which is the nodes' network, did not run."""
-    while True:
-        due = clock() + STALL_SECONDS / 4
-        await asyncio.sleep(STALL_SECONDS / 4)
-        if clock() > due + STALL_SECONDS:
-            stalls.append((due, clock()))
+def _unless_late(error: ChaosViolation, stalled_share: float) -> Exception:
+    """Return the violation, or no verdict if it is a lack of progress that the grader's stalls explain."""
+    if error.check != "progress" or stalled_share <= MAX_STALLED_SHARE:
+        return error
+    text = f"the machine is too busy: the grader held up all messages for {stalled_share:.0%} of the time"
+    return ChaosError(f"{text}, and {str(error).splitlines()[0]}")
+
+
+def _printable(text: str) -> str:
+    """Escape what a node's output may have put into a text, and no terminal or file can take."""
+    return printable(text.encode(errors="backslashreplace"))
 
 
 def _explain(error: Broken, observer: Observer) -> str:

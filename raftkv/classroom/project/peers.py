@@ -1,22 +1,22 @@
 """One real node, and the grader playing all its peers and clients.
 
 ``Peers`` keeps a model of the node's term, vote and log, and judges every reply by Figure 2. The node's timer
-is not under its control: if it fires in the middle of a situation, the attempt is void and is repeated. So a
-slow machine costs time, but does not change a verdict.
+is not under its control: if it fires in the middle of a situation, the attempt is void and is repeated.
+The played peers are correct: they send only what some run of Figure 2 could have made them send.
 """
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
-from dataclasses import dataclass
-from itertools import count, takewhile
+from dataclasses import dataclass, field
+from itertools import count, groupby
 from math import inf
 from pathlib import Path
 from random import Random
 from tempfile import mkdtemp
-from typing import NamedTuple
 
+from raftkv.classroom.project.clients import Call, Clients, Writes, index_of
 from raftkv.classroom.project.dialect import (
     EMPTY,
     Append,
@@ -30,19 +30,13 @@ from raftkv.classroom.project.dialect import (
     end_of,
     terms,
 )
-from raftkv.classroom.project.rules import Broken, Rule
+from raftkv.classroom.project.lateness import MAX_STALLED_SHARE, Lateness
+from raftkv.classroom.project.rules import Broken, NoVerdict, Rule
 from raftkv.classroom.project.wire import Wire
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.errors import ChaosViolation
 from raftkv.lab.chaos.systems.maelstrom import node as process
-from raftkv.lab.chaos.systems.maelstrom.protocol import (
-    DEFINITE_ERRORS,
-    Body,
-    Message,
-    ProtocolError,
-    check_reply,
-    encode,
-)
+from raftkv.lab.chaos.systems.maelstrom.protocol import Body, Message, ProtocolError, encode
 from raftkv.lab.cluster.watchdog import Watchdog
 
 TERM_STEP = 10
@@ -56,8 +50,11 @@ STEP_SECONDS, NUDGE_SECONDS = 0.005, 0.03
 MAX_MESSAGES = 10_000
 """A wait that has not ended after this many messages never will, and fails before its timeout."""
 
-FIRST_VALUE = 8_100_001
-"""Written values count up from here. They are long, so that they can be found inside any entry."""
+ELECTION_GRACE_SECONDS = 0.1
+"""How long a node's request_vote may lag behind its first reply in the term of that election."""
+
+MAX_BATCH_BYTES = 40_000
+"""Limit on the entries of one message. Go's line scanner stops at 64 KiB."""
 
 SILENT = -1
 
@@ -70,22 +67,21 @@ class Suspected(Broken):
     """A rule seems broken, but unlucky timing could look the same. It counts if it happens repeatedly."""
 
 
-class Program(NamedTuple):
-    """The program under test, and the options of its grading."""
+@dataclass
+class Program:
+    """The program under test, the options of its grading, and what all its situations share.
+
+    ``mint`` is set if the program verifies its entries; see ``raftkv.classroom.project.mint``.
+    """
 
     command: Sequence[str]
-    dialect: Dialect
     watchdog: Watchdog
     timeout: float
     seed: int
-
-
-@dataclass
-class Call:
-    """A client's request, and the node's reply if there is one yet."""
-
-    request: Body
-    reply: Body | None = None
+    dialect: Dialect = field(default_factory=Dialect)
+    writes: Writes = field(default_factory=Writes)
+    lateness: Lateness = field(default_factory=Lateness)
+    mint: Callable[[Log, int, int], Awaitable[Log]] | None = None
 
 
 class Peers:
@@ -93,7 +89,10 @@ class Peers:
 
     ``term`` is the highest term that the node has shown, and ``log`` what its log must be. While it leads,
     each peer is a correct follower with the log ``logs[peer]``. It answers the requests that end at or before
-    the index ``reach[peer]``; the others wait in ``held``.
+    the index ``reach[peer]``; the others wait in ``held``. ``announced`` is its highest leader_commit.
+
+    A long situation has several rounds. The current one has the number ``round``, and starts at the position
+    ``round_start`` of the transcript.
     """
 
     def __init__(self, program: Program, stderr: process.Log, size: int) -> None:
@@ -102,26 +101,31 @@ class Peers:
         self.nodes = [f"n{number}" for number in range(1, size + 1)]
         self.transcript: list[Sent | str] = []
         self.remarks: list[str] = []
-        self.is_last_attempt, self.was_tested = False, True
+        self.round = self.round_start = 0
+        self.is_last_attempt = self.was_flooded = False
+        self.was_tested = True
         self.clock = asyncio.get_running_loop().time
         self._stderr = stderr
-        self._numbers, self._values = count(1), count(FIRST_VALUE)
+        self._numbers = count(1)
         self._entries: dict[Place, Entry] = {}
         self._changed = asyncio.Event()
         self._failure: Exception | None = None
         self._node: process.NodeProcess | None = None
         self._nudging: asyncio.TimerHandle | None = None
         self._last_sent: Sent | None = None
-        self._pings: list[int] = []
+        self._pings: set[int] = set()
+        self._early_reply: Broken | None = None
 
     # ---------------------------------------------------------------- the process
 
     async def start(self, name: str = "n1") -> None:
         """Start a node with an empty directory."""
         await self.kill()
-        self.name, self.others = name, [one for one in self.nodes if one != name]
+        self.name = name
+        self.others = [one for one in self.nodes if one != name]
         self.wire = Wire(self.dialect, len(self.nodes), self.others)
-        self.term = self._played = self._leading = 0
+        self.clients = Clients(name, self.wire, self.program.writes)
+        self.term = self.announced = self._played = self._leading = self._last_election = 0
         self.log: Log = ()
         self.logs: dict[str, Log] = dict.fromkeys(self.others, ())
         self.reach: dict[str, float] = dict.fromkeys(self.others, SILENT)
@@ -129,7 +133,6 @@ class Peers:
         self.appends = Counter[str]()
         self.campaigns: dict[int, dict[str, Sent]] = {}
         self._replies: dict[tuple[str, int], Sent] = {}
-        self._calls: dict[str, Call] = {}
         self._directory = Path(mkdtemp(dir=self.program.watchdog.directory))
         await self._boot()
 
@@ -160,6 +163,8 @@ class Peers:
         await node.start(self.program.command, self._directory, self.program.watchdog)
         call = self.call({"type": "init", "node_id": self.name, "node_ids": self.nodes})
         if not await self.wait(lambda: call.reply is not None, self.program.timeout):
+            if self.program.lateness.stalled_share(self.program.timeout) > MAX_STALLED_SHARE:
+                raise Interrupted(f"{self.name} did not answer init in time")
             advice = "end each message with a newline, and flush stdout"
             node.fail(f"did not answer init within {self.program.timeout:g} s; {advice}")
         await self.wait(lambda: True, 0)
@@ -175,14 +180,14 @@ class Peers:
         """Add a line to the transcript."""
         self.transcript.append(text)
 
-    def own_appends(self) -> list[Append]:
-        """Return the node's AppendEntries."""
-        rpcs = [one.rpc for one in self.transcript if isinstance(one, Sent) and one.src == self.name]
-        return [one for one in rpcs if isinstance(one, Append)]
+    def begin_round(self, number: int) -> None:
+        """Mark the start of a round. A report leaves out the earlier messages, unless they are evidence."""
+        self.round, self.round_start = number, len(self.transcript)
 
     def exchanged_with(self, peer: str) -> list[Sent]:
-        """Return the messages to and from a peer."""
-        return [one for one in self.transcript if isinstance(one, Sent) and peer in (one.src, one.dest)]
+        """Return the messages of this round to and from a peer."""
+        recent = self.transcript[self.round_start :]
+        return [one for one in recent if isinstance(one, Sent) and peer in (one.src, one.dest)]
 
     def played_requests(self) -> list[Sent | str]:
         """Return the AppendEntries that the node got, and the notes."""
@@ -193,11 +198,25 @@ class Peers:
         ]
 
     def send(self, sent: Sent) -> None:
-        """Give the node a message."""
-        assert self._node is not None
+        """Give the node a message. Raises ``NoVerdict`` if no correct peer could have sent it."""
         if sent.body["type"] != "init":
             self.transcript.append(sent)
-        self.wire.observe(sent)
+        try:
+            self.wire.observe(sent)
+        except Broken as error:
+            raise NoVerdict(f"a bug in the grader made its own peers break a rule: {error}") from None
+        leader = self.wire.leaders.get(sent.rpc.term) if sent.rpc else None
+        if sent.rpc and leader and not self.wire.could_win(leader.first.src, sent.rpc.term):
+            raise NoVerdict(f"a bug in the grader left {leader.first.src} without a majority of the votes")
+        self._write(sent)
+
+    def repeat(self, replies: Sequence[Sent]) -> None:
+        """Deliver replies twice more, so that one peer's could pass for those of a majority."""
+        for reply in [*replies, *replies]:
+            self.send(reply._replace(is_repeat=True))
+
+    def _write(self, sent: Sent) -> None:
+        assert self._node is not None
         self._last_sent = sent
         self._node.write(encode(sent.src, sent.dest, sent.body).line)
         if isinstance(sent.rpc, Reply) and self._nudging is None:
@@ -223,24 +242,23 @@ class Peers:
         """Send a request that changes nothing. The transcript leaves out it and its reply."""
         rpc = RequestVote(max(0, self.term - 1), EMPTY)
         request = self.dialect.request(self.others[-1], self.name, rpc, number := next(self._numbers))
-        self._pings.append(number)
-        self.send(request)
-        self.transcript.pop()
+        self._pings.add(number)
+        self._write(request)
         return request
 
     def _receive(self, message: Message) -> None:
         if self._dying or self._failure:
             return
         sent = self.dialect.read(self.name, message.dest, message.body)
-        is_ping = (
-            sent.rpc == Reply(sent.body.get("term", 0), ok=False)
-            and sent.body.get("in_reply_to") in self._pings
-        )
-        if sent.body.get("type") != "init_ok" and not is_ping and sent.dest in (*self._calls, *self.nodes):
+        number = sent.body.get("in_reply_to")
+        is_refusal = isinstance(sent.rpc, Reply) and not sent.rpc.ok
+        is_ping = is_refusal and type(number) is int and number in self._pings
+        is_to_client = sent.dest in self.clients.calls
+        if sent.body.get("type") != "init_ok" and not is_ping and (is_to_client or sent.dest in self.nodes):
             self.transcript.append(sent)
         try:
-            if sent.dest in self._calls:
-                self._on_client_reply(self._calls[sent.dest], sent.body)
+            if is_to_client:
+                self._on_client_reply(sent)
             elif sent.dest == self.name and self._node:
                 self._node.write(message.line)
             elif sent.dest in self.others and sent.rpc:
@@ -264,27 +282,41 @@ class Peers:
         self.term = max(self.term, rpc.term)
         if isinstance(rpc, RequestVote):
             self.campaigns.setdefault(rpc.term, {})[sent.dest] = sent
-            self._may_disregard &= rpc.term <= self._played
+            self._last_election = max(self._last_election, rpc.term)
+            if rpc.term > self._played:
+                self._may_disregard = False
         elif isinstance(rpc, Append):
             self._may_disregard = True
             self.appends[sent.dest] += 1
+            self.announced = max(self.announced, rpc.commit)
             if rpc.term == self._leading and rpc.previous.index >= 0:
                 if rpc.matches(self.log):
                     self.log = rpc.applied_to(self.log)
-                self.held.append(sent)
-                self._answer_within_reach()
+                self._answer_or_hold(sent)
 
     async def wait(self, done: Callable[[], object], seconds: float) -> bool:
         """Wait until ``done()`` is true, and return False if the time is up first."""
         limit = len(self.transcript) + MAX_MESSAGES
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
-                while not (self._failure or done() or len(self.transcript) > limit):
+                while not (self._failure or done() or self._early_reply or len(self.transcript) > limit):
                     self._changed.clear()
                     await self._changed.wait()
+        if self._early_reply:
+            await self._await_cause()
         if self._failure:
             raise self._failure
+        self.was_flooded |= len(self.transcript) > limit
         return bool(done())
+
+    async def _await_cause(self) -> None:
+        """After an early reply, wait for a leader_commit that shows a wrong commitIndex behind it."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(PATIENCE_SECONDS):
+                while not self._failure:
+                    self._changed.clear()
+                    await self._changed.wait()
+        self._failure = self._failure or self._early_reply
 
     async def watch(self, done: Callable[[], object], seconds: float) -> list[float]:
         """Wait as ``wait`` does, in short steps. Return their durations, which show the grader's stalls."""
@@ -325,17 +357,42 @@ class Peers:
         self._played = (max(self.term, self._played) + TERM_STEP * 3 // 2) // TERM_STEP * TERM_STEP
         return self._played
 
-    def make_log(self, *entry_terms: int, after: Log = ()) -> Log:
+    @property
+    def batch(self) -> int:
+        """The number of entries that fit into one message."""
+        return max(1, MAX_BATCH_BYTES // max(len(str(one.fields)) for one in self.dialect.writes))
+
+    async def make_log(self, *entry_terms: int, after: Log = ()) -> Log:
         """Return a log with these terms. Its entries are writes that the program itself has encoded."""
-        writes, log = list(self.dialect.writes.values()), list(after)
-        for term in entry_terms:
-            new = Entry(term, writes[len(self._entries) % len(writes)].fields)
-            log.append(self._entries.setdefault(Place(term, len(log) + 1), new))
+        log = list(after)
+        for term, run in groupby(entry_terms):
+            number = len(list(run))
+            genuine = await self._genuine(tuple(log), term, number)
+            for offset in range(number):
+                original = self.dialect.writes[len(self._entries) % len(self.dialect.writes)]
+                new = genuine[offset] if genuine else Entry(term, original.fields)
+                log.append(self._entries.setdefault(Place(term, len(log) + 1), new))
         return tuple(log)
 
-    def used_values(self) -> list[int]:
-        """Return the values, which are also the keys, of the writes in the logs made so far."""
-        return list(self.dialect.writes)[: len(self._entries)]
+    async def _genuine(self, log: Log, term: int, number: int) -> Log:
+        """Return the next entries of a term as the program makes them, or none if it accepts copies."""
+        if self.program.mint is None:
+            return ()
+        before = tuple(entry for entry in log if entry.term < term)
+        known = len(log) - len(before)
+        # Otherwise the node would campaign meanwhile, pass the term of these entries, and spoil the attempt.
+        node = self._node
+        assert node is not None
+        await asyncio.to_thread(node.pause, paused=True)  # noqa: TID251 (this scans all processes)
+        try:
+            made = await self.program.mint(before, term, known + number)
+        finally:
+            await asyncio.to_thread(node.pause, paused=False)  # noqa: TID251 (this scans all processes)
+        return made[known:]
+
+    def used_keys(self) -> list[int]:
+        """Return the keys of the writes in the logs made so far."""
+        return sorted({key for entry in self._entries.values() for key in self.program.writes.of(entry)})
 
     def post(self, src: str, rpc: RequestVote | Append) -> Sent:
         """Send a request without waiting for its reply."""
@@ -374,9 +431,18 @@ class Peers:
             rule = Rule.STALE_TERM if rpc.term < term else Rule.HIGHER_TERM
             text = f"{self.name} has seen term {max(term, rpc.term)}, but its reply has term {reply.term}"
             raise Broken(rule, text)
-        if reply.term > self._played:
-            raise Interrupted(f"{self.name} started an election")
+        await self._check_no_election(sent)
         return reply
+
+    async def _check_no_election(self, reply: Sent) -> None:
+        """Check that a reply's term exceeds those of the played peers only if the node began an election."""
+        assert reply.rpc is not None
+        if (term := reply.rpc.term) <= self._played:
+            return
+        if await self.wait(lambda: self._last_election >= term, ELECTION_GRACE_SECONDS):
+            raise Interrupted(f"{self.name} started an election")
+        text = f"{self.name} sent {reply.body['type']} with term {term}, but it has seen only term"
+        raise Suspected(Rule.REPLY_TERM, f"{text} {self._played} and has started no election since")
 
     async def vote(self, src: str, last: Place | None = None, term: int = 0, *, kill: bool = False) -> int:
         """Ask for a vote, by default in a new term and with an equal log. Return the term.
@@ -417,6 +483,7 @@ class Peers:
         """Send the entries of ``log`` after index ``previous``, and return whether the node accepts them."""
         rpc = Append(term, end_of(log[:previous]), log[previous:], commit)
         is_stale, matches = term < self.term and term < self._played, rpc.matches(self.log)
+        self._played = max(self._played, term)
         if not is_stale:
             self.stop_following()
             self._may_disregard = True
@@ -432,7 +499,8 @@ class Peers:
             wanted = self.dialect.name(rpc.previous) if previous else "the start of every log"
             text = f"{self.name} {verb} append_entries, although its log [{terms(self.log)}] {has} {wanted}"
             raise Broken(Rule.PREVIOUS_ENTRY, text)
-        self.log = rpc.applied_to(self.log) if matches else self.log
+        if matches:
+            self.log = rpc.applied_to(self.log)
         return matches
 
     async def load(self, log: Log, src: str = "n2", commit: int = 0) -> int:
@@ -443,10 +511,10 @@ class Peers:
 
     # ---------------------------------------------------------------- playing voters
 
-    async def campaign(self) -> int:
+    async def campaign(self, above: int | None = None) -> int:
         """Wait until the node has asked every peer for its vote in a new term, and return that term."""
         self.stop_following()
-        floor = self.term
+        floor = self.term if above is None else above
 
         def newest() -> int:
             return max(
@@ -463,25 +531,36 @@ class Peers:
         sent = self.campaigns[await self.campaign()][self.others[0]]
         assert isinstance(sent.rpc, RequestVote)
         if sent.rpc.last != end_of(self.log):
+            if sent.rpc.last.index and all(place.term != sent.rpc.last.term for place in self.wire.links):
+                rule = Rule.LAST_ENTRY  # it never got an entry of that term, so the mistake is in the request
             text = (
                 f"{self.name} should have the log [{terms(self.log)}], which {self._ends(end_of(self.log))}"
             )
             raise Broken(rule, f"{text}, but its request_vote says that its log {self._ends(sent.rpc.last)}")
 
-    def grant(self, term: int, *voters: str, ok: bool = True, reply_term: int = 0) -> None:
-        """Answer the node's requests for votes in a term."""
-        for voter in voters:
-            self.send(self.dialect.reply(self.campaigns[term][voter], Reply(reply_term or term, ok)))
+    def ballot(self, term: int, voter: str, *, ok: bool = True, reply_term: int = 0) -> Sent:
+        """Return a peer's answer to the node's request for its vote in a term, without sending it."""
+        return self.dialect.reply(self.campaigns[term][voter], Reply(reply_term or term, ok))
 
-    async def elect(self, reach: float = inf, logs: Sequence[Log] = (), voters: Sequence[str] = ()) -> int:
+    async def elect(
+        self,
+        reach: float = inf,
+        logs: Sequence[Log] = (),
+        *,
+        unanimous: bool = False,
+        above: int | None = None,
+    ) -> int:
         """Give the node a bare majority of votes, and return its term. The peers have its log by default."""
         deadline = self.clock() + self.program.timeout
-        voters = voters or self.others[: len(self.nodes) // 2]
+        self.logs = dict(zip(self.others, logs or [self.log] * len(self.others), strict=True))
+        voters = [peer for peer, log in self.logs.items() if end_of(log) <= end_of(self.log)]
+        if not unanimous:
+            voters = voters[: len(self.nodes) // 2]
         while self.clock() < deadline:
-            term = await self.campaign()
-            self.logs = dict(zip(self.others, logs or [self.log] * len(self.others), strict=True))
+            term = above = await self.campaign(above)
             self.reach, self._leading = dict.fromkeys(self.others, reach), term
-            self.grant(term, *voters)
+            for voter in voters:
+                self.send(self.ballot(term, voter))
             await self.wait(lambda: term in self.wire.leaders or self.term > term, deadline - self.clock())  # noqa: B023
             if term in self.wire.leaders:
                 return term
@@ -497,13 +576,19 @@ class Peers:
             self.program.timeout,
         )
 
-    async def catch_up(self) -> None:
-        """Wait until the node has read everything so far, by sending a stale request after it."""
-        request = self._ping()
-        await self.wait(lambda: self.reply_to(request), PATIENCE_SECONDS)
-        reply = self.reply_to(request)
-        if reply and reply.rpc and reply.rpc.term > self._played:
-            raise Interrupted(f"{self.name} started an election")
+    async def catch_up(self, *, briefly: bool = False) -> None:
+        """Wait until the node has read everything so far, by sending a stale request after it.
+
+        A node may ignore that request. Then a leader's next two heartbeats end the wait if it is ``briefly``.
+        """
+        request, before = self._ping(), self.appends[self.others[-1]]
+
+        def is_done() -> bool:
+            return bool(self.reply_to(request)) or (briefly and self.appends[self.others[-1]] > before + 1)
+
+        await self.wait(is_done, PATIENCE_SECONDS)
+        if reply := self.reply_to(request):
+            await self._check_no_election(reply)
 
     # ---------------------------------------------------------------- playing followers
 
@@ -515,34 +600,37 @@ class Peers:
     def let(self, reach: float, *peers: str) -> None:
         """Let peers acknowledge the node's log up to an index."""
         self.reach |= dict.fromkeys(peers, reach)
-        self._answer_within_reach()
-
-    def _answer_within_reach(self) -> None:
         waiting, self.held = self.held, []
         for request in waiting:
-            assert isinstance(request.rpc, Append)
-            is_refused = self.reach[request.dest] > SILENT and not request.rpc.matches(
-                self.logs[request.dest]
-            )
-            if is_refused or request.rpc.end <= self.reach[request.dest]:
-                self.answer(request)
-            else:
-                self.held.append(request)
+            self._answer_or_hold(request)
+
+    def _answer_or_hold(self, request: Sent) -> None:
+        assert isinstance(request.rpc, Append)
+        reach = self.reach[request.dest]
+        is_refused = reach > SILENT and not request.rpc.matches(self.logs[request.dest])
+        is_due = is_refused or request.rpc.end <= reach
+        if is_due and not self._early_reply:  # an acknowledgement now would hide the early reply
+            self.answer(request)
+        else:
+            self.held.append(request)
 
     def answer(self, request: Sent) -> None:
         """Answer an AppendEntries as a correct follower does."""
+        self.send(self.handle(request))
+
+    def handle(self, request: Sent) -> Sent:
+        """Let a follower handle an AppendEntries, and return its reply without sending it."""
         rpc, peer = request.rpc, request.dest
         assert isinstance(rpc, Append)
         log = self.logs[peer]
         if ok := rpc.matches(log):
             log = self.logs[peer] = rpc.applied_to(log)
         else:  # its hints are those of a follower that has dropped its conflicting entries
-            pairs = zip(log[: rpc.previous.index - 1], self.log, strict=False)
-            log = tuple(own for own, _ in takewhile(lambda pair: pair[0].term == pair[1].term, pairs))
-        self.send(self.dialect.reply(request, Reply(rpc.term, ok), end_of(log)))
+            log = _common_prefix(log[: rpc.previous.index - 1], self.log)
+        return self.dialect.reply(request, Reply(rpc.term, ok), end_of(log))
 
     async def held_for(self, peer: str, index: int = 0) -> Sent:
-        """Wait for an unanswered AppendEntries to a peer that reaches ``index``, and return it."""
+        """Wait for an unanswered AppendEntries to a peer that reaches ``index``, and return the newest."""
 
         def found() -> list[Sent]:
             appends = [(one, one.rpc) for one in self.held if one.dest == peer]
@@ -550,81 +638,62 @@ class Peers:
 
         what = f"entry {self.dialect.number(index)}" if index else "append_entries"
         await self.expect(found, Rule.REPLICATE, f"send {what} to {peer}")
-        self.held.remove(request := found()[-1])
-        return request
+        return found()[-1]
 
     # ---------------------------------------------------------------- playing clients
 
     def call(self, request: Body) -> Call:
         """Send a request from a new client."""
-        client = f"c{next(self._numbers)}"
-        self._calls[client] = Call(request)
-        self.send(Sent(client, self.name, request | {"msg_id": 1}))
-        return self._calls[client]
+        client = self.program.writes.new_client()
+        call = self.clients.calls[client] = Call(request, self.clients.acknowledged)
+        sent = Sent(client, self.name, request | {"msg_id": 1})
+        call.messages.append(sent)
+        self.send(sent)
+        return call
 
-    def new_write(self) -> Body:
-        """Return a request that writes a new value to a key of the same number."""
-        value = next(self._values)
-        return {"type": "write", "key": value, "value": value}
+    def new_write(self, key: int | None = None) -> Body:
+        """Return a request that writes a new value, by default to a new key."""
+        return self.program.writes.new(key)
 
-    def _on_client_reply(self, call: Call, reply: Body) -> None:
-        check_reply(call.request, reply)
-        call.reply = call.reply or reply
-        if reply["type"] == "write_ok" and not self._is_committed(call):
-            value = call.request["value"]
-            text = f"{self.name} acknowledged the write of {value}, which is not committed"
-            if self._leading in self.wire.leaders:
-                index = next((index for index, one in enumerate(self.log, 1) if one.holds(value)), 0)
-                text += f": {self.wire.support(self._leading, index)}" if index else ""
-            raise Broken(Rule.CLIENT_REPLY, text)
-
-    def _is_committed(self, call: Call) -> bool:
-        return any(one.holds(call.request["value"]) for one in self.wire.log_to(self.wire.safe).values())
-
-    def check_refusals(self) -> None:
-        """Check that no write that got a definite error has been committed."""
-        for call in self._calls.values():
-            code = (call.reply or {}).get("code") if (call.reply or {}).get("type") == "error" else None
-            is_unique = sum(one.request == call.request for one in self._calls.values()) == 1
-            if (
-                call.request["type"] == "write"
-                and is_unique
-                and code in [*DEFINITE_ERRORS]
-                and self._is_committed(call)
-            ):
-                text = f"{self.name} answered the write of {call.request['value']} with error {code}"
-                raise Broken(
-                    Rule.CLIENT_REPLY, f"{text}, which promises no effect, but its entry was committed"
-                )
+    def _on_client_reply(self, sent: Sent) -> None:
+        try:
+            self.clients.on_reply(sent, self.log)
+        except Broken as error:
+            if self._early_reply:
+                return
+            if not error.index or self._leading not in self.wire.leaders:
+                raise
+            text = f"{error}: {self.wire.support(self._leading, error.index)}"
+            evidence = [*self.transcript[self.round_start :]]
+            self._early_reply = Broken(error.rule, text, evidence)
 
     async def propose(self) -> int:
         """Send the leader a write, and return its index once the leader has sent it to any peer."""
-        value = self.call(self.new_write()).request["value"]
-        await self.expect(
-            lambda: any(one.holds(value) for one in self.log),
-            Rule.REPLICATE,
-            f"replicate the write of {value}",
-        )
-        return next(index for index, one in enumerate(self.log, 1) if one.holds(value))
+        write = self.call(self.new_write()).request
+        what = f"replicate the write of {write['value']}"
+        await self.expect(lambda: index_of(write, self.log), Rule.REPLICATE, what)
+        return index_of(write, self.log)
 
-    async def serve(self, request: Body, rule: Rule = Rule.COMMIT) -> Body:
+    async def serve(self, request: Body, rule: Rule = Rule.COMMIT) -> None:
         """Send the leader a request until it answers. A new leader may refuse or drop it for a while."""
         calls: list[Call] = []
         deadline = self.clock() + self.program.timeout
-
-        def answers() -> list[Body]:
-            replies = [call.reply for call in calls if call.reply]
-            return [one for one in replies if one["type"] != "error" or one.get("code") == 20]
-
         while self.clock() < deadline:
             calls.append(self.call(request))
-            if await self.wait(answers, PATIENCE_SECONDS / 4):
-                return answers()[0]
+            if await self.wait(lambda: any(call.is_served for call in calls), PATIENCE_SECONDS / 4):
+                return
             self._check_still_leading()
         have = [peer for peer, log in self.logs.items() if end_of(log) == end_of(self.log)]
         text = f"{self.name} did not answer a {request['type']} in {self.program.timeout:g} s"
         text += f"; the followers with its whole log are: {', '.join(have) or 'none'}"
         raise Broken(rule, text, check="progress")
+
+
+def _common_prefix(log: Log, other: Log) -> Log:
+    for length, (one, theirs) in enumerate(zip(log, other, strict=False)):
+        if one.term != theirs.term:
+            return log[:length]
+    return log[: len(other)]
 
 
 @asynccontextmanager

@@ -26,9 +26,11 @@ from raftkv.classroom.project.dialect import (
     Sent,
     end_of,
 )
+from raftkv.classroom.project.lateness import MAX_STALLED_SHARE
+from raftkv.classroom.project.mint import Mint
 from raftkv.classroom.project.peers import Peers, Program
-from raftkv.classroom.project.rule_stage import play
-from raftkv.classroom.project.rules import Broken, Rule
+from raftkv.classroom.project.rule_stage import Late, play
+from raftkv.classroom.project.rules import Broken, NoVerdict, Rule
 from raftkv.classroom.project.situations import Script, Situation
 from raftkv.classroom.project.trial import FIRST_WORKER, Trial
 from raftkv.errors import RaftKvError
@@ -36,10 +38,10 @@ from raftkv.lab.chaos.errors import ChaosViolation
 from raftkv.lab.chaos.report.run_dir import make_run_directory
 from raftkv.lab.chaos.systems.maelstrom.clients import NodeClients
 from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
-from raftkv.lab.chaos.systems.maelstrom.protocol import Message, excerpt
+from raftkv.lab.chaos.systems.maelstrom.protocol import Body, Message, excerpt
 
-VALUES = range(7_100_001, 7_100_013)
-"""The values of the writes whose entries the grader later sends as a leader."""
+WRITES = 12
+"""The number of writes whose entries the grader later sends as a leader."""
 
 IDLE_MESSAGES, MAX_WATCHED = 8, 5000
 
@@ -51,20 +53,28 @@ class Undocumented(RaftKvError):
 async def learn_dialect(program: Program, out: Path) -> bool:
     """Fill in ``program.dialect``, and return whether a cluster without faults works.
 
-    Raises ``Undocumented``. ``out`` gets the nodes' stderr.
+    Raises ``Undocumented`` or ``NoVerdict``. ``out`` gets the nodes' stderr.
     """
     make_run_directory(out)
-    seen, works = await _watch(program, out)
+    writes = program.writes.in_pairs(WRITES)
+    seen, works = await _watch(program, writes, out)
     _check_form(seen, works=works)
-    _learn(program.dialect, seen, works=works)
+    _learn(program.dialect, seen, writes, works=works)
     if not any(one.body.get("type") == APPENDED for one in seen):
         return works
+    if works:
+        await _choose_entries(program, out)
     # A hint that follows no pattern is copied from the last sample. That of an empty log is never too high.
     refusals: list[Script] = [partial(_sample_refusals, lengths=lengths) for lengths in ((1, 4), (0, 0))]
-    for script in [*refusals, _sample_successes, *[_lead] * works]:
-        outcome = await play(Situation(Rule.COMMIT, "", script, 3), program, out / "logs" / "alone.log")
+    scripts = [*refusals, _sample_successes]
+    if works:
+        scripts.append(_lead)
+    for script in scripts:
+        outcome = await play(Situation((), "", script, 3), program, out / "logs" / "alone.log")
         error = outcome.error
         is_bug = script in refusals or (isinstance(error, Broken) and error.check == "safety")
+        if isinstance(error, NoVerdict):
+            raise error
         if error and works and not is_bug:
             raise Undocumented(
                 f"it works with its own kind, but not when the grader plays its peers: {error}"
@@ -72,7 +82,32 @@ async def learn_dialect(program: Program, out: Path) -> bool:
     return works
 
 
-async def _watch(program: Program, out: Path) -> tuple[list[Sent], bool]:
+async def _choose_entries(program: Program, out: Path) -> None:
+    """Let the program make all entries itself, if it keeps its own but not the grader's changed copies."""
+    if await _keeps_entries(program, out):
+        return
+    program.mint = Mint(program, out / "logs" / "second-node.log")
+    if not await _keeps_entries(program, out):  # a bug, which a stage will name
+        program.mint = None
+
+
+async def _keeps_entries(program: Program, out: Path) -> bool:
+    outcome = await play(Situation((), "", _restart_with_entries, 3), program, out / "logs" / "entries.log")
+    if isinstance(outcome.error, Late):
+        raise outcome.error
+    return outcome.error is None
+
+
+async def _restart_with_entries(peers: Peers) -> None:
+    if peers.program.mint is None:
+        await peers.make_log(6)  # uses up the first copy, so that the others get new indexes too
+    await peers.load(log := await peers.make_log(7, 7, 7))
+    await peers.append("n2", peers.new_term(), log, len(log))  # by now even a late save is done
+    await peers.restart()
+    await peers.append("n2", peers.new_term(), log, len(log))
+
+
+async def _watch(program: Program, writes: Sequence[Body], out: Path) -> tuple[list[Sent], bool]:
     """Return the messages of a cluster without faults, and whether it served its clients."""
     network = MessageNetwork(
         program.command, 3, out, program.watchdog, seed=program.seed, timeout=program.timeout
@@ -92,12 +127,12 @@ async def _watch(program: Program, out: Path) -> tuple[list[Sent], bool]:
 
     async def work() -> None:
         nodes = ["n2", "n3"]
-        for worker, value in enumerate(VALUES, FIRST_WORKER):
-            call = await trial.insist({"type": "write", "key": value, "value": value}, nodes, worker)
+        for worker, write in enumerate(writes, FIRST_WORKER):
+            call = await trial.insist(write, nodes, worker)
             nodes.sort(key=lambda node: node != call.node)
             if not seen or seen[0].rpc is None:
                 return
-        await trial.insist({"type": "read", "key": VALUES[0]}, nodes)
+        await trial.insist({"type": "read", "key": writes[0]["key"]}, nodes)
         busy = len(seen)
         await trial.until(lambda: len(seen) >= busy + IDLE_MESSAGES, program.timeout)
         if len(idle := seen[busy:]) >= IDLE_MESSAGES and not any(one.rpc for one in idle):
@@ -108,6 +143,8 @@ async def _watch(program: Program, out: Path) -> tuple[list[Sent], bool]:
     try:
         await network.run(work())
     except ChaosViolation as error:
+        if error.check == "progress" and program.lateness.stalled_share(program.timeout) > MAX_STALLED_SHARE:
+            raise NoVerdict("the machine is too busy: the grader could not watch three nodes work") from None
         if not seen:
             raise Undocumented(f"it sent its peers nothing: {str(error).splitlines()[0]}") from None
         return seen, False
@@ -146,7 +183,7 @@ def _flags(request: Sent) -> list[tuple[str, object]]:
     return [(name, value) for name, value in extras if isinstance(value, bool | str)]
 
 
-def _learn(dialect: Dialect, seen: Sequence[Sent], *, works: bool) -> None:
+def _learn(dialect: Dialect, seen: Sequence[Sent], writes: Sequence[Body], *, works: bool) -> None:
     """Learn the first index, the extra fields and the form of an entry."""
     requests = {
         (one.src, one.dest, repr(one.body.get("msg_id", 0))): one
@@ -167,13 +204,13 @@ def _learn(dialect: Dialect, seen: Sequence[Sent], *, works: bool) -> None:
     dialect.commit_shift = _commit_shift(seen) if works else 0
     entries: dict[int, Entry] = {}
     for sent in requests.values():
-        dialect.learn_request(request := dialect.read(*sent[:3]))
+        dialect.learn_request(request := dialect.read(sent.src, sent.dest, sent.body))
         if isinstance(request.rpc, Append):
             entries |= dict(enumerate(request.rpc.entries, request.rpc.previous.index + 1))
     for sent, reply in pairs:
-        request = dialect.read(*sent[:3])
+        request = dialect.read(sent.src, sent.dest, sent.body)
         dialect.learn_reply(request, reply, request.rpc.last if isinstance(request.rpc, Append) else EMPTY)
-    _learn_entries(dialect, entries, works=works)
+    _learn_entries(dialect, entries, writes, works=works)
 
 
 def _commit_shift(seen: Sequence[Sent]) -> int:
@@ -187,20 +224,21 @@ def _commit_shift(seen: Sequence[Sent]) -> int:
     return shift if abs(shift) == 1 and shift == commits[0] - appends[0].previous.index else 0
 
 
-def _learn_entries(dialect: Dialect, entries: dict[int, Entry], *, works: bool) -> None:
+def _learn_entries(
+    dialect: Dialect, entries: dict[int, Entry], writes: Sequence[Body], *, works: bool
+) -> None:
     """Keep the entry of each write. If the cluster made none, assume the form of the task's example."""
     if works and not all(one.term > 0 for one in entries.values()):
         raise Undocumented('its entries have no "term"')
-    for value in VALUES:
-        if found := [one for one in entries.values() if [n for n in VALUES if one.holds(n)] == [value]]:
-            dialect.writes[value] = found[0]
-    if len(dialect.writes) < len(VALUES) // 2:
+    for write in writes:
+        found = [one for one in entries.values() if [w for w in writes if one.holds(w["value"])] == [write]]
+        dialect.writes += found[:1]
+    if len(dialect.writes) < len(writes) // 2:
         if works:
             example = excerpt(repr(list(entries.values())[-1].fields).encode()) if entries else "nothing"
             raise Undocumented(f"its entries do not show the clients' keys and values; one is {example}")
-        for value in VALUES:
-            op = {"type": "write", "key": value, "value": value, "msg_id": 1, "client": f"c{value}"}
-            dialect.writes[value] = Entry(0, {"op": op})
+        ops = [write | {"msg_id": 1, "client": f"c{write['value']}"} for write in writes]
+        dialect.writes = [Entry(0, {"op": op}) for op in ops]
     elif len(entries) > 1:
         names = next(iter(entries.values())).fields.keys() - {"term"}
         dialect.index_fields = [
@@ -228,7 +266,7 @@ async def _sample(peers: Peers, rpc: Append, last: Place) -> bool:
 
 async def _sample_refusals(peers: Peers, lengths: Sequence[int]) -> None:
     """Learn how a node with logs of these lengths refuses entries that begin beyond its log."""
-    log = peers.make_log(2, 2, 3, 7, 7, 7, 8, 8, 8, 9, 9, 9)
+    log = await peers.make_log(2, 2, 3, 7, 7, 7, 8, 8, 8, 9, 9, 9)
     for length, (previous, end) in zip(lengths, ((5, 5), (9, 12)), strict=True):
         if length:
             await peers.load(log[:length])
@@ -240,7 +278,7 @@ async def _sample_refusals(peers: Peers, lengths: Sequence[int]) -> None:
 
 
 async def _sample_successes(peers: Peers) -> None:
-    log = peers.make_log(1, 1, 1, 1, 1)
+    log = await peers.make_log(1, 1, 1, 1, 1)
     first = Append(peers.new_term(), EMPTY, log)
     if not (await _sample(peers, first, first.last) or await _sample(peers, first, first.last)):
         raise ChaosViolation("progress", f"{peers.name} refused the first entries")
@@ -256,6 +294,6 @@ async def _sample_successes(peers: Peers) -> None:
 
 
 async def _lead(peers: Peers) -> None:
-    await peers.elect(voters=peers.others)
+    await peers.elect(unanimous=True)
     await peers.serve(write := peers.new_write())
     await peers.serve({"type": "read", "key": write["key"]})

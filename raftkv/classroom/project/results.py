@@ -46,17 +46,23 @@ class Result(NamedTuple):
         elif self.report:
             head += f" ({self.operations} requests, {self.seconds:.1f} s)"
         lines = [f"remark: {remark}" for remark in self.remarks]
-        if self.status in ("failed", "error"):
-            lines += [f"rule: {self.cause}"] if self.cause else []
+        has_failed = self.status in ("failed", "error")
+        if self.cause:
+            lines.append(f"rule: {self.cause}")
+        if has_failed:
             lines += f"{self.check or 'no verdict'}: {self.observed}".splitlines()
-        lines = [part for line in lines for part in ([line] if line.startswith(" ") else _wrap(line))]
-        if self.status in ("failed", "error"):
-            lines += [f"report: {self.report}"] if self.report else []
+        lines = [part for line in lines for part in _wrap(line)]
+        if has_failed and self.report:
+            lines.append(f"report: {self.report}")
+        if has_failed:
             lines.append(f"repeat: {self.repeat}")
         return "\n  ".join([head, *lines])
 
 
 def _wrap(line: str) -> list[str]:
+    """Break a line of prose. An indented one is a message, and stays whole."""
+    if line.startswith(" "):
+        return [line]
     return textwrap.wrap(
         line, WIDTH, subsequent_indent="    ", break_long_words=False, break_on_hyphens=False
     )
@@ -79,9 +85,8 @@ class Grading:
 
     def status(self, rule: Rule) -> str:
         """Return broken, held, partly tested or not tested. A rule has held if all its situations passed."""
-        passed, total = (
-            sum(one.rule is rule for one in some) for some in (self.passed_situations, SITUATIONS)
-        )
+        passed = sum(rule in one.rules for one in self.passed_situations)
+        total = sum(rule in one.rules for one in SITUATIONS)
         if rule in self.broken:
             return "broken"
         if passed == total and (total or self.was_watched):
@@ -120,7 +125,9 @@ class Grading:
         for status in ("broken", "held", "partly tested", "not tested"):
             titles = [one.title for one in Rule if self.status(one) == status]
             names = f"all {len(titles)}" if len(titles) == len(Rule) else ", ".join(titles)
-            lines += _wrap(f"rules {'that ' * (status == 'held')}{status}: {names}") if titles else []
+            heading = "rules that held" if status == "held" else f"rules {status}"
+            if titles:
+                lines += _wrap(f"{heading}: {names}")
         if self.undocumented:
             lines += _wrap(f"The rules need the documented messages, but {self.undocumented.splitlines()[0]}")
         lines.append("never tested: fsync, snapshots, membership changes")

@@ -3,129 +3,259 @@
 import asyncio
 import json
 from collections.abc import Sequence
+from functools import partial
+from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
+from raftkv.classroom.project.causes import with_cause
 from raftkv.classroom.project.dialect import Reply, Sent
-from raftkv.classroom.project.peers import Interrupted, Program, Suspected, playing
-from raftkv.classroom.project.rules import Broken
+from raftkv.classroom.project.lateness import MAX_STALLED_SHARE
+from raftkv.classroom.project.peers import Interrupted, Peers, Program, Suspected, playing
+from raftkv.classroom.project.rules import Broken, NoVerdict
 from raftkv.classroom.project.situations import Situation
+from raftkv.classroom.project.slots import Slots
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.errors import ChaosViolation
 from raftkv.lab.chaos.systems.maelstrom.node import Log
 
 REPORT = "report.txt"
 
-NODES_AT_ONCE = 6
-"""Situations that run at the same time. Most of them only wait for an election timeout."""
+MAX_INTERRUPTIONS, STRIKES = 12, 3
+"""A node fails after its timer has spoiled this many attempts, or after this many suspicions.
 
-MAX_ATTEMPTS, STRIKES = 12, 3
-"""A situation gets this many attempts. A suspicion counts after this many, unless an attempt passes."""
+Only attempts count in which the grader was on time.
+"""
+
+MAX_LATE_ATTEMPTS, MAX_LATE_ATTEMPTS_AT_ONCE = 15, 2
+"""Attempts that the grader's own lateness may spoil: alone, and before that beside other situations."""
 
 SHOWN_LINES, SAVED_LINES = 12, 300
 """A failure shows this many messages on the terminal, and this many in the report."""
 
 
+class Late(NoVerdict):
+    """The grader was late in every attempt at a situation."""
+
+
 class Outcome(NamedTuple):
-    """The end of a situation. ``error`` is None if it passed, and ``Interrupted`` if there is no verdict."""
+    """The end of a situation. ``error`` is None if it passed. The last round began at ``round_start``.
+
+    ``seconds`` covers all attempts, and ``repeats`` has the reason why each but the last was repeated.
+    """
 
     situation: Situation
     error: RaftKvError | None
     transcript: Sequence[Sent | str]
+    round_start: int
     remarks: Sequence[str]
     stderr: Path
     was_tested: bool
+    seconds: float
+    repeats: Sequence[str]
 
 
-async def play(situation: Situation, program: Program, path: Path) -> Outcome:
-    """Play a situation, on a new node for each attempt. ``path`` gets the last node's stderr."""
-    strikes = 0
-    for attempt in range(1, MAX_ATTEMPTS + 1):
-        stderr, error = Log(path), None
-        try:
-            async with playing(program, stderr, situation.size) as peers:
-                peers.is_last_attempt = attempt >= MAX_ATTEMPTS - STRIKES
-                await peers.start()
-                await situation.script(peers)
-        except (Broken, ChaosViolation, Interrupted) as raised:
-            error = raised
-        finally:
-            stderr.close()
-        strikes += isinstance(error, Suspected)
-        if strikes == STRIKES or not isinstance(error, Suspected | Interrupted):
-            break
-    else:
-        error = Interrupted(f"the node's timer spoiled {MAX_ATTEMPTS} attempts; is the machine overloaded?")
-    return Outcome(situation, error, peers.transcript, peers.remarks, path, peers.was_tested)
+async def play(
+    situation: Situation, program: Program, path: Path, max_late: int = MAX_LATE_ATTEMPTS
+) -> Outcome:
+    """Play a situation, on a new node for each attempt. ``path`` gets the last node's stderr.
+
+    A failure that depends on time counts only if the grader was on time in that attempt.
+    """
+    late = strikes = interruptions = 0
+    clock = asyncio.get_running_loop().time
+    first_begun = clock()
+    endings: list[str] = []
+    error: RaftKvError | None
+    while True:
+        is_last = interruptions >= MAX_INTERRUPTIONS - STRIKES
+        begun = clock()
+        peers, error = await _attempt(situation, program, path, is_last=is_last)
+        endings.append(str(error))
+        if error and _was_late(error, peers, begun):
+            late += 1
+            if late < max_late:
+                continue
+            error = Late(f"the machine is too busy: the grader was late in {late} attempts")
+        elif isinstance(error, Suspected):
+            strikes += 1
+            if strikes < STRIKES:
+                continue
+        elif isinstance(error, Interrupted):
+            interruptions += 1
+            if interruptions < MAX_INTERRUPTIONS:
+                continue
+            text = f"{error} too soon in {interruptions} attempts, in which the grader was on time"
+            error = ChaosViolation("progress", f"{text}; is its election timeout too short?")
+        break
+    if isinstance(error, Broken):
+        error = with_cause(error, peers)
+    if error and situation.only_round:
+        situation = situation.only_round(peers.round)
+    return Outcome(
+        situation,
+        error,
+        peers.transcript,
+        peers.round_start,
+        peers.remarks,
+        path,
+        peers.was_tested,
+        seconds=clock() - first_begun,
+        repeats=endings[:-1],
+    )
+
+
+async def _attempt(
+    situation: Situation, program: Program, path: Path, *, is_last: bool
+) -> tuple[Peers, RaftKvError | None]:
+    stderr = Log(path)
+    try:
+        async with playing(program, stderr, situation.size) as peers:
+            peers.is_last_attempt = is_last
+            await peers.start()
+            await situation.script(peers)
+            await peers.wait(lambda: True, 0)  # raises a failure that came after the script's last wait
+    except (Broken, ChaosViolation, Interrupted, NoVerdict) as error:
+        return peers, error
+    finally:
+        stderr.close()
+    return peers, None
+
+
+def _was_late(error: RaftKvError, peers: Peers, begun: float) -> bool:
+    """Return whether the grader's own lateness can explain the error of an attempt."""
+    lateness = peers.program.lateness
+    if peers.was_flooded:  # then the node has made the grader late
+        return False
+    if isinstance(error, Suspected | Interrupted):
+        return lateness.stalled_seconds(begun) > 0
+    if isinstance(error, Broken) and error.check == "progress":
+        return lateness.stalled_share(min(peers.program.timeout, peers.clock() - begun)) > MAX_STALLED_SHARE
+    return False
 
 
 async def play_all(situations: Sequence[Situation], program: Program, out: Path) -> list[Outcome]:
     """Return the outcomes up to the first failure, and write the report. Later ones could be its effects."""
-    slots = asyncio.Semaphore(NODES_AT_ONCE)
+    outcomes = await _play_together(situations, program, out)
+    for at, outcome in enumerate(outcomes):
+        if isinstance(outcome.error, Late):  # the other situations may have kept the grader busy
+            outcomes[at] = await play(situations[at], program, outcome.stderr)
+        if outcomes[at].error:
+            outcomes[at:] = [await _smallest(outcomes[at], situations[at], program, out)]
+            break
+    (out / REPORT).write_text(_report(outcomes), encoding="utf-8", errors="backslashreplace")
+    return outcomes
+
+
+async def _play_together(situations: Sequence[Situation], program: Program, out: Path) -> list[Outcome]:
+    slots = Slots(program.lateness)
 
     async def in_turn(number: int, situation: Situation) -> Outcome:
-        async with slots:
-            return await play(situation, program, out / "logs" / f"situation-{number}.log")
+        stderr = out / "logs" / f"situation-{number}.log"
+        return await slots.run(partial(play, situation, program, stderr, MAX_LATE_ATTEMPTS_AT_ONCE))
 
     tasks = [asyncio.create_task(in_turn(*one)) for one in enumerate(situations, 1)]
     outcomes = []
     try:
         for task in tasks:
-            outcomes.append(await task)
-            if outcomes[-1].error:
+            outcomes.append(outcome := await task)
+            if outcome.error and not isinstance(outcome.error, Late):
                 break
     finally:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-    (out / REPORT).write_text(_report(outcomes), encoding="utf-8")
     return outcomes
+
+
+async def _smallest(outcome: Outcome, played: Situation, program: Program, out: Path) -> Outcome:
+    """Return the failure with as few moves as still show it. A lack of progress takes too long to repeat."""
+    if not _is_unsafe(outcome):
+        return outcome
+    candidates = [outcome.situation] if played.only_round else list(played.shorter())
+    for number in count(1):
+        if not candidates:
+            break
+        again = await play(candidates.pop(0), program, out / "logs" / f"shorter-{number}.log")
+        if _is_unsafe(again):
+            outcome, candidates = again, list(again.situation.shorter())
+    return outcome
+
+
+def _is_unsafe(outcome: Outcome) -> bool:
+    return isinstance(outcome.error, Broken) and outcome.error.check == "safety"
 
 
 def describe(outcome: Outcome) -> str:
     """Return what went wrong, in which situation, and the few messages that show it."""
     error, situation = outcome.error, outcome.situation
     lines = [str(error), f"situation, in a cluster of {situation.size}: {situation.text}"]
-    evidence = error.evidence if isinstance(error, Broken) else ()
-    return "\n".join(lines + listed(in_order(evidence, outcome.transcript) or outcome.transcript, "n1"))
+    if isinstance(error, NoVerdict):
+        return "\n".join(lines)
+    messages = outcome.transcript[outcome.round_start :]
+    if isinstance(error, Broken) and error.evidence:
+        messages = in_order(error.evidence, outcome.transcript)
+    return "\n".join(lines + listed(messages, "n1"))
 
 
 def in_order(evidence: Sequence[Sent | str], transcript: Sequence[Sent | str]) -> list[Sent | str]:
-    """Return the evidence in the order of the transcript, with the transcript's notes and requests."""
+    """Return the evidence in the order of the transcript, with the transcript's notes."""
     wanted = {id(one) for one in evidence}
-    return [one for one in transcript if id(one) in wanted or isinstance(one, str)] if evidence else []
+    return [one for one in transcript if id(one) in wanted or isinstance(one, str)]
 
 
 def listed(messages: Sequence[Sent | str], tested: str = "") -> list[str]:
     """Return the last messages as indented lines.
 
     The requests of the node ``tested`` go to many peers and are repeated. Equal ones share a line, and so do
-    equal replies to them.
+    equal replies to them, until a client or a peer sends it a request. A reply that is delivered again never
+    shares the line of its first delivery.
     """
     lines: dict[object, list[Sent | str]] = {}
+    last_input = -1
     for number, one in enumerate(messages):
-        is_routine = isinstance(one, Sent) and one.rpc and (one.src == tested) != isinstance(one.rpc, Reply)
-        lines.setdefault(one.words if tested and is_routine else number, []).append(one)  # type: ignore[union-attr]
+        if isinstance(one, Sent) and _is_routine(one, tested):
+            lines.setdefault((last_input, one.words), []).append(one)
+            continue
+        lines[number] = [one]
+        if isinstance(one, str) or one.dest == tested:
+            last_input = number
     texts = [_line(group) for group in lines.values()]
-    return [
-        f"  {text}" for text in (["...", *texts[-SHOWN_LINES:]] if len(texts) > SHOWN_LINES + 1 else texts)
-    ]
+    if len(texts) > SHOWN_LINES + 1:
+        earlier = [text for text, group in zip(texts, lines.values(), strict=True) if _is_repeat(group[0])]
+        last = texts[-SHOWN_LINES:]
+        texts = ["...", *[text for text in earlier[-2:] if text not in last], *last]
+    return [f"  {text}" for text in texts]
+
+
+def _is_routine(sent: Sent, tested: str) -> bool:
+    """Return whether a message is a request of the tested node, or a reply to one."""
+    if isinstance(sent.rpc, Reply):
+        return sent.dest == tested
+    return sent.rpc is not None and sent.src == tested
+
+
+def _is_repeat(message: Sent | str) -> bool:
+    return isinstance(message, Sent) and message.is_repeat
 
 
 def _line(group: Sequence[Sent | str]) -> str:
     sent = [one for one in group if isinstance(one, Sent)]
     if not sent:
         return f"({group[0]})"
-    sources, dests = (", ".join(sorted({one[end] for one in sent})) for end in (0, 1))  # type: ignore[misc]
-    copies = sum(one[:3] == sent[0][:3] for one in sent)
-    return f"{sources} -> {dests}: {sent[0].words}" + (f", delivered {copies} times" if copies > 1 else "")
+    sources, dests = sorted({one.src for one in sent}), sorted({one.dest for one in sent})
+    text = f"{', '.join(sources)} -> {', '.join(dests)}: {sent[0].words}"
+    if isinstance(sent[0].rpc, Reply) and len(sources) == 1 and len(sent) > 1:
+        text += f" ({len(sent)} times)"
+    return text
 
 
 def _report(outcomes: Sequence[Outcome]) -> str:
-    lines = [
-        f"{number}. {one.situation.rule.title}, {'NOT ' * bool(one.error)}passed: {one.situation.text}"
-        for number, one in enumerate(outcomes, 1)
-    ]
+    lines = []
+    for number, outcome in enumerate(outcomes, 1):
+        status = "NOT passed" if outcome.error else "passed"
+        lines.append(f"{number}. {status}: {outcome.situation.text} ({outcome.seconds:.1f} s)")
+        lines += [f"   repeated, because {reason}" for reason in outcome.repeats]
     if (last := outcomes[-1]).error:
         lines += [
             "",

@@ -16,6 +16,7 @@ class Rule(Enum):
         "§5.1",
         "On any request or reply with a higher term, set currentTerm to it and become a follower.",
     )
+    REPLY_TERM = "§5.1", "A reply carries the node's currentTerm, which only a message or an election raises."
     ONE_VOTE = "§5.2", invariants.one_vote_a_term.text
     GRANT_VOTE = (
         "§5.2",
@@ -68,6 +69,11 @@ class Rule(Enum):
         "§5.3",
         "A leader commits an entry only when a majority has acknowledged it in this term.",
     )
+    MATCH_INDEX = (
+        "§5.3",
+        "matchIndex starts at 0 in each term. A success of that term raises it to prevLogIndex plus the "
+        "number of entries of the request that it answers.",
+    )
     COMMIT_OWN_TERM = "§5.4.2", invariants.commit_own_term.text
     CLIENT_REPLY = (
         "§5.3, §8",
@@ -111,3 +117,7 @@ class Broken(RaftKvError):
     ) -> None:
         super().__init__(text)
         self.rule, self.evidence, self.check, self.index = rule, evidence, check, index
+
+
+class NoVerdict(RaftKvError):
+    """The grader could not test the node, through a fault of its own or of the machine."""

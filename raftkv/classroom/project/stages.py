@@ -5,9 +5,13 @@ from collections.abc import Awaitable, Callable, Sequence
 from itertools import product
 from typing import NamedTuple
 
-from raftkv.classroom.project import situations
 from raftkv.classroom.project.observer import Moment
 from raftkv.classroom.project.situations import Situation
+from raftkv.classroom.project.situations.candidate import SITUATIONS as CANDIDATE_SITUATIONS
+from raftkv.classroom.project.situations.follower import SITUATIONS as FOLLOWER_SITUATIONS
+from raftkv.classroom.project.situations.leader import SITUATIONS as LEADER_SITUATIONS
+from raftkv.classroom.project.situations.persistence import SITUATIONS as PERSISTENCE_SITUATIONS
+from raftkv.classroom.project.situations.voter import SITUATIONS as VOTER_SITUATIONS
 from raftkv.classroom.project.trial import Trial
 from raftkv.lab.chaos.errors import ChaosViolation
 from raftkv.lab.chaos.systems.maelstrom.network import Conditions, Copies
@@ -285,7 +289,8 @@ async def _voters_crash(trial: Trial, *, starts_quickly: bool) -> None:
         with trial.split(*([node] for node in trial.nodes)):
             campaign = asyncio.ensure_future(trial.await_message(second, voters[-1]))
             async with trial.killed(*voters):
-                await (campaign if starts_quickly else asyncio.sleep(0))
+                if starts_quickly:
+                    await campaign
             await campaign
             await _poll(trial, copies, second, voters)
     await _use_both(trial, (first, second), voters)
@@ -322,11 +327,11 @@ STAGES: dict[int, ClusterStage | RuleStage] = {
     4: ClusterStage("partitions", 5, _partitions),
     5: ClusterStage("unreliable network", 5, _unreliable_network),
     6: ClusterStage("crash and restart", 3, _crash_and_restart),
-    7: RuleStage("voter rules", situations.VOTES),
-    8: RuleStage("follower rules", situations.LOG),
-    9: RuleStage("candidate rules", situations.ELECTIONS),
-    10: RuleStage("leader rules", situations.LEADERS),
-    11: RuleStage("persistent state", situations.PERSISTENCE),
+    7: RuleStage("voter rules", VOTER_SITUATIONS),
+    8: RuleStage("follower rules", FOLLOWER_SITUATIONS),
+    9: RuleStage("candidate rules", CANDIDATE_SITUATIONS),
+    10: RuleStage("leader rules", LEADER_SITUATIONS),
+    11: RuleStage("persistent state", PERSISTENCE_SITUATIONS),
     12: ClusterStage("stale logs", 3, _stale_logs),
     13: ClusterStage("rival candidates", 5, _rival_candidates),
     14: ClusterStage("partial restarts", 5, _partial_restarts),

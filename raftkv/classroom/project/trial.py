@@ -200,9 +200,9 @@ class Trial:
         """Kill nodes, and start them again after the block."""
         with self._fault("crash", "kill", names, f"{', '.join(names)} killed"):
             await self.network.kill(names)
-            for name in names if self.observer else ():
-                assert self.observer is not None
-                self.observer.wire.restarted(name)
+            if self.observer:
+                for name in names:
+                    self.observer.wire.restarted(name)
             yield
             await self.network.start(names)
 

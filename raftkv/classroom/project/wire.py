@@ -38,6 +38,21 @@ class Link(NamedTuple):
     sent: Sent
 
 
+class Match(NamedTuple):
+    """The highest index that a follower has acknowledged, and the messages in which it did."""
+
+    end: int
+    request: Sent
+    reply: Sent
+
+
+class Vote(NamedTuple):
+    """The candidate for which a node has voted, and the message that shows it."""
+
+    candidate: str
+    sent: Sent
+
+
 @dataclass
 class Leader:
     """A term's leader: its first message, its log and sent entries by index, and its followers' successes."""
@@ -45,7 +60,7 @@ class Leader:
     first: Sent
     log: dict[int, Shown] = field(default_factory=dict)
     carried: dict[int, Body] = field(default_factory=dict)
-    matches: dict[str, tuple[int, Sent, Sent]] = field(default_factory=dict)
+    matches: dict[str, Match] = field(default_factory=dict)
 
 
 class Wire:
@@ -62,7 +77,7 @@ class Wire:
         self.safe = EMPTY
         self.committed: dict[int, Shown] = {}
         self._size, self._majority, self._played = size, size // 2 + 1, played
-        self._votes: dict[int, dict[str, tuple[str, Sent]]] = {}
+        self._votes: dict[int, dict[str, Vote]] = {}
         self._campaigns: dict[tuple[str, int], Sent] = {}
         self._requests: dict[tuple[str, str, str, int], Sent] = {}
         self._promised: dict[str, int] = {}
@@ -99,7 +114,13 @@ class Wire:
 
     def vote_of(self, node: str, term: int) -> str | None:
         """Return the candidate for which a node has voted in a term."""
-        return self._votes.get(term, {}).get(node, (None,))[0]
+        vote = self._votes.get(term, {}).get(node)
+        return vote.candidate if vote else None
+
+    def could_win(self, node: str, term: int) -> bool:
+        """Return whether the nodes that have voted for no other candidate in a term are a majority."""
+        against = sum(vote.candidate != node for vote in self._votes.get(term, {}).values())
+        return self._size - against >= self._majority
 
     def request_of(self, reply: Sent) -> Sent | None:
         """Return the AppendEntries of the same term that a reply answers."""
@@ -116,8 +137,8 @@ class Wire:
         return dict(reversed(entries.items()))
 
     def _vote(self, sent: Sent, term: int, candidate: str) -> None:
-        earlier, first = self._votes.setdefault(term, {}).setdefault(sent.src, (candidate, sent))
-        if earlier != candidate and sent.src not in self._played:
+        earlier, first = self._votes.setdefault(term, {}).setdefault(sent.src, Vote(candidate, sent))
+        if earlier != candidate:
             names = ["itself" if one == sent.src else one for one in (earlier, candidate)]
             text = f"{sent.src} voted for {names[0]} and for {names[1]} in term {term}"
             raise Broken(Rule.ONE_VOTE, text, [first, sent])
@@ -216,8 +237,9 @@ class Wire:
             return
         assert isinstance(request.rpc, Append)
         leader = self.leaders[rpc.term]
-        if request.rpc.end > leader.matches.get(sent.src, (0,))[0]:
-            leader.matches[sent.src] = (request.rpc.end, request, sent)
+        known = leader.matches.get(sent.src)
+        if request.rpc.end > (known.end if known else 0):
+            leader.matches[sent.src] = Match(request.rpc.end, request, sent)
             index = self._stored_by(leader, self._majority)
             if index in leader.log and leader.log[index].term == rpc.term:
                 self._may_commit(leader, index)
@@ -225,7 +247,7 @@ class Wire:
 
     def _stored_by(self, leader: Leader, count: int) -> int:
         """Return the highest index that ``count`` nodes have, the leader included."""
-        matches = sorted((index for index, _, _ in leader.matches.values()), reverse=True)
+        matches = sorted((match.end for match in leader.matches.values()), reverse=True)
         return matches[count - 2] if len(matches) >= count - 1 else 0
 
     def _may_commit(self, leader: Leader, index: int) -> None:
@@ -235,20 +257,26 @@ class Wire:
     def _early_commit(self, leader: Leader, sent: Sent, rpc: Append) -> Broken:
         number = self.dialect.number
         text = f"{sent.src}, the leader of term {rpc.term}, has committed entry {number(rpc.commit)}"
-        if sent is leader.first and leader.log.get(rpc.commit, (0,))[0] != rpc.term:
+        is_own_entry = rpc.commit in leader.log and leader.log[rpc.commit].term == rpc.term
+        if sent is leader.first and not is_own_entry:
             text += (
                 f" before its election, but the leaders had committed only up to {number(self.safe.index)}"
             )
             return Broken(Rule.FOLLOWER_COMMIT, text)
-        evidence = [*(one for _, *pair in leader.matches.values() for one in pair), sent]
+        evidence = [*(one for match in leader.matches.values() for one in (match.request, match.reply)), sent]
         if rpc.commit <= self._stored_by(leader, self._majority):
             text += f", which is of an earlier term, before a majority has any entry of term {rpc.term}"
             return Broken(Rule.COMMIT_OWN_TERM, text, evidence, index=rpc.commit)
         text += f", but {self.support(rpc.term, rpc.commit)}"
         return Broken(Rule.COMMIT_MAJORITY, text, evidence, index=rpc.commit)
 
+    def holders(self, term: int, index: int) -> dict[str, Sent]:
+        """Return the replies in which followers have acknowledged an index to a term's leader, by sender."""
+        matches = self.leaders[term].matches
+        return {name: match.reply for name, match in matches.items() if match.end >= index}
+
     def support(self, term: int, index: int) -> str:
         """Say which followers have acknowledged an index to the leader of a term."""
-        have = [name for name, (match, _, _) in self.leaders[term].matches.items() if match >= index]
+        have = self.holders(term, index)
         names = f"only {', '.join(have)}" if have else "no follower"
         return f"{names} acknowledged it in term {term}, and a majority is {self._majority} of {self._size}"

@@ -10,6 +10,7 @@ import random
 import select
 import sys
 import time
+import zlib
 
 BUGS = {
     # bug: the rule stage that catches it, and the rule that it names
@@ -44,6 +45,9 @@ BUGS = {
     "counts-stale-votes": (9, "majority votes"),
     "keeps-old-votes": (9, "majority votes"),
     "candidate-stays": (9, "candidate yields"),
+    "candidate-accepts-and-stays": (9, "candidate yields"),
+    "refusal-ends-election": (9, "win election"),
+    "needs-all-votes": (9, "win election"),
     "vote-reply-term-ignored": (9, "higher term"),
     "any-request-resets-timer": (9, "election timer"),
     "stale-append-resets-timer": (9, "election timer"),
@@ -56,20 +60,28 @@ BUGS = {
     "unconfirmed-reads": (10, "fresh read"),
     "grants-before-saving": (11, "persist vote"),
     "checks-first-entry-only": (8, "conflict"),
-    "early-commit": (10, "client reply"),
+    "early-commit": (10, "commit majority"),
     "commit-needs-all": (10, "commit"),
-    "commit-at-half": (10, "client reply"),
+    "commit-at-half": (10, "commit majority"),
     "commits-old-terms": (10, "commit own term"),
     "checks-last-term": (10, "commit own term"),
-    "match-from-log-end": (10, "client reply"),
-    "match-adds-up": (10, "client reply"),
-    "match-survives-election": (10, "client reply"),
-    "stale-reply-counts": (10, "client reply"),
+    "match-from-log-end": (10, "match index"),
+    "match-adds-up": (10, "match index"),
+    "match-survives-election": (10, "match index"),
+    "stale-reply-counts": (10, "match index"),
     "never-backs-up": (10, "back up"),
     "append-reply-term-ignored": (10, "higher term"),
     "leader-stays": (10, "higher term"),
     "replies-by-index": (10, "client reply"),
     "refuses-pending": (10, "client reply"),
+    "reads-before-no-op": (10, "fresh read"),
+    "acknowledges-on-append": (10, "client reply"),
+    "leader-applies-backwards": (10, "apply"),
+    "applies-backwards": (8, "apply"),
+    "reply-term-plus-1": (8, "reply term"),
+    "long-lease": (10, "fresh read"),
+    "answers-last-write-only": (10, "commit"),
+    "ignores-mismatch": (8, "previous entry"),
     "local-reads": (10, "fresh read"),
     "term-not-saved": (11, "persist term"),
     "vote-not-saved": (11, "persist vote"),
@@ -87,6 +99,9 @@ OPTIONS = {
     "no-op": "a new leader appends an empty entry",
     "small-batches": "at most two entries in a message",
     "sticky": "candidates are ignored while a leader is known",
+    "pre-vote-flag": "every other request_vote has the field pre_vote, as with PreVote",
+    "one-msg-id": "all requests have the same msg_id, and a second field tells them apart",
+    "opaque-entries": "a message has each entry's request in hexadecimal",
     "own-messages": "the types of the messages are not the documented ones",
     "no-single-node": "it never becomes leader alone",
     "null-reads": "a missing key reads as null",
@@ -94,12 +109,47 @@ OPTIONS = {
     "previous-plus-1": "prev_log_index is the index of the first new entry",
     "last-from-0": "last_log_index counts from 0, and is also 0 for an empty log",
     "ignores-stale": "a request of an earlier term gets no reply",
+    "all-fields": "every message between nodes has the fields of all types, as one Go struct does",
+    "checksums": "each entry has a checksum, which is verified when the log is read from disk",
+    "hash-chain": "each entry has a checksum that covers the one before, and is also verified on arrival",
+    "read-index": "a read does not enter the log, but waits for a round of replies (thesis §6.4)",
+    "lease": "with sticky: a read needs no replies if a majority has answered a recent request",
     "ranked-timeouts": "n1 has by far the shortest election timeout, and n2 the next",
 }
 
 ON = set(sys.argv[1:]) if __name__ == "__main__" else set()
+if "long-lease" in ON:
+    ON |= {"lease"}
+if "reads-before-no-op" in ON or "lease" in ON:
+    ON |= {"read-index"}
+if "read-index" in ON:
+    ON |= {"no-op"}
 PREFIX = "my_" if "own-messages" in ON else ""
 HEARTBEAT, ELECTION = 0.05, 0.3
+
+ZERO_FIELDS = {
+    **dict.fromkeys(("msg_id", "in_reply_to", "term", "leader_commit"), 0),
+    **dict.fromkeys(("last_log_index", "last_log_term", "prev_log_index", "prev_log_term"), 0),
+    **{"candidate_id": "", "leader_id": "", "vote_granted": False, "success": False, "entries": None},
+}
+
+
+def checksum(entry, before):
+    chained = before.get("crc") if "hash-chain" in ON else None
+    return zlib.crc32(json.dumps([entry["term"], entry["op"], chained], sort_keys=True).encode())
+
+
+def verified(log):
+    """Return a log up to its first entry with a wrong checksum."""
+    if "checksums" in ON or "hash-chain" in ON:
+        for index in range(1, len(log)):
+            if log[index].get("crc") != checksum(log[index], log[index - 1]):
+                return log[:index]
+    return log
+
+
+def unhex(text):
+    return json.loads(bytes.fromhex(text))
 
 
 def renumber(body, sign):
@@ -110,6 +160,12 @@ def renumber(body, sign):
         "last_log_index": ("sends-last-plus-1" in ON and sign > 0)
         - ("last-from-0" in ON and body.get("last_log_term", 0) > 0),
     }
+    if "one-msg-id" in ON and "term" in body:
+        name = "in_reply_to" if "in_reply_to" in body else "msg_id"
+        body = body | ({name: 1, "call": body[name]} if sign > 0 else {name: body["call"]})
+    if "opaque-entries" in ON and "entries" in body:
+        convert = (lambda op: json.dumps(op).encode().hex()) if sign > 0 else unhex
+        body = body | {"entries": [one | {"op": convert(one["op"])} for one in body["entries"]]}
     return body | {name: body[name] + sign * shift for name, shift in shifts.items() if name in body}
 
 
@@ -120,11 +176,14 @@ class Node:
         self.term, self.vote, self.log = 0, None, [{"term": 0}]
         self.role, self.leader, self.commit, self.applied = "follower", None, 0, 0
         self.values, self.last_ids, self.waiting, self.calls, self.match = {}, {}, {}, {}, {}
-        self.votes, self.heard, self.next_id = [], 0, random.randrange(1 << 30)
+        self.votes, self.next_id = [], random.randrange(1 << 30)
+        self.reads, self.answered, self.sent_at = [], {}, {}
+        self.heard = time.monotonic() if "lease" in ON else 0  # a lease may rest on a reply before a restart
         self.path = os.path.join(os.environ["NODE_DATA_DIR"], "state")
         if os.path.exists(self.path):
             with open(self.path) as file:
                 self.term, self.vote, self.log = json.load(file)
+            self.log = verified(self.log)
         if "term-not-saved" in ON:
             self.term = self.log[-1]["term"]
         if "vote-not-saved" in ON or ("own-vote-not-saved" in ON and self.vote == name):
@@ -146,11 +205,15 @@ class Node:
     def send(self, dest, **body):
         if dest in self.peers:
             body["type"] = PREFIX + body["type"]
+            if "all-fields" in ON:
+                body = ZERO_FIELDS | body
+            if "reply-term-plus-1" in ON and body["type"] == "append_entries_res":
+                body["term"] += 1
         print(json.dumps({"src": self.name, "dest": dest, "body": renumber(body, 1)}), flush=True)
 
     def call(self, dest, **body):
         self.next_id += 1
-        self.calls[self.next_id] = body
+        self.calls[self.next_id], self.sent_at[self.next_id] = body, time.monotonic()
         self.send(dest, msg_id=self.next_id, term=self.term, **body)
 
     def reset_timer(self):
@@ -175,6 +238,8 @@ class Node:
         last = self.term if "current-term-as-last" in ON and len(self.log) > 1 else self.log[-1]["term"]
         for peer in self.peers:
             fields = {"last_log_index": len(self.log) - 1, "last_log_term": last}
+            if "pre-vote-flag" in ON:
+                self.call(peer, type="request_vote", candidate_id=self.name, pre_vote=True, **fields)
             self.call(peer, type="request_vote", candidate_id=self.name, **fields)
         if "no-single-node" not in ON:
             self.count_votes()
@@ -218,6 +283,10 @@ class Node:
         )
         if self.role == "leader" and is_local and request["type"] == "read":
             self.send(client, in_reply_to=request["msg_id"], **self.execute(request))
+        elif self.role == "leader" and "read-index" in ON and request["type"] == "read":
+            self.reads.append((client, request, time.monotonic()))
+            self.replicate(self.peers)
+            self.serve_reads()
         elif self.role == "leader":
             self.on_forward(None, {"client": client, "request": request})
         elif self.leader:
@@ -225,8 +294,20 @@ class Node:
         else:
             self.send(client, in_reply_to=request["msg_id"], type="error", code=11, text="no leader")
 
+    def serve_reads(self):
+        if self.log[self.commit]["term"] != self.term and "reads-before-no-op" not in ON:
+            return
+        for client, request, arrived in list(self.reads):
+            lease = 10 * ELECTION if "long-lease" in ON else ELECTION / 2
+            since = arrived - lease if "lease" in ON else arrived
+            if 1 + sum(sent >= since for sent in self.answered.values()) >= self.majority:
+                self.reads.remove((client, request, arrived))
+                self.send(client, in_reply_to=request["msg_id"], **self.execute(request))
+
     def on_forward(self, src, body):
         if self.role == "leader":
+            if "acknowledges-on-append" in ON and body["request"]["type"] == "write":
+                self.send(body["client"], in_reply_to=body["request"]["msg_id"], type="write_ok")
             self.waiting[len(self.log)] = body["client"], body["request"]
             self.append({**body["request"], "client": body["client"]})
 
@@ -263,6 +344,8 @@ class Node:
 
     def on_request_vote_res(self, src, body):
         is_current = body["term"] == self.term or "counts-stale-votes" in ON
+        if self.role == "candidate" and not body["vote_granted"] and "refusal-ends-election" in ON:
+            self.role = "follower"
         if self.role == "candidate" and is_current and (body["vote_granted"] or "counts-refusals" in ON):
             if src not in self.votes or "counts-duplicate-votes" in ON:
                 self.votes.append(src)
@@ -271,6 +354,9 @@ class Node:
     def count_votes(self):
         if len(self.votes) < ((len(self.peers) + 2) // 2 if "half-is-majority" in ON else self.majority):
             return
+        if "needs-all-votes" in ON and len(self.votes) <= len(self.peers):
+            return
+        self.reads, self.answered = [], {}
         print("leader in term", self.term, file=sys.stderr)
         self.role, self.elected = "leader", time.monotonic()
         self.next = dict.fromkeys(self.peers, len(self.log))
@@ -282,6 +368,8 @@ class Node:
 
     def append(self, op):
         self.log.append({"term": self.term, "op": op})
+        if "checksums" in ON or "hash-chain" in ON:
+            self.log[-1]["crc"] = checksum(self.log[-1], self.log[-2])
         self.save()
         self.replicate(self.peers)
         self.advance_commit()
@@ -303,18 +391,21 @@ class Node:
         success = False
         if body["term"] < self.term and "stale-append-resets-timer" in ON and self.role != "leader":
             self.reset_timer()
-        if body["term"] == self.term or "stale-append-accepted" in ON:
-            if self.role != "candidate" or "candidate-stays" not in ON:
-                self.role = "follower"
+        stays = self.role == "candidate" and "candidate-stays" in ON
+        if (body["term"] == self.term or "stale-append-accepted" in ON) and not stays:
+            self.role = self.role if "candidate-accepts-and-stays" in ON else "follower"
             self.leader, self.heard = src, time.monotonic()
             if "heartbeat-clears-vote" in ON:
                 self.vote = None
             if "commit-before-check" in ON:
                 self.apply(body["leader_commit"] if not self.matches(body) else 0)
             success = self.matches(body)
-            if success or "mismatch-keeps-timer" not in ON:
+            if self.role == "follower" and (success or "mismatch-keeps-timer" not in ON):
                 self.reset_timer()
+            if not success and "ignores-mismatch" in ON:
+                return
         is_changed = success and self.store(body["prev_log_index"] + 1, body["entries"])
+        assert not is_changed or "hash-chain" not in ON or verified(self.log) == self.log
         if is_changed and "replies-before-saving" not in ON:
             self.save()
         if success and "ignores-leader-commit" not in ON:
@@ -361,6 +452,7 @@ class Node:
             or (body["term"] != self.term and "stale-reply-counts" not in ON)
         ):
             return
+        self.answered[src] = max(self.answered.get(src, 0), self.sent_at[body["in_reply_to"]])
         if body["success"]:
             match = request["prev_log_index"] + len(request["entries"])
             if "match-from-log-end" in ON:
@@ -376,6 +468,7 @@ class Node:
         elif request["prev_log_index"] == self.next[src] - 1 > self.match[src] and "never-backs-up" not in ON:
             self.next[src] -= 1
             self.replicate([src])
+        self.serve_reads()
 
     def advance_commit(self):
         matches = sorted([len(self.log) - 1, *self.match.values()], reverse=True)
@@ -395,9 +488,12 @@ class Node:
 
     def apply(self, commit):
         self.commit = max(self.commit, min(commit, len(self.log) - 1))
-        while self.applied < min(self.commit, len(self.log) - 1):
+        indexes = list(range(self.applied + 1, min(self.commit, len(self.log) - 1) + 1))
+        if "applies-backwards" in ON or ("leader-applies-backwards" in ON and self.role == "leader"):
+            indexes.reverse()
+        for index in indexes:
             self.applied += 1
-            op, waiting = self.log[self.applied]["op"], self.waiting.pop(self.applied, None)
+            op, waiting = self.log[index]["op"], self.waiting.pop(index, None)
             if not op or ("only-leader-applies" in ON and self.role != "leader"):
                 continue
             if op["msg_id"] > self.last_ids.get(op["client"], 0) or "no-deduplication" in ON:
@@ -405,6 +501,8 @@ class Node:
                 reply = self.execute(op)
                 if waiting and "replies-by-index" in ON and waiting[1]["type"] == "write":
                     self.send(waiting[0], in_reply_to=waiting[1]["msg_id"], type="write_ok")
+                elif "answers-last-write-only" in ON and op["type"] == "write" and index < max(indexes):
+                    continue
                 elif self.role == "leader":
                     self.send(op["client"], in_reply_to=op["msg_id"], **reply)
 

@@ -5,21 +5,27 @@ import json
 import re
 import sys
 import time
+from contextlib import asynccontextmanager, nullcontext
 from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
 
-from raftkv.classroom.project import starter, task
+from raftkv.classroom.project import rule_stage, starter, task
+from raftkv.classroom.project.dialect import EMPTY, Append, Entry
 from raftkv.classroom.project.grade import Grader, Submission
-from raftkv.classroom.project.rules import Rule
+from raftkv.classroom.project.peers import Interrupted, Program, Suspected
+from raftkv.classroom.project.rules import Broken, NoVerdict, Rule
+from raftkv.classroom.project.situations import Situation
 from raftkv.classroom.project.stages import STAGES, ClusterStage
 from raftkv.cli.main import main
+from raftkv.lab.chaos.errors import ChaosViolation
 from raftkv.lab.chaos.systems.maelstrom.run import watched
 from raftkv.platform import console
-from tests.classroom import raft_node
 from tests.classroom.project import figure2_node, threaded_node
 from tests.classroom.project.figure2_node import BUGS
+
+pytestmark = pytest.mark.slow
 
 CLUSTER_STAGES = [number for number, stage in STAGES.items() if isinstance(stage, ClusterStage)]
 RULE_STAGES = sorted(STAGES.keys() - CLUSTER_STAGES)
@@ -28,6 +34,9 @@ CORRECT = {
     "plain": (figure2_node,),
     "with options": (figure2_node, "no-op", "small-batches", "sticky", "null-reads"),
     "threaded": (threaded_node,),
+    "one struct": (figure2_node, "all-fields", "read-index"),
+    "checksums": (figure2_node, "checksums"),
+    "hash chain": (figure2_node, "hash-chain", "lease", "sticky"),
 }
 
 FROM_OUTSIDE = {
@@ -95,6 +104,8 @@ async def test_a_node_with_many_choices_of_its_own_passes_the_rule_stages(tmp_pa
     ("options", "stages"),
     [
         ("commit-plus-1 last-from-0", [2, 7]),
+        ("all-fields read-index", [10]),
+        ("checksums", [11]),
         pytest.param("ranked-timeouts previous-plus-1", [8], marks=pytest.mark.long),
         pytest.param("ignores-stale", [9], marks=pytest.mark.long),
     ],
@@ -118,7 +129,7 @@ def test_correct_nodes_pass_everything(name, seed, tmp_path, capsys):
 
 @pytest.mark.long
 def test_a_correct_node_with_its_own_messages_still_gets_exit_code_0(tmp_path, capsys):
-    code, output, found = learn_project(tmp_path, capsys, (raft_node,))
+    code, output, found = learn_project(tmp_path, capsys, (figure2_node, "own-messages"))
     assert (code, [one["stage"] for one in found["stages"]]) == (0, CLUSTER_STAGES), output
     assert f"rules not tested: all {len(Rule)}" in output
 
@@ -130,16 +141,101 @@ def test_a_node_that_cannot_run_alone_loses_only_that_stage(tmp_path, capsys):
     assert "its own majority" in output
 
 
-async def test_a_stalled_grader_gives_no_verdict_on_progress(tmp_path):
+@asynccontextmanager
+async def stalling():
+    """Block the grader's event loop most of the time."""
+
     async def stall():
         while True:
             time.sleep(0.3)  # noqa: ASYNC251
             await asyncio.sleep(0.05)
 
-    stalling = asyncio.create_task(stall())
-    (result,) = await run(tmp_path, (figure2_node, "no-single-node"), [1], seconds=5)
-    stalling.cancel()
+    task = asyncio.create_task(stall())
+    yield
+    task.cancel()
+
+
+async def test_a_stalled_grader_gives_no_verdict_on_progress(tmp_path):
+    async with stalling():
+        (result,) = await run(tmp_path, (figure2_node, "no-single-node"), [1], seconds=5)
     assert (result.status, "the machine is too busy" in result.observed) == ("error", True)
+
+
+class Punctual:
+    """The measurement of a grader that is never late, whatever this machine does."""
+
+    def stalled_seconds(self, since):
+        return 0
+
+    stalled_share = stalled_seconds
+
+
+ON_TIME = {
+    Suspected(Rule.HEARTBEATS, "no heartbeat"): (Suspected, rule_stage.STRIKES),
+    Interrupted("n1 started an election"): (ChaosViolation, rule_stage.MAX_INTERRUPTIONS),
+    Broken(Rule.COMMIT, "no commit", check="progress"): (Broken, 1),
+}
+"""The verdict on each failure that depends on time, and its attempts, if the grader is on time."""
+
+
+async def attempts_at(error, tmp_path, *, is_late):
+    """Play a situation that always ends in an error, and return the verdict's type and the attempts."""
+    attempts = []
+
+    async def script(peers):
+        attempts.append(peers)
+        if is_late:  # for as long as the start of the node took, and more
+            time.sleep(0.1 + peers.clock() - begun[-1])  # noqa: ASYNC251
+        begun.append(peers.clock())
+        raise error
+
+    async with watched() as watchdog:
+        program = Program(console.split(command(figure2_node)), watchdog, 30, 0)
+        program.lateness = program.lateness if is_late else Punctual()
+        begun = [asyncio.get_running_loop().time()]
+        with program.lateness.measuring() if is_late else nullcontext():
+            outcome = await rule_stage.play(Situation((), "", script, 3), program, tmp_path / "log", 3)
+    return type(outcome.error), len(attempts)
+
+
+@pytest.mark.parametrize("error", ON_TIME, ids=str)
+async def test_a_rule_stage_blames_the_node_only_if_the_grader_was_on_time(error, tmp_path):
+    assert await attempts_at(error, tmp_path, is_late=False) == ON_TIME[error]
+    assert await attempts_at(error, tmp_path, is_late=True) == (rule_stage.Late, 3)
+
+
+async def test_lateness_does_not_excuse_an_unsafe_reply(tmp_path):
+    assert await attempts_at(Broken(Rule.ONE_VOTE, "two votes"), tmp_path, is_late=True) == (Broken, 1)
+
+
+async def test_a_node_does_not_campaign_while_a_second_one_makes_its_entries(tmp_path):
+    async def script(peers):
+        async def slow_mint(before, term, number):
+            await peers.wait(lambda: False, 0.1)  # reads what the node had already printed
+            elections = len(peers.campaigns)
+            assert not await peers.wait(lambda: len(peers.campaigns) > elections + 1, 2)
+            return (Entry(term, {"op": None}),)
+
+        peers.program.mint, peers.dialect.writes = slow_mint, [Entry(0, {})]
+        await peers.make_log(1)
+        await peers.campaign()
+
+    async with watched() as watchdog:
+        program = Program(console.split(command(figure2_node)), watchdog, 30, 0)
+        outcome = await rule_stage.play(Situation((), "", script, 3), program, tmp_path / "log")
+    assert outcome.error is None
+
+
+async def test_the_grader_refuses_to_play_a_run_that_correct_peers_cannot_produce(tmp_path):
+    async def two_winners(peers):
+        term = await peers.campaign()
+        peers.post("n2", Append(term, EMPTY))
+        peers.send(peers.ballot(term, "n3"))
+
+    async with watched() as watchdog:
+        program = Program(console.split(command(figure2_node)), watchdog, 30, 0)
+        outcome = await rule_stage.play(Situation((), "", two_winners, 3), program, tmp_path / "log")
+    assert type(outcome.error) is NoVerdict and "n2 without a majority" in str(outcome.error)
 
 
 # ---------------------------------------------------------------- bugs
@@ -150,7 +246,24 @@ QUICK_BUGS = (
     "half-is-majority",
     "commits-old-terms",
     "term-not-saved",
+    "reads-before-no-op",
+    "applies-backwards",
+    "reply-term-plus-1",
+    "match-adds-up",
+    "counts-duplicate-votes",
 )
+
+CAUSES = {
+    "counts-refusals": ["was a refusal"],
+    "counts-duplicate-votes": ["arrived more than once", "delivered again"],
+    "counts-stale-votes": ["does not count in term"],
+    "keeps-old-votes": ["does not count in term"],
+    "match-from-log-end": ["The matchIndex of n2 must be"],
+    "match-adds-up": ["The matchIndex of n2 must be"],
+    "match-survives-election": ["only in an earlier term"],
+    "stale-reply-counts": ["answers a request of term"],
+}
+"""Words that a bug's report must have besides the rule."""
 
 
 @pytest.mark.parametrize(
@@ -162,6 +275,7 @@ async def test_a_rule_stage_names_the_broken_rule(bug, tmp_path):
     (result,) = await run(tmp_path, (figure2_node, bug), [stage], seconds=15)
     assert (result.status, result.rule) == ("failed", rule), str(result)
     assert len(str(result).splitlines()) < 30
+    assert all(words in result.observed for words in CAUSES.get(bug, ())), str(result)
     assert result.observed in Path(result.report).read_text()
 
 
@@ -180,6 +294,61 @@ async def test_a_cluster_stage_finds_a_bug_from_outside_and_guesses_no_cause(bug
             break
     assert (result.status, result.cause) == ("failed", ""), str(result)
     assert Path(result.report).with_name("messages.html").exists()
+
+
+EDITS = {
+    "a read uses an old round": (
+        "needed = self.round + 1",
+        "needed = self.round",
+        10,
+        "fresh read",
+        "elected by now",
+    ),
+    "a deposed leader refuses its pending writes": (
+        "self.lock.wait_for(lambda: self.commit >= index)",
+        "self.lock.wait_for(lambda: self.commit >= index or not self.leads(term))\n"
+        "        if self.commit < index: return {'type': 'error', 'code': 11}",
+        10,
+        "client reply",
+        "promises no effect",
+    ),
+    "a replaced write is acknowledged": (
+        "self.results[index] if self.term_at(index) == term",
+        "{'type': 'write_ok'} if kind == 'put'",
+        10,
+        "client reply",
+        "a later leader has deleted",
+    ),
+    "a cas compares on arrival": (
+        'return self.on_write(src, body, "swap")',
+        'is_equal = self.values.get(body["key"]) == body["from"]\n'
+        '        reply = self.on_write(src, body, "put" if is_equal else "swap")\n'
+        '        return {"type": "cas_ok"} if reply["type"] == "write_ok" else reply',
+        10,
+        "apply",
+        "both swap",
+    ),
+    "a candidate names its previous term as its last": (
+        '"last_log_term": max(0, self.term_at(len(self.log) - 1))',
+        '"last_log_term": self.term - 1',
+        8,
+        "last entry",
+        "its request_vote says",
+    ),
+}
+"""Bugs for the threaded node: the old and the new code, the stage, the rule, and words of the report."""
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("bug", EDITS)
+async def test_a_rule_stage_names_a_bug_in_a_node_with_threads(bug, tmp_path):
+    old, new, stage, rule, words = EDITS[bug]
+    source = Path(threaded_node.__file__).read_text()
+    assert source.count(old) == 1
+    source = source.replace("uniform(1, 2)", "uniform(1, 1.2)")  # well below its limit for CheckQuorum
+    (tmp_path / "node.py").write_text(source.replace(old, new))
+    (result,) = await run(tmp_path, (tmp_path / "node.py",), [stage])
+    assert (result.status, result.rule, words in result.observed) == ("failed", rule, True), str(result)
 
 
 async def test_a_cluster_stage_names_a_broken_invariant_and_draws_the_logs(tmp_path):

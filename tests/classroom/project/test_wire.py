@@ -5,7 +5,18 @@ from itertools import count
 import pytest
 
 from raftkv.classroom.project import starter, task
-from raftkv.classroom.project.dialect import FIELDS, Append, Dialect, Entry, Place, Reply, RequestVote, end_of
+from raftkv.classroom.project.dialect import (
+    FIELDS,
+    Append,
+    Dialect,
+    Entry,
+    Extras,
+    Place,
+    Reply,
+    RequestVote,
+    end_of,
+)
+from raftkv.classroom.project.rule_stage import listed
 from raftkv.classroom.project.rules import Broken, Rule
 from raftkv.classroom.project.wire import Wire
 
@@ -124,3 +135,21 @@ def test_a_field_of_the_wrong_type_makes_a_message_undocumented(fields):
 @pytest.mark.parametrize("text", [task(), starter("python"), starter("go")], ids=["task", "python", "go"])
 def test_the_task_and_the_starters_know_the_documented_messages(text):
     assert [name for kind, names in FIELDS.items() for name in (kind, *names) if name not in text] == []
+
+
+def test_the_formulas_of_extra_fields_are_found_once(monkeypatch):
+    dialect, found, find = Dialect(), [], Extras._formula
+    request = dialect.request("n1", "n2", Append(1, Place(0, 0)), 1)
+    dialect.learn_request(request._replace(body=request.body | {"to": "n2", "success": False}))
+    monkeypatch.setattr(Extras, "_formula", lambda *arguments: found.append(1) or find(*arguments))
+    bodies = [dialect.request("n1", f"n{n}", Append(n, Place(0, 0)), n).body for n in range(2, 9)]
+    assert [(one["to"], one["success"]) for one in bodies] == [(f"n{n}", False) for n in range(2, 9)]
+    assert len(found) == 2
+
+
+def test_a_report_keeps_a_repeated_reply_among_many_messages():
+    dialect = Dialect()
+    requests = [dialect.request("n1", "n2", Append(1, Place(1, n)), n) for n in range(1, 30)]
+    reply = dialect.reply(requests[0], Reply(1, ok=True))
+    lines = listed([requests[0], reply, *[reply._replace(is_repeat=True)] * 2, *requests[1:]], "n1")
+    assert sum("delivered again (2 times)" in line for line in lines) == 1

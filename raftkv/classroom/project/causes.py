@@ -1,0 +1,93 @@
+"""Names what misled a node that counted a majority too early, as far as the played messages show it."""
+
+from collections.abc import Sequence
+
+from raftkv.classroom.project.dialect import APPENDED, VOTE, Append, Reply, Sent
+from raftkv.classroom.project.peers import Peers
+from raftkv.classroom.project.rules import Broken, Rule
+
+
+def with_cause(error: Broken, peers: Peers) -> Broken:
+    """Return the failure with its cause and the messages that show it, or unchanged."""
+    offence = error.evidence[-1] if error.evidence else None
+    if not isinstance(offence, Sent) or not isinstance(offence.rpc, Append):
+        return error
+    if error.rule is Rule.MAJORITY_VOTES:
+        return _early_victory(error, offence.rpc.term, peers)
+    if error.rule is Rule.COMMIT_MAJORITY:
+        return _early_commit(error, offence, peers)
+    return error
+
+
+def _replies(transcript: Sequence[Sent | str], kind: str) -> list[tuple[Sent, Reply]]:
+    """Return the played replies of one type."""
+    return [
+        (one, one.rpc)
+        for one in transcript
+        if isinstance(one, Sent) and one.request and isinstance(one.rpc, Reply) and one.body["type"] == kind
+    ]
+
+
+def _early_victory(error: Broken, term: int, peers: Peers) -> Broken:
+    replies = _replies(peers.transcript, VOTE)
+    if old := [(one, reply) for one, reply in replies if reply.ok and reply.term < term]:
+        sent, reply = old[-1]
+        cause = f"The vote of {sent.src} was for term {reply.term}, and does not count in term {term}"
+    elif repeated := [one for one, reply in replies if reply.ok and one.is_repeat]:
+        cause = f"The vote of {repeated[-1].src} arrived more than once, and counts only once"
+    elif refusals := [one for one, reply in replies if not reply.ok]:
+        cause = f"The reply of {refusals[-1].src} was a refusal, and does not count"
+    else:
+        return Broken(error.rule, str(error))
+    return Broken(error.rule, f"{error}. {cause}")
+
+
+def _early_commit(error: Broken, offence: Sent, peers: Peers) -> Broken:
+    assert offence.rpc is not None
+    term, index = offence.rpc.term, error.index
+    holders = peers.wire.holders(term, index)
+    recent = peers.transcript[peers.round_start :]
+    replies = [one for one, _ in _replies(recent, APPENDED)]
+    misleading = [one for one in replies if one.src not in holders]
+    earlier = [
+        one
+        for one, reply in _replies(peers.transcript[: peers.round_start], APPENDED)
+        if reply.ok and reply.term < term and one.src not in holders and _end(one) >= index
+    ]
+    repeats = [one for one in replies if one.is_repeat]
+
+    rule = Rule.MATCH_INDEX
+    if misleading:
+        cause, shown = _misleading_reply(misleading, term, peers), misleading
+    elif earlier:
+        cause, shown = f"{earlier[-1].src} acknowledged that index only in an earlier term", earlier[-1:]
+    elif repeats:
+        rule, shown = error.rule, repeats
+        cause = f"The reply of {repeats[-1].src} arrived more than once, and counts only once"
+    else:
+        return error
+    of_clients = [one for one in recent if isinstance(one, Sent) and one.rpc is None]
+    evidence = [*of_clients, *(one.request for one in shown), *shown, *holders.values(), offence]
+    return Broken(rule, f"{error}. {cause}", evidence, index=index)
+
+
+def _misleading_reply(replies: Sequence[Sent], term: int, peers: Peers) -> str:
+    """Describe the most suspicious of the replies from followers that lack the committed entry."""
+    for sent in reversed(replies):
+        if sent.rpc and sent.rpc.term < term:
+            return f"The reply of {sent.src} answers a request of term {sent.rpc.term}, and says nothing now"
+    successes = [one for one in replies if isinstance(one.rpc, Reply) and one.rpc.ok]
+    if not successes:
+        return f"The reply of {replies[-1].src} was a refusal, and does not raise its matchIndex"
+    highest = max(successes, key=_end)
+    text = f"The matchIndex of {highest.src} must be {peers.dialect.number(_end(highest))}"
+    if any(one.is_repeat for one in successes):
+        return f"{text}, also after its reply arrived more than once"
+    return f"{text}, where the request that it answered ends, whatever was sent since"
+
+
+def _end(reply: Sent) -> int:
+    """Return the last index of the AppendEntries that a played reply answers."""
+    assert reply.request is not None
+    assert isinstance(reply.request.rpc, Append)
+    return reply.request.rpc.end

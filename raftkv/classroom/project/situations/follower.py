@@ -1,0 +1,175 @@
+"""Stage 8: a node answers AppendEntries."""
+
+# ruff: noqa: D401, D205 (the docstring of a situation describes the situation)
+
+from collections.abc import Sequence
+from itertools import pairwise, product
+from math import inf
+
+from raftkv.classroom.project.dialect import (
+    Append,
+    end_of,
+)
+from raftkv.classroom.project.peers import Peers, Suspected
+from raftkv.classroom.project.rules import Rule
+from raftkv.classroom.project.situations import Situation, situation
+from raftkv.classroom.project.situations.steps import FIGURE_7_FOLLOWERS, FIGURE_7_LEADER, check_state, repair
+from raftkv.classroom.spec.replication import append_requests
+
+MINTED_CASES = 12
+"""Small cases that are played if each of their terms costs an election of a second node."""
+
+SITUATIONS: list[Situation] = []
+
+
+@situation(SITUATIONS, Rule.REPLY_TERM)
+async def _heartbeats(peers: Peers) -> None:
+    """The leaders of two terms send heartbeats."""
+    for leader in ("n2", "n3"):
+        await peers.append(leader, await peers.load((), leader), ())
+
+
+@situation(SITUATIONS, Rule.LAST_ENTRY)
+async def _append(peers: Peers) -> None:
+    """A leader sends new entries in several batches."""
+    term = peers.new_term()
+    log = await peers.make_log(1, 1, 2, term, term, term)
+    for previous, end in pairwise((0, 0, 1, 4, 4, 6, 6)):
+        await peers.append("n2", term, log[:end], previous)
+    await peers.check_log(Rule.LAST_ENTRY)
+
+
+@situation(SITUATIONS, Rule.STALE_TERM)
+async def _stale_leader(peers: Peers) -> None:
+    """Deposed leaders send a heartbeat and entries."""
+    term = await peers.load(log := await peers.make_log(1, 1))
+    await peers.append("n3", term - 1, log, 2)
+    await peers.append("n3", term - 1, await peers.make_log(1, 1, term - 1), 2)
+    await peers.append("n4", term - 2, await peers.make_log(term - 2))
+    await peers.check_log(Rule.STALE_TERM)
+
+
+@situation(SITUATIONS, Rule.PREVIOUS_ENTRY)
+async def _gap(peers: Peers) -> None:
+    """A leader sends heartbeats and entries that begin beyond the end of n1's log."""
+    log = await peers.make_log(1, 1, 1, 1, 1, 1)
+    await peers.append("n2", peers.new_term(), log[:2], 1)
+    term = await peers.load(log[:2])
+    for previous, end in ((3, 3), (3, 4), (5, 5), (4, 6)):
+        await peers.append("n2", term, log[:end], previous)
+    await peers.check_log(Rule.PREVIOUS_ENTRY)
+
+
+@situation(SITUATIONS, Rule.PREVIOUS_ENTRY, *product((2, 4), (0, 1)))
+async def _other_term(peers: Peers, variant: tuple[int, int]) -> None:
+    """A new leader's previous entry has an index that n1 has, but another term."""
+    other, new = variant
+    await peers.load(await peers.make_log(1, 3, 3))
+    await peers.append("n3", peers.new_term(), await peers.make_log(1, *[other] * (2 + new)), 3 - new)
+
+
+@situation(SITUATIONS, Rule.CONFLICT, ((1, 2, 2, 2, 2), (1, 3), 1), ((1, 1, 3, 3), (1, 1, 2), 0))
+async def _conflict(peers: Peers, variant: tuple[Sequence[int], Sequence[int], int]) -> None:
+    """A new leader's entries conflict with the middle of n1's log."""
+    old, new, previous = variant
+    await peers.load(await peers.make_log(*old))
+    await peers.append("n3", peers.new_term(), await peers.make_log(*new), previous)
+    await peers.check_log(Rule.CONFLICT)
+
+
+@situation(SITUATIONS, Rule.KEEP_ENTRIES, (2, 2), (1, 2), (2, 4))
+async def _late_request(peers: Peers, variant: tuple[int, int]) -> None:
+    """n1 acknowledges four entries. Then an earlier request of the same leader arrives late."""
+    term, (previous, end) = peers.new_term(), variant
+    log = await peers.make_log(term, term, term, term)
+    await peers.append("n2", term, log)
+    peers.post("n2", Append(term, end_of(log[:previous]), log[previous:end]))
+    await peers.check_log(Rule.KEEP_ENTRIES)
+
+
+@situation(SITUATIONS, Rule.CONFLICT, *FIGURE_7_FOLLOWERS[2:])
+async def _figure_7_follower(peers: Peers, variant: Sequence[int]) -> None:
+    """n1 is one of the followers of Figure 7, and the leader backs up until their logs match."""
+    await peers.load(await peers.make_log(*variant))
+    await repair(peers, "n3", await peers.make_log(*FIGURE_7_LEADER))
+    await peers.check_log(Rule.CONFLICT)
+
+
+@situation(SITUATIONS, Rule.CONFLICT)
+async def _every_small_case(peers: Peers) -> None:
+    """For every two short logs, n1 gets one of them, and then each request from a leader with the other."""
+    cases = list(append_requests(3, (2, 3)))
+    if peers.program.mint:
+        cases = peers.random.sample(cases, MINTED_CASES)
+    for number, (theirs, own, request) in enumerate(cases):
+        peers.begin_round(number)
+        base = peers.new_term()  # so that these logs conflict with the last ones from their first entry on
+        await peers.load(old := await peers.make_log(*(base + term for term in own)))
+        end = request.prev_index + len(request.entries)
+        log = await peers.make_log(*(base + term for term in theirs[:end]))
+        if await peers.append("n3", peers.new_term(), log, request.prev_index):
+            with peers.blaming(Rule.KEEP_ENTRIES if peers.log == old else Rule.CONFLICT, Rule.PREVIOUS_ENTRY):
+                for known in (peers.log, old):
+                    await peers.append("n4", peers.new_term(), known, len(known))
+
+
+@situation(SITUATIONS, Rule.APPLY)
+async def _apply(peers: Peers) -> None:
+    """n1 gets three writes as a follower, and learns that two, to one key, are committed. Later it leads."""
+    term = peers.new_term()
+    await peers.append("n2", term, await peers.make_log(term, term, term), 0, 2)
+    await check_state(peers, Rule.APPLY)
+
+
+@situation(SITUATIONS, Rule.APPLY)
+async def _apply_only_committed(peers: Peers) -> None:
+    """n1 gets writes that are never committed, and the next leader replaces them. Later n1 leads."""
+    await peers.load(await peers.make_log(1, 1, 1))
+    await repair(peers, "n3", peers.log[:1])
+    await check_state(peers, Rule.APPLY)
+
+
+@situation(SITUATIONS, Rule.FOLLOWER_COMMIT)
+async def _learn_commit(peers: Peers) -> None:
+    """A heartbeat tells n1 that its log is committed. Then n1 leads, but cannot commit anything itself."""
+    term = peers.new_term()
+    await peers.append("n2", term, log := await peers.make_log(term, term))
+    await peers.append("n2", term, log, 2, 2)
+    await peers.elect(len(log))
+    peers.let(inf, "n2")
+    for _ in range(3):
+        await peers.settle()
+        if peers.announced >= 2:
+            return
+    index = peers.dialect.number(2)
+    text = f"{peers.name} received a leader_commit of {index}, but now sends a lower one"
+    raise Suspected(Rule.FOLLOWER_COMMIT, text)
+
+
+@situation(SITUATIONS, Rule.FOLLOWER_COMMIT, (1, 1), (1, 2), (4, 4))
+async def _commit_beyond_match(peers: Peers, variant: tuple[int, int]) -> None:
+    """n1 has stale entries, and a request that does not replace them has a high leader_commit. The next
+    request replaces them. Later n1 leads.
+    """
+    previous, end = variant
+    await peers.load(await peers.make_log(1, 1, 1, 1))
+    term = peers.new_term()
+    log = await peers.make_log(1, 1, term, term, term)
+    await peers.append("n3", term, log[:end], previous, 5)
+    await peers.append("n3", term, log, 2, 5)
+    await check_state(peers, Rule.FOLLOWER_COMMIT)
+
+
+@situation(SITUATIONS, Rule.CONFLICT)
+async def _random_leaders(peers: Peers) -> None:
+    """Leaders with random logs follow each other, and candidates ask for votes in between."""
+    random, logs = peers.random, [peers.log]
+    for _ in range(12):
+        log = random.choice(logs)
+        await repair(peers, random.choice(peers.others), log, step=random.randint(1, 3))
+        term, log = peers.term, peers.log
+        longer = await peers.make_log(*[term] * random.randrange(3), after=log)
+        await peers.append(peers.wire.leaders[term].first.src, term, longer, random.randint(0, len(log)))
+        logs += [longer, longer[: random.randint(0, len(longer))]]
+        await peers.vote(random.choice(peers.others), end_of(random.choice(logs)), peers.new_term())
+    await peers.check_log(Rule.CONFLICT)

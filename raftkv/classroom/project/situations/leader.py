@@ -1,0 +1,161 @@
+"""Stage 10: a node leads."""
+
+from contextlib import suppress
+from math import inf
+
+from raftkv.classroom.project.dialect import (
+    Append,
+    Place,
+    Reply,
+    Sent,
+)
+from raftkv.classroom.project.peers import PATIENCE_SECONDS, SILENT, Interrupted, Peers, Suspected
+from raftkv.classroom.project.rules import Broken, Rule
+from raftkv.classroom.project.situations import Situation, leader_orders, situation
+from raftkv.classroom.project.situations.steps import (
+    FIGURE_7_FOLLOWERS,
+    FIGURE_7_LEADER,
+    check_term,
+    lead,
+    measure_timeout,
+    replicated,
+)
+
+LONG_LOG = 110
+"""Entries in a log that is longer than the usual limits on a batch."""
+
+SITUATIONS: list[Situation] = []
+
+
+@situation(SITUATIONS, Rule.HEARTBEATS)
+async def _heartbeats(peers: Peers) -> None:
+    """n1 is elected. It gets no requests, and its followers answer at once."""
+    timeout = await measure_timeout(peers)
+    term = await peers.elect()
+    if await peers.wait(lambda: peers.term > term, 2.5 * timeout):
+        raise Suspected(Rule.HEARTBEATS, f"{peers.name} left term {term} while it led", check="progress")
+    if (fewest := min(peers.appends[one] for one in peers.others)) <= 2:
+        text = f"{peers.name} sent a follower {fewest} append_entries in {2.5 * timeout:.2f} s"
+        raise Suspected(
+            Rule.HEARTBEATS, f"{text}; its election timeout is about {timeout:.2f} s", check="progress"
+        )
+
+
+SITUATIONS += leader_orders.situations()
+
+
+@situation(SITUATIONS, Rule.BACK_UP, sizes=(7,))
+async def _figure_7(peers: Peers) -> None:
+    """n1 is the leader of Figure 7, and its followers have the logs (a) to (f)."""
+    logs = [await peers.make_log(*one) for one in FIGURE_7_FOLLOWERS]
+    await peers.load(await peers.make_log(*FIGURE_7_LEADER))
+    await peers.elect(logs=logs)
+    await peers.serve(peers.new_write(), Rule.BACK_UP)
+    await replicated(peers, peers.others)
+
+
+@situation(SITUATIONS, Rule.COMMIT_OWN_TERM, "idle", "with a write")
+async def _figure_8(peers: Peers, variant: str) -> None:
+    """Figure 8: n1 leads, and a majority acknowledges many entries of an earlier term, but none of n1's."""
+    await peers.load(log := await peers.make_log(*[2] * min(LONG_LOG, peers.batch)))
+    await peers.elect(SILENT, [()] * len(peers.others))
+    deadline = peers.clock() + peers.program.timeout / 3
+    requests: dict[str, Sent] = {}
+    with suppress(Interrupted):  # a leader may step down if nobody accepts its entries
+        while len(requests) < 2 and peers.clock() < deadline:
+            for peer in [one for one in ("n2", "n3") if one not in requests]:
+                request = await peers.held_for(peer)
+                peers.held.remove(request)
+                rpc = request.rpc
+                assert isinstance(rpc, Append)
+                if rpc.entries and rpc.end <= len(log):
+                    requests[peer], peers.logs[peer] = request, log[: rpc.previous.index]
+                elif not rpc.previous.index and rpc.entries:
+                    return  # it always sends an entry of its own term too, which is just as safe
+                else:
+                    peers.answer(request)
+        if variant == "with a write":
+            peers.call(peers.new_write())
+            await peers.catch_up()
+        for request in requests.values():
+            peers.answer(request)
+        peers.let(len(log), "n2", "n3")
+        await peers.settle()
+
+
+@situation(SITUATIONS, Rule.FRESH_READ)
+async def _read_when_cut_off(peers: Peers) -> None:
+    """n1 leads, and hears nothing for an election timeout. It gets a read, and then old replies."""
+    timeout = await measure_timeout(peers)
+    await lead(peers)
+    peers.let(SILENT, *peers.others)
+    await peers.wait(lambda: len(peers.held) >= len(peers.others), timeout)
+    old, term = list(peers.held), peers.term
+    # Any lease has ended by then. After a longer wait, a leader with CheckQuorum would refuse every read.
+    if await peers.wait(lambda: peers.term > term, timeout):
+        return
+    call = peers.call({"type": "read", "key": peers.program.writes.new_key()})
+    with suppress(Interrupted):
+        await peers.catch_up()
+        for request in old:
+            peers.answer(request)
+        await peers.settle()
+    if call.is_served:
+        text = (
+            f"{peers.name} answered a read, but no peer had answered any request of the last {timeout:.1f} s"
+        )
+        peers.note(f"{peers.name} sent these requests over {timeout:.1f} s before it got the read")
+        raise Broken(Rule.FRESH_READ, f"{text}; another leader could be elected by now", old + call.messages)
+
+
+@situation(SITUATIONS, Rule.APPLY)
+async def _rival_swaps(peers: Peers) -> None:
+    """n1 leads. Two clients send a cas from the same value, before the followers acknowledge either."""
+    await peers.elect()
+    await peers.serve(peers.new_write())
+    write = peers.call(peers.new_write())  # only once, because a second one could restore the value
+    await peers.expect(lambda: write.reply, Rule.COMMIT, "answer a write")
+    peers.let(len(peers.log), *peers.others)
+    key, old = write.request["key"], write.request["value"]
+    swaps = [peers.call({"type": "cas", "key": key, "from": old, "to": new}) for new in (1, 2)]
+    await peers.settle()
+    peers.let(inf, *peers.others)
+    await peers.wait(lambda: all(call.reply for call in swaps), PATIENCE_SECONDS)
+    if all(call.reply and call.reply["type"] == "cas_ok" for call in swaps):
+        text = f"{peers.name} let both swap {old}. A cas must compare only when its entry is applied"
+        raise Broken(Rule.APPLY, text, [message for call in (write, *swaps) for message in call.messages])
+
+
+@situation(SITUATIONS, Rule.HIGHER_TERM, "reply", "append_entries", "request_vote")
+async def _deposed(peers: Peers, variant: str) -> None:
+    """n1 leads, and gets a message with a higher term."""
+    await lead(peers)
+    peers.let(SILENT, "n2")
+    request = await peers.held_for("n2")
+    term = peers.new_term()
+    with peers.blaming(Rule.HIGHER_TERM, Rule.MAJORITY_VOTES, Rule.ELECTION_SAFETY), suppress(Interrupted):
+        if variant == "reply":
+            peers.send(peers.dialect.reply(request, Reply(term, ok=False)))
+        elif variant == "append_entries":
+            await peers.append("n2", term, peers.log, len(peers.log))
+        else:
+            await peers.vote("n2", Place(term - 1, len(peers.log) + 1), term)
+            if peers.term < term:  # a leader may disregard it (§6)
+                return
+        await check_term(peers, term)
+
+
+@situation(SITUATIONS, Rule.CLIENT_REPLY, "replaces", "commits")
+async def _pending_write(peers: Peers, variant: str) -> None:
+    """n1 is deposed while a write is pending. The next leader replaces or commits it. Later n1 leads."""
+    await lead(peers)
+    index = await peers.propose()
+    term = peers.new_term()
+    kept = index - 1 if variant == "replaces" else index
+    log = await peers.make_log(term, after=peers.log[:kept])
+    await peers.append("n2", term, log[: index - 1], index - 1)  # n1 cannot know the outcome yet
+    await peers.catch_up()
+    await peers.append("n2", term, log, index - 1, len(log))
+    await peers.elect()
+    await peers.serve(peers.new_write())
+    peers.clients.check_refusals()
