@@ -34,7 +34,7 @@ theme:
 extra:
   generator: false
 extra_css: [assets/manual.css] # added by the hooks
-hooks: [docs/theme/hooks.py]
+hooks: [docs/theme/hooks.py, docs/theme/chapters.py]
 plugins: [search]
 
 markdown_extensions:
@@ -53,6 +53,7 @@ nav:
   - glossary.md
   - Learn or teach Raft:
       - Open the course: learn/index.html
+      - Read the chapters: [] # filled by docs/theme/chapters.py
       - course/student.md
       - course/scenarios.md
       - course/project.md
@@ -60,6 +61,7 @@ nav:
       - course/teacher.md
       - course/lessons.md
       - A site for your class: course/site.md
+      - course/chapters.md
   - Use a cluster:
       - local-cluster.md
       - live-page.md

@@ -17,6 +17,7 @@ from mkdocs.structure.files import File, Files
 
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.site.builder import site_files
+from raftkv.classroom.site.chapter import read_chapters
 from raftkv.classroom.site.packages import Package, cache_directory, fetch
 from raftkv.errors import ConfigError
 
@@ -70,7 +71,9 @@ def on_files(files: Files, config: Any) -> Files:
     """Add the files that are not in ``docs``."""
     try:
         fetch([MERMAID], cache_directory())
-        course = site_files(list(lessons().values()), solutions=False, manual="../index.html")
+        course = site_files(
+            list(lessons().values()), read_chapters(), solutions=False, manual="../index.html"
+        )
     except ConfigError as error:
         raise PluginError(str(error)) from error
     mermaid = MERMAID.files(cache_directory())

@@ -3,7 +3,8 @@
 const at = (id) => document.getElementById(id);
 const weight = (one) => one.weight ?? 1;
 const termClass = (term) => `t${term % 8}`;
-const clipped = (text, limit) => (text.length > limit ? `${text.slice(0, Math.max(0, limit - 1))}\u2026` : text);
+const clipped = (text, limit) =>
+  text.length > limit ? `${text.slice(0, Math.max(0, limit - 1))}\u2026` : text;
 const clamp = (value, low, high) => Math.max(low, Math.min(high, value));
 
 function make(name, kind, ...children) {

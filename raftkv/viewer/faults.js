@@ -6,7 +6,8 @@
 const PROCESS_COMMANDS = ["kill", "stop", "pause", "resume", "restart"];
 
 function showFaults(members, crashed) {
-  let token = new URLSearchParams(location.hash.slice(1)).get("token") ?? sessionStorage.getItem("token") ?? "";
+  let token =
+    new URLSearchParams(location.hash.slice(1)).get("token") ?? sessionStorage.getItem("token") ?? "";
   if (token) sessionStorage.setItem("token", token);
   if (location.hash) history.replaceState(null, "", location.pathname); // keep the token off the projector
   at("token").value = token;
@@ -22,15 +23,22 @@ function showFaults(members, crashed) {
 
   // Resolve "1" or "n1" to a member's name.
   function resolve(text) {
-    const word = text.trim(), found = members.names().find((name) => name === word || name === `n${word}`);
-    if (!found) throw new Error(`there is no member ${word || "without a name"}: ${members.names().join(", ")}`);
+    const word = text.trim();
+    const found = members.names().find((name) => name === word || name === `n${word}`);
+    if (!found) {
+      throw new Error(`there is no member ${word || "without a name"}: ${members.names().join(", ")}`);
+    }
     return found;
   }
 
   async function chaos(name, spec) {
-    const request = { headers: { Authorization: `Bearer ${token}` }, ...(spec && { method: "POST", body: JSON.stringify(spec) }) };
-    const answer = await requestWindow.fetch(`${members.urlOf(name)}/raftkv/v1/chaos`, request)
-      .catch(() => { throw new Error("no response"); });
+    const request = {
+      headers: { Authorization: `Bearer ${token}` },
+      ...(spec && { method: "POST", body: JSON.stringify(spec) }),
+    };
+    const answer = await requestWindow.fetch(`${members.urlOf(name)}/raftkv/v1/chaos`, request).catch(() => {
+      throw new Error("no response");
+    });
     const found = await answer.json();
     if (!answer.ok) throw new Error(found.error);
     return found;
@@ -40,26 +48,42 @@ function showFaults(members, crashed) {
   // Return whether it succeeded everywhere.
   async function inject(command, part, done) {
     showCommand(command);
-    const names = members.reachable(), errors = [];
-    await Promise.all(names.map((name) => part(name).catch((error) => errors.push(`${name}: ${error.message}`))));
+    const names = members.reachable();
+    const errors = [];
+    await Promise.all(
+      names.map((name) => part(name).catch((error) => errors.push(`${name}: ${error.message}`))),
+    );
     at("outcome").textContent = errors.join("; ") || done || `applied by ${names.join(", ")}`;
     return !errors.length;
   }
 
   // Update a member's links. `edit` returns the fields to change, and the other fields are preserved.
   async function updateLinks(name, edit) {
-    const { links } = await chaos(name), others = members.names().filter((other) => other !== name);
-    const wanted = others.flatMap((other) => [[name, other], [other, name]]).map(([from, to]) => {
-      const { effects, seconds_left, ...known } = links.find((one) => one.from === from && one.to === to) ?? { from, to };
-      return { ...known, ...(seconds_left && { seconds: seconds_left }), ...edit(from, to) };
-    });
+    const { links } = await chaos(name);
+    const others = members.names().filter((other) => other !== name);
+    const wanted = others
+      .flatMap((other) => [
+        [name, other],
+        [other, name],
+      ])
+      .map(([from, to]) => {
+        const { effects, seconds_left, ...known } = links.find(
+          (one) => one.from === from && one.to === to,
+        ) ?? { from, to };
+        return { ...known, ...(seconds_left && { seconds: seconds_left }), ...edit(from, to) };
+      });
     return chaos(name, { links: wanted });
   }
 
   // Cut exactly the links between groups, at both ends. A single group is isolated from all other members.
   function partition() {
-    const groups = at("groups").value.split("|").map((group) => group.split(",").map(resolve)), placed = groups.flat();
-    if (new Set(placed).size < placed.length) throw new Error("list each member only once, for example 1|2,3");
+    const groups = at("groups")
+      .value.split("|")
+      .map((group) => group.split(",").map(resolve));
+    const placed = groups.flat();
+    if (new Set(placed).size < placed.length) {
+      throw new Error("list each member only once, for example 1|2,3");
+    }
     const command = `partition "${groups.map((group) => group.map(number).join(",")).join("|")}"`;
     if (groups.length === 1) groups.push(members.names().filter((name) => !placed.includes(name)));
     const groupOf = (name) => groups.findIndex((group) => group.includes(name));
@@ -70,16 +94,24 @@ function showFaults(members, crashed) {
   // Delay or drop messages on a link. Only the sender applies the fault, or it would apply twice.
   function link(action, value, fault) {
     const ends = at("link").value.split("-").map(resolve);
-    if (ends.length !== 2 || ends[0] === ends[1]) throw new Error("a link needs two different members, for example 1-2");
+    if (ends.length !== 2 || ends[0] === ends[1]) {
+      throw new Error("a link needs two different members, for example 1-2");
+    }
     return inject(`${action} ${ends.map(number).join("-")} ${value}`, (name) =>
-      updateLinks(name, (from, to) => (from === name && ends.includes(from) && ends.includes(to) ? fault : {})));
+      updateLinks(name, (from, to) =>
+        from === name && ends.includes(from) && ends.includes(to) ? fault : {},
+      ),
+    );
   }
 
   const ACTIONS = {
     partition,
     slow: () => link("slow", `${at("delay").value}ms`, { delay_ms: Number(at("delay").value), jitter_ms: 0 }),
     drop: () => link("drop", `${at("share").value}%`, { drop: Number(at("share").value) / 100 }),
-    heal: async () => (await inject("heal", (name) => chaos(name, { heal: true }))) && crashed.clear(),
+    async heal() {
+      const isHealed = await inject("heal", (name) => chaos(name, { heal: true }));
+      if (isHealed) crashed.clear();
+    },
   };
 
   for (const [id, action] of Object.entries(ACTIONS)) {
@@ -104,14 +136,24 @@ function showFaults(members, crashed) {
   // Cut a link in both directions, or restore it.
   function toggleLink(a, b, isCut) {
     const edit = (from, to) => ([a, b].includes(from) && [a, b].includes(to) ? { cut: !isCut } : {});
-    return inject("", (name) => updateLinks(name, edit), `The link between ${a} and ${b} is ${isCut ? "healed" : "cut"}.`);
+    return inject(
+      "",
+      (name) => updateLinks(name, edit),
+      `The link between ${a} and ${b} is ${isCut ? "healed" : "cut"}.`,
+    );
   }
 
   async function toggleCrash(name) {
-    const cut = !crashed.has(name), isCrashed = (one) => (one === name ? cut : crashed.has(one));
+    const cut = !crashed.has(name);
+    const isCrashed = (one) => (one === name ? cut : crashed.has(one));
     const edit = (from, to) => ([from, to].includes(name) ? { cut: isCrashed(from) || isCrashed(to) } : {});
-    const done = cut ? `${name} has crashed as far as its peers can tell: its links are cut, and its process runs on.` : `${name} is back.`;
-    if (await inject("", (one) => updateLinks(one, edit), done)) crashed[cut ? "add" : "delete"](name);
+    const done = cut
+      ? `${name} has crashed as far as its peers can tell: its links are cut, and its process runs on.`
+      : `${name} is back.`;
+    const isApplied = await inject("", (one) => updateLinks(one, edit), done);
+    if (!isApplied) return;
+    if (cut) crashed.add(name);
+    else crashed.delete(name);
   }
 
   // Show the command that kills a member, with buttons for the other process commands and for a simulated crash.

@@ -1,280 +1,360 @@
 "use strict";
 // The live page. It connects to every member and shows the state that each one reports.
 (() => {
-const DRAW_MILLISECONDS = 100, FIRST_MILLISECONDS = 400, SILENT_SECONDS = 2.5, RETRY_MILLISECONDS = 1000;
+  const DRAW_MILLISECONDS = 100;
+  const FIRST_MILLISECONDS = 400;
+  const SILENT_SECONDS = 2.5;
+  const RETRY_MILLISECONDS = 1000;
 
-const ELECTION_NEWS_SECONDS = 15, SAME_FAILURE_SECONDS = 1;
-const REPLICATION_SECONDS = 0.6; // after a response, until every member has reported the commit
-const UNREACHABLE = "is unreachable from this page";
-const HINTS = {
-  chaos: "Click a link to cut or heal it, or a member to crash it.",
-  plain: "Click a member for the commands that kill or pause it. To cut links, start the cluster with --chaos.",
-};
+  const ELECTION_NEWS_SECONDS = 15;
+  const SAME_FAILURE_SECONDS = 1;
+  const REPLICATION_SECONDS = 0.6; // after a response, until every member has reported the commit
+  const UNREACHABLE = "is unreachable from this page";
+  const HINTS = {
+    chaos: "Click a link to cut or heal it, or a member to crash it.",
+    plain:
+      "Click a member for the commands that kill or pause it. To cut links, start the cluster with --chaos.",
+  };
 
-const recording = new Recording();
-const cluster = new Map(); // name -> { name, urls, about, seen, source }
-const pendingUpdates = []; // applied at the next redraw, so that the document is constant between redraws
-let view, faults, store, drawing = 0, isPaused = false, rate = null, hasFaults = null;
+  const recording = new Recording();
+  const cluster = new Map(); // name -> { name, urls, about, seen, source }
+  const pendingUpdates = []; // applied at the next redraw, so that the document is constant between redraws
+  let view;
+  let faults;
+  let store;
+  let drawing = 0;
+  let isPaused = false;
+  let rate = null;
+  let hasFaults = null;
 
-const isReachable = (one) => one.about !== null && one.seen > now() - SILENT_SECONDS && one.source !== null;
+  const isReachable = (one) => one.about !== null && one.seen > now() - SILENT_SECONDS && one.source !== null;
 
-const inOrder = (a, b) => a.localeCompare(b, "en", { numeric: true });
+  const inOrder = (a, b) => a.localeCompare(b, "en", { numeric: true });
 
-const members = {
-  names: () => [...cluster.keys()],
-  urlOf: (name) => cluster.get(name).urls[0],
-  about: (name) => cluster.get(name)?.about,
-  reachable: () => [...cluster.values()].filter(isReachable).map((one) => one.name),
-};
+  const members = {
+    names: () => [...cluster.keys()],
+    urlOf: (name) => cluster.get(name).urls[0],
+    about: (name) => cluster.get(name)?.about,
+    reachable: () => [...cluster.values()].filter(isReachable).map((one) => one.name),
+  };
 
-// ---------------------------------------------------------------- connections
+  // ---------------------------------------------------------------- connections
 
-// The member that served this page. Its member list decides which others the page may connect to; see HomePage in
-// raftkv/server/api/debug/live.py.
-const home = { name: "", urls: [location.origin], about: null, seen: -Infinity, source: null };
+  // The member that served this page. Its member list decides which others the page may connect to; see HomePage in
+  // raftkv/server/api/debug/live.py.
+  const home = { name: "", urls: [location.origin], about: null, seen: -Infinity, source: null };
 
-// Open an iframe whose policy allows connections to the current members. Older iframes stay, because they own open
-// streams.
-function openWindow(then) {
-  const frame = make("iframe", "");
-  frame.hidden = true;
-  frame.src = "/raftkv/v1/window";
-  frame.addEventListener("load", () => {
-    if (frame.contentDocument) {
-      requestWindow = frame.contentWindow;
-      return then();
+  // Open an iframe whose policy allows connections to the current members. Older iframes stay, because they own open
+  // streams.
+  function openWindow(then) {
+    const frame = make("iframe", "");
+    frame.hidden = true;
+    frame.src = "/raftkv/v1/window";
+    frame.addEventListener("load", () => {
+      if (frame.contentDocument) {
+        requestWindow = frame.contentWindow;
+        return then();
+      }
+      frame.remove(); // the member did not respond, so this is the browser's error page
+      setTimeout(() => openWindow(then), RETRY_MILLISECONDS);
+    });
+    document.body.append(frame);
+  }
+
+  // Stream frames from a member, whose name may still be unknown. After an error, reconnect at its next URL.
+  function listen(one) {
+    const source = new requestWindow.EventSource(`${one.urls[0]}/raftkv/v1/live`);
+    source.onmessage = (event) => {
+      one.source = source;
+      onFrame(one, JSON.parse(event.data));
+    };
+    source.onerror = () => {
+      const wasOpen = one.source !== null;
+      source.close();
+      one.source = null;
+      one.urls.push(one.urls.shift());
+      if (one.name) queueUpdate(() => recording.markUnreachable(one.name, "down", UNREACHABLE));
+      if (at("asked").value === one.name && wasOpen) at("asked").value = members.reachable()[0] ?? one.name;
+      setTimeout(() => listen(one), RETRY_MILLISECONDS);
+    };
+  }
+
+  function onFrame(one, frame) {
+    one.about = { ...one.about, ...frame.about };
+    if (frame.about?.begun) one.about.upFrom = frame.t - frame.about.begun - now();
+    one.seen = now();
+    if (!one.name) {
+      one.name = one.about.name;
+      cluster.set(one.name, one);
     }
-    frame.remove(); // the member did not respond, so this is the browser's error page
-    setTimeout(() => openWindow(then), RETRY_MILLISECONDS);
-  });
-  document.body.append(frame);
-}
-
-// Stream frames from a member, whose name may still be unknown. After an error, reconnect at its next URL.
-function listen(one) {
-  const source = new requestWindow.EventSource(`${one.urls[0]}/raftkv/v1/live`);
-  source.onmessage = (event) => {
-    one.source = source;
-    onFrame(one, JSON.parse(event.data));
-  };
-  source.onerror = () => {
-    const wasOpen = one.source !== null;
-    source.close();
-    one.source = null;
-    one.urls.push(one.urls.shift());
-    if (one.name) queueUpdate(() => recording.markUnreachable(one.name, "down", UNREACHABLE));
-    if (at("asked").value === one.name && wasOpen) at("asked").value = members.reachable()[0] ?? one.name;
-    setTimeout(() => listen(one), RETRY_MILLISECONDS);
-  };
-}
-
-function onFrame(one, frame) {
-  one.about = { ...one.about, ...frame.about };
-  if (frame.about?.begun) one.about.upFrom = frame.t - frame.about.begun - now();
-  one.seen = now();
-  if (!one.name) {
-    one.name = one.about.name;
-    cluster.set(one.name, one);
+    recording.syncClock(one.name, frame.t);
+    if (one === home && frame.about?.members) addMembers(frame.about.members);
+    queueUpdate(() => recording.addFrame(one.name, frame));
   }
-  recording.syncClock(one.name, frame.t);
-  if (one === home && frame.about?.members) addMembers(frame.about.members);
-  queueUpdate(() => recording.addFrame(one.name, frame));
-}
 
-// Add newly listed members. Each keeps its row and its lane while the page is open.
-function addMembers(known) {
-  const fresh = known.filter(({ name }) => !cluster.has(name));
-  const names = known.map(({ name }) => name).sort(inOrder);
-  queueUpdate(() => names.forEach((name) => recording.lane(name)));
-  const others = fresh.map(({ name, urls }) => ({ name, urls: [...urls], about: null, seen: -Infinity, source: null }));
-  for (const one of others) cluster.set(one.name, one);
-  const connectable = others.filter((one) => one.urls.length);
-  if (connectable.length) openWindow(() => connectable.forEach(listen));
-  const sorted = [...cluster].sort(([a], [b]) => inOrder(a, b));
-  cluster.clear();
-  for (const [name, one] of sorted) cluster.set(name, one);
-  writeTargets();
-}
-
-// Detect paused processes, which keep their connections open but send nothing.
-function detectPauses() {
-  for (const one of cluster.values()) {
-    if (one.source && !isReachable(one)) queueUpdate(() => recording.markUnreachable(one.name, "paused", "stopped responding"));
+  // Add newly listed members. Each keeps its row and its lane while the page is open.
+  function addMembers(known) {
+    const fresh = known.filter(({ name }) => !cluster.has(name));
+    const names = known.map(({ name }) => name).sort(inOrder);
+    queueUpdate(() => names.forEach((name) => recording.lane(name)));
+    const others = fresh.map(({ name, urls }) => ({
+      name,
+      urls: [...urls],
+      about: null,
+      seen: -Infinity,
+      source: null,
+    }));
+    for (const one of others) cluster.set(one.name, one);
+    const connectable = others.filter((one) => one.urls.length);
+    if (connectable.length) openWindow(() => connectable.forEach(listen));
+    const sorted = [...cluster].sort(([a], [b]) => inOrder(a, b));
+    cluster.clear();
+    for (const [name, one] of sorted) cluster.set(name, one);
+    writeTargets();
   }
-}
 
-// ---------------------------------------------------------------- drawing
+  // Detect paused processes, which keep their connections open but send nothing.
+  function detectPauses() {
+    for (const one of cluster.values()) {
+      if (one.source && !isReachable(one)) {
+        queueUpdate(() => recording.markUnreachable(one.name, "paused", "stopped responding"));
+      }
+    }
+  }
 
-function queueUpdate(update) {
-  pendingUpdates.push(update);
-  drawing ||= setTimeout(redraw, recording.trace.steps.length ? DRAW_MILLISECONDS : FIRST_MILLISECONDS);
-}
+  // ---------------------------------------------------------------- drawing
 
-function redraw() {
-  clearTimeout(drawing);
-  drawing = 0;
-  const { steps } = recording.trace, shown = steps[view.shown()];
-  for (const update of pendingUpdates.splice(0)) update();
-  recording.tick();
-  view.refresh(recording.changed, steps.lastIndexOf(shown));
-  if (recording.prune(view.statesAfter)) view.refresh(0, steps.lastIndexOf(shown));
-  recording.changed = Infinity;
-}
+  function queueUpdate(update) {
+    pendingUpdates.push(update);
+    drawing ||= setTimeout(redraw, recording.trace.steps.length ? DRAW_MILLISECONDS : FIRST_MILLISECONDS);
+  }
 
-const bytes = (count) => (count < 1e6 ? `${(count / 1e3).toFixed(0)} kB` : count < 1e9 ? `${(count / 1e6).toFixed(1)} MB` : `${(count / 1e9).toFixed(2)} GB`);
+  function redraw() {
+    clearTimeout(drawing);
+    drawing = 0;
+    const { steps } = recording.trace;
+    const shown = steps[view.shown()];
+    for (const update of pendingUpdates.splice(0)) update();
+    recording.tick();
+    view.refresh(recording.changed, steps.lastIndexOf(shown));
+    if (recording.prune(view.statesAfter)) view.refresh(0, steps.lastIndexOf(shown));
+    recording.changed = Infinity;
+  }
 
-function time(seconds) {
-  const [hours, minutes] = [Math.floor(seconds / 3600), Math.floor(seconds / 60) % 60], rest = String(Math.floor(seconds % 60)).padStart(2, "0");
-  return hours ? `${hours}h${String(minutes).padStart(2, "0")}m` : minutes ? `${minutes}m${rest}s` : `${Math.floor(seconds)}s`;
-}
+  function bytes(count) {
+    if (count < 1e6) return `${(count / 1e3).toFixed(0)} kB`;
+    if (count < 1e9) return `${(count / 1e6).toFixed(1)} MB`;
+    return `${(count / 1e9).toFixed(2)} GB`;
+  }
 
-// Return a member's table row. Rows are reused, so that a redraw never swallows a click.
-function rowOf(name) {
-  const found = at("rows").querySelector(`[data-member="${CSS.escape(name)}"]`);
-  if (found) return found;
-  const row = make("tr", "", make("th", "", name, make("div", "small")), ...Array.from({ length: 10 }, () => make("td", "")));
-  row.firstChild.scope = "row";
-  row.dataset.member = name;
-  for (const place of [4, 5, 6, 7, 8, 9]) row.children[place].className = "number";
-  return row;
-}
+  function time(seconds) {
+    const hours = Math.floor(seconds / 3600);
+    const minutes = Math.floor(seconds / 60) % 60;
+    const rest = String(Math.floor(seconds % 60)).padStart(2, "0");
+    if (hours) return `${hours}h${String(minutes).padStart(2, "0")}m`;
+    if (minutes) return `${minutes}m${rest}s`;
+    return `${Math.floor(seconds)}s`;
+  }
 
-function writeRow(name, state, maxCommit) {
-  const one = cluster.get(name), row = rowOf(name), isUp = state?.state === "up";
-  const status = isUp ? state.role : isPaused || !one.about ? "unreachable" : `last seen ${time(now() - one.seen)} ago`;
-  const about = isPaused ? null : one.about;
-  const texts = state?.state ? [
-    status, state.term, state.leader || "none", state.last, state.commit, state.applied, isUp ? maxCommit - state.applied : "",
-    about ? bytes(about.disk) : "", isUp && about ? time(about.upFrom + now()) : "", isUp ? state.sees || "none" : "",
-  ] : [status, ...Array(9).fill("")];
-  texts.forEach((text, place) => { if (row.children[place + 1].textContent !== String(text)) row.children[place + 1].textContent = text; });
-  row.firstChild.lastChild.textContent = one.about?.core ? `runs ${one.about.core}` : "";
-  row.className = isUp ? "" : "gone";
-  row.children[1].className = isUp ? `role-${state.role}` : "";
-  return row;
-}
+  // Return a member's table row. Rows are reused, so that a redraw never swallows a click.
+  function rowOf(name) {
+    const found = at("rows").querySelector(`[data-member="${CSS.escape(name)}"]`);
+    if (found) return found;
+    const row = make(
+      "tr",
+      "",
+      make("th", "", name, make("div", "small")),
+      ...Array.from({ length: 10 }, () => make("td", "")),
+    );
+    row.firstChild.scope = "row";
+    row.dataset.member = name;
+    for (const place of [4, 5, 6, 7, 8, 9]) row.children[place].className = "number";
+    return row;
+  }
 
-const isChaos = () => [...cluster.values()].some((one) => one.about?.chaos);
+  function writeRow(name, state, maxCommit) {
+    const one = cluster.get(name);
+    const row = rowOf(name);
+    const isUp = state?.state === "up";
+    let status = "unreachable";
+    if (isUp) status = state.role;
+    else if (!isPaused && one.about) status = `last seen ${time(now() - one.seen)} ago`;
+    const about = isPaused ? null : one.about;
+    const texts = state?.state
+      ? [
+          status,
+          state.term,
+          state.leader || "none",
+          state.last,
+          state.commit,
+          state.applied,
+          isUp ? maxCommit - state.applied : "",
+          about ? bytes(about.disk) : "",
+          isUp && about ? time(about.upFrom + now()) : "",
+          isUp ? state.sees || "none" : "",
+        ]
+      : [status, ...Array(9).fill("")];
+    texts.forEach((text, place) => {
+      if (row.children[place + 1].textContent !== String(text)) row.children[place + 1].textContent = text;
+    });
+    row.firstChild.lastChild.textContent = one.about?.core ? `runs ${one.about.core}` : "";
+    row.className = isUp ? "" : "gone";
+    row.children[1].className = isUp ? `role-${state.role}` : "";
+    return row;
+  }
 
-// Summarize which leader and term each reachable member reports.
-function opinionsOf(states) {
-  const groups = new Map();
-  recording.trace.lanes.forEach((name, lane) => {
-    const state = states[lane];
-    if (state?.state !== "up") return;
-    const report = state.leader ? `${state.leader} leads term ${state.term}` : `no leader in term ${state.term}`;
-    groups.set(report, [...(groups.get(report) ?? []), name]);
+  const isChaos = () => [...cluster.values()].some((one) => one.about?.chaos);
+
+  // Summarize which leader and term each reachable member reports.
+  function opinionsOf(states) {
+    const groups = new Map();
+    recording.trace.lanes.forEach((name, lane) => {
+      const state = states[lane];
+      if (state?.state !== "up") return;
+      const report = state.leader
+        ? `${state.leader} leads term ${state.term}`
+        : `no leader in term ${state.term}`;
+      groups.set(report, [...(groups.get(report) ?? []), name]);
+    });
+    const sorted = [...groups].sort((a, b) => b[1].length - a[1].length);
+    return (
+      sorted
+        .map(([report, names]) => `${names.join(", ")} ${names.length > 1 ? "report" : "reports"}: ${report}`)
+        .join(" \u00b7 ") || "no member is reachable"
+    );
+  }
+
+  function writeTable(states) {
+    const { lanes } = recording.trace;
+    const maxCommit = Math.max(0, ...states.map((one) => one.commit));
+    const rows = members.names().map((name) => writeRow(name, states[lanes.indexOf(name)], maxCommit));
+    if (rows.some((row, place) => at("rows").children[place] !== row)) at("rows").replaceChildren(...rows);
+    const opinions = opinionsOf(states);
+    if (at("opinions").textContent !== opinions) at("opinions").textContent = at("opinions").title = opinions;
+    at("faults").hidden = at("heal").hidden = !isChaos();
+    if (hasFaults !== isChaos()) at("outcome").textContent = isChaos() ? HINTS.chaos : HINTS.plain;
+    hasFaults = isChaos();
+  }
+
+  // Keep a recent election in the caption, until a write follows it. Say so if it did not wait for a timer.
+  function writeElection() {
+    const { steps, lanes, entries } = recording.trace;
+    const recent = steps.slice(steps.findLastIndex((one) => one.t < now() - ELECTION_NEWS_SECONDS) + 1);
+    const won = recent.findLast((one) => one.set?.role === "leader" && !one.set.state);
+    const isWrite = (entry) => isCommand(entry) && !isInternal(entry);
+    if (!won || recent.some((one) => one.t > won.t && one.add?.some((place) => isWrite(entries[place])))) {
+      return;
+    }
+    const gone = recent.find(
+      (one) => one.text === UNREACHABLE && Math.abs(won.t - one.t) < SAME_FAILURE_SECONDS,
+    );
+    const shortcut = gone
+      ? ` The followers saw ${lanes[gone.lane]}'s connections close, and did not wait for their timers.`
+      : "";
+    at("caption-count").textContent = `${won.t.toFixed(3)} s`;
+    at("caption-text").textContent = at("caption-text").title =
+      `${lanes[won.lane]} has won an election.${shortcut}`;
+  }
+
+  function onPaint(states, step) {
+    writeTable(states);
+    if (!isPaused) writeElection();
+    if (!isPaused) return store.showRevisions(null);
+    at("note").textContent = `Showing the past: ${time(now() - step.t)} ago`;
+    store.showRevisions(new Map(recording.trace.lanes.map((name, lane) => [name, states[lane].revision])));
+  }
+
+  function writeTargets() {
+    const { value } = at("asked");
+    at("asked").replaceChildren(...members.names().map((name) => make("option", "", name)));
+    if (cluster.has(value)) at("asked").value = value;
+  }
+
+  // Show writes per second, computed from the revisions that members report.
+  function writeRate() {
+    const revision = Math.max(0, ...[...cluster.values()].map((one) => one.about?.revision ?? 0));
+    const t = now();
+    if (rate) {
+      at("rate").textContent =
+        `revision ${revision}, ${Math.round((revision - rate.revision) / (t - rate.t))} writes/s`;
+    }
+    rate = { revision, t };
+  }
+
+  // ---------------------------------------------------------------- pausing, recording and saving
+
+  function setLive(isLive) {
+    isPaused = !isLive;
+    at("live").textContent = isLive ? "live" : "paused";
+    at("live").setAttribute("aria-pressed", isLive);
+    if (!isLive) return;
+    at("note").textContent = "";
+    view.follow();
+  }
+
+  // Replay a completed request in slow motion, once the members' frames about it have arrived.
+  function replayRequest({ begin, end }) {
+    setTimeout(() => {
+      redraw();
+      view.playBetween(begin, end + REPLICATION_SECONDS, () => setLive(true));
+    }, REPLICATION_SECONDS * 1000);
+  }
+
+  function record() {
+    recording.since = recording.since === null ? now() : null;
+    recording.trace.notes = [];
+    at("record").setAttribute("aria-pressed", recording.since !== null);
+    at("record").textContent = recording.since === null ? "record" : "recording";
+  }
+
+  function save() {
+    const facts = [
+      ["members", members.names().join(", ")],
+      ["saved", new Date().toISOString()],
+    ];
+    const found = recording.document("raftkv live recording", facts, view.statesAfter);
+    const link = make("a", "");
+    link.href = URL.createObjectURL(new Blob([pageOf(found)], { type: "text/html" }));
+    link.download = `raftkv-${new Date().toISOString().slice(0, 19).replaceAll(":", "")}.html`;
+    link.click();
+    URL.revokeObjectURL(link.href);
+  }
+
+  // ---------------------------------------------------------------- keyboard
+
+  const KEYS = {
+    " ": () => (isPaused ? setLive(true) : view.leave()),
+    "?": () => at("help").showModal(),
+    r: record,
+    s: save,
+    "/": () => at("filter").focus(),
+  };
+
+  function listenToKeys() {
+    document.addEventListener("keydown", (event) => {
+      const isTaken = event.target.matches(
+        "input:not([type=range], [type=checkbox]), select, textarea, dialog *",
+      );
+      const presses = event.key === " " && event.target.matches("button, input, summary, a");
+      if (!KEYS[event.key] || isTaken || presses || event.ctrlKey || event.metaKey || event.altKey) return;
+      event.preventDefault();
+      KEYS[event.key]();
+    });
+    const buttons = { live: " ", record: "r", save: "s", "show-help": "?" };
+    for (const [id, key] of Object.entries(buttons)) at(id).addEventListener("click", KEYS[key]);
+  }
+
+  store = showStore(members, recording, replayRequest);
+  faults = showFaults(members, recording.crashed);
+  view = drawRun(recording.trace, onPaint, () => setLive(false), {
+    onMember: faults.showMember,
+    onLink: faults.toggleLink,
+    canCut: isChaos,
   });
-  const sorted = [...groups].sort((a, b) => b[1].length - a[1].length);
-  return sorted.map(([report, names]) => `${names.join(", ")} ${names.length > 1 ? "report" : "reports"}: ${report}`).join(" \u00b7 ") || "no member is reachable";
-}
-
-function writeTable(states) {
-  const { lanes } = recording.trace, maxCommit = Math.max(0, ...states.map((one) => one.commit));
-  const rows = members.names().map((name) => writeRow(name, states[lanes.indexOf(name)], maxCommit));
-  if (rows.some((row, place) => at("rows").children[place] !== row)) at("rows").replaceChildren(...rows);
-  const opinions = opinionsOf(states);
-  if (at("opinions").textContent !== opinions) at("opinions").textContent = at("opinions").title = opinions;
-  at("faults").hidden = at("heal").hidden = !isChaos();
-  if (hasFaults !== isChaos()) at("outcome").textContent = isChaos() ? HINTS.chaos : HINTS.plain;
-  hasFaults = isChaos();
-}
-
-// Keep a recent election in the caption, until a write follows it. Say so if it did not wait for a timer.
-function writeElection() {
-  const { steps, lanes, entries } = recording.trace, recent = steps.slice(steps.findLastIndex((one) => one.t < now() - ELECTION_NEWS_SECONDS) + 1);
-  const won = recent.findLast((one) => one.set?.role === "leader" && !one.set.state);
-  const isWrite = (entry) => entry[2] === "command" && !isInternal(entry);
-  if (!won || recent.some((one) => one.t > won.t && one.add?.some((place) => isWrite(entries[place])))) return;
-  const gone = recent.find((one) => one.text === UNREACHABLE && Math.abs(won.t - one.t) < SAME_FAILURE_SECONDS);
-  const shortcut = gone ? ` The followers saw ${lanes[gone.lane]}'s connections close, and did not wait for their timers.` : "";
-  at("caption-count").textContent = `${won.t.toFixed(3)} s`;
-  at("caption-text").textContent = at("caption-text").title = `${lanes[won.lane]} has won an election.${shortcut}`;
-}
-
-function onPaint(states, step) {
-  writeTable(states);
-  if (!isPaused) writeElection();
-  if (!isPaused) return store.showRevisions(null);
-  at("note").textContent = `Showing the past: ${time(now() - step.t)} ago`;
-  store.showRevisions(new Map(recording.trace.lanes.map((name, lane) => [name, states[lane].revision])));
-}
-
-function writeTargets() {
-  const { value } = at("asked");
-  at("asked").replaceChildren(...members.names().map((name) => make("option", "", name)));
-  if (cluster.has(value)) at("asked").value = value;
-}
-
-// Show writes per second, computed from the revisions that members report.
-function writeRate() {
-  const revision = Math.max(0, ...[...cluster.values()].map((one) => one.about?.revision ?? 0)), t = now();
-  if (rate) at("rate").textContent = `revision ${revision}, ${Math.round((revision - rate.revision) / (t - rate.t))} writes/s`;
-  rate = { revision, t };
-}
-
-// ---------------------------------------------------------------- pausing, recording and saving
-
-function setLive(isLive) {
-  isPaused = !isLive;
-  at("live").textContent = isLive ? "live" : "paused";
-  at("live").setAttribute("aria-pressed", isLive);
-  if (!isLive) return;
-  at("note").textContent = "";
-  view.follow();
-}
-
-// Replay a completed request in slow motion, once the members' frames about it have arrived.
-function replayRequest({ begin, end }) {
-  setTimeout(() => {
-    redraw();
-    view.playBetween(begin, end + REPLICATION_SECONDS, () => setLive(true));
-  }, REPLICATION_SECONDS * 1000);
-}
-
-function record() {
-  recording.since = recording.since === null ? now() : null;
-  recording.trace.notes = [];
-  at("record").setAttribute("aria-pressed", recording.since !== null);
-  at("record").textContent = recording.since === null ? "record" : "recording";
-}
-
-function save() {
-  const facts = [["members", members.names().join(", ")], ["saved", new Date().toISOString()]];
-  const found = recording.document("raftkv live recording", facts, view.statesAfter);
-  const link = make("a", "");
-  link.href = URL.createObjectURL(new Blob([pageOf(found)], { type: "text/html" }));
-  link.download = `raftkv-${new Date().toISOString().slice(0, 19).replaceAll(":", "")}.html`;
-  link.click();
-  URL.revokeObjectURL(link.href);
-}
-
-// ---------------------------------------------------------------- keyboard
-
-const KEYS = {
-  " ": () => (isPaused ? setLive(true) : view.leave()), "?": () => at("help").showModal(), r: record, s: save,
-  "/": () => at("filter").focus(),
-};
-
-function listenToKeys() {
-  document.addEventListener("keydown", (event) => {
-    const isTaken = event.target.matches("input:not([type=range], [type=checkbox]), select, textarea, dialog *");
-    const presses = event.key === " " && event.target.matches("button, input, summary, a");
-    if (!KEYS[event.key] || isTaken || presses || event.ctrlKey || event.metaKey || event.altKey) return;
-    event.preventDefault();
-    KEYS[event.key]();
-  });
-  const buttons = { live: " ", record: "r", save: "s", "show-help": "?" };
-  for (const [id, key] of Object.entries(buttons)) at(id).addEventListener("click", KEYS[key]);
-}
-
-store = showStore(members, recording, replayRequest);
-faults = showFaults(members, recording.crashed);
-view = drawRun(recording.trace, onPaint, () => setLive(false), { onMember: faults.showMember, onLink: faults.toggleLink, canCut: isChaos });
-listenToKeys();
-setLive(true);
-listen(home);
-setInterval(detectPauses, 500);
-setInterval(() => queueUpdate(() => {}), 1000); // keeps "last seen" up to date
-setInterval(writeRate, 1000);
+  listenToKeys();
+  setLive(true);
+  listen(home);
+  setInterval(detectPauses, 500);
+  setInterval(() => queueUpdate(() => {}), 1000); // keeps "last seen" up to date
+  setInterval(writeRate, 1000);
 })();

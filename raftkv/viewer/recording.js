@@ -1,7 +1,12 @@
 "use strict";
 // Merges the members' frames (raftkv/server/api/debug/live.py) into one viewer document as they arrive.
 
-const KEPT_SECONDS = 300, HEARTBEAT_KEPT_SECONDS = 30, MAX_STEPS = 20000, LOST_SECONDS = 3, SAME_MOMENT_SECONDS = 0.5, SAME_CLOCK_SECONDS = 2;
+const KEPT_SECONDS = 300;
+const HEARTBEAT_KEPT_SECONDS = 30;
+const MAX_STEPS = 20000;
+const LOST_SECONDS = 3;
+const SAME_MOMENT_SECONDS = 0.5;
+const SAME_CLOCK_SECONDS = 2;
 const KEPT_ENTRIES = 200; // per member, from before the retained interval
 
 const opened = performance.now();
@@ -18,7 +23,8 @@ class Unmatched {
   }
 
   take(key) {
-    const list = this.#lists.get(key), one = list?.shift();
+    const list = this.#lists.get(key);
+    const one = list?.shift();
     if (list && !list.length) this.#lists.delete(key);
     return one;
   }
@@ -35,8 +41,21 @@ class Unmatched {
 
 class Recording {
   trace = {
-    format: 1, title: "raftkv", facts: [], notes: [], checked: false, lanes: [], begin: 0, end: 0,
-    entries: [], steps: [], messages: [], spans: [], cuts: [], operations: [], failure: null,
+    format: 1,
+    title: "raftkv",
+    facts: [],
+    notes: [],
+    checked: false,
+    lanes: [],
+    begin: 0,
+    end: 0,
+    entries: [],
+    steps: [],
+    messages: [],
+    spans: [],
+    cuts: [],
+    operations: [],
+    failure: null,
   };
   changed = Infinity; // the first step that changed since the last redraw
   since = null; // when the user started recording
@@ -65,8 +84,10 @@ class Recording {
   // Update a member's clock offset from a frame with time `t`. Members on one machine share a clock. A frame can be
   // late but never early, so the fastest frame gives the best estimate.
   syncClock(name, t) {
-    const ahead = t - now(), isSame = (one) => Math.abs(one.ahead - ahead) < SAME_CLOCK_SECONDS;
-    const clock = this.#clocks.get(name) ?? [...this.#clocks.values()].find(isSame) ?? { ahead, isUsed: false };
+    const ahead = t - now();
+    const isSame = (one) => Math.abs(one.ahead - ahead) < SAME_CLOCK_SECONDS;
+    const clock = this.#clocks.get(name) ??
+      [...this.#clocks.values()].find(isSame) ?? { ahead, isUsed: false };
     this.#clocks.set(name, clock);
     if (!clock.isUsed) clock.ahead = Math.max(clock.ahead, ahead);
   }
@@ -95,23 +116,36 @@ class Recording {
 
   addFrame(name, frame) {
     if (!this.#clocks.has(name)) this.syncClock(name, frame.t);
-    const lane = this.lane(name), t = this.#timeOf(name, frame.t);
+    const lane = this.lane(name);
+    const t = this.#timeOf(name, frame.t);
     if (frame.skipped) this.#skipped[lane] = t;
     this.#lastFrame[lane] = t;
     const state = this.crashed.has(name) ? "down" : "up";
     for (const event of frame.events ?? []) if (state === "up" || event.fault) this.#event(lane, name, event);
     for (const message of frame.messages ?? []) if (state === "up") this.#message(lane, name, message);
     const { sees, revision } = frame.about ?? {};
-    const entries = this.#addSingleEntry(lane, name, frame) ? [] : frame.entries ?? [], add = entries.map((entry) => this.#place(entry));
+    const entries = this.#addSingleEntry(lane, name, frame) ? [] : (frame.entries ?? []);
+    const add = entries.map((entry) => this.#place(entry));
     const values = {
-      ...frame.set, state, ...(entries.length && { last: entries.at(-1)[0] }),
-      ...(sees && { sees: sees.join(" ") }), ...(revision && { revision }),
+      ...frame.set,
+      state,
+      ...(entries.length && { last: entries.at(-1)[0] }),
+      ...(sees && { sees: sees.join(" ") }),
+      ...(revision && { revision }),
     };
-    const known = this.#known[lane], isNew = known.state !== state, set = this.#different(lane, values);
+    const known = this.#known[lane];
+    const isNew = known.state !== state;
+    const set = this.#different(lane, values);
     if (isNew) this.#reachableSince[lane] = t;
     if (!set && !add.length) return;
-    const text = isNew ? (state === "up" ? `is reachable: ${known.role} in term ${known.term}` : "crashes (simulated)") : this.#describe(set ?? {}, entries);
-    const weight = isNew ? 2 : add.length || set?.commit ? 1 : 0;
+    let text, weight;
+    if (isNew) {
+      text = state === "up" ? `is reachable: ${known.role} in term ${known.term}` : "crashes (simulated)";
+      weight = 2;
+    } else {
+      text = this.#describe(set ?? {}, entries);
+      weight = add.length || set?.commit ? 1 : 0;
+    }
     this.#add({ t, lane, text, weight, ...(set && { set }), ...(add.length && { add }) });
   }
 
@@ -119,17 +153,31 @@ class Recording {
   // that carried it, so that a replay shows replication in order. Return whether that was possible.
   #addSingleEntry(lane, name, { entries, messages, events }) {
     if (entries?.length !== 1 || events || this.#known[lane].state !== "up") return false;
-    const [index] = entries[0], carrier = messages?.find(([, , , kind, text]) => kind === "AppendEntries" && text.includes(` entry ${index} after`));
+    const [index] = entries[0];
+    const carrier = messages?.find(
+      ([, , , kind, text]) => kind === "AppendEntries" && text.includes(` entry ${index} after`),
+    );
     if (!carrier) return false;
     const set = this.#different(lane, { last: index });
-    this.#add({ t: this.#timeOf(name, carrier[0]), lane, text: `appends entry ${index}`, weight: 1, ...(set && { set }), add: [this.#place(entries[0])] });
+    this.#add({
+      t: this.#timeOf(name, carrier[0]),
+      lane,
+      text: `appends entry ${index}`,
+      weight: 1,
+      ...(set && { set }),
+      add: [this.#place(entries[0])],
+    });
     return true;
   }
 
   #describe(set, entries) {
     const indexes = entries.map(([index]) => index);
     const parts = [];
-    if (indexes.length) parts.push(indexes.length > 1 ? `has entries ${indexes[0]} to ${indexes.at(-1)}` : `has entry ${indexes[0]}`);
+    if (indexes.length) {
+      parts.push(
+        indexes.length > 1 ? `has entries ${indexes[0]} to ${indexes.at(-1)}` : `has entry ${indexes[0]}`,
+      );
+    }
     if (set.commit) parts.push(`commits up to index ${set.commit}`);
     if (set.sees !== undefined) parts.push(`is connected to ${set.sees || "no peer"}`);
     return parts.join(", ") || "state changes";
@@ -143,24 +191,41 @@ class Recording {
   }
 
   #event(lane, name, { t, text, weight, set, rule, fault }) {
-    const at = this.#timeOf(name, t), different = this.#different(lane, set ?? {});
+    const at = this.#timeOf(name, t);
+    const different = this.#different(lane, set ?? {});
     if (fault && !this.#fault(lane, name, at, fault)) return;
-    this.#add({ t: at, lane, text, weight: weight ?? 1, ...(different && { set: different }), ...(rule && { rule }) });
+    this.#add({
+      t: at,
+      lane,
+      text,
+      weight: weight ?? 1,
+      ...(different && { set: different }),
+      ...(rule && { rule }),
+    });
   }
 
   // Add a send or a receipt. Both ends report a message, and their reports are matched by content.
   #message(lane, name, [at, isSent, other, kind, text, weight]) {
-    const peer = this.trace.lanes.indexOf(other), t = this.#timeOf(name, at);
+    const peer = this.trace.lanes.indexOf(other);
+    const t = this.#timeOf(name, at);
     if (peer < 0) return;
     const key = [isSent ? lane : peer, isSent ? peer : lane, kind, text].join(" ");
     if (isSent) {
-      const message = { from: lane, to: peer, kind, text, sent: t, weight }, step = this.#arrived.take(key);
+      const message = { from: lane, to: peer, kind, text, sent: t, weight };
+      const step = this.#arrived.take(key);
       this.trace.messages.push(message);
-      if (step) this.#join(message, step); else this.#sent.put(key, message);
+      if (step) this.#join(message, step);
+      else this.#sent.put(key, message);
     } else {
-      const step = this.#add({ t, lane, text: `receives ${kind} from ${other}`, weight: Math.min(weight, 1) });
+      const step = this.#add({
+        t,
+        lane,
+        text: `receives ${kind} from ${other}`,
+        weight: Math.min(weight, 1),
+      });
       const message = this.#sent.take(key);
-      if (message) this.#join(message, step); else this.#arrived.put(key, step);
+      if (message) this.#join(message, step);
+      else this.#arrived.put(key, step);
     }
   }
 
@@ -171,7 +236,8 @@ class Recording {
 
   // Start or end a fault, and return whether that is new. A link fault lasts until both ends report its end.
   #fault(lane, name, t, { place, fault, ends }) {
-    const isLink = ends.length > 0, key = isLink ? ends.join(" ") : `${name} ${place}`;
+    const isLink = ends.length > 0;
+    const key = isLink ? ends.join(" ") : `${name} ${place}`;
     const open = this.#faults.get(key);
     open?.holders.delete(name);
     if (fault !== "it is over") {
@@ -179,9 +245,16 @@ class Recording {
         open.holders.add(name);
         return false;
       }
-      const isCut = isLink && /^cut/.test(fault), list = isCut ? this.trace.cuts : this.trace.spans;
+      const isCut = isLink && /^cut/.test(fault);
+      const list = isCut ? this.trace.cuts : this.trace.spans;
       const begin = list.find((one) => one.open && t - one.begin < SAME_MOMENT_SECONDS)?.begin ?? t;
-      const where = isCut ? { from: this.lane(ends[0]), to: this.lane(ends[1]) } : { lane: isLink ? null : lane, kind: "fault", text: `${isLink ? ends.join("\u2192") : `${name}: ${place}`}: ${fault}` };
+      const where = isCut
+        ? { from: this.lane(ends[0]), to: this.lane(ends[1]) }
+        : {
+            lane: isLink ? null : lane,
+            kind: "fault",
+            text: `${isLink ? ends.join("\u2192") : `${name}: ${place}`}: ${fault}`,
+          };
       if (open) open.item.open = false;
       const item = { ...where, begin, end: t, open: true };
       list.push(item);
@@ -190,7 +263,14 @@ class Recording {
       if (open?.holders.size) return false;
       if (!open) return !isLink;
       open.item.open = false;
-      open.item.end = this.trace.cuts.find((one) => !one.open && one.begin === open.item.begin && t - one.end < SAME_MOMENT_SECONDS && one !== open.item)?.end ?? t;
+      open.item.end =
+        this.trace.cuts.find(
+          (one) =>
+            !one.open &&
+            one.begin === open.item.begin &&
+            t - one.end < SAME_MOMENT_SECONDS &&
+            one !== open.item,
+        )?.end ?? t;
       this.#faults.delete(key);
     }
     return true;
@@ -199,7 +279,8 @@ class Recording {
   // Mark a member as "down", or as "paused" if its connection is still open. The page notices that late, so the
   // step is dated to the member's last frame.
   markUnreachable(name, state, text) {
-    const lane = this.lane(name), set = this.#different(lane, { state });
+    const lane = this.lane(name);
+    const set = this.#different(lane, { state });
     if (!set) return;
     if (state === "down") this.#clocks.delete(name);
     this.#unreachableSince[lane] = now();
@@ -214,20 +295,39 @@ class Recording {
 
   // Add a request made by this page. The caller sets `outcome` and `answer` when it completes.
   addRequest(name, text) {
-    const one = { client: "this page", lane: this.lane(name), text, begin: now(), end: null, outcome: "", answer: "" };
+    const one = {
+      client: "this page",
+      lane: this.lane(name),
+      text,
+      begin: now(),
+      end: null,
+      outcome: "",
+      answer: "",
+    };
     this.trace.operations.push(one);
     return one;
   }
 
   // Advance the end of the document: expire unmatched messages and extend active faults.
   tick() {
-    const { trace } = this, t = trace.end = now();
+    const { trace } = this;
+    const t = (trace.end = now());
     const timeout = (lane) => (this.#known[lane].state === "up" ? LOST_SECONDS : SAME_MOMENT_SECONDS);
     for (const message of this.#sent.expire((one) => one.sent < t - timeout(one.to))) {
-      const isComplete = [message.from, message.to].every((lane) => !(this.#skipped[lane] > message.sent - 1));
-      const isKnown = isComplete && [this.#reachableSince, this.#unreachableSince].some((since) => since[message.to] <= message.sent);
-      if (isKnown) Object.assign(message, { lost: rounded(message.sent + 0.05), why: `${trace.lanes[message.to]} did not report receiving it` });
-      else message.weight = -1; // hidden: its receipt was skipped, or the target was not yet connected
+      const isComplete = [message.from, message.to].every(
+        (lane) => !(this.#skipped[lane] > message.sent - 1),
+      );
+      const isKnown =
+        isComplete &&
+        [this.#reachableSince, this.#unreachableSince].some((since) => since[message.to] <= message.sent);
+      if (isKnown) {
+        Object.assign(message, {
+          lost: rounded(message.sent + 0.05),
+          why: `${trace.lanes[message.to]} did not report receiving it`,
+        });
+      } else {
+        message.weight = -1;
+      } // hidden: its receipt was skipped, or the target was not yet connected
     }
     this.#arrived.expire((step) => step.t < t - LOST_SECONDS);
     for (const one of [...trace.cuts, ...trace.spans]) if (one.open) one.end = t;
@@ -236,7 +336,8 @@ class Recording {
   // Drop old steps unless they are being recorded, and return whether any were dropped. `statesAfter` comes from
   // `drawRun`.
   prune(statesAfter) {
-    const { steps } = this.trace, t = now();
+    const { steps } = this.trace;
+    const t = now();
     const tooMany = steps.length > MAX_STEPS;
     if (tooMany && this.since !== null && this.since < steps[steps.length >> 2].t) {
       this.since = steps[steps.length >> 2].t;
@@ -261,34 +362,64 @@ class Recording {
 
 // Replace everything before `since` with one summary step per member.
 function dropBefore(trace, since, statesAfter) {
-  const { steps, messages, entries } = trace, first = steps.findIndex((step) => step.t >= since);
-  const begin = first < 0 ? steps.length : first, before = begin ? statesAfter(begin - 1) : [];
+  const { steps, messages, entries } = trace;
+  const first = steps.findIndex((step) => step.t >= since);
+  const begin = first < 0 ? steps.length : first;
+  const before = begin ? statesAfter(begin - 1) : [];
   const isOldBeat = (one, t) => one.weight === 0 && t < trace.end - HEARTBEAT_KEPT_SECONDS;
-  const allEntries = entries.slice(), places = new Map();
+  const allEntries = entries.slice();
+  const places = new Map();
   const place = (number) => {
     if (!places.has(number)) places.set(number, places.size);
     return places.get(number);
   };
   const allMessages = messages.slice();
-  const kept = allMessages.filter((one) => one.weight >= 0 && (one.arrived ?? one.lost ?? Infinity) >= since && !isOldBeat(one, one.sent));
+  const kept = allMessages.filter(
+    (one) => one.weight >= 0 && (one.arrived ?? one.lost ?? Infinity) >= since && !isOldBeat(one, one.sent),
+  );
   kept.sort((a, b) => a.sent - b.sent);
   const numbers = new Map(kept.map((one, number) => [one, number]));
-  const later = steps.slice(begin).filter((step) => Object.keys(step.set ?? {}).some((name) => name !== "elapsed") || step.add || !isOldBeat(step, step.t));
+  const later = steps
+    .slice(begin)
+    .filter(
+      (step) =>
+        Object.keys(step.set ?? {}).some((name) => name !== "elapsed") ||
+        step.add ||
+        !isOldBeat(step, step.t),
+    );
   const summaries = before.flatMap(({ log, ...set }, lane) => {
-    const add = [...log].sort((a, b) => a[0] - b[0]).slice(-KEPT_ENTRIES).map(([, entry]) => place(entry));
+    const add = [...log]
+      .sort((a, b) => a[0] - b[0])
+      .slice(-KEPT_ENTRIES)
+      .map(([, entry]) => place(entry));
     return set.state ? [{ t: since, lane, text: "state at the start of the recording", set, add }] : [];
   });
   for (const step of later) {
     if (step.add) step.add = step.add.map(place);
     const message = numbers.get(allMessages[step.message]);
-    if (message === undefined) delete step.message; else step.message = message;
+    if (message === undefined) delete step.message;
+    else step.message = message;
   }
-  const fill = (list, items) => { list.length = 0; for (const one of items) list.push(one); };
+  const fill = (list, items) => {
+    list.length = 0;
+    for (const one of items) list.push(one);
+  };
   fill(steps, [...summaries, ...later]);
   fill(messages, kept);
-  fill(entries, [...places.keys()].map((number) => allEntries[number]));
-  for (const list of [trace.cuts, trace.spans]) fill(list, list.filter((one) => one.open || one.end >= since));
-  fill(trace.operations, trace.operations.filter((one) => (one.end ?? Infinity) >= since));
+  fill(
+    entries,
+    [...places.keys()].map((number) => allEntries[number]),
+  );
+  for (const list of [trace.cuts, trace.spans]) {
+    fill(
+      list,
+      list.filter((one) => one.open || one.end >= since),
+    );
+  }
+  fill(
+    trace.operations,
+    trace.operations.filter((one) => (one.end ?? Infinity) >= since),
+  );
   trace.begin = since;
 }
 
@@ -296,7 +427,15 @@ function dropBefore(trace, since, statesAfter) {
 function pageOf(document_) {
   const escaped = document_.title.replace(/[&<>"']/g, (one) => `&#${one.charCodeAt(0)};`);
   const data = JSON.stringify(document_).replace(/[<>&]/g, (one) => `\\u00${one.charCodeAt(0).toString(16)}`);
-  const values = { TITLE: escaped, DATA: data, STYLE: at("style").textContent, SCRIPT: at("app").textContent };
+  const values = {
+    TITLE: escaped,
+    DATA: data,
+    STYLE: at("style").textContent,
+    SCRIPT: at("app").textContent,
+  };
   const { frame } = JSON.parse(at("frame").textContent);
-  return frame.split("@@").map((piece, number) => (number % 2 ? values[piece] : piece)).join("");
+  return frame
+    .split("@@")
+    .map((piece, number) => (number % 2 ? values[piece] : piece))
+    .join("");
 }

@@ -1,24 +1,44 @@
 // The members' states after each step of a viewer document, and the messages in flight at a time.
 
 const CHECKPOINT_EVERY = 200;
-const INITIAL_STATE = { state: "", role: "", term: 0, vote: "", leader: "", commit: 0, applied: 0, durable: 0, first: 1, last: 0, snapshot: 0, granted: [] };
+const INITIAL_STATE = {
+  state: "",
+  role: "",
+  term: 0,
+  vote: "",
+  leader: "",
+  commit: 0,
+  applied: 0,
+  durable: 0,
+  first: 1,
+  last: 0,
+  snapshot: 0,
+  granted: [],
+};
 const copied = (states) => states.map((one) => ({ ...one, log: new Map(one.log) }));
 
 // Replays a document's steps. `invalidate(from)` must be called when the steps from number `from` on change.
 function replayOf({ lanes, steps, messages, entries }) {
   const initialStates = () => lanes.map(() => ({ ...INITIAL_STATE, log: new Map() }));
-  let checkpoints = [initialStates()], cached = null;
+  let checkpoints = [initialStates()];
+  let cached = null;
 
   function apply(states, step) {
     if (step.lane === null) return;
-    const state = states[step.lane], { last, term, role } = state, message = messages[step.message];
+    const state = states[step.lane];
+    const { last, term, role } = state;
+    const message = messages[step.message];
     Object.assign(state, step.set);
     state.hasLog ||= step.set?.last !== undefined; // a node in another language may not report its log
     // `granted` has the lanes whose votes have reached this member since its role or term last changed.
     if (state.term !== term || state.role !== role) state.granted = [];
-    if (message?.kind === "RequestVoteReply" && message.text === `term ${state.term}, granted`) state.granted = [...state.granted, message.from];
-    for (const entry of step.add ?? []) state.log.set(entries[entry][0], entry);
-    if (state.last < last) for (const index of state.log.keys()) if (index > state.last) state.log.delete(index);
+    if (message?.kind === "RequestVoteReply" && message.text === `term ${state.term}, granted`) {
+      state.granted = [...state.granted, message.from];
+    }
+    for (const entry of step.add ?? []) state.log.set(indexOfEntry(entries[entry]), entry);
+    if (state.last < last) {
+      for (const index of state.log.keys()) if (index > state.last) state.log.delete(index);
+    }
   }
 
   // Return the member states after step `number`, or the initial states for -1. Callers must not change them.
@@ -58,7 +78,8 @@ function replayOf({ lanes, steps, messages, entries }) {
       const end = one.arrived ?? one.lost ?? Infinity;
       if (weight(one) < minWeight || one.sent > t || end <= t) return [];
       const share = end === Infinity ? 0.5 : (t - one.sent) / (end - one.sent);
-      return [[one, 0.1 + share * (one.arrived === undefined ? 0.3 : 0.82)]];
+      const reach = one.arrived === undefined ? 0.3 : 0.82;
+      return [[one, 0.1 + share * reach]];
     });
   }
 

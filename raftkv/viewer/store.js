@@ -1,7 +1,10 @@
 "use strict";
 // The key-value panel: requests, keys, versions, leases and watches, all through the ordinary client API.
 
-const MAX_KEYS = 50, MAX_EVENTS = 50, MAX_VALUE_CHARS = 60, LEASE_REFRESH_SECONDS = 5;
+const MAX_KEYS = 50;
+const MAX_EVENTS = 50;
+const MAX_VALUE_CHARS = 60;
+const LEASE_REFRESH_SECONDS = 5;
 
 let requestWindow = window; // the window that makes requests; live.js replaces it with an iframe that may reach all members
 
@@ -16,7 +19,8 @@ function decoded(data = "") {
   }
 }
 
-const short = (text) => (text.length > MAX_VALUE_CHARS ? `${text.slice(0, MAX_VALUE_CHARS - 1)}\u2026` : text);
+const short = (text) =>
+  text.length > MAX_VALUE_CHARS ? `${text.slice(0, MAX_VALUE_CHARS - 1)}\u2026` : text;
 
 // Return etcd's key range for a prefix. The empty prefix covers all keys.
 function prefixed(text) {
@@ -27,8 +31,11 @@ function prefixed(text) {
 }
 
 async function call(url, path, body) {
-  const answer = await requestWindow.fetch(`${url}/v3/${path}`, { method: "POST", body: JSON.stringify(body) })
-    .catch(() => { throw new Error("no response"); });
+  const answer = await requestWindow
+    .fetch(`${url}/v3/${path}`, { method: "POST", body: JSON.stringify(body) })
+    .catch(() => {
+      throw new Error("no response");
+    });
   const found = await answer.json();
   if (!answer.ok) throw new Error(found.message ?? found.error ?? answer.statusText);
   return found;
@@ -48,13 +55,17 @@ async function* watching(url, request, signal) {
   }
 }
 
-const changeText = ({ type, kv }) => `rev ${kv.mod_revision} ${type === "DELETE" ? "DELETE" : "PUT"} ${short(decoded(kv.key))} ${type === "DELETE" ? "" : short(decoded(kv.value))}`;
+const changeText = ({ type, kv }) =>
+  `rev ${kv.mod_revision} ${type === "DELETE" ? "DELETE" : "PUT"} ${short(decoded(kv.key))} ${type === "DELETE" ? "" : short(decoded(kv.value))}`;
 
 // Set up the panel. `members` provides `urlOf(name)`, `about(name)` and `reachable()`. Requests are added to
 // `recording`. `replay(request)` plays one back.
 function showStore(members, recording, replay) {
   const leases = new Map(); // id -> remaining TTL, and when it was fetched
-  let shown = "", busy = false, stress = 0, count = 0;
+  let shown = "";
+  let busy = false;
+  let stress = 0;
+  let count = 0;
   let pastRevisions = null; // while paused: each member's revision at the displayed step
 
   const target = () => at("asked").value;
@@ -62,7 +73,8 @@ function showStore(members, recording, replay) {
   // ---------------------------------------------------------------- requests
 
   async function request(text, line, path, body, describe) {
-    const name = target(), begun = performance.now();
+    const name = target();
+    const begun = performance.now();
     if (!name) return;
     const one = recording.addRequest(name, text);
     at("answer").textContent = `waiting for ${name} \u2026`;
@@ -82,16 +94,32 @@ function showStore(members, recording, replay) {
 
   function put(key, value) {
     const body = { key: encoded(key), value: encoded(value) };
-    return request(`put ${short(key)} ${short(value)}`, `raftkv put ${quoted(key)} ${quoted(value)}`, "kv/put", body, (found) => `revision ${found.header.revision}`);
+    return request(
+      `put ${short(key)} ${short(value)}`,
+      `raftkv put ${quoted(key)} ${quoted(value)}`,
+      "kv/put",
+      body,
+      (found) => `revision ${found.header.revision}`,
+    );
   }
 
   function get() {
-    const key = at("key").value, level = at("level").value, serializable = level === "serializable";
+    const key = at("key").value;
+    const level = at("level").value;
+    const serializable = level === "serializable";
     const line = `raftkv get ${quoted(key)}${serializable ? " --consistency serializable" : ""}`;
-    return request(`get ${short(key)}`, line, "kv/range", { key: encoded(key), serializable }, ({ kvs, header }) => {
-      const what = kvs ? `${short(decoded(kvs[0].value))} (revision ${kvs[0].mod_revision})` : "no such key";
-      return serializable ? `${what}, as of its revision ${header.revision}, which may be stale` : what;
-    });
+    return request(
+      `get ${short(key)}`,
+      line,
+      "kv/range",
+      { key: encoded(key), serializable },
+      ({ kvs, header }) => {
+        const what = kvs
+          ? `${short(decoded(kvs[0].value))} (revision ${kvs[0].mod_revision})`
+          : "no such key";
+        return serializable ? `${what}, as of its revision ${header.revision}, which may be stale` : what;
+      },
+    );
   }
 
   function toggleStress() {
@@ -120,21 +148,34 @@ function showStore(members, recording, replay) {
   }
 
   function rowOf(kv) {
-    const key = decoded(kv.key), past = make("button", "", "history");
+    const key = decoded(kv.key);
+    const past = make("button", "", "history");
     past.title = `Show the uncompacted versions of ${key}`;
     past.addEventListener("click", () => showHistory(kv));
     const lease = make("td", "number lease", leaseText(kv.lease));
     lease.dataset.lease = kv.lease ?? "";
-    const found = make("tr", "", make("th", "", short(key)), make("td", "", short(decoded(kv.value))), make("td", "number", kv.version), make("td", "number", kv.mod_revision), lease, make("td", "", past));
+    const found = make(
+      "tr",
+      "",
+      make("th", "", short(key)),
+      make("td", "", short(decoded(kv.value))),
+      make("td", "number", kv.version),
+      make("td", "number", kv.mod_revision),
+      lease,
+      make("td", "", past),
+    );
     found.firstChild.scope = "row";
     return found;
   }
 
   // Reload the keys from the selected member if they may have changed, at most twice a second.
   async function showKeys() {
-    const name = target(), about = members.about(name), filter = at("filter").value;
+    const name = target();
+    const about = members.about(name);
+    const filter = at("filter").value;
     if (!about || busy) return;
-    const revision = pastRevisions ? pastRevisions.get(name) : about.revision, isPast = pastRevisions !== null;
+    const revision = pastRevisions ? pastRevisions.get(name) : about.revision;
+    const isPast = pastRevisions !== null;
     const wanted = [name, revision, filter, isPast].join(" ");
     if (wanted !== shown) {
       if (isPast && !(revision >= Math.max(1, about.compacted))) {
@@ -143,11 +184,18 @@ function showStore(members, recording, replay) {
       }
       busy = true;
       try {
-        const found = await call(members.urlOf(name), "kv/range", { ...prefixed(filter), limit: MAX_KEYS, serializable: true, revision: isPast ? revision : 0 });
-        const kvs = found.kvs ?? [], of = found.count > kvs.length ? ` of ${found.count}` : "";
+        const found = await call(members.urlOf(name), "kv/range", {
+          ...prefixed(filter),
+          limit: MAX_KEYS,
+          serializable: true,
+          revision: isPast ? revision : 0,
+        });
+        const kvs = found.kvs ?? [];
+        const of = found.count > kvs.length ? ` of ${found.count}` : "";
         shown = wanted;
         at("key-rows").replaceChildren(...kvs.map(rowOf));
-        at("as-of").textContent = `${kvs.length}${of} keys on ${name} at ${isPast ? "past " : ""}revision ${isPast ? revision : found.header.revision}`;
+        at("as-of").textContent =
+          `${kvs.length}${of} keys on ${name} at ${isPast ? "past " : ""}revision ${isPast ? revision : found.header.revision}`;
       } catch (error) {
         at("as-of").textContent = `${name}: ${error.message}`;
       } finally {
@@ -161,12 +209,18 @@ function showStore(members, recording, replay) {
   }
 
   async function showHistory(kv) {
-    const name = target(), since = Math.max(1, (members.about(name)?.compacted ?? 0) + 1), ending = new AbortController();
+    const name = target();
+    const since = Math.max(1, (members.about(name)?.compacted ?? 0) + 1);
+    const ending = new AbortController();
     const rows = [];
     at("history").hidden = false;
     at("history-title").textContent = `Versions of ${short(decoded(kv.key))}`;
     try {
-      for await (const { events = [] } of watching(members.urlOf(name), { key: kv.key, start_revision: since }, ending.signal)) {
+      for await (const { events = [] } of watching(
+        members.urlOf(name),
+        { key: kv.key, start_revision: since },
+        ending.signal,
+      )) {
         rows.push(...events.map((event) => make("li", "", changeText(event))));
         if (events.some((event) => Number(event.kv.mod_revision) >= Number(kv.mod_revision))) break;
       }
@@ -188,7 +242,7 @@ function showStore(members, recording, replay) {
 
   async function toggleWatch() {
     watch?.abort();
-    const mine = watch = watch ? null : new AbortController();
+    const mine = (watch = watch ? null : new AbortController());
     at("watch").setAttribute("aria-pressed", mine !== null);
     let next = 0;
     while (mine !== null && !mine.signal.aborted) {
@@ -196,14 +250,26 @@ function showStore(members, recording, replay) {
       try {
         if (name) {
           const request = { ...prefixed(at("watched").value), ...(next && { start_revision: next }) };
-          for await (const { created, events = [], header } of watching(members.urlOf(name), request, mine.signal)) {
-            if (created) logEvent(next ? `resumed on ${name} from revision ${next}, without a gap` : `watching on ${name} after revision ${header.revision}`);
+          for await (const { created, events = [], header } of watching(
+            members.urlOf(name),
+            request,
+            mine.signal,
+          )) {
+            if (created) {
+              logEvent(
+                next
+                  ? `resumed on ${name} from revision ${next}, without a gap`
+                  : `watching on ${name} after revision ${header.revision}`,
+              );
+            }
             next ||= Number(header.revision) + 1;
             for (const event of events) logEvent(changeText(event));
             if (events.length) next = Number(events.at(-1).kv.mod_revision) + 1;
           }
         }
-      } catch { /* retry on the next reachable member */ }
+      } catch {
+        /* retry on the next reachable member */
+      }
       if (!mine.signal.aborted) await new Promise((done) => setTimeout(done, 500));
     }
   }
@@ -217,9 +283,19 @@ function showStore(members, recording, replay) {
   });
   at("get").addEventListener("click", get);
   at("stress").addEventListener("click", toggleStress);
-  at("request").addEventListener("submit", (event) => { event.preventDefault(); get(); });
-  at("watch-form").addEventListener("submit", (event) => { event.preventDefault(); toggleWatch(); });
+  at("request").addEventListener("submit", (event) => {
+    event.preventDefault();
+    get();
+  });
+  at("watch-form").addEventListener("submit", (event) => {
+    event.preventDefault();
+    toggleWatch();
+  });
   for (const id of ["filter", "asked"]) at(id).addEventListener("input", () => showKeys());
   setInterval(showKeys, 500);
-  return { showRevisions: (revisions) => { pastRevisions = revisions; } };
+  return {
+    showRevisions: (revisions) => {
+      pastRevisions = revisions;
+    },
+  };
 }

@@ -17,8 +17,10 @@ from raftkv.classroom.exercise import lessons
 from raftkv.classroom.lecture import LECTURES
 from raftkv.classroom.site import builder, packages
 from raftkv.classroom.site.calls import Player, call, pack, unpack
+from raftkv.classroom.site.chapter import read_chapters
 from raftkv.classroom.site.packages import Package, fetch
-from raftkv.classroom.site.playground import MAX_MOVES, demonstration
+from raftkv.classroom.site.playground import MAX_MOVES
+from raftkv.classroom.site.recording import record_demonstration, record_trace
 from raftkv.cli.main import main
 from raftkv.errors import ConfigError
 from tests.programs import require
@@ -159,15 +161,24 @@ def test_an_answer_that_does_not_load_is_refused():
         ["cluster 3", "heal; import os"],
         ["cluster 3", ""],
         ["cluster 3", *["heal"] * MAX_MOVES],
+        ["cluster 3", *["; ".join(["tick all 99"] * 100)] * 150],
+        ["cluster 3", *["; ".join(["sync n1"] * 100)] * 150],
     ],
 )
 def test_a_script_from_a_bad_link_is_refused(script):
     assert set(json.loads(call("play", json.dumps(["raftkv", script, {}])))) == {"error"}
 
 
-def test_the_front_page_shows_a_failover_between_two_writes():
-    told = [line for line in news(demonstration()["frames"]) if "leader" in line or "committed" in line]
-    assert [line.split()[1] for line in told] == ["becomes", "is", "becomes", "is"]
+def test_the_front_page_ends_with_three_equal_servers_after_a_failover():
+    played = record_demonstration(read_chapters())["film"]["frames"]
+    assert "n1 crashes." in news(played)
+    assert list(played[-1]["data"].values()) == ["x=2, y=7"] * 3
+
+
+def test_each_line_of_exercise_0_has_the_frame_in_which_it_happens():
+    trace = record_trace(lessons()[0])
+    moves = [trace["film"]["frames"][line["position"]]["move"] for line in trace["lines"]]
+    assert (moves[0], moves[7], moves[39], moves[-1]) == ("stand n1", "propose n1 a", "drop n3->n2", "heal")
 
 
 # ---------------------------------------------------------------- uploads
@@ -193,6 +204,14 @@ def test_uploads_are_read_as_grade_reads_them():
         "ex03_win (1).py",
         "notes.txt",
     ]
+
+
+def test_an_upload_may_have_a_name_of_90_chinese_characters():
+    found = unpack(
+        [("答" * 90 + ending, base64.b64encode(b"six").decode()) for ending in (".py", "_ex06.py")]
+    )
+    assert found["answers"] == {6: "six"}
+    assert "it is not named like an answer" in found["problems"][0]
 
 
 # ---------------------------------------------------------------- npm
@@ -242,6 +261,10 @@ def test_a_missing_network_or_npm_is_explained(npm, tmp_path, monkeypatch):
 # ---------------------------------------------------------------- the builder
 
 
+def course_in(site):
+    return json.loads(gzip.decompress((site / builder.ASSETS / "course.bin").read_bytes()))
+
+
 @pytest.mark.e2e
 def test_a_build_replaces_the_previous_one_and_has_no_solutions_unless_asked(tmp_path):
     require("npm")
@@ -252,20 +275,32 @@ def test_a_build_replaces_the_previous_one_and_has_no_solutions_unless_asked(tmp
     assert main(["learn", "site", str(tmp_path), "--exercise", "6", "--exercise", "2"]) == 0
     assert {one.name for one in tmp_path.iterdir()} == {"CNAME", "index.html", builder.ASSETS}
     assert not (assets / "old").exists()
-    course = json.loads((assets / "course.json").read_text())
+    course = course_in(tmp_path)
     assert [(one["number"], one["solutions"]) for one in course["exercises"]] == [(2, None), (6, None)]
-    archive = ZipFile(BytesIO(gzip.decompress((assets / course["downloads"]["raftkv.zip"][0]).read_bytes())))
+    archive = ZipFile(
+        BytesIO(gzip.decompress((assets / course["downloads"]["raftkv.zip"]["path"]).read_bytes()))
+    )
     assert not [name for name in archive.namelist() if "solution" in name]
     assert {name.split("/")[3] for name in archive.namelist() if "/exercises/ex" in name} == {
         "ex02_vote",
         "ex06_commit",
     }
-    files = (one for one in tmp_path.rglob("*") if one.is_file())
-    sizes = (
-        one.stat().st_size if one.suffix == ".bin" else len(gzip.compress(one.read_bytes(), 1))
-        for one in files
-    )
-    assert sum(sizes) < 10_000_000
+
+
+@pytest.mark.e2e
+def test_a_teacher_gets_the_chapters_to_edit_and_the_whole_site_is_under_10_mb(tmp_path):
+    require("npm")
+    site, own = tmp_path / "site", tmp_path / "my chapters"
+    command = ["learn", "site", str(site), "--chapters", str(own), "--solutions"]
+    assert main(command) == 0
+    assert sum(one.stat().st_size for one in site.rglob("*") if one.is_file()) < 10_000_000
+    for file in sorted(own.iterdir())[1:]:
+        file.unlink()
+    assert main(command) == 0
+    assert [chapter["name"] for chapter in course_in(site)["chapters"]] == ["one-server"]
+    (own / "02-broken.md").write_text("no title")
+    assert main(command) == 2
+    assert len(course_in(site)["chapters"]) == 1
 
 
 @pytest.mark.parametrize("lesson", lessons().values(), ids=lambda lesson: lesson.name)

@@ -1,12 +1,17 @@
-"""Fixtures for the browser tests: one shared browser, and a cluster of real processes."""
+"""Fixtures for the browser tests: one shared browser, the course's site, and a cluster of real processes."""
 
+import re
+import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 from playwright.sync_api import Browser, Page, sync_playwright
 
+from raftkv.classroom.exercise import lessons
+from raftkv.classroom.site.builder import site_server, write_site
 from raftkv.lab.cluster import LocalCluster, free_ports
+from tests.page.course import SITE_PATH
 from tests.page.tab import PROJECTOR, Tab, watch_errors
 from tests.programs import require
 
@@ -24,6 +29,43 @@ def browser() -> Iterator[Browser]:
         found = playwright.chromium.launch(executable_path=program)
         yield found
         found.close()
+
+
+@pytest.fixture(scope="package")
+def course_url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """The address of the course's site, which is served under a path."""
+    require("npm")
+    root = tmp_path_factory.mktemp("site")
+    write_site(root / SITE_PATH, list(lessons().values()), solutions=True)
+    with site_server(root, 0) as server:
+        threading.Thread(target=server.serve_forever).start()
+        yield f"http://127.0.0.1:{server.server_port}/{SITE_PATH}/"
+        server.shutdown()
+
+
+@pytest.fixture(scope="package")
+def shared_course_page(browser: Browser, course_url: str) -> Iterator[tuple[Page, list[str]]]:
+    """The site with every other host blocked, and its errors. It is shared, since Python starts slowly."""
+    context = browser.new_context(viewport=PROJECTOR, reduced_motion="reduce")
+    context.route(re.compile(r"^https?://(?!127\.0\.0\.1:)"), lambda route: route.abort())
+    page = context.new_page()
+    errors = watch_errors(page)
+    page.on("dialog", lambda dialog: dialog.accept())
+    page.goto(course_url)
+    page.wait_for_selector("#path a")
+    yield page, errors
+    context.close()
+
+
+@pytest.fixture
+def course_page(shared_course_page: tuple[Page, list[str]]) -> Iterator[Page]:
+    """The shared page of the site. The test fails if the browser logs an error."""
+    page, errors = shared_course_page
+    page.set_viewport_size(PROJECTOR)
+    yield page
+    found = list(errors)
+    errors.clear()
+    assert found == []
 
 
 @pytest.fixture(scope="module")

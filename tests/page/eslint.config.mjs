@@ -6,7 +6,26 @@ const shared = (names) => Object.fromEntries(names.split(" ").map((name) => [nam
 
 export default [
   js.configs.recommended,
-  { rules: { eqeqeq: "error", "no-var": "error", "no-eval": "error", "no-unused-vars": ["error", { ignoreRestSiblings: true, argsIgnorePattern: "^_" }] } },
+  {
+    rules: {
+      curly: ["error", "multi-line", "consistent"],
+      "one-var": ["error", { initialized: "never" }],
+      "no-nested-ternary": "error",
+      "no-sequences": "error",
+      eqeqeq: "error",
+      "no-var": "error",
+      "no-eval": "error",
+      "no-unused-vars": ["error", { ignoreRestSiblings: true, argsIgnorePattern: "^_" }],
+    },
+  },
   { files: ["viewer/*.js"], languageOptions: { sourceType: "script", globals: globals.browser } },
-  { files: ["site/*.js"], languageOptions: { globals: { ...globals.browser, ...shared("at clamp clipped clusterView make replayOf roleText writeClusterLegend") } } },
+  {
+    files: ["site/*.js"],
+    languageOptions: {
+      globals: {
+        ...globals.browser,
+        ...shared("at clamp clipped clusterView isCommand make replayOf roleText writeClusterLegend"),
+      },
+    },
+  },
 ];

@@ -47,7 +47,7 @@ def failure_picture(page: Page, work: Path, images: Path) -> None:
 
 
 def site_pictures(page: Page, work: Path, images: Path) -> None:
-    """Photograph the site's front page, and Figure 8 in the playground with a wrong commit rule."""
+    """Photograph Figure 8 in the playground with a wrong commit rule, and a challenge that has been won."""
     write_site(work / "site", [lessons()[6]], solutions=False)
     with site_server(work / "site", 0) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -59,8 +59,9 @@ def site_pictures(page: Page, work: Path, images: Path) -> None:
         page.get_by_label("Core").select_option("6")
         expect(page.locator("#invariants")).to_contain_text("is lost")
         page.screenshot(path=images / "playground.png")
-        page.locator("#home-link").click()
-        page.locator("#front-view [data-log=n5]", has_text="x=2").wait_for(timeout=300_000)
+        page.evaluate("location.hash = 'learn/who-may-lead/2'")
+        page.get_by_role("button", name="Show me").click()
+        page.locator("#lesson .won").wait_for(timeout=300_000)
         page.screenshot(path=images / "site.png")
         server.shutdown()
 

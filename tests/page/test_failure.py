@@ -9,6 +9,7 @@ from raftkv.classroom.answer import load
 from raftkv.classroom.drawing import drawings
 from raftkv.classroom.exercise import Effort, lessons
 from raftkv.classroom.page import page as failure_page
+from tests.page.course import assert_servers_apart
 from tests.page.tab import assert_on_first_screen
 
 pytestmark = pytest.mark.e2e
@@ -38,3 +39,6 @@ def test_failure_opens_on_its_picture_and_both_runs_step_together(show):
     page.locator("#stage").evaluate("stage => { stage.style.display = 'none' }")
     page.keyboard.press("Home")  # without room, as in a frame that is being closed, it logs no error
     expect(page.locator(".offending")).to_have_count(0)
+    # A frame can get its size after the first drawing, and without a resize event.
+    page.locator("#stage").evaluate("stage => { stage.style.display = '' }")
+    assert_servers_apart(page.locator("#stage .members"))

@@ -11,7 +11,9 @@ import pytest
 from playwright.sync_api import expect
 
 from raftkv.classroom.site.builder import site_server
+from raftkv.classroom.site.chapter import read_chapters
 from tests.docs.test_flows import drawn
+from tests.page.course import assert_servers_apart, misplaced_servers
 from tests.page.tab import PROJECTOR, assert_on_first_screen, watch_errors
 from tests.programs import require
 
@@ -110,10 +112,22 @@ def test_every_diagram_is_drawn(page, url, scheme):
         assert_drawn(page, url, name)
 
 
+def test_manual_has_the_chapters_with_still_pictures_even_as_files(page, site):
+    for chapter in read_chapters():
+        page.goto((site / "chapters" / f"{chapter.name}.html").as_uri())
+        expect(page.locator("article")).to_contain_text(chapter.screens[-1].title)
+        rings = page.locator(".still .members")
+        counts = [3 if one.task else len(one.steps) + bool(one.question) for one in chapter.screens]
+        expect(rings).to_have_count(sum(counts))
+        assert_servers_apart(rings.last)
+        assert [problem for ring in rings.all() for problem in misplaced_servers(ring)] == []
+        expect(page.locator(".still .slot:not(:has(.label, .absent))")).to_have_count(0)
+
+
 def test_manual_and_course_link_to_each_other(page, url):
     page.goto(url)
     page.locator("article").get_by_role("link", name="Open the course").click()
-    expect(page.get_by_role("heading", name="Five servers, one log")).to_be_visible()
+    expect(page.get_by_role("heading", name="Learn Raft by breaking it")).to_be_visible()
     page.set_viewport_size({"width": 375, "height": 700})
     assert_on_first_screen(page, "#bar nav a:last-child")
     page.get_by_role("link", name="Manual").click()

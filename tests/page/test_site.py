@@ -3,76 +3,40 @@
 Python takes seconds to start, so the tests share one page.
 """
 
+import base64
 import json
-import re
 import subprocess
 import sys
-import threading
+import zlib
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 
 from raftkv.classroom.exercise import lessons
-from raftkv.classroom.site.builder import site_server, write_site
+from raftkv.lab.invariants.rules import RULES
 from tests.classroom.test_site import COUNTS_OLD_TERMS
-from tests.page.tab import PROJECTOR, assert_on_first_screen, watch_errors
-from tests.programs import require
+from tests.page.course import START_MILLISECONDS, assert_servers_apart, click, visit
+from tests.page.tab import PROJECTOR, assert_on_first_screen
 
 pytestmark = pytest.mark.e2e
-
-START_MILLISECONDS = 300_000
-"""Timeout for a step that may have to wait until Python has started."""
 
 METHOD = COUNTS_OLD_TERMS.partition("return")[0]
 """An answer to exercise 6 up to the body of its method, which is in line 6."""
 
 
-@pytest.fixture(scope="module")
-def shared_page(browser, tmp_path_factory):
-    require("npm")
-    root = tmp_path_factory.mktemp("site")
-    write_site(root / "a class" / "raft", list(lessons().values()), solutions=True)
-    with site_server(root, 0) as server:
-        threading.Thread(target=server.serve_forever).start()
-        try:
-            context = browser.new_context(viewport=PROJECTOR, reduced_motion="reduce")
-            context.route(re.compile(r"^https?://(?!127\.0\.0\.1:)"), lambda route: route.abort())
-            page = context.new_page()
-            errors = watch_errors(page)
-            page.on("dialog", lambda dialog: dialog.accept())
-            page.goto(f"http://127.0.0.1:{server.server_port}/a class/raft/")
-            yield page, errors
-            context.close()
-        finally:
-            server.shutdown()
-
-
 @pytest.fixture
-def page(shared_page):
-    page, errors = shared_page
-    yield page
-    found, errors[:] = list(errors), []
-    assert found == []
-
-
-def visit(page, address):
-    page.evaluate(
-        """(address) => new Promise((done) => {
-            history.replaceState(null, "", "#leaving");
-            addEventListener("hashchange", () => done(), { once: true });
-            location.hash = address;
-        })""",
-        address,
-    )
-
-
-def click(page, name):
-    page.get_by_role("button", name=name, exact=True).click()
+def page(course_page):
+    return course_page
 
 
 def write(page, number, source):
     visit(page, f"write/{number}")
+    if number == 0:  # it has no editor
+        upload = {"name": f"{lessons()[0].name}.py", "mimeType": "text/plain", "buffer": source.encode()}
+        page.locator("#files").set_input_files(upload)
+        expect(page.locator("#notice")).to_contain_text("Loaded", timeout=START_MILLISECONDS)
+        return
     page.locator(".cm-content").press("ControlOrMeta+a")
     page.keyboard.insert_text(source)
 
@@ -89,14 +53,24 @@ def member(page, name):
     return page.locator(f"#play-view [data-member={name}]")
 
 
-def test_front_page_runs_and_a_click_takes_the_run_over(page):
+def link_to(core, script):
+    """Return the address that Share makes."""
+    packed = base64.urlsafe_b64encode(zlib.compress("\n".join(script).encode())).decode()
+    return f"play/run/{core}/{packed.rstrip('=')}"
+
+
+def test_front_page_has_the_path_and_a_cluster_that_runs(page):
     visit(page, "")
-    assert_on_first_screen(page, "#front-view .stage", ".ways")
+    assert_on_first_screen(page, "#front-view .stage", "#begin", "#path li:last-child")
     click(page, "Run")  # it starts paused for a user who asks for reduced motion
-    expect(page.locator("#front-view .is-leader")).to_have_count(1)
+    expect(page.locator("#front-view .is-off")).to_have_count(1)
     click(page, "Pause")
-    page.locator("#front-view [data-member=n1]").press("Enter")
+
+
+def test_link_with_a_member_opens_its_menu_with_its_state_and_the_run_goes_on(page):
+    visit(page, link_to("paper", ["cluster 5 chance 2", "timeout n1", "stabilize"]) + "/n1")
     expect(page.locator("#menu")).to_be_visible(timeout=START_MILLISECONDS)
+    expect(page.locator("#menu-facts")).to_contain_text("matchIndexn2: 2, n3: 2")
     click(page, "Cut all its links")
     expect(page.locator("#play-view .link.cut")).to_have_count(4)
     page.get_by_label("Speed").select_option("8")
@@ -111,7 +85,10 @@ def test_wrong_answer_gets_its_report_its_line_a_hint_and_a_diagram(page):
     click(page, "Hint")
     expect(page.locator("#hints")).to_contain_text("Hint 1 of 3")
     click(page, "Show the diagram")
-    expect(page.frame_locator("#diagram-dialog iframe").locator("#stage .member").first).to_be_visible()
+    diagram = page.frame_locator("#diagram-dialog iframe")
+    expect(diagram.locator("#stage .member").first).to_be_visible()
+    for picture in ("#stage", "#reference"):
+        assert_servers_apart(diagram.locator(f"{picture} .members"))
     click(page, "Close")
 
 
@@ -121,7 +98,7 @@ def test_endless_answer_gets_a_verdict_and_an_answers_text_stays_text(page):
     verdict(page, 6, METHOD + "raise ValueError('<img src=x>')")
     expect(page.locator("#result")).to_contain_text("<img src=x>")
     expect(page.locator("img")).to_have_count(0)
-    expect(page.locator("#result .actions")).to_contain_text("cluster runs not run yet")
+    expect(page.locator("#result .actions")).to_contain_text("cases so far")
 
 
 def test_syntax_error_offers_no_diagram_and_reset_removes_its_verdict(page):
@@ -150,6 +127,88 @@ def test_figure_8_with_a_wrong_commit_rule_loses_an_entry_and_says_so(page):
     page.get_by_label("Rewind").press("End")
     expect(page.locator("#invariants li").first).to_contain_text("A committed entry is lost.")
     assert_on_first_screen(page, "#invariants", "#play-view .stage", "#heal")
+    assert_servers_apart(page.locator("#play-view .members"))
+    click(page, "Share")
+    expect(page.locator("#shared-own")).to_be_visible()
+    visit(page, page.get_by_label("Link", exact=True).input_value().partition("#")[2])
+    expect(page.locator("#notice")).to_contain_text("the same steps run on raftkv's core")
+    page.set_viewport_size({"width": 390, "height": 800})
+    assert page.locator("#dismiss").bounding_box()["height"] < 45
+    assert page.locator("#news").evaluate("one => one.scrollWidth <= one.clientWidth")
+    assert_on_first_screen(page)
+
+
+def test_flawed_core_breaks_a_listed_invariant_and_a_message_shows_its_fields(page):
+    visit(page, link_to("votes-twice", ["cluster 3", "timeout n1", "timeout n2", "deliver 2"]))
+    expect(page.locator("#core option:checked")).to_have_text("a server votes twice in a term")
+    click(page, "List the invariants")
+    expect(page.locator("#invariant-list li")).to_have_count(len(RULES))
+    expect(page.locator("#invariant-list .broken", has_text="Election Safety")).to_be_visible()
+    click(page, "Close")
+    page.locator("#play-view .members .packet").first.press("Enter")
+    expect(page.locator("#menu-facts")).to_contain_text("entries[2:2 noop]")
+    page.keyboard.press("Escape")
+    page.get_by_label("Core").select_option("paper")
+    expect(page.locator("#invariants")).to_contain_text("have held")
+
+
+def test_link_that_would_take_minutes_is_refused(page):
+    visit(page, link_to("raftkv", ["cluster 5", *["; ".join(["tick all 99"] * 100)] * 150]))
+    expect(page.locator("#notice")).to_contain_text("lasts at most", timeout=START_MILLISECONDS)
+
+
+@pytest.mark.long
+def test_slow_run_can_be_stopped(page):
+    visit(page, link_to("raftkv", ["cluster 9", "timeout n1", "stabilize", *["tick all 2"] * 2900]))
+    page.locator("#stop-run").click(timeout=START_MILLISECONDS)
+    expect(page.locator("#notice")).to_contain_text("you have stopped it")
+
+
+def test_exercise_0_is_drawn_and_answered_on_the_page(page):
+    visit(page, "write/0")
+    assert_on_first_screen(page, "#trace-cluster", "#questions fieldset:last-child", "#check")
+    assert_servers_apart(page.locator("#trace-cluster .members"))
+    page.locator("[name=led_term_3][value=n3]").check()
+    click(page, "Check")
+    expect(page.locator("#result")).to_contain_text("n3 has only its own vote", timeout=START_MILLISECONDS)
+    expect(page.locator("#trace-lines [aria-current=step]")).to_have_text("n2 does not vote for n3 in term 3")
+    expect(page.locator("#trace-cluster [data-member=n3] .status")).to_have_text("candidate")
+    click(page, "Reset")
+    expect(page.locator("#questions :checked")).to_have_count(0)
+    for question in lessons()[0].package.QUESTIONS:
+        for word in question.answer.split():
+            page.locator(f"[name={question.claim.name}][value={word}]").check()
+    visit(page, "write/1")
+    visit(page, "write/0")
+    expect(page.locator("#questions :checked")).to_have_count(8)
+    click(page, "Check")
+    expect(page.locator("#result h2")).to_contain_text("Right")
+
+
+def test_work_outlasts_a_reload_when_the_storage_is_full_and_the_page_keeps_warning(browser, course_url):
+    context = browser.new_context(viewport=PROJECTOR)
+    context.route("**/worker.js", lambda route: route.fulfill(body="", content_type="text/javascript"))
+    page = context.new_page()
+    page.on("dialog", lambda dialog: dialog.accept())
+    page.goto(f"{course_url}#write/6")
+    page.evaluate("""() => {
+        for (let size = 1 << 23, key = 0; size >= 1; ) {
+            try { localStorage.setItem(key++, "x".repeat(size)); } catch { size >>= 1; }
+        }
+    }""")
+    page.locator(".cm-content").press("ControlOrMeta+a")
+    page.keyboard.insert_text("# an hour of work")
+    visit(page, "write/5")
+    expect(page.locator("#unsaved")).to_be_visible()
+    visit(page, "write/6")
+    page.reload()
+    expect(page.locator(".cm-content")).to_have_text("# an hour of work")
+    expect(page.locator("#unsaved")).to_be_visible()
+    page.evaluate("localStorage.clear()")
+    page.reload()
+    expect(page.locator(".cm-content")).to_have_text("# an hour of work")
+    expect(page.locator("#unsaved")).to_be_hidden()
+    context.close()
 
 
 def test_moves_by_keyboard_can_be_rewound_and_shared(page):
@@ -181,7 +240,8 @@ def test_moves_by_keyboard_can_be_rewound_and_shared(page):
 
 
 @pytest.mark.parametrize(
-    "view", ["play", *(pytest.param(one, marks=pytest.mark.long) for one in ("", "watch", "write/6"))]
+    "view",
+    ["play", *(pytest.param(one, marks=pytest.mark.long) for one in ("", "watch", "write/0", "write/6"))],
 )
 def test_view_is_accessible_and_fits_a_tablet(page, view):
     visit(page, view)

@@ -3,8 +3,16 @@
 ==============  ============================================================================
 ``builder``     writes the site, and serves it locally
 ``packages``    fetches Pyodide and CodeMirror with npm, as ``packages.txt`` pins them
+``chapters/``   the chapters, one Markdown file each
+``chapter``     reads those files
+``recording``   runs their scripts while the site is built, so that the page needs no Python
 ``calls``       the functions that the page calls; they run in a Web Worker
 ``playground``  a test cluster that runs a script one move at a time
+``cores``       the cores that it can run, and the flawed ones that lack one rule
+``scene``       a playground with a client, and the larger moves of a chapter
+``moment``      the state of a scene between two frames, and its description in plain words
+``challenge``   the moves that a reader may make, and the comparison with the correct core
+``goals``       the checks that judge a challenge
 ``page/``       the HTML, style and scripts; the cluster view comes from ``raftkv.viewer``
 ==============  ============================================================================
 

@@ -15,15 +15,18 @@ from typing import Any
 from zipfile import ZipFile, ZipInfo
 
 import msgpack
-from markdown_it import MarkdownIt
 
 import raftkv
 from raftkv import viewer
 from raftkv.classroom.exercise import EXERCISES_DIRECTORY, Lesson
 from raftkv.classroom.lecture import LECTURES, record_lecture
+from raftkv.classroom.site.chapter import CHAPTERS_DIRECTORY, Chapter, read_chapters
+from raftkv.classroom.site.cores import CORES
 from raftkv.classroom.site.packages import Package, cache_directory, fetch, pinned
-from raftkv.classroom.site.playground import core_check, demonstration
+from raftkv.classroom.site.playground import core_check
+from raftkv.classroom.site.recording import MARKDOWN, record_chapters, record_demonstration, record_trace
 from raftkv.errors import ConfigError
+from raftkv.lab.invariants.rules import RULES
 from raftkv.viewer.frame import csp_hash, substitute
 
 ASSETS = "raftkv-site"
@@ -42,18 +45,29 @@ PYODIDE_FILES = (
 STUB_COMMANDS = re.compile(r" Run ``raftkv learn check .*? for help\.")
 """The sentence in each stub that names commands, for which the page has buttons."""
 
-_markdown = MarkdownIt("commonmark", {"html": False}).enable("table").render
+ABOUT_THE_FILE = re.compile(r"^## What to write\n.*?(?=^## |\Z)|Your file contains[^.]*\.", re.M | re.S)
+
+NOT_IN_THE_BROWSER = ("cli/", "classroom/site/page/", "classroom/site/chapters/", "lab/chaos/", "testing/")
+"""The parts of the package that no check imports, and that the download leaves out."""
+
+_markdown = MARKDOWN.render
 
 
-def write_site(directory: Path, lessons: Sequence[Lesson], *, solutions: bool) -> int:
-    """Write the site with these exercises, and return its size in bytes. Raises ConfigError."""
-    index, assets = directory / "index.html", directory / ASSETS
+def write_site(
+    directory: Path, lessons: Sequence[Lesson], *, solutions: bool, chapters: Path = CHAPTERS_DIRECTORY
+) -> int:
+    """Write the site with these exercises and a directory's chapters. Return its size in bytes.
+
+    Raises ConfigError.
+    """
+    index = directory / "index.html"
+    assets = directory / ASSETS
     try:
         if directory.exists() and not directory.is_dir():
             raise ConfigError(f"{directory} is not a directory")
         if index.exists() and ASSETS.encode() not in index.read_bytes():
             raise ConfigError(f"{index} exists and is not raftkv's; choose another directory")
-        files = site_files(lessons, solutions=solutions)
+        files = site_files(lessons, read_chapters(chapters), solutions=solutions)
         if assets.exists():
             shutil.rmtree(assets)  # an earlier build may have had the solutions
         for name, data in files.items():
@@ -64,35 +78,57 @@ def write_site(directory: Path, lessons: Sequence[Lesson], *, solutions: bool) -
     return sum(map(len, files.values()))
 
 
-def site_files(lessons: Sequence[Lesson], *, solutions: bool, manual: str = "") -> dict[str, bytes]:
+def site_files(
+    lessons: Sequence[Lesson], chapters: Sequence[Chapter], *, solutions: bool, manual: str = ""
+) -> dict[str, bytes]:
     """Return the site's files by path. If ``manual`` is a URL, the page links to it."""
-    packages, cache = pinned(), cache_directory()
+    course = _course(lessons, chapters, solutions=solutions)
+    packages = pinned()
+    cache = cache_directory()
     fetch(packages, cache)
-    contents = {one: one.files(cache) for one in packages}
-    editor = {one: found for one, found in contents.items() if one.module != "-"}
-    pyodide = next(found for one, found in contents.items() if one.name == "pyodide")
-    runtime = {name: pyodide[name] for name in PYODIDE_FILES} | {"raftkv.zip": _python_archive(lessons)}
-    downloads = dict(_download(name, data) for name, data in runtime.items())
-    course = {
-        "downloads": {
-            name: [path, len(downloads[path])] for name, path in zip(runtime, downloads, strict=True)
-        },
-        "exercises": [_exercise(lesson, solutions=solutions) for lesson in lessons],
-        "scenarios": {name: _scenario(name) for name in LECTURES},
-        "demonstration": demonstration(),
-    }
-    assets = {file.name: file.read_bytes() for file in PAGE_DIRECTORY.iterdir() if file.name != "index.html"}
-    assets |= downloads | {f"editor/{one.stem}.js": found[one.module] for one, found in editor.items()}
+    contents = {package: package.files(cache) for package in packages}
+    editor = [package for package in packages if package.module != "-"]
+    pyodide = next(files for package, files in contents.items() if package.name == "pyodide")
+
+    runtime = {name: pyodide[name] for name in PYODIDE_FILES}
+    runtime["python_stdlib.zip"] = _stored(runtime["python_stdlib.zip"])
+    runtime["raftkv.zip"] = _python_archive(lessons)
+    assets: dict[str, bytes] = {}
+    course["downloads"] = {}
+    for name, data in runtime.items():
+        path, compressed = _download(name, data)
+        assets[path] = compressed
+        course["downloads"][name] = {"path": path, "size": len(compressed)}
+
+    assets["course.bin"] = gzip.compress(json.dumps(course, separators=(",", ":")).encode(), mtime=0)
+    assets |= {file.name: file.read_bytes() for file in PAGE_DIRECTORY.iterdir() if file.name != "index.html"}
+    assets |= {f"editor/{package.stem}.js": contents[package][package.module] for package in editor}
     texts = {
-        "course.json": json.dumps(course, separators=(",", ":")),
         "viewer.js": viewer.joined(viewer.CLUSTER_SCRIPTS),
         "viewer.css": viewer.joined(viewer.STYLES),
         "licenses.txt": _licenses(contents),
-        **{f"scenarios/{name}.html": viewer.render(record_lecture(one)) for name, one in LECTURES.items()},
+        "scenarios/player.js": viewer.joined(viewer.SCRIPTS),
+        **{f"scenarios/{name}.html": _scenario_page(name) for name in LECTURES},
     }
     assets |= {name: text.encode() for name, text in texts.items()}
-    index = _index(list(editor), manual)
-    return {"index.html": index} | {f"{ASSETS}/{name}": data for name, data in assets.items()}
+    files = {"index.html": _index(editor, manual)}
+    for name, data in assets.items():
+        files[f"{ASSETS}/{name}"] = data
+    return files
+
+
+def _course(lessons: Sequence[Lesson], chapters: Sequence[Chapter], *, solutions: bool) -> dict[str, Any]:
+    """Return everything that the page shows before Python has loaded."""
+    return {
+        "chapters": record_chapters(chapters),
+        "demonstration": record_demonstration(chapters),
+        "exercises": [_exercise(lesson, solutions=solutions) for lesson in lessons],
+        "scenarios": {name: _scenario(name) for name in LECTURES},
+        "cores": {
+            name: {"title": core.title, "isFlawed": bool(core.correct)} for name, core in CORES.items()
+        },
+        "invariants": [{"name": rule.name, "text": rule.text, "source": rule.citation} for rule in RULES],
+    }
 
 
 def _index(editor: Sequence[Package], manual: str) -> bytes:
@@ -111,7 +147,16 @@ def _download(name: str, data: bytes) -> tuple[str, bytes]:
     It is compressed here, because many file servers do not compress. The path has its hash, so that a browser
     never mixes cached files of two builds.
     """
-    return f"python/{name}.{hashlib.sha256(data).hexdigest()[:12]}.bin", gzip.compress(data, 6, mtime=0)
+    return f"python/{name}.{hashlib.sha256(data).hexdigest()[:12]}.bin", gzip.compress(data, 9, mtime=0)
+
+
+def _stored(archive: bytes) -> bytes:
+    """Return a zip archive without its compression, because gzip does better on the whole archive."""
+    buffer = BytesIO()
+    with ZipFile(BytesIO(archive)) as compressed, ZipFile(buffer, "w") as stored:
+        for name in compressed.namelist():
+            stored.writestr(ZipInfo(name), compressed.read(name))
+    return buffer.getvalue()
 
 
 def _python_archive(lessons: Sequence[Lesson]) -> bytes:
@@ -130,11 +175,14 @@ def _python_archive(lessons: Sequence[Lesson]) -> bytes:
 
 def _is_needed(file: Path, root: Path) -> bool:
     is_source = file.suffix in (".py", ".txt", ".md", ".js", ".css", ".html")
-    return is_source and file.name != "solution.py" and file.relative_to(root).parts[0] != "cli"
+    path = file.relative_to(root).as_posix()
+    is_left_out = file.name == "solution.py" or path.startswith(NOT_IN_THE_BROWSER)
+    return is_source and not is_left_out
 
 
 def _exercise(lesson: Lesson, *, solutions: bool) -> dict[str, Any]:
     """Return what the page shows of an exercise. The texts are HTML, and are keyed by twist."""
+    trace = record_trace(lesson)
     variants = {twist: lesson.twisted(twist) for twist in ("", *lesson.exercise.twists)}
     return {
         "number": lesson.number,
@@ -142,22 +190,32 @@ def _exercise(lesson: Lesson, *, solutions: bool) -> dict[str, Any]:
         "title": lesson.exercise.title,
         "minutes": lesson.exercise.minutes,
         "stub": STUB_COMMANDS.sub("", lesson.stub.read_text(encoding="utf-8")),
-        "tasks": {twist: _markdown(one.text) for twist, one in variants.items()},
+        "tasks": {twist: _markdown(_task(one.text, trace)) for twist, one in variants.items()},
         "solutions": {twist: one.answer for twist, one in variants.items()} if solutions else None,
         "hasCore": core_check(lesson) is not None,
+        "trace": trace,
         "hints": _hints(lesson),
         "reasons": {name: _markdown(lesson.why(name)) for name in _explained(lesson)},
     }
 
 
+def _task(text: str, trace: object) -> str:
+    """Return an exercise's task. One that is answered on the page loses what it says about the file."""
+    return ABOUT_THE_FILE.sub("", text) if trace else text
+
+
 def _hints(lesson: Lesson) -> dict[str, list[str]]:
     """Return the hints under the key "", and under a method's name those for a failure in that method."""
-    names = re.findall(r"`(\w+)`", " ".join(lesson.hints))
-    own = {name: hints for name in names if (hints := lesson.hints_on(name)) != lesson.hints}
-    return {name: list(map(_markdown, hints)) for name, hints in {"": lesson.hints, **own}.items()}
+    by_method = {"": lesson.hints}
+    for name in re.findall(r"`(\w+)`", " ".join(lesson.hints)):
+        hints = lesson.hints_on(name)
+        if hints != lesson.hints:
+            by_method[name] = hints
+    return {name: [_markdown(hint) for hint in hints] for name, hints in by_method.items()}
 
 
 def _explained(lesson: Lesson) -> Iterator[str]:
+    """Yield the names of the properties for which the exercise's text has a "Why" section."""
     for line in (lesson.folder / "text.md").read_text(encoding="utf-8").splitlines():
         if line.startswith("## Why "):
             yield line.removeprefix("## Why ")
@@ -170,8 +228,21 @@ def _scenario(name: str) -> dict[str, Any]:
     for commands in lecture.commands:
         script += commands
         ends.append(len(script))
-    found = {"title": lecture.title, "source": lecture.source, "core": lecture.core}
-    return found | {"script": script, "ends": ends}
+    return {
+        "title": lecture.title,
+        "source": lecture.source,
+        "core": lecture.core,
+        "script": script,
+        "ends": ends,
+    }
+
+
+def _scenario_page(name: str) -> str:
+    """Return a scenario's page. Its script is most of its size, so all scenarios load that from one file."""
+    script = viewer.joined(viewer.SCRIPTS)
+    page = viewer.render(record_lecture(LECTURES[name]))
+    page = page.replace(f"<script>{script}</script>", '<script src="player.js"></script>')
+    return page.replace(f"script-src '{csp_hash(script)}'", "script-src 'self'")
 
 
 def _licenses(contents: Mapping[Package, Mapping[str, bytes]]) -> str:

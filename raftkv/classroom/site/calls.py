@@ -17,14 +17,34 @@ if TYPE_CHECKING:
     from raftkv.classroom.site.playground import Playground
     from raftkv.lab.rafttest.cluster import CoreMaker
 
-Core = str | dict[str, Any]
-"""A key of ``raftkv.classroom.lecture.CORES``, or the ``number``, ``twist`` and ``source`` of an answer."""
+CoreChoice = str | dict[str, Any]
+"""A key of ``raftkv.classroom.site.cores.CORES``, or an answer's ``number``, ``twist`` and ``source``."""
+
+MAX_NAME_BYTES = 200
+"""A longer name of an uploaded file is cut to its end. A file system refuses names of over 255 bytes."""
 
 
 def prepare(number: int | None = None) -> None:
-    """Import an exercise, or the playground, while the student reads. Importing takes longer than a check."""
-    import_module("raftkv.classroom.verdict")
-    _ = import_module("raftkv.classroom.site.playground") if number is None else lessons()[number].package
+    """Import an exercise, or the challenges, while the student reads. Importing takes longer than a check."""
+    if number is None:
+        import_module("raftkv.classroom.site.challenge")
+    else:
+        import_module("raftkv.classroom.verdict")
+        import_module(lessons()[number].package.__name__)
+
+
+def attempt(challenge: dict[str, Any], moves: list[str]) -> dict[str, Any]:
+    """Make a reader's moves in a challenge, from its start."""
+    from raftkv.classroom.site.challenge import Attempt, Challenge
+
+    return Attempt(Challenge(**challenge), moves).result()
+
+
+def repeat(challenge: dict[str, Any], moves: list[str]) -> dict[str, Any]:
+    """Make the same moves on the correct core."""
+    from raftkv.classroom.site.challenge import Challenge, repetition
+
+    return repetition(Challenge(**challenge), moves)
 
 
 def check(number: int, source: str, options: dict[str, Any]) -> dict[str, Any]:
@@ -52,7 +72,8 @@ def unpack(files: list[tuple[str, str]]) -> dict[str, Any]:
 
     with TemporaryDirectory() as directory:
         for name, data in files:
-            Path(directory, Path(name).name[-100:]).write_bytes(base64.b64decode(data))
+            short_name = Path(name).name.encode(errors="replace")[-MAX_NAME_BYTES:].decode(errors="ignore")
+            Path(directory, short_name).write_bytes(base64.b64decode(data))
         uploads = [one for one in list_uploads(Path(directory)) if not one.is_directory]
     answers: dict[int, str] = {}
     problems = []
@@ -72,23 +93,20 @@ class Player:
     """Runs the page's scripts. It keeps the last run, so that a longer script continues it."""
 
     def __init__(self) -> None:
-        self._core: Core = ""
+        self._core: CoreChoice = ""
         self._playground: Playground | None = None
 
-    def play(self, core: Core, script: list[str], options: dict[str, bool]) -> dict[str, Any]:
+    def play(self, core: CoreChoice, script: list[str], options: dict[str, bool]) -> dict[str, Any]:
         """Run a script, and with the option ``advance`` one more move in which time passes.
 
-        Return ``Playground.update``. ``isNew`` says that it starts from the first move, which the option
-        ``restart`` demands.
+        Return the result of ``Playground.update``. Its ``isNew`` is true if the script was run from its first
+        move, instead of continuing the last run. The option ``restart`` forces that.
         """
         from raftkv.classroom.site.playground import MAX_MOVES, check_script
 
         last = self._playground
-        if (
-            options.get("restart")
-            or core != self._core
-            or (last and script[: len(last.script)] != last.script)
-        ):
+        extends_last_run = last is not None and script[: len(last.script)] == last.script
+        if options.get("restart") or core != self._core or not extends_last_run:
             last = None
         check_script(script, len(last.script) if last else 0)
         playground = last or _playground(core, script[0])
@@ -102,28 +120,31 @@ class Player:
         return playground.update() | {"isNew": last is None}
 
 
-def _playground(core: Core, first: str) -> "Playground":
+def _playground(core: CoreChoice, first: str) -> "Playground":
     from raftkv.classroom.answer import load
     from raftkv.classroom.card import Card
-    from raftkv.classroom.lecture import CORES
+    from raftkv.classroom.site.cores import CORES, Core
     from raftkv.classroom.site.playground import Playground, core_check
 
     if isinstance(core, str):
         return Playground(CORES[core], first)
     lesson = lessons()[core["number"]].twisted(core["twist"])
-    path, rules = Path(f"{lesson.name}.py").resolve(), core_check(lesson)
+    path = Path(f"{lesson.name}.py").resolve()
+    rules = core_check(lesson)
     assert rules is not None, "the page offers only exercises on the core"
     path.write_text(core["source"], encoding="utf-8")
     answer = load(path)
     code = answer if isinstance(answer, Card) else rules.code_of(answer)
     if isinstance(code, Card):
         raise ConfigError(f"your code cannot run ({code.place}): {code.detail}")
-    return Playground(cast("CoreMaker", code), first, path)
+    return Playground(Core("my code", cast("CoreMaker", code)), first, path)
 
 
 CALLS: dict[str, Callable[..., Any]] = {
     "prepare": prepare,
     "check": check,
+    "attempt": attempt,
+    "repeat": repeat,
     "pack": pack,
     "unpack": unpack,
     "play": Player().play,

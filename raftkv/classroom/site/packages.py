@@ -88,5 +88,7 @@ def _run(command: list[str]) -> str:
         done = subprocess.run(command, capture_output=True, timeout=MAX_FETCH_SECONDS, check=False)  # noqa: S603
     except subprocess.TimeoutExpired:
         return f"npm did not finish in {MAX_FETCH_SECONDS} seconds."
-    said = done.stderr.decode(errors="replace").strip().splitlines()[:3]
-    return "\n".join(["npm failed:", *said]) if done.returncode else ""
+    if done.returncode == 0:
+        return ""
+    first_lines = done.stderr.decode(errors="replace").strip().splitlines()[:3]
+    return "\n".join(["npm failed:", *first_lines])

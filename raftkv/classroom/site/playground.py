@@ -17,17 +17,17 @@ from typing import Any
 from raftkv.classroom.answer import no_endless_call
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.exercise import Lesson
-from raftkv.classroom.lecture import CORES
 from raftkv.classroom.script import failure_from, no_breakpoint
 from raftkv.classroom.script_check import checks_of
+from raftkv.classroom.site.cores import Core, state_text
 from raftkv.errors import ConfigError
 from raftkv.lab.invariants.ledger import Ledger, Step
-from raftkv.lab.invariants.rules import RULES, Observer, Rule
-from raftkv.lab.rafttest.cluster import CoreMaker, Impossible, parts_of
-from raftkv.lab.rafttest.describe import name
+from raftkv.lab.invariants.rules import RULES, Observer, Rule, Violation
+from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreCluster, Impossible, parts_of
+from raftkv.lab.rafttest.describe import describe_entries, describe_snapshot, name
 from raftkv.lab.rafttest.script import Interpreter
 from raftkv.lab.sim.report.script_timeline import ScriptTimeline
-from raftkv.raft import Entry, EntryKind, Message
+from raftkv.raft import Entry, EntryKind, Message, Snapshot
 from raftkv.server.node.display import message_text
 
 MAX_MOVES = 3000
@@ -35,6 +35,9 @@ MAX_MOVES = 3000
 
 MAX_COMMANDS = 100
 """A move with more commands is refused."""
+
+MAX_TICKS = 6000
+"""A script in which more time passes is refused, because it would occupy the browser for minutes."""
 
 FIRST_COMMAND = re.compile(r"cluster [1-9]( chance [0-9]{1,6})?")
 
@@ -71,6 +74,10 @@ DELIVERIES_PER_TICK = 6
 
 NO_FILE = Path("no answer")
 
+STEP_KEYS = ("lane", "set", "add", "message")
+MESSAGE_KEYS = ("kind", "text", "from")
+"""The keys of a viewer document's steps and messages that the cluster view needs."""
+
 Frame = dict[str, Any]
 
 
@@ -85,31 +92,54 @@ def check_script(script: Sequence[str], checked: int = 0) -> None:
         raise ConfigError("a script must begin with a command such as `cluster 5`")
     if len(script) > MAX_MOVES:
         raise ConfigError(f"a run has at most {MAX_MOVES} steps; rewind, or start a new one")
-    for number, move in enumerate(script[checked or 1 :], checked or 1):
+    first_unchecked = max(checked, 1)
+    for number, move in enumerate(script[first_unchecked:], first_unchecked):
         commands = move.split("; ")
         if len(commands) > MAX_COMMANDS or not all(map(COMMAND.fullmatch, commands)):
             raise ConfigError(f"step {number} is not a command of the playground: {move:.60}")
+    if sum(_ticks_of(command) for move in script for command in move.split("; ")) > MAX_TICKS:
+        raise ConfigError(f"a run lasts at most {MAX_TICKS} ticks; rewind, or start a new one")
+
+
+def _ticks_of(command: str) -> int:
+    """Return the cost of a command, measured in ticks of the whole cluster."""
+    verb, *words = command.split()
+    if verb == "tick":
+        return int(words[-1])
+    return {"sync": 2 * ELECTION_TICKS, "timeout": 2, "campaign": 2, "propose": 1, "read": 1}.get(verb, 0)
 
 
 class Playground:
-    """A cluster of the cores that ``make`` builds. ``answer`` is the student's file, if any."""
+    """A cluster that runs ``core``. ``answer`` is the student's file, if any."""
 
-    def __init__(self, make: CoreMaker, first: str, answer: Path = NO_FILE) -> None:
+    def __init__(self, core: Core, first: str, answer: Path = NO_FILE) -> None:
         self.script = [first]
         self.stopped = False
         """Whether a core has raised an exception. No move can follow that."""
-        self._answer, self._parts = answer, sorted(part.name.lower() for part in parts_of(make))
+        self.halts_at = ""
+        """An invariant whose violation ends a move at once, so that its frame shows the violation."""
+        self.output: list[str] = []
+        """The output of the last move's commands."""
+        self.frame: Frame = {}
+        """The frame after the last move."""
+        self._core = core
+        self._answer = answer
         self._violations: dict[str, dict[str, Any]] = {}
         self._news: list[str] = []
         self._interpreter = Interpreter(
-            make, observer=lambda: Observer([self._noting(rule) for rule in RULES])
+            core.make, observer=lambda: Observer([self._noting(rule) for rule in RULES])
         )
-        self._timeline = ScriptTimeline(self._interpreter.group)
+        self._timeline = ScriptTimeline(self.group)
         self._reported = {"steps": 0, "messages": 0, "entries": 0}
         self._reads_served: set[int] = set()
         self._committed: dict[int, Entry] = {}
         self._frames: list[Frame] = []
         self._play(first)
+
+    @property
+    def group(self) -> CoreCluster:
+        """The members and their links."""
+        return self._interpreter.group
 
     def play(self, move: str) -> None:
         """Add a move to the script and run it, unless the run has stopped."""
@@ -119,7 +149,7 @@ class Playground:
 
     def next_move(self) -> str:
         """Return the move that lets virtual time pass: a round of deliveries, or a tick."""
-        group = self._interpreter.group
+        group = self.group
         if group.busy_links() and self.script[-DELIVERIES_PER_TICK:] != ["deliver"] * DELIVERIES_PER_TICK:
             return "deliver"
         running = group.running()
@@ -129,29 +159,30 @@ class Playground:
         running.remove(Random(len(self.script)).choice(running))
         return f"tick {' '.join(map(name, running))} 1"
 
-    def leader(self) -> str:
-        """Return the name of a member that believes that it leads. There must be one."""
-        return name(self._interpreter.group.leaders()[0])
-
     def update(self) -> dict[str, Any]:
         """Return the frames since the previous call, and what the viewer's document has gained."""
         document = self._timeline.document("", [], None)
-        found = {key: document[key][count:] for key, count in self._reported.items()}
+        added = {key: document[key][count:] for key, count in self._reported.items()}
         self._reported = {key: len(document[key]) for key in self._reported}
         frames, self._frames = self._frames, []
-        return found | {
+        return {
             "lanes": document["lanes"],
+            "entries": added["entries"],
+            "steps": [_only(STEP_KEYS, step) for step in added["steps"]],
+            "messages": [_only(MESSAGE_KEYS, message) for message in added["messages"]],
             "frames": frames,
-            "parts": self._parts,
-            "rules": len(RULES),
+            "parts": sorted(part.name.lower() for part in parts_of(self._core.make)),
         }
 
     def _play(self, move: str) -> None:
         self._news = []
+        self.output = []
         try:
             with no_endless_call(self._answer), no_breakpoint(), redirect_stdout(StringIO()):
                 for command in move.split("; "):
                     self._run(command)
+                    if self.halts_at in self._violations:
+                        break
         except KeyboardInterrupt:
             raise
         except BaseException as error:  # noqa: BLE001 (student code can raise anything, even SystemExit)
@@ -161,19 +192,22 @@ class Playground:
                 "stopped", "The run cannot continue.", failure.place, failure.detail.partition("\n")[0]
             )
         self._news += [*self._served_reads(), *self._new_commits()]
-        self._frames.append(self._frame(move))
+        self.frame = self._frame(move)
+        self._frames.append(self.frame)
 
     def _run(self, command: str) -> None:
         try:
             with self._timeline.command():
                 output = self._interpreter.run_or_refuse(command)
             verb, *words = command.split()
-            self._news += [ACTIONS[verb].format(*words)] if verb in ACTIONS else []
+            if verb in ACTIONS:
+                self._news.append(ACTIONS[verb].format(*words))
+            self.output += output
             self._news += filter(NEWS.match, output)
         except Impossible as error:
             self._news.append(f"{command} is not possible: {error}")
         if FIRST_COMMAND.fullmatch(command):
-            self._timeline = ScriptTimeline(self._interpreter.group)
+            self._timeline = ScriptTimeline(self.group)
 
     def _noting(self, rule: Rule) -> Rule:
         """Return an invariant that records its first violation instead of ending the run."""
@@ -181,7 +215,7 @@ class Playground:
         def check(step: Step, ledger: Ledger) -> None:
             if rule.name not in self._violations and (detail := rule.check(step, ledger)):
                 member = name(step.node_id)
-                place = self._timeline.locate(member, detail)
+                place = self._timeline.locate(Violation(rule, step.node_id, detail))
                 self._note(rule.name, rule.text, rule.citation, f"{member}: {detail}.", **place)
 
         return rule._replace(check=check)
@@ -191,41 +225,49 @@ class Playground:
         self._violations.setdefault(key, found | place)
 
     def _served_reads(self) -> Iterator[str]:
-        for node, member in self._interpreter.group.members.items():
+        for node, member in self.group.members.items():
             for context, index in member.reads:
                 if context not in self._reads_served and index <= len(member.applied):
                     self._reads_served.add(context)
-                    yield f"{name(node)} answers a read: {_values(member.applied)}"
+                    state = state_text(self._core.state_after(member.applied))
+                    yield f"{name(node)} answers a read: {state or 'no keys'}"
 
     def _new_commits(self) -> Iterator[str]:
         """Announce the writes that are applied for the first time, and notice one that is replaced."""
-        for node, member in self._interpreter.group.members.items():
+        for node, member in self.group.members.items():
             for entry in member.applied:
-                known = self._committed.get(entry.index)
-                if known is None and entry.kind == EntryKind.COMMAND:
+                if entry.index not in self._committed and entry.kind == EntryKind.COMMAND:
                     yield f"{entry.data.decode()} is committed at index {entry.index}"
-                if (known := self._committed.setdefault(entry.index, entry)) != entry:
-                    write = f" ({known.data.decode()})" if known.kind == EntryKind.COMMAND else ""
-                    lost = f"Entry {entry.index} of term {known.term}{write} was committed and applied"
-                    detail = (
-                        f"{lost}, but {name(node)} has now applied one of term {entry.term} in its place."
-                    )
-                    place = {"lane": list(self._interpreter.group.members).index(node), "index": entry.index}
-                    self._note("lost", "A committed entry is lost.", "paper Figure 3", detail, **place)
+                known = self._committed.setdefault(entry.index, entry)
+                if known != entry:
+                    self._note_loss(node, known, entry)
+
+    def _note_loss(self, node: int, lost: Entry, replacement: Entry) -> None:
+        write = f" ({lost.data.decode()})" if lost.kind == EntryKind.COMMAND else ""
+        detail = (
+            f"Entry {lost.index} of term {lost.term}{write} was committed and applied, "
+            f"but {name(node)} has now applied one of term {replacement.term} in its place."
+        )
+        lane = list(self.group.members).index(node)
+        self._note(
+            "lost", "A committed entry is lost.", "paper Figure 3", detail, lane=lane, index=lost.index
+        )
 
     def _frame(self, move: str) -> Frame:
-        group, document = self._interpreter.group, self._timeline.document("", [], None)
-        weights = {
-            (one["kind"], one["text"]): one.get("weight", 1) for one in document["messages"][-MAX_COMMANDS:]
-        }
+        group = self.group
+        document = self._timeline.document("", [], None)
+        recent_messages = document["messages"][-MAX_COMMANDS:]
+        weights = {(one["kind"], one["text"]): one.get("weight", 1) for one in recent_messages}
 
         def flight(message: Message, address: str) -> dict[str, Any]:
-            kind, text = type(message).__name__, message_text(message)
-            ends = {"from": name(message.source), "to": name(message.target)}
+            kind = type(message).__name__
+            text = message_text(message)
             return {
-                **ends,
+                "from": name(message.source),
+                "to": name(message.target),
                 "kind": kind,
                 "text": text,
+                "fields": _fields_of(message),
                 "weight": weights.get((kind, text), 1),
                 "address": address,
             }
@@ -233,42 +275,38 @@ class Playground:
         return {
             "move": move,
             "step": len(document["steps"]) - 1,
-            "flights": [
-                flight(message, f"{name(source)}->{name(target)} {position}")
-                for (source, target), queue in group.links.items()
-                for position, message in enumerate(queue, 1)
-            ],
+            "flights": [flight(message, address) for address, message in messages_in_flight(group)],
             "held": [flight(message, label) for label, message in group.held.items()],
             "cut": [[name(source), name(target)] for source, target in sorted(group.cut)],
+            "data": {
+                name(node): state_text(self._core.state_after(group.members[node].applied))
+                for node in group.running()
+            },
             "news": self._news,
             "violations": list(self._violations.values()),
             "stopped": self.stopped,
         }
 
 
-def _values(applied: Sequence[Entry]) -> str:
-    """Return the state machine's contents. A command is ``key=value``."""
-    writes = (entry.data.decode() for entry in applied if entry.kind == EntryKind.COMMAND)
-    return ", ".join({write.partition("=")[0]: write for write in writes}.values()) or "no keys"
+def messages_in_flight(group: CoreCluster) -> Iterator[tuple[str, Message]]:
+    """Yield the address and the message for each message on a link. An address is like ``n1->n2 1``."""
+    for (source, target), queue in group.links.items():
+        for position, message in enumerate(queue, 1):
+            yield f"{name(source)}->{name(target)} {position}", message
 
 
-def demonstration() -> dict[str, Any]:
-    """Record the front page's run: an election, writes, a leader's crash, and its return."""
-    playground = Playground(CORES["paper"], "cluster 5 chance 2")
+def _fields_of(message: Message) -> dict[str, str]:
+    """Return the fields of a message as text, except for its two ends."""
+    fields = {}
+    for field, value in message._asdict().items():
+        if field == "entries":
+            fields[field] = describe_entries(value)
+        elif isinstance(value, Snapshot):
+            fields[field] = describe_snapshot(value)
+        elif field not in ("source", "target"):
+            fields[field] = str(value)
+    return fields
 
-    def run(moves: int) -> str:
-        for _ in range(moves):
-            playground.play(playground.next_move())
-        return playground.leader()
 
-    playground.play("tick all 8")
-    first = run(9)
-    playground.play(f"propose {first} x=1")
-    run(5)
-    playground.play(f"crash {first}")
-    second = run(20)
-    playground.play(f"propose {second} x=2")
-    run(5)
-    playground.play(f"restart {first}")
-    run(9)
-    return playground.update()
+def _only(keys: Sequence[str], values: dict[str, Any]) -> dict[str, Any]:
+    return {key: values[key] for key in keys if key in values}

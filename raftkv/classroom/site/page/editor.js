@@ -12,19 +12,38 @@ const blamedLine = StateField.define({
   update(marks, { changes, effects }) {
     const effect = effects.find((one) => one.is(blame));
     if (!effect) return marks.map(changes);
-    return Decoration.set(effect.value === null ? [] : [Decoration.line({ class: "blamed" }).range(effect.value)]);
+    return Decoration.set(
+      effect.value === null ? [] : [Decoration.line({ class: "blamed" }).range(effect.value)],
+    );
   },
   provide: (field) => EditorView.decorations.from(field),
 });
 
 export function createEditor(parent, onChange, onCheck) {
   const view = new EditorView({ parent });
+  const runCheck = () => {
+    onCheck();
+    return true; // the key press is handled
+  };
   const extensions = [
-    lineNumbers(), history(), highlightSpecialChars(), bracketMatching(), indentOnInput(), indentUnit.of("    "),
-    python(), syntaxHighlighting(classHighlighter), blamedLine, EditorView.lineWrapping,
-    keymap.of([{ key: "Mod-Enter", run: () => (onCheck(), true) }, ...defaultKeymap, ...historyKeymap, indentWithTab]),
-    EditorView.contentAttributes.of({ "aria-label": "Your answer. Press Escape and then Tab to leave the editor.", tabindex: "0" }),
-    EditorView.updateListener.of((update) => update.docChanged && onChange(update.state.doc.toString())),
+    lineNumbers(),
+    history(),
+    highlightSpecialChars(),
+    bracketMatching(),
+    indentOnInput(),
+    indentUnit.of("    "),
+    python(),
+    syntaxHighlighting(classHighlighter),
+    blamedLine,
+    EditorView.lineWrapping,
+    keymap.of([{ key: "Mod-Enter", run: runCheck }, ...defaultKeymap, ...historyKeymap, indentWithTab]),
+    EditorView.contentAttributes.of({
+      "aria-label": "Your answer. Press Escape and then Tab to leave the editor.",
+      tabindex: "0",
+    }),
+    EditorView.updateListener.of((update) => {
+      if (update.docChanged) onChange(update.state.doc.toString());
+    }),
   ];
   return {
     // Open another file, with a new undo history.
@@ -37,7 +56,9 @@ export function createEditor(parent, onChange, onCheck) {
     },
     mark(line) {
       const place = line && line <= view.state.doc.lines ? view.state.doc.line(line).from : null;
-      view.dispatch({ effects: [blame.of(place), ...(place === null ? [] : [EditorView.scrollIntoView(place, { y: "center" })])] });
+      const effects = [blame.of(place)];
+      if (place !== null) effects.push(EditorView.scrollIntoView(place, { y: "center" }));
+      view.dispatch({ effects });
     },
   };
 }

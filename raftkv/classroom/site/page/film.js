@@ -1,80 +1,149 @@
-// Shows the frames of a playground run (raftkv/classroom/site/playground.py) in the viewer's cluster view.
+// The frames of a run, and the animation from one to the next.
+import { Picture, REST } from "./picture.js";
 
-const DELIVERY_MILLISECONDS = 620, OTHER_MILLISECONDS = 240;
-const REST = 0.3; // the share of its link at which a message waits between two moves
+const MILLISECONDS = { delivery: 620, tick: 240, other: 240 };
+const CHAPTER_MILLISECONDS = { delivery: 620, tick: 70, other: 420 };
 const ARRIVAL = 0.7; // the share of a delivery's animation after which the messages have arrived
+
+export const prefersStill = () => matchMedia("(prefers-reduced-motion: reduce)").matches;
+
+function kindOf(move) {
+  if (/^(deliver|stabilize)/.test(move)) return "delivery";
+  return move.startsWith("tick") ? "tick" : "other";
+}
+
+const isIn = (flights, flight) =>
+  flights.some((other) => ["from", "to", "kind", "text"].every((key) => flight[key] === other[key]));
 
 export class Film {
   frames = [];
   position = 0;
-  #trace = { lanes: [], steps: [], messages: [], entries: [], cuts: [], end: 1, chapters: [] };
-  #replay = replayOf(this.#trace);
+  picture;
+  markOf = () => null; // returns what to mark in the frame at a position; see `Picture.draw`
   #root;
-  #paint;
+  #onFrame;
   #finish = null; // ends the running animation
+  #target = null; // where `playTo` is going
 
-  constructor(root, actions) {
+  // `actions` go to `clusterView`. `onFrame` is called with the position of each frame that is drawn.
+  constructor(root, actions = {}, onFrame = () => {}) {
     this.#root = root;
-    this.#paint = clusterView(root.querySelector(".stage"), this.#trace, actions);
-    writeClusterLegend(root, { hasPreVote: root.id !== "front-cluster" });
-    new ResizeObserver(() => this.frame && !this.#finish && this.show(this.position)).observe(root);
+    this.#onFrame = onFrame;
+    this.picture = new Picture(root, actions);
+    const repaint = () => {
+      if (this.frame && !this.#finish) this.#draw(this.position);
+    };
+    new ResizeObserver(repaint).observe(root.querySelector(".stage"));
   }
 
-  get frame() { return this.frames[this.position]; }
+  get frame() {
+    return this.frames[this.position];
+  }
 
-  // The members' states in the current frame, each with its name.
-  get members() { return this.#replay.statesAfter(this.frame.step).map((state, lane) => ({ ...state, name: this.#trace.lanes[lane] })); }
+  get lastPosition() {
+    return this.frames.length - 1;
+  }
+
+  get members() {
+    return this.picture.serversIn(this.frame);
+  }
+
+  get isPlaying() {
+    return this.#target !== null;
+  }
 
   // Add the result of `Playground.update`. With `isNew`, it replaces the run.
   extend(update) {
-    const trace = this.#trace, known = update.isNew ? 0 : trace.steps.length;
-    for (const [list, added] of [[this.frames, update.frames], ...["steps", "messages", "entries"].map((key) => [trace[key], update[key]])]) {
-      if (update.isNew) list.length = 0;
-      for (const one of added) list.push(one);
-    }
-    trace.lanes.splice(0, Infinity, ...update.lanes);
-    this.#replay.invalidate(known);
-    this.position = Math.min(this.position, this.frames.length - 1);
+    if (update.isNew) this.stop();
+    this.frames = update.isNew ? [...update.frames] : this.frames.concat(update.frames);
+    this.picture.extend(update, update.isNew);
+    this.position = Math.min(this.position, this.lastPosition);
   }
 
-  // Paint a frame. `shareOf` returns how far a message is along its link.
+  // Replace the run with a chapter's, and show one of its frames.
+  load(recording, unknown, position = 0) {
+    this.picture.simplify(unknown);
+    this.extend({ ...recording, isNew: true });
+    this.show(position);
+  }
+
   #draw(position, shareOf) {
-    if (!this.#root.offsetParent) return; // hidden; it is resized, and so repainted, when it returns
-    const { step, flights, cut, violations } = this.frames[position], laneOf = (name) => this.#trace.lanes.indexOf(name);
-    this.#trace.cuts = cut.map(([from, to]) => ({ from: laneOf(from), to: laneOf(to), begin: 0, end: 1 }));
-    const drawn = flights.map((one) => [{ ...one, from: laneOf(one.from), to: laneOf(one.to), ends: [one.from, one.to] }, shareOf(one)]);
-    this.#paint(this.#replay.statesAfter(step), 0, drawn, violations.findLast((one) => one.lane !== undefined));
-    const { news } = this.frames.findLast((one, place) => place <= position && one.news.length) ?? { news: ["No member leads yet, and the election timers are running"] };
-    this.#root.querySelector(".news-text").textContent = `${news.slice(-3).join("; ").replace(/^a /, "A ")}.`;
+    this.#onFrame(position); // first, because a longer caption leaves less room for the picture
+    // A hidden picture is resized, and so repainted, when it returns.
+    if (this.#root.offsetParent) this.picture.draw(this.frames[position], this.markOf(position), shareOf);
+  }
+
+  // End any animation where it is.
+  stop() {
+    this.#target = null;
+    this.#finish?.();
   }
 
   // Jump to a frame.
   show(position) {
-    this.#finish?.();
+    this.stop();
     this.position = position;
-    this.#draw(position, () => REST);
+    this.#draw(position);
+  }
+
+  // Jump to the end of what `playTo` is playing.
+  skip() {
+    if (!this.isPlaying) return;
+    this.position = this.#target.position;
+    this.#finish?.();
+    this.#draw(this.position);
+  }
+
+  // Play a chapter's frames up to a position. Resolves to false if something else has taken over the film.
+  async playTo(position) {
+    this.stop();
+    const target = { position };
+    this.#target = target;
+    if (prefersStill()) this.position = position;
+    while (this.#target === target && this.position < position) await this.step(1, CHAPTER_MILLISECONDS);
+    if (this.#target !== target) return false;
+    this.show(position);
+    return true;
   }
 
   // Animate the move to the next frame.
-  async step(speed = 1) {
+  step(speed = 1, milliseconds = MILLISECONDS) {
     this.#finish?.();
-    const from = this.position++, { move, flights } = this.frame, isDelivery = /^(deliver|stabilize)/.test(move);
-    const duration = (isDelivery ? DELIVERY_MILLISECONDS : OTHER_MILLISECONDS) / speed, turn = isDelivery ? ARRIVAL : 0;
-    const isIn = (list, one) => list.some((other) => ["from", "to", "kind", "text"].every((key) => one[key] === other[key]));
-    const isStill = matchMedia("(prefers-reduced-motion: reduce)").matches, begun = performance.now();
-    await new Promise((resolve) => {
-      const finish = this.#finish = () => {
+    const from = this.position;
+    const to = from + 1;
+    const before = this.frames[from];
+    const after = this.frames[to];
+    const kind = kindOf(after.move);
+    const duration = milliseconds[kind] / speed;
+    const arrival = kind === "delivery" ? ARRIVAL : 0;
+    const begun = performance.now();
+    this.position = to;
+
+    const drawAt = (share) => {
+      if (prefersStill()) return this.#draw(to);
+      if (share < arrival) {
+        const arriving = REST + ((1 - REST) * share) / arrival;
+        return this.#draw(from, (flight) => (isIn(after.flights, flight) ? REST : arriving));
+      }
+      const leaving = (REST * (share - arrival)) / (1 - arrival);
+      return this.#draw(to, (flight) => (isIn(before.flights, flight) ? REST : leaving));
+    };
+    return new Promise((resolve) => {
+      const finish = () => {
         this.#finish = null;
         resolve();
       };
+      this.#finish = finish;
       const animate = () => {
         if (this.#finish !== finish) return;
         const share = (performance.now() - begun) / duration;
-        if (share >= 1) return this.show(from + 1);
-        if (isStill) this.#draw(from + 1, () => REST);
-        else if (share < turn) this.#draw(from, (one) => (isIn(flights, one) ? REST : REST + ((1 - REST) * share) / turn));
-        else this.#draw(from + 1, (one) => (isIn(this.frames[from].flights, one) ? REST : (REST * (share - turn)) / (1 - turn)));
-        requestAnimationFrame(animate);
+        if (share < 1) {
+          drawAt(share);
+          requestAnimationFrame(animate);
+        } else {
+          finish();
+          this.#draw(to);
+        }
       };
       animate();
     });

@@ -1,37 +1,64 @@
-// The front page: a run that was recorded when the site was built, so that it moves before Python has loaded.
-import { Film } from "./film.js";
-import { linkTo } from "./link.js";
+// The front page: the path of chapters, beside a run that was recorded when the site was built.
+import { Film, prefersStill } from "./film.js";
+import { progress } from "./progress.js";
+import { link, markup } from "./widgets.js";
 
-export function frontView({ demonstration }) {
-  let isOpen = false, isPaused = matchMedia("(prefers-reduced-motion: reduce)").matches, isRunning = false;
-  const takeOver = async (member) => {
-    const script = film.frames.slice(0, film.position + 1).map((one) => one.move);
-    location.hash = `${await linkTo("paper", script)}${member ? `/${member}` : ""}`;
-  };
-  const film = new Film(at("front-cluster"), { onMember: takeOver });
-  film.extend({ ...demonstration, isNew: true });
+export function frontView({ chapters, demonstration }) {
+  const film = new Film(at("front-cluster"));
+  let isOpen = false;
+  let isPaused = prefersStill();
 
   async function run() {
     at("front-pause").textContent = isPaused ? "Run" : "Pause";
-    if (isRunning) return;
-    isRunning = true;
+    film.show(film.position);
     while (isOpen && !isPaused) {
-      if (film.position === film.frames.length - 1) film.show(1);
-      await film.step();
+      if (film.position === film.lastPosition) film.show(0);
+      if (prefersStill()) await film.step();
+      else if (!(await film.playTo(film.lastPosition))) return;
     }
-    isRunning = false;
+  }
+
+  function writePath() {
+    const { place, done } = progress();
+    const current = chapters.findIndex((chapter) => place.startsWith(`${chapter.name}/`));
+    at("path").replaceChildren(
+      ...chapters.map((chapter, position) => {
+        const isDone = done.includes(chapter.name);
+        const number = make("span", "number", isDone ? "\u2713" : position + 1);
+        const minutes = make(
+          "span",
+          "small",
+          [isDone && "done", chapter.minutes && `${chapter.minutes} min`].filter(Boolean).join(", "),
+        );
+        const entry = link(
+          `#learn/${chapter.name}`,
+          number,
+          make("strong", "", chapter.title),
+          minutes,
+          markup("span", "summary", chapter.summary),
+        );
+        if (position === current) entry.setAttribute("aria-current", "step");
+        return make("li", isDone ? "done" : "", entry);
+      }),
+    );
+    at("begin").textContent = current < 0 ? "Start with chapter 1" : `Continue chapter ${current + 1}`;
+    at("begin").href = current < 0 ? `#learn/${chapters[0].name}` : `#learn/${place}`;
   }
 
   at("front-pause").addEventListener("click", () => {
     isPaused = !isPaused;
     run();
   });
+  film.load(demonstration.film, demonstration.unknown, isPaused ? demonstration.film.frames.length - 1 : 0);
   return {
     open() {
       isOpen = true;
-      film.show(film.position || 1);
+      writePath();
       run();
     },
-    close() { isOpen = false; },
+    close() {
+      isOpen = false;
+      film.stop();
+    },
   };
 }

@@ -2,9 +2,14 @@
 
 const MAX_SCRIPT_CHARACTERS = 200_000;
 
+export const toBase64 = (buffer) =>
+  btoa(Array.from(new Uint8Array(buffer), (byte) => String.fromCharCode(byte)).join(""));
+
+export const fromBase64 = (text) => Uint8Array.from(atob(text), (character) => character.charCodeAt(0));
+
 export async function linkTo(core, script) {
-  const packed = await new Response(new Blob([script.join("\n")]).stream().pipeThrough(new CompressionStream("deflate"))).arrayBuffer();
-  const text = btoa(Array.from(new Uint8Array(packed), (one) => String.fromCharCode(one)).join(""));
+  const compressed = new Blob([script.join("\n")]).stream().pipeThrough(new CompressionStream("deflate"));
+  const text = toBase64(await new Response(compressed).arrayBuffer());
   return `#play/run/${core}/${text.replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "")}`;
 }
 
@@ -12,9 +17,16 @@ export async function linkTo(core, script) {
 export async function scriptIn(text) {
   let script = "";
   try {
-    const bytes = Uint8Array.from(atob(text.replaceAll("-", "+").replaceAll("_", "/")), (one) => one.charCodeAt(0));
-    const reader = new Blob([bytes]).stream().pipeThrough(new DecompressionStream("deflate")).pipeThrough(new TextDecoderStream()).getReader();
-    for (let piece; script.length <= MAX_SCRIPT_CHARACTERS && !(piece = await reader.read()).done;) script += piece.value;
+    const compressed = new Blob([fromBase64(text.replaceAll("-", "+").replaceAll("_", "/"))]).stream();
+    const reader = compressed
+      .pipeThrough(new DecompressionStream("deflate"))
+      .pipeThrough(new TextDecoderStream())
+      .getReader();
+    while (script.length <= MAX_SCRIPT_CHARACTERS) {
+      const piece = await reader.read();
+      if (piece.done) break;
+      script += piece.value;
+    }
   } catch {
     throw new Error("this link is damaged or incomplete; ask for it again");
   }

@@ -1,33 +1,46 @@
 // Starts the site, and shows the view that the address names: `#VIEW/ARGUMENT/...`.
 import { frontView } from "./front.js";
+import { learnView } from "./learn.js";
 import { playView } from "./play.js";
 import { python, startPython } from "./python.js";
 import { watchView } from "./watch.js";
-import { notify } from "./work.js";
+import { notify } from "./widgets.js";
+import { guardWork } from "./work.js";
 import { writeView } from "./write.js";
 
-const VIEWS = { front: frontView, watch: watchView, play: playView, write: writeView };
+const VIEWS = { front: frontView, learn: learnView, watch: watchView, play: playView, write: writeView };
 
 window.addEventListener("unhandledrejection", ({ reason }) => notify(reason.message));
-at("dismiss").addEventListener("click", () => notify(""));
 
-const course = await (await fetch(new URL("course.json", import.meta.url), { cache: "no-cache" })).json();
+// The course is compressed by the build, because many file servers do not compress.
+async function fetchCourse() {
+  const response = await fetch(new URL("course.bin", import.meta.url), { cache: "no-cache" });
+  return new Response(response.body.pipeThrough(new DecompressionStream("gzip"))).json();
+}
+
+const course = await fetchCourse();
 const views = {};
 let current;
 
 function route() {
-  const [first, ...values] = location.hash.slice(1).split("/"), name = Object.hasOwn(VIEWS, first) ? first : "front";
+  const [first, ...values] = location.hash.slice(1).split("/");
+  const name = Object.hasOwn(VIEWS, first) ? first : "front";
+  const tab = ["front", "learn"].includes(name) ? "" : `#${name}`;
   notify("");
   current?.close?.();
   for (const dialog of document.querySelectorAll("dialog")) dialog.close();
   for (const id of Object.keys(VIEWS)) at(`${id}-view`).hidden = id !== name;
-  for (const link of at("bar").querySelectorAll("nav a")) link.setAttribute("aria-current", link.hash === `#${name}` && "page");
-  current = views[name] ??= VIEWS[name](course);
+  for (const link of at("bar").querySelectorAll("nav a[href^='#']")) {
+    link.setAttribute("aria-current", link.hash === tab && "page");
+  }
+  views[name] ??= VIEWS[name](course);
+  current = views[name];
   current.open(...values);
 }
 
 at("starting").remove();
 startPython(course.downloads);
+guardWork(course.exercises);
 window.addEventListener("hashchange", route);
 route();
 python("prepare").catch(() => {}); // the first real call reports any problem

@@ -1,7 +1,9 @@
 // Calls Python in the Web Worker, one call at a time. A worker that hangs or crashes is replaced.
 
 const STUCK_SECONDS = 5; // without a pulse; see worker.js
+const SLOW_SECONDS = 2; // after which a run of the playground can be stopped
 const DOWNLOAD_SHARE = 0.85; // of the progress bar; the rest is Python's start
+const PREPARE_SHARE = 0.95; // of the progress bar, while Python imports what the page will call
 
 // The call did not return: `reason` is "stuck", "stopped" or "crash".
 export class Interrupted extends Error {
@@ -11,7 +13,15 @@ export class Interrupted extends Error {
   }
 }
 
-let downloads, worker = null, loaded, queue = Promise.resolve(), pending = null, silentSeconds = 0, stops = 0;
+let downloads; // the runtime's files by name, each with its `url` and `size`
+let worker = null;
+let loaded; // resolves when the worker can take calls
+let queue = Promise.resolve(); // resolves when the last call has ended
+let pending = null; // the running call
+let silentSeconds = 0;
+let stops = 0; // how often the user has stopped the checks
+
+export const isPythonReady = () => document.body.dataset.python === "ready";
 
 function showState(text, share) {
   at("python-text").textContent = text;
@@ -21,8 +31,9 @@ function showState(text, share) {
 
 function send(name, values) {
   return new Promise((resolve, reject) => {
-    pending = { name, resolve, reject };
+    pending = { name, resolve, reject, seconds: 0 };
     silentSeconds = 0;
+    if (name === "prepare") showState("Starting Python", PREPARE_SHARE);
     worker.postMessage({ name, values });
   });
 }
@@ -30,25 +41,38 @@ function send(name, values) {
 function onMessage({ data }) {
   silentSeconds = 0;
   if (data.pulse) return;
-  if (data.progress) return showState(data.progress < 1 ? "Loading Python" : "Starting Python", data.progress * DOWNLOAD_SHARE);
+  if (data.progress) {
+    return showState(
+      data.progress < 1 ? "Loading Python" : "Starting Python",
+      data.progress * DOWNLOAD_SHARE,
+    );
+  }
   if (data.crash) return interrupt(data.reason, data.crash);
-  const { resolve, reject } = pending;
+  const { name, resolve, reject } = pending;
+  if (name === "prepare") showState("");
   pending = null;
-  if (data.error) reject(new Error(data.error)); else resolve(data.result);
+  at("slow-run").hidden = true;
+  if (data.error) reject(new Error(data.error));
+  else resolve(data.result);
 }
 
 function start() {
   // A worker made from a blob inherits the page's content security policy.
   const source = `import ${JSON.stringify(new URL("worker.js", import.meta.url))};`;
-  worker = new Worker(URL.createObjectURL(new Blob([source], { type: "text/javascript" })), { type: "module" });
+  worker = new Worker(URL.createObjectURL(new Blob([source], { type: "text/javascript" })), {
+    type: "module",
+  });
   worker.onmessage = onMessage;
   worker.onerror = (event) => interrupt("crash", event.message ?? "the worker did not start");
   showState("Loading Python", 0);
-  loaded = send("load", [downloads]).then(() => showState(""), (error) => {
-    showState(`Python did not load: ${clipped(error.message, 60)}`);
-    document.body.dataset.python = "failed";
-    throw new Error(`Python did not load (${error.message}). Check the connection and try again.`);
-  });
+  loaded = send("load", [downloads]).then(
+    () => showState(""),
+    (error) => {
+      showState(`Python did not load: ${clipped(error.message, 60)}`);
+      document.body.dataset.python = "failed";
+      throw new Error(`Python did not load (${error.message}). Check the connection and try again.`);
+    },
+  );
   loaded.catch(() => {}); // the next call reports it
 }
 
@@ -57,7 +81,9 @@ function interrupt(reason, message = "") {
   if (!pending) return;
   const { name, reject } = pending;
   worker.terminate();
-  worker = pending = null;
+  worker = null;
+  pending = null;
+  at("slow-run").hidden = true;
   reject(new Interrupted(reason, message));
   if (name !== "load") start();
 }
@@ -82,10 +108,20 @@ export function stopChecks() {
 }
 
 export function startPython(files) {
-  downloads = Object.fromEntries(Object.entries(files).map(([name, [path, size]]) => [name, [new URL(path, import.meta.url).href, size]]));
+  downloads = {};
+  for (const [name, { path, size }] of Object.entries(files)) {
+    downloads[name] = { url: new URL(path, import.meta.url).href, size };
+  }
   start();
+  at("stop-run").addEventListener("click", () => {
+    if (pending?.name === "play") interrupt("stopped", "you have stopped it");
+  });
   // Seconds are counted and not read from a clock, so that a sleeping laptop does not look like a stuck call.
   setInterval(() => {
-    if (pending && pending.name !== "load" && ++silentSeconds > STUCK_SECONDS) interrupt("stuck", "a call never returns");
+    if (!pending || pending.name === "load") return;
+    pending.seconds++;
+    silentSeconds++;
+    at("slow-run").hidden = pending.name !== "play" || pending.seconds < SLOW_SECONDS;
+    if (silentSeconds > STUCK_SECONDS) interrupt("stuck", "a call never returns");
   }, 1000);
 }

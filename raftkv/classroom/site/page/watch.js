@@ -1,18 +1,34 @@
 // The scenario view: the page of `learn show --scenario` in a frame, and the way from it into the playground.
+import { chapterLinks } from "./widgets.js";
 
-export function watchView({ scenarios }) {
+export function watchView({ chapters, scenarios }) {
   const frame = at("scenario-frame");
+  const choice = at("scenario");
   let shown;
-  at("scenario").append(...Object.entries(scenarios).map(([name, { title, source }]) => new Option(`${title} (${source.split(",")[0]})`, name)));
-  at("scenario").addEventListener("change", () => { location.hash = `watch/${at("scenario").value}`; });
-  at("take-over").addEventListener("click", () => { location.hash = `play/scenario/${shown}/${frame.contentDocument.body.dataset.chapter ?? 1}`; });
-  frame.addEventListener("load", () => document.activeElement !== at("scenario") && frame.focus());
+  for (const [name, { title, source }] of Object.entries(scenarios)) {
+    const [placeInPaper] = source.split(",");
+    choice.append(new Option(`${title} (${placeInPaper})`, name));
+  }
+  choice.addEventListener("change", () => {
+    location.hash = `watch/${choice.value}`;
+  });
+  at("take-over").addEventListener("click", () => {
+    const step = frame.contentDocument.body.dataset.chapter ?? 1;
+    location.hash = `play/scenario/${shown}/${step}`;
+  });
+  frame.addEventListener("load", () => {
+    if (document.activeElement !== choice) frame.focus();
+  });
   return {
     open(name) {
-      const chosen = Object.hasOwn(scenarios, name) ? name : at("scenario").value;
-      at("scenario").value = chosen;
+      const chosen = Object.hasOwn(scenarios, name) ? name : choice.value;
+      choice.value = chosen;
       at("scenario-page").href = new URL(`scenarios/${chosen}.html`, import.meta.url);
-      if (chosen === shown) frame.focus(); else frame.contentWindow.location.replace(at("scenario-page").href);
+      at("scenario-chapters").replaceChildren(
+        ...chapterLinks(chapters, (chapter) => chapter.scenarios.includes(chosen)),
+      );
+      if (chosen === shown) frame.focus();
+      else frame.contentWindow.location.replace(at("scenario-page").href);
       shown = chosen;
     },
   };

@@ -7,25 +7,49 @@ let call;
 async function download(url, onBytes) {
   const response = await fetch(url);
   if (!response.ok) throw new Error(`${url}: ${response.status} ${response.statusText}`);
-  const counter = new TransformStream({ transform(piece, next) { onBytes(piece.length); next.enqueue(piece); } });
-  return new Response(response.body.pipeThrough(counter).pipeThrough(new DecompressionStream("gzip"))).arrayBuffer();
+  const counter = new TransformStream({
+    transform(piece, next) {
+      onBytes(piece.length);
+      next.enqueue(piece);
+    },
+  });
+  return new Response(
+    response.body.pipeThrough(counter).pipeThrough(new DecompressionStream("gzip")),
+  ).arrayBuffer();
 }
 
 async function load(downloads) {
-  const total = Object.values(downloads).reduce((sum, [, size]) => sum + size, 0), files = {};
+  const total = Object.values(downloads).reduce((sum, { size }) => sum + size, 0);
+  const files = {};
   let received = 0;
-  await Promise.all(Object.entries(downloads).map(async ([name, [url]]) => {
-    files[name] = await download(url, (count) => postMessage({ progress: (received += count) / total }));
-  }));
-  const moduleOf = (name) => import(URL.createObjectURL(new Blob([files[name]], { type: "text/javascript" })));
+  const onBytes = (count) => {
+    received += count;
+    postMessage({ progress: received / total });
+  };
+  await Promise.all(
+    Object.entries(downloads).map(async ([name, { url }]) => {
+      files[name] = await download(url, onBytes);
+    }),
+  );
+  const moduleOf = (name) =>
+    import(URL.createObjectURL(new Blob([files[name]], { type: "text/javascript" })));
   // Pyodide fetches its files by name. From here on the worker reaches no server.
   self.fetch = async (url) => {
     const name = String(url).split("/").at(-1);
     if (!(name in files)) throw new Error("there is no network here");
-    return new Response(files[name], { headers: { "Content-Type": name.endsWith(".wasm") ? "application/wasm" : "" } });
+    return new Response(files[name], {
+      headers: { "Content-Type": name.endsWith(".wasm") ? "application/wasm" : "" },
+    });
   };
-  const [{ loadPyodide }, { default: createPyodideModule }] = await Promise.all(["pyodide.mjs", "pyodide.asm.mjs"].map(moduleOf));
-  const pyodide = await loadPyodide({ indexURL: new URL(".", import.meta.url).href, createPyodideModule, stdin: () => null, stdout() {} });
+  const [{ loadPyodide }, { default: createPyodideModule }] = await Promise.all(
+    ["pyodide.mjs", "pyodide.asm.mjs"].map(moduleOf),
+  );
+  const pyodide = await loadPyodide({
+    indexURL: new URL(".", import.meta.url).href,
+    createPyodideModule,
+    stdin: () => null,
+    stdout() {},
+  });
   pyodide.unpackArchive(files["raftkv.zip"], "zip");
   call = pyodide.pyimport("raftkv.classroom.site.calls").call;
   // Python polls this buffer for signals between bytecodes, so the polls stop when it is stuck in a C function.
@@ -43,7 +67,12 @@ async function load(downloads) {
 
 onmessage = async ({ data: { name, values } }) => {
   try {
-    postMessage(name === "load" ? { result: await load(...values) } : JSON.parse(call(name, JSON.stringify(values))));
+    if (name === "load") {
+      postMessage({ result: await load(...values) });
+    } else {
+      const reply = call(name, JSON.stringify(values));
+      postMessage(JSON.parse(reply));
+    }
   } catch (error) {
     // The guard against endless loops exits Python if an answer keeps catching its exception.
     postMessage({ crash: String(error.message ?? error), reason: error.status === 1 ? "stuck" : "crash" });

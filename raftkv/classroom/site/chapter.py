@@ -1,0 +1,312 @@
+"""Reads a chapter: a Markdown file in which each ``##`` section is a screen, with a ``script`` block.
+
+docs/course/chapters.md describes the format. A word in bold is being defined there.
+"""
+
+import codecs
+import re
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from raftkv.classroom.lecture import LECTURES
+from raftkv.classroom.site.challenge import KINDS_OF_MOVES
+from raftkv.classroom.site.cores import CORES
+from raftkv.classroom.site.goals import GOALS, OWN_GOALS
+from raftkv.errors import ConfigError
+
+CHAPTERS_DIRECTORY = Path(__file__).with_name("chapters")
+
+MAX_FILE_BYTES = 200_000
+"""A larger file is refused."""
+
+CHAPTER_KEYS = ("minutes", "exercises", "scenarios")
+CHALLENGE_KEYS = ("goal", "allow", "hint", "solution", "won", "rule", "saved")
+SCREEN_KEYS = ("core", "start", "correct start", "question", "right", "wrong", "step", *CHALLENGE_KEYS)
+REPEATED_KEYS = ("right", "wrong", "step", "hint")
+
+ARROW = "=>"
+"""Separates the two halves of a step, an answer or a goal."""
+
+DEFINITION = re.compile(r"\*\*([^*]+)\*\*")
+_FIELD = re.compile(r"([a-z][a-z ]*):\s*(.*)")
+
+
+class Step(NamedTuple):
+    """Moves that one click on Next plays, and their caption."""
+
+    moves: list[str]
+    caption: str
+
+
+class Choice(NamedTuple):
+    """An answer to a question, and the reply that the reader sees after choosing it."""
+
+    text: str
+    reply: str
+    is_right: bool
+
+
+class Task(NamedTuple):
+    """The part of a screen that makes it a challenge. ``check`` is a key of ``GOALS``."""
+
+    check: str
+    goal: str
+    allowed: list[str]
+    hints: list[str]
+    solution: list[str]
+    won: str
+    rule: str
+    saved: str
+    correct_start: list[str]
+
+
+class Screen(NamedTuple):
+    """One screen. Its texts are Markdown. ``place`` is the file and line of its heading."""
+
+    place: str
+    title: str
+    text: str
+    core: str
+    start: list[str]
+    question: str
+    choices: list[Choice]
+    steps: list[Step]
+    task: Task | None
+
+    @property
+    def texts(self) -> list[str]:
+        """Everything that the screen says below its title, in the order in which it is read."""
+        texts = [self.text, self.question]
+        texts += [text for choice in self.choices for text in (choice.text, choice.reply)]
+        texts += [step.caption for step in self.steps]
+        if self.task is not None:
+            texts += [self.task.goal, *self.task.hints, self.task.won, self.task.rule, self.task.saved]
+        return texts
+
+    @property
+    def definitions(self) -> dict[str, str]:
+        """The words that the screen defines, in lower case, each with the paragraph that does it."""
+        paragraphs = [one for text in self.texts for one in re.split(r"\n\n+|\n(?=- )", text)]
+        return {
+            " ".join(word.lower().split()): paragraph.removeprefix("- ")
+            for paragraph in paragraphs
+            for word in DEFINITION.findall(paragraph)
+        }
+
+
+class Chapter(NamedTuple):
+    """One chapter. ``name`` is its part of an address: the file's name without its number."""
+
+    name: str
+    title: str
+    summary: str
+    minutes: int
+    exercises: list[int]
+    scenarios: list[str]
+    screens: list[Screen]
+
+
+class _Field(NamedTuple):
+    place: str
+    key: str
+    value: str
+
+    def halves(self) -> tuple[str, str]:
+        left, arrow, right = self.value.partition(ARROW)
+        if not arrow or not right.strip():
+            raise ConfigError(f"{self.place}: `{self.key}:` needs two parts, with {ARROW} between them")
+        return left.strip(), right.strip()
+
+    def require(self, words: Iterable[str], known: Collection[str], choices: str = "") -> None:
+        for word in words:
+            if word not in known:
+                raise ConfigError(f"{self.place}: {word!r:.40} is unknown; use {choices or ', '.join(known)}")
+
+    def numbers(self) -> list[int]:
+        if not re.fullmatch(r"[0-9]{1,4}([ ,]+[0-9]{1,4})*|", self.value):
+            raise ConfigError(f"{self.place}: `{self.key}:` takes whole numbers")
+        return [int(word) for word in self.words()]
+
+    def words(self) -> list[str]:
+        return self.value.replace(",", " ").split()
+
+
+class _Section:
+    """A heading, the text below it, and the fields of its script."""
+
+    def __init__(self, place: str, title: str, keys: Sequence[str]) -> None:
+        self.place = place
+        self.title = title
+        self.lines: list[str] = []
+        self._keys = keys
+        self._fields: list[_Field] = []
+
+    @property
+    def text(self) -> str:
+        return "\n".join(self.lines).strip()
+
+    def add_script_line(self, place: str, line: str) -> None:
+        if not line.strip():
+            return
+        if line[0].isspace() and self._fields:
+            last = self._fields.pop()
+            self._fields.append(last._replace(value=f"{last.value} {line.strip()}".strip()))
+            return
+        found = _FIELD.fullmatch(line.strip())
+        if not found:
+            raise ConfigError(f"{place}: expected `key: value`; indent a line that continues the one above")
+        field = _Field(place, found[1], found[2])
+        if field.key in SCREEN_KEYS and field.key not in self._keys:
+            raise ConfigError(f"{place}: `{field.key}:` belongs to a screen; put `## Its title` above it")
+        field.require([field.key], self._keys)
+        if field.key not in REPEATED_KEYS and self.all(field.key):
+            raise ConfigError(f"{place}: this section already has `{field.key}:`; remove one of them")
+        self._fields.append(field)
+
+    def all(self, *keys: str) -> list[_Field]:
+        return [field for field in self._fields if field.key in keys]
+
+    def __getitem__(self, key: str) -> _Field:
+        """Return the first field with this key, or an empty one."""
+        fields = self.all(key)
+        return fields[0] if fields else _Field(self.place, key, "")
+
+
+def read_chapters(directory: Path = CHAPTERS_DIRECTORY) -> list[Chapter]:
+    """Return the chapters in a directory, in the order of the numbers in their files' names.
+
+    Raises ConfigError.
+    """
+    files = [file for file in directory.glob("*.md") if not file.name.startswith(".")]
+    if not files:
+        raise ConfigError(f"{directory} has no chapters: they are files with names such as 01-copies.md")
+    chapters: dict[str, Chapter] = {}
+    for file in sorted(files, key=_order):
+        chapter = _read_chapter(file)
+        if chapter.name in chapters:
+            raise ConfigError(f"{file}: another chapter is also called {chapter.name}; rename one file")
+        chapters[chapter.name] = chapter
+    return list(chapters.values())
+
+
+def unknown_words(chapters: Sequence[Chapter], screen: Screen) -> list[str]:
+    """Return the words that only screens after this one define."""
+    screens = [one for chapter in chapters for one in chapter.screens]
+    count = screens.index(screen) + 1
+    known = {word for one in screens[:count] for word in one.definitions}
+    return sorted({word for one in screens[count:] for word in one.definitions} - known)
+
+
+def _order(file: Path) -> tuple[float, str]:
+    number = re.match(r"[0-9]+", file.name)
+    return int(number[0]) if number else float("inf"), file.name
+
+
+def _read_chapter(file: Path) -> Chapter:
+    head, *sections = _sections(file)
+    if not sections:
+        raise ConfigError(f"{file}: a chapter needs a screen, which begins with `## Its title`")
+    head["scenarios"].require(head["scenarios"].words(), LECTURES)
+    screens: list[Screen] = []
+    for section in sections:
+        screens.append(_screen(section, screens[-1] if screens else None))
+    name = re.sub(r"\W+", "-", file.stem.lower().lstrip("0123456789")).strip("-") or file.stem
+    minutes = sum(head["minutes"].numbers())
+    exercises = head["exercises"].numbers()
+    scenarios = head["scenarios"].words()
+    return Chapter(name, head.title, head.text, minutes, exercises, scenarios, screens)
+
+
+def _lines(file: Path) -> list[str]:
+    try:
+        if file.stat().st_size > MAX_FILE_BYTES:
+            raise ConfigError(f"{file}: a chapter has at most {MAX_FILE_BYTES} bytes; split it")
+        data = file.read_bytes()
+        is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+        return data.decode("utf-16" if is_utf16 else "utf-8-sig").splitlines()
+    except UnicodeDecodeError as error:
+        raise ConfigError(f"{file}: byte {error.start} is not UTF-8; save the file as UTF-8") from error
+    except OSError as error:
+        raise ConfigError(f"cannot read {file}: {error.strerror}") from error
+
+
+def _sections(file: Path) -> list[_Section]:
+    lines = ((f"{file}:{number}", line.rstrip()) for number, line in enumerate(_lines(file), 1))
+    place, heading = next(((place, line) for place, line in lines if line), (f"{file}:1", ""))
+    if not re.match(r"#\s", heading):
+        raise ConfigError(f"{place}: a chapter must begin with `# Its title`")
+    sections = [_Section(place, heading[2:].strip(), CHAPTER_KEYS)]
+    open_fence, fence_place = "", ""
+    for place, line in lines:
+        if line.startswith("```"):
+            if "```script" not in (line, open_fence):
+                sections[-1].lines.append(line)
+            open_fence = "" if open_fence else line
+            fence_place = place
+        elif open_fence == "```script":
+            sections[-1].add_script_line(place, line)
+        elif re.match(r"##\s", line) and not open_fence:
+            sections.append(_Section(place, line[3:].strip(), SCREEN_KEYS))
+        else:
+            sections[-1].lines.append(line)
+    if open_fence:
+        raise ConfigError(f"{fence_place}: this block is not closed; end it with a line of three backticks")
+    return sections
+
+
+def _screen(section: _Section, previous: Screen | None) -> Screen:
+    """Return a screen. Without ``start``, it continues from the end of the previous one's steps."""
+    start = list(_moves(section["start"]))
+    core = section["core"].value
+    if not start:
+        if previous is None:
+            raise ConfigError(f"{section.place}: the first screen needs `start: cluster 3 chance 1` or so")
+        start = [*previous.start, *(move for step in previous.steps for move in step.moves)]
+        core = core or previous.core
+    core = core or "paper"
+    section["core"].require([core], CORES)
+    choices = [Choice(*field.halves(), field.key == "right") for field in section.all("right", "wrong")]
+    question = section["question"].value
+    if (question or choices) and not (question and section.all("right")):
+        raise ConfigError(f"{section.place}: a question needs both `question:` and `right:`")
+    steps = []
+    for field in section.all("step"):
+        moves, caption = field.halves()
+        steps.append(Step(list(_moves(field._replace(value=moves))), caption))
+    task = _task(section, start) if section.all(*CHALLENGE_KEYS) else None
+    return Screen(section.place, section.title, section.text, core, start, question, choices, steps, task)
+
+
+def _task(section: _Section, start: list[str]) -> Task:
+    if section.all("step", "question"):
+        raise ConfigError(f"{section.place}: a challenge cannot have steps or a question; split the screen")
+    for key in CHALLENGE_KEYS:
+        if not section[key].value:
+            raise ConfigError(f"{section.place}: a challenge needs `{key}:`")
+    check, goal = section["goal"].halves()
+    section["goal"].require([check], GOALS, f"the name of an invariant, or {', '.join(OWN_GOALS)}")
+    section["allow"].require(section["allow"].words(), KINDS_OF_MOVES)
+    return Task(
+        check=check,
+        goal=goal,
+        allowed=section["allow"].words(),
+        hints=[field.value for field in section.all("hint")],
+        solution=list(_moves(section["solution"])),
+        won=section["won"].value,
+        rule=section["rule"].value,
+        saved=section["saved"].value,
+        correct_start=list(_moves(section["correct start"])) or start,
+    )
+
+
+def _moves(field: _Field) -> Iterator[str]:
+    """Yield the moves between semicolons. ``scenario NAME 3`` stands for a guided scenario's first steps."""
+    for move in field.value.split(";"):
+        match move.split():
+            case ["scenario", name, count] if count.isdecimal() and len(count) < 4:
+                field.require([name], LECTURES)
+                for commands in LECTURES[name].commands[: int(count)]:
+                    yield from commands
+            case [_, *_] as words:
+                yield " ".join(words)

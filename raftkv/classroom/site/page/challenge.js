@@ -1,0 +1,321 @@
+// A screen with a challenge. Python makes the reader's moves, offers the next ones, and judges the goal; an
+// "attempt" is its answer (`Attempt.result` in challenge.py). The solution was recorded, so it needs no Python.
+import { isPythonReady, python } from "./python.js";
+import { button, markup, notify } from "./widgets.js";
+
+const PAUSE_MILLISECONDS = 1300; // between two moves of the solution
+
+const kept = new Map(); // screen -> its attempt and number of hints, for a reader who comes back
+
+export class Challenge {
+  #screen;
+  #task;
+  #film;
+  #onChange;
+  #attempt; // on the flawed core
+  #shown; // the attempt that the film has: that one, or its repetition
+  #hints = 0;
+  #phase = "playing"; // or "showing" the solution, "won", "repeating", "saved" (paused there), or "repeated"
+  #isBusy = false; // waiting for Python
+  #generation = 0; // counts the reader's actions, so that a newer one cancels one that is still waiting
+
+  constructor(screen, film, onChange) {
+    this.#screen = screen;
+    this.#task = screen.task;
+    this.#film = film;
+    this.#onChange = onChange;
+  }
+
+  get next() {
+    const isOpen = ["playing", "showing"].includes(this.#phase);
+    return { label: isOpen ? "Skip" : "Next", isPrimary: this.#phase === "repeated" };
+  }
+
+  get canCut() {
+    return this.#task.challenge.allowed.includes("cut");
+  }
+
+  forward() {
+    return false;
+  }
+
+  backward() {
+    return false;
+  }
+
+  begin() {
+    const { attempt, hints } = kept.get(this.#screen) ?? { attempt: this.#task.start, hints: 0 };
+    this.#hints = hints;
+    this.#jumpTo(attempt);
+  }
+
+  end() {
+    this.#generation++;
+    kept.set(this.#screen, { attempt: this.#attempt, hints: this.#hints });
+  }
+
+  // Return the menu items of a server, a link or a message, or with "" those of the toolbar.
+  itemsFor(target) {
+    const canMove = this.#phase === "playing" && !this.#isBusy;
+    const source = this.#phase === "playing" || target ? this.#attempt : this.#task.start;
+    return source.offers
+      .filter((offer) => offer.target === target)
+      .map((offer) => ({
+        label: offer.label,
+        disabled: !canMove || !offer.is_possible,
+        action: () => {
+          if (canMove) this.#move(offer.move);
+        },
+      }));
+  }
+
+  // ---------------------------------------------------------------- actions
+
+  #load(attempt, position) {
+    this.#shown = attempt;
+    this.#film.markOf = (shown) => {
+      if (attempt.harm && shown === attempt.ends.at(-1)) return attempt.harm;
+      return shown === attempt.saved?.position ? { ...attempt.saved, sign: "\u2713" } : null;
+    };
+    this.#film.load(attempt.film, this.#screen.unknown, position);
+    this.onFrame(position);
+  }
+
+  #enter(phase) {
+    this.#phase = phase;
+    this.#write();
+  }
+
+  #jumpTo(attempt) {
+    this.#generation++;
+    this.#isBusy = false;
+    this.#attempt = attempt;
+    this.#phase = attempt.harm ? "won" : "playing";
+    this.#load(attempt, attempt.ends.at(-1));
+    this.#write();
+  }
+
+  // Call Python with these moves. Resolves to null if that fails, or if the reader has done something else meanwhile.
+  async #ask(name, moves) {
+    const generation = ++this.#generation;
+    this.#isBusy = true;
+    this.#write();
+    if (!isPythonReady()) {
+      at("learn-caption").replaceChildren(
+        make("span", "prompt", "One moment: your moves need Python, which is still loading."),
+      );
+    }
+    let result = null;
+    try {
+      result = await python(name, this.#task.challenge, moves);
+    } catch (error) {
+      notify(`The cluster cannot continue: ${error.message}`);
+    }
+    if (generation !== this.#generation) return null;
+    this.#isBusy = false;
+    if (!result) this.#write();
+    return result;
+  }
+
+  async #move(move) {
+    this.#film.skip();
+    const attempt = await this.#ask("attempt", [...this.#attempt.moves, move]);
+    if (!attempt) return;
+    this.#attempt = attempt;
+    this.#load(attempt, attempt.ends.at(-2));
+    this.#write();
+    const hasPlayed = await this.#film.playTo(attempt.ends.at(-1));
+    if (hasPlayed && attempt.harm) this.#enter("won");
+  }
+
+  async #undo() {
+    const moves = this.#attempt.moves.slice(0, -1);
+    const attempt = moves.length ? await this.#ask("attempt", moves) : this.#task.start;
+    if (attempt) this.#jumpTo(attempt);
+  }
+
+  async #showSolution() {
+    const { solution } = this.#task;
+    const generation = ++this.#generation;
+    this.#isBusy = false;
+    this.#attempt = solution;
+    this.#load(solution, 0);
+    this.#enter("showing");
+    for (const [turn, end] of solution.ends.slice(1).entries()) {
+      at("solution-clicks").children[turn].setAttribute("aria-current", "step");
+      await new Promise((resolve) => {
+        setTimeout(resolve, PAUSE_MILLISECONDS);
+      });
+      if (generation !== this.#generation || !(await this.#film.playTo(end))) return;
+      at("solution-clicks").children[turn].removeAttribute("aria-current");
+    }
+    this.#enter("won");
+  }
+
+  // Make the same moves on the correct core, and stop where its rule acts.
+  async #repeat() {
+    const { moves } = this.#attempt;
+    const isRecorded = moves.join() === this.#task.solution.moves.join();
+    const repetition = isRecorded ? this.#task.repetition : await this.#ask("repeat", moves);
+    if (!repetition) return;
+    this.#load(repetition, 0);
+    this.#enter("repeating");
+    if (!(await this.#film.playTo(repetition.saved.position))) return;
+    const isOver = repetition.saved.position === this.#film.lastPosition;
+    this.#enter(isOver ? "repeated" : "saved");
+  }
+
+  async #playRest() {
+    this.#enter("repeated");
+    await this.#film.playTo(this.#film.lastPosition);
+  }
+
+  // ---------------------------------------------------------------- text and buttons
+
+  // Say what the present move has done so far.
+  onFrame(position) {
+    if (!this.#shown || this.#film.frames[0] !== this.#shown.film.frames[0]) return;
+    const {
+      ends,
+      film: { frames },
+    } = this.#shown;
+    const turn = ends.findIndex((end) => end >= position);
+    if (turn <= 0) {
+      at("learn-caption").replaceChildren(
+        make(
+          "span",
+          "prompt",
+          this.#shown.saved ? "" : "Your move. Click a server, or use the buttons below.",
+        ),
+      );
+      return;
+    }
+    let text = frames[position].caption;
+    if (!text) {
+      if (this.#shown.moves[turn - 1] === "wait") text = "Time passes.";
+      else if (position === ends[turn]) text = "The messages arrive, and nothing changes.";
+    }
+    at("learn-caption").replaceChildren(make("span", "counter", `Move ${turn}`), make("span", "", text));
+  }
+
+  #write() {
+    const hadFocus = document.activeElement.closest("#learn-activity, #learn-moves")?.id;
+    const focusedLabel = document.activeElement.textContent.replace(/\d+$/, "");
+    const isRepetition = this.#shown.saved !== undefined;
+    at("screen-text").hidden = this.#phase !== "playing";
+    at("learn-cluster").dataset.mood = this.#phase;
+    at("learn-cluster").setAttribute("aria-busy", this.#isBusy);
+    at("flaw").textContent = isRepetition
+      ? "With the rule"
+      : this.#screen.flaw && `Flaw: ${this.#screen.flaw}`;
+    at("learn-activity").replaceChildren(...this.#panel());
+    at("learn-moves").replaceChildren(...this.#toolbar());
+    this.#onChange();
+
+    // The buttons are new, so the keyboard's focus moves to the one that has taken the old one's place.
+    const main = at("learn-activity").querySelector(".primary");
+    const buttons = hadFocus ? [...at(hadFocus).querySelectorAll("button")] : [];
+    const successor = main ?? buttons.find((one) => one.textContent.startsWith(focusedLabel));
+    successor?.focus({ preventScroll: true });
+    if (main) main.scrollIntoView({ block: "nearest" });
+  }
+
+  #toolbar() {
+    // A disabled button cannot keep the focus, so these only say that they are.
+    const tool = (label, action, disabled, kind) => {
+      const onClick = () => {
+        if (!disabled) action();
+      };
+      const found = button(label, onClick, kind);
+      found.setAttribute("aria-disabled", disabled);
+      return found;
+    };
+    const hasMoved = this.#attempt.moves.length > 0;
+    return [
+      ...this.itemsFor("").map(({ label, action, disabled }) => tool(label, action, disabled, "move")),
+      make("span", "grow"),
+      tool("Undo", () => this.#undo(), !hasMoved || this.#isBusy),
+      tool("Start over", () => this.#jumpTo(this.#task.start), !hasMoved && !this.#isBusy),
+    ];
+  }
+
+  #panel() {
+    const task = this.#task;
+    const box = (kind, title, html) =>
+      make("p", `box ${kind}`, make("strong", "", `${title} `), markup("span", "", html));
+    const actions = (...buttons) => make("p", "actions", ...buttons);
+    const goal = box("goal", "Your goal:", task.goal);
+    const rule = box("rule", "The missing rule:", task.rule);
+    switch (this.#phase) {
+      case "playing":
+        return [
+          goal,
+          ...task.hints
+            .slice(0, this.#hints)
+            .map((hint, position) => box("hint", `Hint ${position + 1}:`, hint)),
+          ...this.#wayOut(),
+          actions(...this.#helpButtons()),
+        ];
+      case "showing":
+        return [goal, this.#clicks()];
+      case "won": {
+        const isShown = this.#attempt === task.solution;
+        const onRepeat = () => {
+          if (!this.#isBusy) this.#repeat();
+        };
+        const repeat = actions(
+          button(`Repeat ${isShown ? "these" : "my"} moves with the rule`, onRepeat, "primary"),
+        );
+        if (isShown) return [this.#clicks(), box("won", "That breaks it.", task.won), rule, repeat];
+        return [box("won", "You broke it!", task.won), rule, repeat];
+      }
+      case "repeating":
+        return [rule, make("p", "", "The same moves again, with the rule in place\u2026")];
+      default: {
+        if (this.#shown.harm) return [rule, box("won", "These moves reach the goal even with the rule.", "")];
+        const moment = box(
+          "saved",
+          "Here the rule steps in.",
+          task.saved.replaceAll("{server}", this.#shown.saved.server || "the server"),
+        );
+        if (this.#phase === "saved") {
+          return [rule, moment, actions(button("Play the rest", () => this.#playRest(), "primary"))];
+        }
+        return [
+          rule,
+          moment,
+          make("p", "", "With the rule, the same moves do not reach the goal."),
+          actions(button("Watch again", () => this.#repeat())),
+        ];
+      }
+    }
+  }
+
+  // Some moves put the goal out of reach, and the picture does not show that.
+  #wayOut() {
+    const needed = this.#task.solution.moves.length;
+    if (this.#attempt.harm || this.#attempt.moves.length <= needed) return [];
+    const text = `Stuck? You can undo moves, or start over. From the start, ${needed} moves are enough.`;
+    return [make("p", "prompt", text)];
+  }
+
+  #helpButtons() {
+    const nextHint = () => {
+      this.#hints++;
+      this.#write();
+      at("learn-activity").lastChild.scrollIntoView({ block: "nearest" });
+    };
+    const hint = this.#hints < this.#task.hints.length ? [button("Hint", nextHint)] : [];
+    return [...hint, button("Show me", () => this.#showSolution())];
+  }
+
+  // Return the solution as a list of clicks.
+  #clicks() {
+    const items = this.#task.solution.clicks.map(({ target, label }) => {
+      const [, from, to] = /^(n\d)->(n\d)/.exec(target) ?? [];
+      const where = from ? `The message from ${from} to ${to}` : target;
+      return make("li", "", where ? `${where}: ${label}` : label);
+    });
+    return Object.assign(make("ol", "", ...items), { id: "solution-clicks" });
+  }
+}

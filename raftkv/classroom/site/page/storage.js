@@ -1,0 +1,39 @@
+// What the browser remembers. If its storage is full, a value goes to the tab's own storage, which outlasts a
+// reload. If that fails too, the value lasts as long as the page.
+
+// Sites on one host share the storage, so the keys have the site's path.
+const keyOf = (name) => `raftkv ${new URL(".", location.href).pathname} ${name}`;
+const inPageOnly = new Map();
+
+// Return the result of an access to a storage, or `otherwise` if the storage is blocked, full or damaged.
+function attempt(access, otherwise) {
+  try {
+    return access();
+  } catch {
+    return otherwise;
+  }
+}
+
+function write(storageName, key, value) {
+  return attempt(() => {
+    window[storageName].setItem(key, JSON.stringify(value));
+    return true;
+  }, false);
+}
+
+const read = (storageName, key) => attempt(() => JSON.parse(window[storageName].getItem(key)), null);
+
+export function recall(name) {
+  const key = keyOf(name);
+  return inPageOnly.get(key) ?? read("sessionStorage", key) ?? read("localStorage", key);
+}
+
+export function remember(name, value) {
+  const key = keyOf(name);
+  inPageOnly.delete(key);
+  if (write("localStorage", key, value)) attempt(() => sessionStorage.removeItem(key));
+  else if (!write("sessionStorage", key, value)) inPageOnly.set(key, value);
+}
+
+// Return whether closing the tab would lose a value.
+export const isAtRisk = (name) => inPageOnly.has(keyOf(name)) || read("sessionStorage", keyOf(name)) !== null;

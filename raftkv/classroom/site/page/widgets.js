@@ -1,0 +1,64 @@
+// Small parts that all views use: the notice, buttons, links, and the menu of a server or a message.
+
+export function notify(text) {
+  at("notice").hidden = !text;
+  at("notice-text").textContent = text;
+}
+
+export function button(label, action, kind = "") {
+  const found = make("button", kind, label);
+  found.addEventListener("click", action);
+  return found;
+}
+
+export const link = (address, ...children) => Object.assign(make("a", "", ...children), { href: address });
+
+// Return an element with HTML in it. Only the build's own texts may be passed here.
+export const markup = (name, kind, html) => Object.assign(make(name, kind), { innerHTML: html });
+
+// Return a sentence with links to the chapters that `isWanted` accepts, or nothing if there is none.
+export function chapterLinks(chapters, isWanted) {
+  const links = chapters
+    .filter(isWanted)
+    .map((chapter) =>
+      link(`#learn/${chapter.name}`, `chapter ${chapters.indexOf(chapter) + 1}, ${chapter.title}`),
+    );
+  return links.flatMap((one, position) => [position === 0 ? "Explained in " : " and ", one]);
+}
+
+// Return whether a key press is meant for the page, and not for a field or a dialog.
+export function isShortcut(event) {
+  const takers = event.key === " " ? "input, select, dialog, button, a, summary" : "input, select, dialog";
+  return !event.target.closest(takers) && !event.altKey && !event.ctrlKey && !event.metaKey;
+}
+
+// Open the menu beside `anchor`. `facts` are pairs of a name and a value. Each item has a `label` and an `action`,
+// and may be `disabled`.
+export function showMenu(anchor, { title, text = "", facts = [], items = [] }) {
+  const { right, top } = anchor.getBoundingClientRect();
+  const menu = at("menu");
+  at("menu-title").textContent = title;
+  at("menu-text").textContent = text;
+  at("menu-facts").replaceChildren(
+    ...facts.flatMap(([name, value]) => [make("dt", "", name), make("dd", "", value)]),
+  );
+  at("menu-items").replaceChildren(
+    ...items.map(({ label, action, disabled = false }) => {
+      const choose = () => {
+        action();
+        menu.close();
+      };
+      return Object.assign(button(label, choose), { disabled });
+    }),
+  );
+  menu.showModal();
+  at("menu-items").querySelector("button:enabled")?.focus();
+  menu.style.left = `${clamp(right + 6, 0, innerWidth - menu.offsetWidth - 6)}px`;
+  menu.style.top = `${clamp(top, 0, innerHeight - menu.offsetHeight - 6)}px`;
+}
+
+at("dismiss").addEventListener("click", () => notify(""));
+at("menu-close").addEventListener("click", () => at("menu").close());
+at("menu").addEventListener("pointerdown", (event) => {
+  if (event.target === at("menu")) at("menu").close();
+});

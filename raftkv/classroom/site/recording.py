@@ -1,0 +1,154 @@
+"""Runs the chapters' scripts while the site is built, so that the page can show them without Python.
+
+Only a reader's own moves in a challenge need Python. A script that does not work fails the build.
+"""
+
+from collections.abc import Sequence
+from typing import Any
+
+from markdown_it import MarkdownIt
+
+from raftkv.classroom.exercise import Lesson
+from raftkv.classroom.site.challenge import Attempt, Challenge, repetition
+from raftkv.classroom.site.chapter import Chapter, Screen, Task, unknown_words
+from raftkv.classroom.site.cores import CORES
+from raftkv.classroom.site.playground import Playground
+from raftkv.classroom.site.scene import Scene
+from raftkv.errors import ConfigError
+
+MARKDOWN = MarkdownIt("commonmark", {"html": False}).enable("table")
+
+DEMONSTRATION = (
+    "write",
+    "wait",
+    "write y=7",
+    "wait",
+    "crash n1",
+    "wait",
+    "write",
+    "wait",
+    "restart n1",
+    "wait",
+)
+"""The moves of the front page's cluster."""
+
+
+def record_chapters(chapters: Sequence[Chapter]) -> list[dict[str, Any]]:
+    """Return the chapters for the page, with their texts as HTML. Raises ConfigError."""
+    return [
+        {
+            "name": chapter.name,
+            "title": chapter.title,
+            "summary": MARKDOWN.renderInline(chapter.summary),
+            "minutes": chapter.minutes,
+            "exercises": chapter.exercises,
+            "scenarios": chapter.scenarios,
+            "screens": [_record_screen(one, unknown_words(chapters, one)) for one in chapter.screens],
+        }
+        for chapter in chapters
+    ]
+
+
+def challenge_of(screen: Screen, unknown: Sequence[str]) -> Challenge:
+    """Return a screen's challenge, without its texts."""
+    task = screen.task
+    assert task is not None, f"{screen.title} has no challenge"
+    return Challenge(screen.core, screen.start, task.correct_start, task.check, task.allowed, unknown)
+
+
+def _record_screen(screen: Screen, unknown: list[str]) -> dict[str, Any]:
+    inline = MARKDOWN.renderInline
+    recorded = {
+        "title": screen.title,
+        "text": MARKDOWN.render(screen.text),
+        "unknown": unknown,
+        "definitions": {word: inline(text) for word, text in screen.definitions.items()},
+        "flaw": CORES[screen.core].title if CORES[screen.core].correct else "",
+        "question": inline(screen.question),
+        "choices": [
+            {"text": inline(one.text), "reply": inline(one.reply), "isRight": one.is_right}
+            for one in screen.choices
+        ],
+    }
+    try:
+        if screen.task is None:
+            return recorded | _record_steps(screen, unknown)
+        return recorded | {"task": _record_task(screen.task, challenge_of(screen, unknown))}
+    except ConfigError as error:
+        raise ConfigError(f"{screen.place}: in the screen {screen.title!r}, {error}") from error
+
+
+def _record_steps(screen: Screen, unknown: list[str]) -> dict[str, Any]:
+    scene = Scene(screen.core, screen.start, unknown)
+    steps = []
+    for step in screen.steps:
+        for move in step.moves:
+            scene.require(move)
+        steps.append({"caption": MARKDOWN.renderInline(step.caption), "end": len(scene.shots) - 1})
+    return {"steps": steps, "film": scene.film()}
+
+
+def _record_task(task: Task, challenge: Challenge) -> dict[str, Any]:
+    solution = Attempt(challenge)
+    labels = []
+    for move in task.solution:
+        offers = {offer.move: offer for offer in solution.offers() if offer.is_possible}
+        if move not in offers:
+            raise ConfigError(f"the solution's move `{move}` is not among these: {'; '.join(offers)}")
+        labels.append({"target": offers[move].target, "label": offers[move].label})
+        solution.play(move)
+    if solution.harm is None:
+        raise ConfigError("the solution does not reach the goal")
+    repeated = repetition(challenge, task.solution)
+    if repeated["harm"] is not None:
+        raise ConfigError("the solution also reaches the goal on the correct core")
+    texts = {"goal": task.goal, "won": task.won, "rule": task.rule, "saved": task.saved}
+    return {key: MARKDOWN.renderInline(text) for key, text in texts.items()} | {
+        "hints": [MARKDOWN.renderInline(hint) for hint in task.hints],
+        "challenge": challenge._asdict(),
+        "start": Attempt(challenge).result(),
+        "solution": solution.result() | {"clicks": labels},
+        "repetition": repeated,
+    }
+
+
+def record_demonstration(chapters: Sequence[Chapter]) -> dict[str, Any]:
+    """Record the front page's run: writes, a crash of the leader, and its return."""
+    unknown = sorted({word for one in chapters for screen in one.screens for word in screen.definitions})
+    scene = Scene("paper", ["cluster 3 chance 2", "timeout n1", "wait"], unknown)
+    for move in DEMONSTRATION:
+        scene.require(move)
+    return {"film": scene.film(), "unknown": unknown}
+
+
+def record_trace(lesson: Lesson) -> dict[str, Any] | None:
+    """Return the run and the questions of an exercise that is answered without code, or else None.
+
+    The exercise's ``run.txt`` has the run's commands, and as comments the lines of the trace that no command
+    prints. Its stub has one line ``name = ...  # question`` for each of its ``QUESTIONS``.
+    """
+    script = lesson.folder / "run.txt"
+    if not script.exists():
+        return None
+    first, *commands = script.read_text(encoding="utf-8").splitlines()
+    playground = Playground(CORES["raftkv"], first.removeprefix("quietly "))
+    positions: list[int] = []  # for each line of the trace, the frame that shows it
+    for command in commands:
+        if command.startswith("#"):
+            positions.append(len(playground.script))
+        else:
+            playground.play(command)
+            positions += [len(playground.script) - 1] * len(playground.output)
+    stub = lesson.stub.read_text(encoding="utf-8")
+    questions = []
+    for question in lesson.package.QUESTIONS:
+        name = question.claim.name
+        assignment = next(line for line in stub.splitlines() if line.startswith(f"{name} ="))
+        _, _, text = assignment.partition("# ")
+        questions.append({"name": name, "text": text[0].upper() + text[1:], "choices": list(question.look)})
+    lines = zip(lesson.package.TRACE, positions, strict=True)
+    return {
+        "film": playground.update(),
+        "lines": [{"text": text, "position": position} for text, position in lines],
+        "questions": questions,
+    }

@@ -1,0 +1,299 @@
+"""The chapters of the site, natively: their words, their challenges, and the reader of their files."""
+
+import re
+import shutil
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from raftkv.classroom.exercise import lessons
+from raftkv.classroom.lecture import LECTURES
+from raftkv.classroom.site.challenge import MAX_MOVES, Attempt, repetition
+from raftkv.classroom.site.chapter import CHAPTERS_DIRECTORY, DEFINITION, read_chapters, unknown_words
+from raftkv.classroom.site.cores import CORES
+from raftkv.classroom.site.recording import challenge_of, record_chapters
+from raftkv.errors import ConfigError
+from raftkv.raft import Entry, EntryKind
+from tests import test_docs
+from tests.examples import scaled
+from tests.test_docs import checkout  # noqa: F401 (a fixture)
+
+CHAPTERS = read_chapters()
+SCREENS = [screen for chapter in CHAPTERS for screen in chapter.screens]
+CHALLENGES = {
+    f"{chapter.name}/{number}": screen
+    for chapter in CHAPTERS
+    for number, screen in enumerate(chapter.screens, 1)
+    if screen.task
+}
+
+UNPLANNED = {
+    "copies/3": "write; link n1 n2; link n1 n3; wait",
+    "majorities/2": "crash n1; write",
+    "repairing-logs/3": "isolate n1; write; write; crash n1; wait; reconnect n1; restart n1; wait",
+    "who-may-lead/2": "crash n2; write; restart n2; timeout n2",
+    "committing/3": "deliver all; crash n1; timeout n5; deliver all",
+    "years/5": "link n1 n3; wait",
+    "reads-and-retries/5": "pay; deliver n1->n2 1; isolate n1; timeout n2; wait; crash n1; retry; wait",
+}
+"""Ways to win that differ from a chapter's solution and hints."""
+
+
+# ---------------------------------------------------------------- words
+
+
+def glossary_terms():
+    """Return the terms of the manual's glossary that are about Raft and the store, in lower case."""
+    text = (Path(__file__).parents[2] / "docs" / "glossary.md").read_text(encoding="utf-8")
+    cells = re.findall(r"^\| ([^|]+) \|", text.partition("## Testing")[0], re.M)
+    terms = {term.strip("` ").lower() for cell in cells for term in cell.split(",")}
+    return terms - {"raftkv", "write", "progress", "core"}  # the chapters have these as ordinary words
+
+
+TERMS = glossary_terms() | {word for screen in SCREENS for word in screen.definitions}
+
+OTHER_FORMS = {
+    "applies": "appl(y|ies|ied)",
+    "candidate": "candidates?",
+    "committed": "(un)?commit(s|ted|ting)?",
+    "commit index": "commit ?index",
+    "configuration": "config(urations?)?",
+    "election": "elect(s|ed|ions?)?",
+    "entry": "entr(y|ies)",
+    "majority": "majorit(y|ies)",
+    "times out": "time[sd]? out",
+    "vote": "vot(e|es|ed|ing)",
+    "watch": "watches|a watch",
+}
+
+
+def uses(text, term):
+    return re.search(rf"\b({OTHER_FORMS.get(term, re.escape(term) + 's?')})\b", text, re.I)
+
+
+def undefined_in(text, screen):
+    """Return the terms in a text that neither this screen nor an earlier one defines."""
+    known = {word for one in SCREENS[: SCREENS.index(screen) + 1] for word in one.definitions}
+    text = re.sub(r"`[^`]*`", "", text)
+    for phrase in (word for word in known if " " in word):  # "log compaction" is not "compaction"
+        text = re.sub(re.escape(phrase), "", text, flags=re.I)
+    return sorted(term for term in TERMS - known if uses(text, term))
+
+
+def test_no_term_is_used_before_the_screen_that_defines_it():
+    recorded = [screen for chapter in record_chapters(CHAPTERS) for screen in chapter["screens"]]
+    found = {}
+    for screen, recording in zip(SCREENS, recorded, strict=True):
+        texts = [screen.title, *screen.texts, recording["flaw"]]
+        runs = [recording["task"][key] for key in ("start", "solution", "repetition")] if screen.task else []
+        for run in runs or [recording]:
+            frames = run["film"]["frames"]
+            texts += [flight["says"] for frame in frames for flight in frame["flights"]]
+            texts += [offer["label"] for offer in run.get("offers", [])]
+            texts += [line for frame in frames for line in frame["news"] if runs]
+        if terms := undefined_in(" ".join(" ".join(texts).split()), screen):
+            found[screen.place] = terms
+    assert found == {}
+
+
+def test_a_term_that_comes_too_early_is_noticed():
+    text = "A voter's matchIndex, in two terms. The log is uncommitted."
+    assert undefined_in(text, SCREENS[0]) == ["committed", "matchindex", "term", "voter"]
+
+
+def test_each_word_is_defined_once():
+    words = [word.lower() for screen in SCREENS for text in screen.texts for word in DEFINITION.findall(text)]
+    assert len(words) == len(set(words))
+
+
+def test_the_path_reaches_every_exercise_scenario_and_flaw():
+    assert {number for chapter in CHAPTERS for number in chapter.exercises} == set(lessons())
+    assert {name for chapter in CHAPTERS for name in chapter.scenarios} == set(LECTURES)
+    assert {screen.core for screen in SCREENS} == set(CORES)
+    assert all(any(screen.question for screen in chapter.screens) for chapter in CHAPTERS)
+
+
+@pytest.mark.e2e
+def test_the_commands_of_the_last_chapter_run_as_shown(checkout, record_property):  # noqa: F811
+    test_docs.test_examples_run_as_documented(CHAPTERS_DIRECTORY / "12-etcd.md", checkout, record_property)
+
+
+# ---------------------------------------------------------------- challenges
+
+
+def challenge(address):
+    return challenge_of(CHALLENGES[address], unknown_words(CHAPTERS, CHALLENGES[address]))
+
+
+@pytest.mark.parametrize(
+    ("address", "turn", "server"),
+    [
+        ("one-server/3", 2, "n3"),
+        ("copies/3", 1, "n1"),
+        ("majorities/2", 2, "n1"),
+        ("elections/3", 3, "n3"),
+        ("timeouts/2", 2, "n2"),
+        ("repairing-logs/3", 5, "n1"),
+        ("who-may-lead/2", 4, "n1"),
+        ("committing/3", 1, "n1"),
+        ("crashes/2", 5, "n3"),
+        ("reads-and-retries/2", 4, "n1"),
+        ("reads-and-retries/5", 5, "n2"),
+        ("years/3", 3, "n1"),
+        ("years/5", 2, "n3"),
+    ],
+)
+def test_a_short_solution_wins_and_its_repetition_points_at_the_rule(address, turn, server):
+    solution = CHALLENGES[address].task.solution
+    assert len(solution) <= 8
+    assert Attempt(challenge(address), solution[:-1]).harm is None
+    assert Attempt(challenge(address), solution).harm is not None
+    repeated = repetition(challenge(address), solution)
+    assert repeated["harm"] is None
+    assert repeated["film"]["frames"][-1]["violations"] == []
+    assert repeated["ends"][turn - 1] < repeated["saved"]["position"] <= repeated["ends"][turn]
+    assert repeated["saved"]["server"] == server
+
+
+@pytest.mark.parametrize("address", UNPLANNED)
+def test_any_way_to_the_goal_counts(address):
+    attempt = Attempt(challenge(address))
+    for move in UNPLANNED[address].split("; "):
+        assert move in [offer.move for offer in attempt.offers() if offer.is_possible]
+        attempt.play(move)
+    assert attempt.harm is not None
+    repeated = repetition(challenge(address), attempt.moves)
+    assert repeated["harm"] is None
+    assert repeated["saved"]["server"]
+
+
+def test_the_rule_is_pointed_out_although_a_crash_has_made_the_two_runs_equal_again():
+    repeated = repetition(challenge("committing/3"), UNPLANNED["committing/3"].split("; "))
+    assert repeated["saved"] == {"position": repeated["ends"][1], "server": "n1", "index": 0}
+
+
+@pytest.mark.parametrize(
+    ("address", "moves", "expected"),
+    [
+        ("committing/3", UNPLANNED["committing/3"], "n5 wins the election for term 5. n2 and n3 delete x=1."),
+        ("repairing-logs/3", "isolate n1; write; wait; reconnect n1; wait", "n1 applies x=2."),
+        ("timeouts/2", "crash n1; wait", "n2 does not vote for n3, having voted already."),
+        ("crashes/2", "timeout n1; timeout n2; timeout n2; deliver n1->n2 1", "has an old term."),
+        (
+            "crashes/2",
+            "link n1 n2; timeout n1; deliver all; crash n3; restart n3; timeout n2; deliver all",
+            "n3 does not vote for n2, whose log is behind.",
+        ),
+    ],
+)
+def test_a_caption_says_what_decided_the_move(address, moves, expected):
+    attempt = Attempt(challenge(address), moves.split("; "))
+    assert expected in attempt.scene.shots[-1].frame["caption"]
+
+
+@pytest.mark.parametrize("address", CHALLENGES)
+def test_random_moves_never_stop_a_run_and_never_win_on_the_correct_core(address):
+    for seed in range(scaled(12)):
+        random, attempt = Random(seed), Attempt(challenge(address))
+        while attempt.harm is None and len(attempt.moves) < 12:
+            attempt.play(random.choice([offer.move for offer in attempt.offers() if offer.is_possible]))
+            assert not attempt.scene.playground.stopped, attempt.moves
+        news = " ".join(line for shot in attempt.scene.shots for line in shot.frame["news"])
+        assert undefined_in(news, CHALLENGES[address]) == [], attempt.moves
+        repeated = repetition(challenge(address), attempt.moves)
+        assert repeated["harm"] is None, attempt.moves
+        assert repeated["saved"]["server"] or attempt.harm is None, attempt.moves
+        assert repeated["film"]["frames"][-1]["violations"] == [], attempt.moves
+
+
+def test_a_fair_loss_of_leadership_does_not_count():
+    attempt = Attempt(challenge("years/5"), ["isolate n1", "wait", "reconnect n1", "wait"])
+    assert attempt.scene.moment.leaders != [1]
+    assert attempt.harm is None
+
+
+def test_an_endless_attempt_is_refused():
+    with pytest.raises(ConfigError, match="start over"):
+        Attempt(challenge("crashes/2"), ["link n1 n2"] * (MAX_MOVES + 1))
+
+
+def test_the_state_machine_sets_deletes_adds_and_skips_a_retry():
+    commands = ["y=1", "z=2", "y=", "x+5#1", "x+5#1", "x+5#2", "a"]
+    applied = [Entry(1, index, EntryKind.COMMAND, one.encode()) for index, one in enumerate(commands, 1)]
+    assert CORES["plain"].state_after(applied) == {"z": "2", "x": "10", "a": ""}
+    assert CORES["repeats-retries"].state_after(applied)["x"] == "15"
+
+
+# ---------------------------------------------------------------- a teacher's files
+
+COPIES = (CHAPTERS_DIRECTORY / "02-copies.md").read_text(encoding="utf-8")
+
+
+def test_chapters_can_be_reordered_and_left_out(tmp_path):
+    shutil.copy(CHAPTERS_DIRECTORY / "02-copies.md", tmp_path / "10 My copies.md")
+    shutil.copy(CHAPTERS_DIRECTORY / "09-crashes.md", tmp_path / "9-crashes.md")
+    (tmp_path / "._9-crashes.md").write_bytes(b"\0\5\26\7\xff")
+    crashes, copies = record_chapters(read_chapters(tmp_path))
+    assert (crashes["name"], copies["name"]) == ("crashes", "my-copies")
+    assert "leader" in crashes["screens"][0]["unknown"]
+    assert "term" not in crashes["screens"][0]["unknown"]  # no chapter defines it, so the picture shows it
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_file_from_windows_reads_like_a_clean_one(tmp_path, encoding):
+    (tmp_path / "copies.md").write_bytes(("\n" + COPIES).replace("\n", " \r\n").encode(encoding))
+    (chapter,) = read_chapters(tmp_path)
+    assert [one._replace(place="") for one in chapter.screens] == [
+        one._replace(place="") for one in CHAPTERS[1].screens
+    ]
+
+
+def test_a_no_break_space_after_a_heading_mark_or_a_key_is_a_space(tmp_path):
+    text = COPIES.replace("# ", "#\u00a0").replace("core: ", "core:\u00a0")
+    (tmp_path / "copies.md").write_text(text, encoding="utf-8")
+    (chapter,) = read_chapters(tmp_path)
+    assert [(one.title, one.core) for one in chapter.screens] == [
+        (one.title, one.core) for one in CHAPTERS[1].screens
+    ]
+
+
+def test_html_in_a_chapter_stays_text(tmp_path):
+    (tmp_path / "copies.md").write_text(COPIES.replace("The leader crashes.", "<img src=x>"))
+    assert "&lt;img" in record_chapters(read_chapters(tmp_path))[0]["screens"][1]["steps"][0]["caption"]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "error"),
+    [
+        ("# Copies", "Copies", ":1: a chapter must begin with"),
+        ("## One server", "##One server", "`start:` belongs to a screen"),
+        ("minutes: 7", "minutes: seven", ":6: `minutes:` takes whole numbers"),
+        ("minutes: 7", "scenarios: nothing", ":6: 'nothing' is unknown; use write,"),
+        ("minutes: 7", "minutes: 7\nminutes: 8", ":7: this section already has `minutes:`"),
+        ("step: write =>", "stp: write =>", r":\d+: 'stp' is unknown; use core,"),
+        ("step: write =>", "step: write", "needs two parts"),
+        ("step: write =>", "write =>", "expected `key: value`"),
+        ("step: write =>", "step: wrte =>", ":9: in the screen .*`wrte` is not a move"),
+        ("step: crash n1", "step: crash n7", "`crash n7` is not possible"),
+        ("step: crash n1", "step: isolate n7", "`isolate n7` is not possible"),
+        ("start: cluster 3 chance 1; timeout n1; wait\n", "", "the first screen needs `start:"),
+        ("start: cluster 3 chance 1;", "start:", "must begin with a command such as"),
+        ("right: It survives", "wrong: It survives", "a question needs both"),
+        ("core: answers-at-once", "core: quick", "'quick' is unknown; use raftkv,"),
+        ("core: answers-at-once", "core: paper", "the solution does not reach the goal"),
+        ("goal: answered_write_lost", "goal: lost", "use the name of an invariant, or"),
+        ("allow: write crash", "allow: write", "the solution's move `crash n1` is not among these"),
+        ("\nrule: The leader", "\nhint: The leader", "a challenge needs `rule:`"),
+        ("apply it too.\n```", "apply it too.", "this block is not closed"),
+        ("Lose a write", "x" * 200_000, "at most 200000 bytes"),
+        ("Lose a write", "Löse", "save the file as UTF-8"),
+    ],
+    ids=lambda value: value[:25],
+)
+def test_a_mistake_in_a_chapter_is_named_with_its_place(tmp_path, old, new, error):
+    assert old in COPIES
+    (tmp_path / "copies.md").write_bytes(COPIES.replace(old, new, 1).encode("latin-1"))
+    with pytest.raises(ConfigError, match=error) as raised:
+        record_chapters(read_chapters(tmp_path))
+    assert str(raised.value).startswith(str(tmp_path / "copies.md"))

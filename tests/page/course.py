@@ -1,0 +1,68 @@
+"""Page object for the course's site, and the check of its pictures."""
+
+from itertools import combinations
+
+from playwright.sync_api import expect
+
+SITE_PATH = "a class/raft"
+"""The site's path on its server. The keys of saved work contain it, also in the release fixtures."""
+
+START_MILLISECONDS = 300_000
+"""Timeout for a step that may have to wait until Python has started."""
+
+MEASURE_SERVERS = """(ring) => {
+    const box = (element) => element.getBoundingClientRect().toJSON();
+    return { frame: box(ring), servers: [...ring.querySelectorAll(".member .body")].map(box) };
+}"""
+
+
+def misplaced_servers(ring):
+    """Return what is wrong with a picture's servers: they must be inside its frame, and apart."""
+    measured = ring.evaluate(MEASURE_SERVERS)
+    frame, servers = measured["frame"], measured["servers"]
+    problems = [] if servers else ["there is no server"]
+    for number, server in enumerate(servers, 1):
+        margins = [server[side] - frame[side] for side in ("left", "top")]
+        margins += [frame[side] - server[side] for side in ("right", "bottom")]
+        if min(margins) < 0 or server["width"] < 40:
+            problems.append(f"server {number} at {server} is tiny or outside {frame}")
+    for one, other in combinations(servers, 2):
+        if abs(complex(one["x"] - other["x"], one["y"] - other["y"])) < one["width"] + 10:
+            problems.append(f"the servers at {one} and {other} touch")
+    return problems
+
+
+def assert_servers_apart(ring):
+    """Check a picture once the browser has painted it."""
+    ring.evaluate("() => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))")
+    assert misplaced_servers(ring) == []
+
+
+def visit(page, address):
+    page.evaluate(
+        """(address) => new Promise((done) => {
+            history.replaceState(null, "", "#leaving");
+            addEventListener("hashchange", () => done(), { once: true });
+            location.hash = address;
+        })""",
+        address,
+    )
+
+
+def click(page, name):
+    page.get_by_role("button", name=name, exact=True).click()
+
+
+def make_move(page, target, label):
+    """Make a move of a challenge with the mouse. ``target`` is as in an ``Offer``."""
+    cluster = page.locator("#learn-cluster")
+    if "->" in target:
+        source, destination = target.split()[0].split("->")
+        cluster.locator(f".packet[aria-label*='from {source} to {destination}'] circle").first.click()
+    elif "-" in target:
+        cluster.locator(f"[data-link={target}] .target").click()
+    elif target:
+        cluster.locator(f"[data-member={target}] .target").click()
+    if "-" not in target or "->" in target:
+        click(page, label)
+    expect(cluster).to_have_attribute("aria-busy", "false", timeout=START_MILLISECONDS)

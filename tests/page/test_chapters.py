@@ -1,0 +1,223 @@
+"""The chapters in a real browser, served under a path, with every other host blocked."""
+
+import re
+
+import pytest
+from axe_playwright_python.sync_playwright import Axe
+from playwright.sync_api import expect
+
+from raftkv.classroom.site.challenge import Attempt
+from raftkv.classroom.site.chapter import unknown_words
+from raftkv.classroom.site.recording import challenge_of
+from tests.classroom.test_chapters import CHALLENGES, CHAPTERS, UNPLANNED, undefined_in
+from tests.page.course import (
+    MEASURE_SERVERS,
+    START_MILLISECONDS,
+    assert_servers_apart,
+    click,
+    make_move,
+    misplaced_servers,
+    visit,
+)
+from tests.page.firefox import firefox
+from tests.page.tab import PROJECTOR, assert_on_first_screen, watch_errors
+
+pytestmark = pytest.mark.e2e
+
+PHONE = {"width": 390, "height": 800}
+
+WORDS_IN_THE_PICTURE = """() => [...document.querySelectorAll("#learn-cluster *, #menu[open] *")]
+    .map((one) => `${one.children.length ? "" : one.textContent} ${one.getAttribute("aria-label") ?? ""}`)
+    .join(" ")"""
+
+
+@pytest.fixture
+def page(course_page):
+    return course_page
+
+
+def win(page, address, moves):
+    """Open a challenge, and make these moves by clicks."""
+    screen = CHALLENGES[address]
+    attempt = Attempt(challenge_of(screen, unknown_words(CHAPTERS, screen)))
+    visit(page, f"learn/{address}")
+    page.get_by_role("button", name="Start over").click(force=True)
+    for move in moves:
+        expect(page.locator("#lesson .won")).to_have_count(0)
+        offer = next(offer for offer in attempt.offers() if offer.move == move)
+        make_move(page, offer.target, offer.label)
+        attempt.play(move)
+    expect(page.locator("#lesson .won")).to_contain_text("You broke it!")
+
+
+def repeat_in_vain(page):
+    click(page, "Repeat my moves with the rule")
+    expect(page.locator("#lesson .saved")).to_contain_text("Here the rule steps in.")
+    expect(page.locator("#learn-cluster .offender .status")).to_contain_text("✓")
+    if page.get_by_role("button", name="Play the rest").count():
+        click(page, "Play the rest")
+    expect(page.locator("#lesson")).to_contain_text("the same moves do not reach the goal")
+    assert_servers_apart(page.locator("#learn-cluster .members"))
+
+
+def test_next_leads_through_every_screen_and_each_picture_is_whole_and_uses_known_words(page):
+    visit(page, f"learn/{CHAPTERS[0].name}")
+    ring = page.locator("#learn-cluster .members")
+    too_early = []
+    for chapter in CHAPTERS:
+        for screen in chapter.screens:
+            expect(page.locator("#screen-title")).to_have_text(screen.title)
+            if screen.choices:
+                expect(page.locator("#learn-next")).to_be_disabled()
+                page.locator(".question button").first.press("Enter")
+            page.locator("#learn-cluster [data-member=n1]").press("Enter")
+            shown = page.evaluate(WORDS_IN_THE_PICTURE)
+            page.keyboard.press("Escape")
+            for _ in screen.steps:
+                page.keyboard.press("ArrowRight")
+                shown += page.evaluate(WORDS_IN_THE_PICTURE)
+            too_early += [(screen.place, word) for word in undefined_in(shown, screen)]
+            assert_servers_apart(ring)
+            assert_on_first_screen(page, "#learn-next", "#client")
+            page.keyboard.press("ArrowRight")
+        expect(page.locator("#screen-title")).to_have_text("What you found out")
+        expect(page.locator("#lesson a[href^='#write/']")).to_have_count(len(chapter.exercises))
+        page.keyboard.press("ArrowRight")
+    assert too_early == []
+    expect(page.locator("#write-view")).to_be_visible()
+    visit(page, "")
+    expect(page.locator("#path .done")).to_have_count(len(CHAPTERS))
+    assert_servers_apart(page.locator("#front-cluster .members"))
+
+
+@pytest.mark.parametrize("address", CHALLENGES)
+def test_challenge_is_won_by_clicks_and_the_same_moves_fail_on_the_correct_core(page, address):
+    win(page, address, CHALLENGES[address].task.solution)
+    assert_on_first_screen(page, "#lesson .primary")
+    repeat_in_vain(page)
+
+
+@pytest.mark.parametrize("address", ["copies/3", "repairing-logs/3", "committing/3"])
+def test_challenge_is_won_in_a_way_that_its_chapter_does_not_know(page, address):
+    win(page, address, UNPLANNED[address].split("; "))
+    repeat_in_vain(page)
+
+
+def test_challenge_has_hints_and_undo_and_can_be_played_by_keyboard(page):
+    visit(page, "learn/elections/3")
+    page.get_by_role("button", name="Start over").click(force=True)
+    for count in (1, 2):
+        click(page, "Hint")
+        expect(page.locator("#lesson .hint")).to_have_count(count)
+    candidates = page.locator("#learn-cluster .is-candidate")
+    for count, server in enumerate(("n3", "n2"), 1):
+        page.locator(f"#learn-cluster [data-member={server}]").press("Enter")
+        page.get_by_role("button", name="Time out").press("Enter")
+        expect(candidates).to_have_count(count, timeout=START_MILLISECONDS)
+    page.locator("#learn-cluster .members .packet").first.press("Enter")
+    expect(page.locator("#menu")).to_contain_text("Vote for me in term 2.")
+    page.keyboard.press("Escape")
+    page.get_by_role("button", name="Undo").press("Enter")
+    expect(candidates).to_have_count(1)
+    expect(page.get_by_role("button", name="Undo")).to_be_focused()
+    found = Axe().run(page, options={"resultTypes": ["violations"]})
+    assert found.violations_count == 0, found.generate_report()
+
+
+def test_reader_who_goes_wrong_gets_the_right_answer_and_a_way_out(page):
+    visit(page, "learn/copies/2")
+    click(page, "It is lost with n1")
+    expect(page.locator("#lesson .reply")).to_contain_text("n2 and n3 each have a copy")
+    visit(page, "learn/one-server/3")
+    page.get_by_role("button", name="Start over").click(force=True)
+    for label in ("Write x=2", "Write x=3", "Write x=4"):
+        expect(page.locator("#lesson")).not_to_contain_text("Stuck?")
+        make_move(page, "", label)
+    expect(page.locator("#lesson")).to_contain_text("2 moves are enough")
+
+
+def test_entries_of_five_servers_show_their_commands_on_a_phone(page):
+    page.set_viewport_size(PHONE)
+    visit(page, "learn/committing/2")
+    assert_servers_apart(page.locator("#learn-cluster .members"))
+    expect(page.locator("#learn-cluster .slot .label", has_text="x=1")).to_have_count(2)
+
+
+def test_last_screen_lists_all_rules(page):
+    visit(page, f"learn/{CHAPTERS[-1].name}/99")
+    rules = [screen.task.rule for screen in CHALLENGES.values()]
+    expect(page.locator("#lesson ul").last.locator("li")).to_have_text(rules)
+
+
+def test_chapter_and_exercise_lead_to_each_other(page):
+    visit(page, "learn/committing/99")
+    page.get_by_role("link", name="6. Advancing commitIndex").click()
+    page.get_by_role("link", name="chapter 8, When an entry is committed").click()
+    expect(page.locator("#screen-title")).to_have_text("Two unlucky leaders")
+    click(page, "Words so far")
+    expect(page.locator("#words-list")).to_contain_text("more than half of all servers")
+    expect(page.locator("#words-list")).not_to_contain_text("fsync")
+
+
+def test_first_chapter_needs_no_python_fits_a_phone_and_is_remembered(browser, course_url):
+    """This page also has the animations, which the shared one leaves out."""
+    context = browser.new_context(viewport=PHONE)
+    context.route("**/worker.js", lambda route: route.fulfill(body="", content_type="text/javascript"))
+    page = context.new_page()
+    errors = watch_errors(page)
+    page.goto(course_url)
+    page.get_by_role("link", name="Start with chapter 1").click()
+    for screen in CHAPTERS[0].screens:
+        expect(page.locator("#screen-title")).to_have_text(screen.title)
+        if screen.choices:
+            page.locator(".question button").last.click()
+        if screen.task:
+            click(page, "Show me")
+            click(page, "Repeat these moves with the rule")
+            expect(page.locator("#lesson .saved")).to_be_visible()
+        for _ in screen.steps:
+            page.click("#learn-next")
+        assert_servers_apart(page.locator("#learn-cluster .members"))
+        assert_on_first_screen(page, "#learn-next")
+        page.click("#learn-next")
+    page.click("#learn-next")
+    expect(page.locator("#chapter-title")).to_contain_text("Chapter 2")
+    expect(page.locator("body")).to_have_attribute("data-python", "loading")
+    page.goto(course_url)
+    expect(page.get_by_role("link", name="Continue chapter 2")).to_be_visible()
+    expect(page.locator("#path .done")).to_have_count(1)
+    context.close()
+    assert errors == []
+
+
+def test_first_chapter_runs_in_firefox(course_url, tmp_path):
+    class Ring:
+        """The part of a locator that ``misplaced_servers`` uses."""
+
+        def evaluate(self, _):
+            return browser.evaluate(f"({MEASURE_SERVERS})(document.querySelector('#learn-cluster .members'))")
+
+    def press(label):
+        browser.click(f"//button[starts-with(., '{label}') and not(@disabled or @aria-disabled='true')]")
+
+    with firefox(tmp_path, int(re.search(r":(\d+)/", course_url)[1])) as browser:
+        browser.send("WebDriver:SetWindowRect", width=PROJECTOR["width"], height=PROJECTOR["height"] + 100)
+        browser.send("WebDriver:Navigate", url=course_url)
+        browser.click("//ol[@id='path']//a")
+        for screen in CHAPTERS[0].screens:
+            browser.find(f"//h2[@id='screen-title' and .='{screen.title}']")
+            if screen.choices:
+                browser.click("//div[contains(@class, 'question')]/button")
+            if screen.task:
+                press("Write x=2")  # which the recorded solution does not do, so Python repeats these moves
+                browser.find("//ul[@id='requests']/li[2][@class='answered']")
+                browser.click("//div[@id='learn-cluster']//*[@data-member='n1']/*[@class='target']")
+                press("Crash")
+                press("Write x=3")
+                press("Repeat my moves")
+                browser.find("//p[contains(., 'has its own copy of the log')]")
+            for _ in screen.steps:
+                browser.click("//button[@id='learn-next']")
+            assert misplaced_servers(Ring()) == []
+            browser.click("//button[@id='learn-next']")
+        browser.find("//h2[.='What you found out']")
