@@ -172,9 +172,11 @@ def no_endless_call(path: Path, longest_wait: float = MAX_CALL_SECONDS) -> Itera
 
     If the call keeps catching the exception, the whole process is killed.
     """
-    ticks, caught = 4, 0
+    ticks = 4  # a call is endless if this many ticks in a row find it running
+    caught = 0
 
     def watch(calls: list[FrameType | None], frame: FrameType | None) -> bool:
+        """Handle a tick. ``calls`` has the student's call that each of the last ticks found, or None."""
         nonlocal caught
         del calls[0]
         calls.append(_outermost(frame, str(path)))

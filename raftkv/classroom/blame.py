@@ -53,7 +53,9 @@ class Blame:
 
     def __init__(self, path: Path, field: str, method: str = "") -> None:
         self._returns = method if field in RETURNED else ""
-        self._file, self._name, self._field = str(path), path.name, field
+        self._file = str(path)
+        self._name = path.name
+        self._field = field
         self._frames: list[FrameType] = []
         self._subject: Any = None
         self._value = self._line = self.place = ""
@@ -91,9 +93,13 @@ class Blame:
         return self._on_line
 
     def _read(self) -> str:
-        attribute = ATTRIBUTES.get(self._field, "")
-        if attribute and hasattr(self._subject, "_emit") and hasattr(self._subject, attribute):
+        """Return the field's present value as text, or its last known one if it cannot be read now."""
+        attribute = ATTRIBUTES.get(self._field)
+        if attribute is None:
+            return ""
+        has_our_base_class = hasattr(self._subject, "_emit")
+        if has_our_base_class and hasattr(self._subject, attribute):
             return repr(getattr(self._subject, attribute))
         with suppress(Exception):  # a core is not consistent between two of its lines
-            return repr(look(self._subject.status())[self._field]) if attribute else ""
+            return repr(look(self._subject.status())[self._field])
         return self._value

@@ -1,9 +1,9 @@
 """The failure report (``Card``) that a student sees for a wrong answer.
 
 A report says what was expected and what happened, names the violated property with its section in the paper
-and the thesis, and points at the student's line. Then it shows the smallest state in which the answer is
-wrong, a run of a cluster, or both. It is plain data. ``text`` renders it for a terminal and
-``raftkv.classroom.page`` as HTML.
+and the thesis, and points at the student's line. Then it shows the smallest case: a state in which the answer
+is wrong, or else a short run. ``text`` ends there. The harm that a wrong state does in a cluster, and the
+counts of cases, are only in ``parts_of`` (``learn step``) and in ``raftkv.classroom.page`` (``learn show``).
 """
 
 import re
@@ -75,6 +75,8 @@ class Card(NamedTuple):
     harm: "Card | None" = None
     """For a report with a state and steps: what the steps violate."""
     progress: tuple[Progress, ...] = ()
+    seed: int | None = None
+    """The seed of the random script that failed, if one did. A check that starts from it fails again."""
 
     @property
     def line(self) -> int | None:
@@ -90,31 +92,40 @@ class Card(NamedTuple):
 
 
 def text(card: Card) -> str:
-    """Render a report for a terminal, in about ``MAX_LINES`` lines at most."""
-    head, tail = list(_head(card)), list(_tail(card))
-    return "\n".join([*head, *_folded(card.steps, MAX_LINES - len(head) - len(tail)), *tail]) + "\n"
+    """Render what a student needs to act on a report, in about ``MAX_LINES`` lines at most."""
+    lines = list(_head(card))
+    if card.steps and not card.state:
+        end = ["     ^ the check fails here", *(f"  {line}" for line in card.logs)]
+        lines.append("")
+        lines += _folded(card.steps, room=MAX_LINES - len(lines) - len(end))
+        lines += end
+    return "\n".join(lines) + "\n"
 
 
 def parts_of(card: Card) -> list[str]:
     """Render a whole report in parts: the head, each step, and the end."""
-    parts = [_head(card), *(_step_lines(*one) for one in enumerate(card.steps, 1)), _tail(card)]
-    return [part for part in map("\n".join, parts) if part]
+    head = list(_head(card))
+    if card.steps:
+        head.append("")
+    if card.harm is not None:
+        head.append(f"  The harm in a cluster ({card.harm.claim.name}): {card.harm.detail}")
+    steps = [_step_lines(number, step) for number, step in enumerate(card.steps, 1)]
+    parts = ["\n".join(lines) for lines in (head, *steps, _tail(card))]
+    return [part for part in parts if part]
 
 
 def summary(progress: Sequence[Progress]) -> str:
-    """Say how many cases passed, in all and for each method or stage."""
-
-    def count(one: Progress) -> str:
-        if not one.ran:
-            return "not run yet"
-        return "done" if one.passed == one.total else f"{one.passed:,} of {one.total:,}"
-
-    passed, total = sum(one.passed for one in progress), sum(one.total for one in progress)
+    """Say how many cases passed, in all and for each method or stage that the check has reached."""
+    reached = [one for one in progress if one.ran]
+    passed = sum(one.passed for one in progress)
+    total = sum(one.total for one in progress)
     if passed == total:
         return f"Passed all {total:,} cases: {', '.join(f'{one.name} {one.total:,}' for one in progress)}."
-    return (
-        f"Passed {passed:,} of {total:,} cases: {', '.join(f'{one.name} {count(one)}' for one in progress)}."
-    )
+    counts = [
+        f"{one.name} done" if one.passed == one.total else f"{one.name} {one.passed:,} of {one.total:,}"
+        for one in reached
+    ]
+    return f"Passed {passed:,} of {sum(one.total for one in reached):,} cases so far: {', '.join(counts)}."
 
 
 def _head(card: Card) -> Iterator[str]:
@@ -131,17 +142,13 @@ def _head(card: Card) -> Iterator[str]:
             yield f"  Look at {card.place}."
     if card.state:
         yield from ("", "  The smallest case that fails:", *(f"    {line}" for line in card.state))
-    if card.steps:
-        yield ""
-    if card.harm is not None:
-        yield f"  The harm in a cluster ({card.harm.claim.name}): {card.harm.detail}"
 
 
 def _tail(card: Card) -> Iterator[str]:
     if card.steps:
-        yield "     ^ the check fails here" + f" ({card.origin})" * bool(card.origin)
+        yield "     ^ the check fails here"
         yield from (f"  {line}" for line in card.logs)
-    elif card.origin:
+    if card.origin:
         yield f"  ({card.origin})"
     if card.progress:
         yield ""
@@ -158,20 +165,25 @@ def _step_lines(number: int, step: CardStep) -> Iterator[str]:
 
 def _folded(steps: Sequence[CardStep], room: int) -> list[str]:
     """Render the steps in ``room`` lines if possible, by listing only the commands of the earliest."""
-    lines: list[str] = []
     for count in range(len(steps)):
-        commands = "; ".join(step.command for step in steps[:count])
-        indent = f"  {f'1-{count}' if count > 1 else ' 1'} "
-        lines = textwrap.wrap(commands, WIDTH, initial_indent=indent, subsequent_indent=" " * len(indent))
-        start = len(lines)
-        lines += (line for one in enumerate(steps[count:], count + 1) for line in _step_lines(*one))
+        lines = _commands_only(steps[:count])
+        for number, step in enumerate(steps[count:], count + 1):
+            lines += _step_lines(number, step)
         if len(lines) <= room:
             return lines
-        if count == len(steps) - 1:
-            events = steps[-1].lines
-            keep = max(LAST_STEP_LINES, len(events) - (len(lines) - room) - 1)
-            if len(events) > keep + 1:
-                lines[start + 1 : start + 1 + len(events) - keep] = [
-                    f"       ... {len(events) - keep} more lines"
-                ]
-    return lines
+
+    # Even the last step alone is too long, so a note replaces its first events.
+    earlier = _commands_only(steps[:-1])
+    heading, *details = _step_lines(len(steps), steps[-1])
+    excess = len(earlier) + 1 + len(details) - room
+    hidden = min(excess + 1, len(steps[-1].lines) - LAST_STEP_LINES)
+    if hidden > 1:
+        details[:hidden] = [f"       ... {hidden} more lines"]
+    return [*earlier, heading, *details]
+
+
+def _commands_only(steps: Sequence[CardStep]) -> list[str]:
+    """Render the first steps of a run as one paragraph, without their effects."""
+    label = f"  1-{len(steps)} " if len(steps) > 1 else "   1 "
+    commands = "; ".join(step.command for step in steps)
+    return textwrap.wrap(commands, WIDTH, initial_indent=label, subsequent_indent=" " * len(label))

@@ -65,8 +65,17 @@ CLAIMS = {
     claim.name: claim
     for claim in (
         *map(claim_of, RULES),
-        *(LOADS, WRITTEN, RIGHT_TYPE, NO_EXCEPTION, RETURNS, PURE, REPEATABLE, NO_BREAKPOINT, PROGRESS),
-        *(VALID_VALUES, NO_VERDICT),
+        LOADS,
+        WRITTEN,
+        RIGHT_TYPE,
+        NO_EXCEPTION,
+        RETURNS,
+        PURE,
+        REPEATABLE,
+        NO_BREAKPOINT,
+        PROGRESS,
+        VALID_VALUES,
+        NO_VERDICT,
     )
 }
 """The properties that all exercises share, by name."""

@@ -47,7 +47,9 @@ class CoreRules(ScriptCheck):
         return CoreStage(code, begin, silent=silent)
 
     def begin(self, seed: int) -> str:
-        size, disks = (3, 5, 3, 4)[seed % 4], " slow disks" if seed % 3 else ""
+        sizes = (3, 5, 3, 4)
+        size = sizes[seed % len(sizes)]
+        disks = "" if seed % 3 == 0 else " slow disks"
         return f"cluster {size}{disks} chance {seed}"
 
     def draw(self, rng: Random, stage: Stage) -> Iterator[str]:

@@ -106,8 +106,11 @@ def simpler(command: str, script: Script) -> list[str]:
     match verb, len(words):
         case "cluster", _:
             size = Setup.parse(command).size
-            fewer = [Setup(count) for count in range(2, size)]
-            return list(map(str, [*fewer, Setup(size), Setup(size, slow_disks=True)] if words[1:] else fewer))
+            setups = [Setup(count) for count in range(2, size)]
+            has_options = len(words) > 1
+            if has_options:
+                setups += [Setup(size), Setup(size, slow_disks=True)]
+            return [str(setup) for setup in setups]
         case "deliver", 0:
             nodes = range(1, min(Setup.parse(script[0]).size, 3) + 1)
             return [f"deliver n{one}->n{other}" for one in nodes for other in nodes if one != other]

@@ -13,10 +13,25 @@ from raftkv.classroom.core_stage import CoreStage
 from raftkv.classroom.exercise import Lesson
 from raftkv.classroom.script import EXPECT, Broken
 from raftkv.classroom.script_check import checks_of
+from raftkv.lab.invariants.rules import RuleViolated
 from raftkv.lab.rafttest.cluster import Impossible
 from raftkv.lab.sim.report.script_timeline import ScriptTimeline
 from raftkv.viewer import Document
 from raftkv.viewer.text import failure_logs, states_after
+
+ABOUT_AN_ENTRY = frozenset(
+    {
+        "leader_appends_only",
+        "log_matching",
+        "committed_stays",
+        "committed_is_the_same",
+        "commit_own_term",
+        "committed_is_on_majority",
+        "acknowledged_is_durable",
+        "change_waits_for_own_term",
+    }
+)
+"""The invariants that one entry violates. Only their reports mark an entry."""
 
 
 def is_about_a_cluster(card: Card) -> bool:
@@ -32,19 +47,33 @@ def drawings(lesson: Lesson, answer: Answer, card: Card) -> tuple[Document, ...]
     found = [check for check in checks_of(lesson).values() if isinstance(check, CoreRules)]
     if not found or not is_about_a_cluster(card):
         return ()
-    check, code = found[0], found[0].code_of(answer)
+    check = found[0]
+    code = check.code_of(answer)
     assert not isinstance(code, Card), "the answer loaded, since the report has steps"
     with no_endless_call(answer.path), redirect_stdout(StringIO()):  # the report already has what it prints
         yours, error = _record(check, code, card)
     if card.claim.section != CONTRACT and not isinstance(error, Broken | None):
         return ()  # the recording failed where the check did not, so it would show another state
-    own = _record(check, check.own, card)[0].document("reference implementation", [], None)
-    card = card.harm._replace(place=card.place) if card.harm else card  # what the steps show
-    failure = {"step": yours.chapters[-1]["step"], "check": card.claim.name, "rule": card.claim.text}
-    failure |= {"source": cite(card.claim.section), "detail": card.detail, "place": card.place}
+    reference, _ = _record(check, check.own, card)
+    own = reference.document("reference implementation", [], None)
+    if card.harm is not None:  # the steps show the harm, and not the failing state
+        card = card.harm._replace(place=card.place)
+    failure = {
+        "step": yours.chapters[-1]["step"],
+        "check": card.claim.name,
+        "rule": card.claim.text,
+        "source": cite(card.claim.section),
+        "detail": card.detail,
+        "place": card.place,
+    }
     document = yours.document("your code", [], failure)
     member = re.match(r"n\d+(?=: )", card.detail)
-    failure |= yours.locate(member[0], card.detail) if member else _first_difference(document, own)
+    if isinstance(error, Broken) and isinstance(error.__context__, RuleViolated):
+        failure |= yours.locate(error.__context__.violation)
+    elif member:
+        failure["lane"] = document["lanes"].index(member[0])
+    if "index" in failure and not _is_offending(document, failure, error):
+        del failure["index"]
     return document, own
 
 
@@ -68,14 +97,12 @@ def _record(check: CoreRules, code: Any, card: Card) -> tuple[ScriptTimeline, Ba
     return timeline, None
 
 
-def _first_difference(yours: Document, own: Document) -> dict[str, int]:
-    """Locate the first entry whose term or commitment differs between the ends of two runs, if any."""
-    ends = (states_after(one, len(one["steps"])) for one in (yours, own))
-    for lane, (mine, right) in enumerate(zip(*ends, strict=False)):
-        for index in range(max(mine["first"], right["first"]), max(mine["last"], right["last"]) + 1):
-            if len({(one["terms"].get(index), index <= one["commit"]) for one in (mine, right)}) > 1:
-                return {"lane": lane, "index": index}
-    return {}
+def _is_offending(document: Document, failure: dict[str, Any], error: BaseException | None) -> bool:
+    """Return whether a failure is about the entry at its index, and the blamed server has that entry."""
+    if not isinstance(error, Broken) or error.claim.name not in ABOUT_AN_ENTRY:
+        return False
+    state = states_after(document, failure["step"])[failure["lane"]]
+    return failure["index"] in state["terms"]
 
 
 def _run_command(stage: CoreStage, command: str) -> BaseException | None:

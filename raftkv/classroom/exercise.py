@@ -133,7 +133,11 @@ class Lesson(NamedTuple):
         return tuple(self._under("Hint "))
 
     def hints_on(self, method: str) -> tuple[str, ...]:
-        """Return the hints, each reduced to its list items that start by naming ``method``, if it has any."""
+        """Return the hints about one method.
+
+        A hint may have a list item for each method, which starts with the method's name. Only the items of
+        ``method`` are kept. A hint without such an item is returned whole.
+        """
 
         def about(hint: str) -> str:
             items = (item.strip() for item in re.split(r"^- ", hint, flags=re.M)[1:])

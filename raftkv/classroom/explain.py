@@ -37,7 +37,8 @@ def card_of(failure: Failure, yours: MakeStage, own_code: MakeStage, answer: Pat
         steps[diverges] = steps[diverges]._replace(instead=_difference(steps[diverges], own[diverges]))
         place = places[diverges]
     place = failure.place or _assignment(failure, yours, answer) or place or _last(places) or answer.name
-    detail, expected = plainer(failure.detail), plainer(failure.expected)
+    detail = plainer(failure.detail)
+    expected = plainer(failure.expected)
     return Card(failure.claim, detail, place, with_cause(steps, failure), origin, expected=expected)
 
 
@@ -52,7 +53,8 @@ def _assignment(failure: Failure, yours: MakeStage, answer: Path) -> str:
     """Return the line that last changed the value which an invariant is about, in the failing step, or ""."""
     if not (field := failure.field or field_of(failure.claim.name)):
         return ""
-    blame, places = Blame(answer, field), list[str]()
+    blame = Blame(answer, field)
+    places: list[str] = []
 
     def on_command(command: str, lines: list[str]) -> None:
         places.append(blame.place)
@@ -84,9 +86,8 @@ def _steps(
     def on_command(command: str, lines: list[str]) -> None:
         events = list(_events_of(line for line in lines if not _is_routine(line)))
         prints = [Line(f"printed: {line}", is_code=True) for line in printed.getvalue().splitlines()]
-        steps.append(
-            CardStep(command, (*(one for one in events if " returned None" not in one.text), *prints))
-        )
+        shown = [one for one in events if " returned None" not in one.text]
+        steps.append(CardStep(command, (*shown, *prints)))
         places.append(_deciding_place(events))
         watch.place = ""
         printed.seek(0)
@@ -108,12 +109,18 @@ def _events_of(lines: Iterable[str]) -> Iterator[Line]:
 
 
 def _deciding_place(lines: list[Line]) -> str:
-    """Return where the last call into the student's file returned a value, or else only the method."""
-    places = [""]
-    for line in (one.text for one in lines if one.is_code):
-        if found := re.match(r"(.*\.py)(:\d+)?( \w+) (?:returned (None)?|did not return)", line):
-            places.append(found[1] + ("" if found[4] else found[2] or "") + found[3])
-    return places[-1]
+    """Return the place of the last call into the student's file, as ``file.py:12 method``, or "".
+
+    If the call returned None, no line has decided anything, so the line number is left out.
+    """
+    for line in reversed(lines):
+        found = re.match(r"(.*\.py)(?::(\d+))? (\w+) (?:returned (None)?|did not return)", line.text)
+        if line.is_code and found:
+            file, number, method, returned_none = found.groups()
+            if returned_none or number is None:
+                return f"{file} {method}"
+            return f"{file}:{number} {method}"
+    return ""
 
 
 def _last(places: list[str]) -> str:
@@ -131,9 +138,9 @@ def _events(step: CardStep) -> tuple[str, ...]:
 def _difference(step: CardStep, own: CardStep) -> tuple[str, ...]:
     """Describe briefly how the reference differs in the step where the runs diverge."""
     mine, others = _events(step), _events(own)
-    same = next(
-        (n for n, (a, b) in enumerate(zip(mine, others, strict=False)) if a != b), min(len(mine), len(others))
-    )
+    same = 0  # the number of events with which both runs begin
+    while same < min(len(mine), len(others)) and mine[same] == others[same]:
+        same += 1
     is_extra = same < len(mine) and mine[same] not in others
     if same == len(others) or others[same] in mine[same:] or (is_extra and " -> " in others[same]):
         return (f"this does not happen: {mine[same]}",)  # the other events may occur in both runs

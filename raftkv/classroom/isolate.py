@@ -37,7 +37,8 @@ def _check(path: Path, lesson: Lesson, effort: Effort) -> Card | None:
         answer = load(path)
         if isinstance(answer, Card):
             return answer
-        if (card := lesson.exercise.check(answer, effort)) is None or not card.steps:
+        card = lesson.exercise.check(answer, effort)
+        if card is None or not card.steps:
             return card
         from raftkv.classroom.drawing import with_logs  # a slow import that only a failure needs
 

@@ -36,11 +36,32 @@ class Lecture(NamedTuple):
         return [[one.strip() for one in commands.split(";") if one] for commands, _ in self.steps]
 
 
+_WRITE = (
+    (
+        "",
+        "Three servers keep the same log, so that the data outlives any one of them. "
+        "Its first entry, config, lists the servers.",
+    ),
+    (
+        "timeout n1; stabilize; tick n1 1; stabilize",
+        "n1 is elected as the leader, which takes all writes. It begins with an empty entry, the no-op.",
+    ),
+    ("propose n1 x=1", "A client writes x=1. The leader adds it to its log, and sends it to the others."),
+    ("deliver n1->n2", "n2 stores the entry and replies. The client is still waiting."),
+    (
+        "deliver n2->n1",
+        "Two of three servers have x=1, which is a majority. So it is committed, and the client gets its OK.",
+    ),
+    ("stabilize", "n3 was slow, and nobody had to wait for it. Now it has the entry too."),
+    ("tick n1 1; stabilize", "The leader's next message tells the others that x=1 is committed."),
+    ("crash n1; timeout n2; stabilize", "n1 crashes, and n2 is elected in its place. x=1 is still there."),
+)
+
 _ELECTION = (
     ("", "Five followers start in term 1 without a leader, and each runs an election timer."),
     (
         "tick n1 5; tick n3 2; tick all 11",
-        "No heartbeat arrives, so the timers run down, and n1's has the least time left.",
+        "No leader sends its regular heartbeat, so the timers run down, and n1's has the least time left.",
     ),
     (
         "timeout n1",
@@ -48,12 +69,12 @@ _ELECTION = (
     ),
     ("deliver", "Each follower moves to term 2, gives n1 its only vote of that term, and resets its timer."),
     ("deliver n2->n1", "n2's vote arrives, but two votes of five are not a majority."),
-    ("deliver n3->n1", "The third vote makes n1 the leader, and it appends a no-op entry of its own term."),
+    ("deliver n3->n1", "The third vote makes n1 the leader, and it appends an empty entry, called a no-op."),
     ("deliver", "The followers append the entry, which is not committed yet."),
-    ("deliver", "The replies raise matchIndex, and n1 commits the entry once a majority has it."),
+    ("deliver", "The dots (matchIndex) mark the confirmed copies. They are a majority, so n1 commits."),
     (
         "tick all 1; stabilize",
-        "The followers learn the commit index, and from now on heartbeats keep resetting their timers.",
+        "The followers learn that the entry is committed. From now on, heartbeats keep their timers full.",
     ),
 )
 
@@ -279,6 +300,7 @@ _MEMBERSHIP = (
 _FIGURE_7_LABELS = {f"n{number}": f"({letter})" for number, letter in enumerate("abcdef", 2)}
 
 LECTURES = {
+    "write": Lecture("An ordinary write", "paper §5.3, thesis §3.5", 3, _WRITE, "paper"),
     "election": Lecture("Leader election", "paper §5.2, thesis §3.4", 5, _ELECTION, "paper"),
     "split-vote": Lecture("A split vote", "paper §5.2, thesis §3.4", 4, _SPLIT_VOTE, "paper"),
     "log-repair": Lecture(
@@ -307,6 +329,5 @@ def record_lecture(lecture: Lecture) -> Document:
             with timeline.command():
                 interpreter.run(command)
         timeline.end_chapter(narration)
-    return timeline.document(lecture.title, [["source", lecture.source]], None) | {
-        "labels": dict(lecture.labels)
-    }
+    document = timeline.document(lecture.title, [["source", lecture.source]], None)
+    return document | {"labels": dict(lecture.labels)}

@@ -49,7 +49,8 @@ class AcceptsNone:
         ]
         for name in ("voted_for", "leader"):
             reads_none = any(_compares_with_none(inner, name) for code in codes for inner in _nested(code))
-            setattr(cls, name, (NodeOrNone if reads_none else NodeOrNobody)(name))
+            descriptor = NodeOrNone(name) if reads_none else NodeOrNobody(name)
+            setattr(cls, name, descriptor)
 
     def nobody_as(self, name: str) -> Any:
         """Return the value for nobody that this class expects in ``voted_for`` or ``leader``."""
@@ -66,12 +67,15 @@ def _nested(code: CodeType) -> Iterator[CodeType]:
 def _compares_with_none(code: CodeType, name: str) -> bool:
     """Return whether a line reads the attribute or variable ``name``, or a copy of it, and has a None.
 
-    It looks at the bytecode, because the sandbox cannot read source files.
+    A line that also has ``NO_NODE`` does not count, because it accepts both. This function looks at the
+    bytecode, because the sandbox cannot read source files.
     """
-    names, found = {name}, defaultdict[Any, set[str]](set)
+    names = {name}  # and the variables that it is copied to
+    found: defaultdict[int | None, set[str]] = defaultdict(set)  # what each line does
     line = None
     for one, following in pairwise(dis.get_instructions(code)):
-        line = (one.positions and one.positions.lineno) or line
+        if one.positions and one.positions.lineno:
+            line = one.positions.lineno
         values = one.argval if isinstance(one.argval, tuple | frozenset) else (one.argval,)
         if one.opname.startswith(("LOAD_ATTR", "LOAD_FAST")) and names.intersection(values):
             found[line].add("read")

@@ -25,14 +25,14 @@ def page(card: Card, title: str, drawings: Sequence[Document] = (), source: str 
 
     With ``drawings`` (the student's run and the reference run), the page opens on their cluster views.
     """
-    code = "".join(source.split("\n")[card.line - 1 : card.line]).strip() if card.line else ""
+    code = _line_of(source, card.line)
     if drawings:
         yours, own = drawings
         failure = {**yours["failure"], "code": code, "expected": (card.harm or card).expected}
         document = {**yours, "title": title, "failure": failure, "reference": own}
         return render(document, html=_report(card, _comparison(card) if card.state else ""), css=STYLE)
-    line = code and f" <code>{escape(code)}</code>"
-    place = card.place and f"<p>Look at {escape(card.place)}{line}</p>"
+    line = f" <code>{escape(code)}</code>" if code else ""
+    place = f"<p>Look at {escape(card.place)}{line}</p>" if card.place else ""
     return f"""\
 <!doctype html>
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">
@@ -52,20 +52,33 @@ def page(card: Card, title: str, drawings: Sequence[Document] = (), source: str 
 """
 
 
+def _line_of(source: str, number: int | None) -> str:
+    """Return the line with this number, counted from 1, or "" if there is none."""
+    lines = source.split("\n")
+    if not number or number > len(lines):
+        return ""
+    return lines[number - 1].strip()
+
+
 def _comparison(card: Card) -> str:
-    expected = card.expected and f"<p>Expected: {escape(card.expected)}</p>"
+    expected = f"<p>Expected: {escape(card.expected)}</p>" if card.expected else ""
     return f"{expected}<p>Got: {escape(card.detail)}</p>"
 
 
 def _report(card: Card, comparison: str = "") -> str:
-    state, steps = escape("\n".join(card.state)), "\n".join(map(_step, card.steps))
-    state = state and f"<h2>The smallest case that fails</h2>\n<pre>{state}</pre>\n{comparison}"
-    title = f"The harm in a cluster: {escape(card.harm.detail)}" if card.harm else "Steps"
-    steps = steps and f"<h2>{title}</h2>\n<ol>\n{steps}\n</ol>\n<p class=broken>The check fails here.</p>\n"
-    ending = "".join(
-        f"<p>{escape(one)}</p>" for one in (card.origin, card.progress and summary(card.progress)) if one
-    )
-    return f"<section id=report>\n{state}{steps}{ending}\n</section>\n"
+    html = ""
+    if card.state:
+        state = escape("\n".join(card.state))
+        html += f"<h2>The smallest case that fails</h2>\n<pre>{state}</pre>\n{comparison}"
+    if card.steps:
+        title = f"The harm in a cluster: {escape(card.harm.detail)}" if card.harm else "Steps"
+        steps = "\n".join(map(_step, card.steps))
+        html += f"<h2>{title}</h2>\n<ol>\n{steps}\n</ol>\n<p class=broken>The check fails here.</p>\n"
+    if card.origin:
+        html += f"<p>{escape(card.origin)}</p>"
+    if card.progress:
+        html += f"<p>{escape(summary(card.progress))}</p>"
+    return f"<section id=report>\n{html}\n</section>\n"
 
 
 def _step(step: CardStep) -> str:
@@ -73,11 +86,12 @@ def _step(step: CardStep) -> str:
         f"<span class=code>{escape(line.text)}</span>" if line.is_code else escape(line.text)
         for line in step.lines
     ]
-    early, late = "\n".join(lines[:-MAX_OPEN_LINES]), "\n".join(lines[-MAX_OPEN_LINES:])
-    folded = (
-        f"<details><summary>{len(lines) - MAX_OPEN_LINES} more lines</summary><pre>{early}</pre></details>"
-    )
-    output = f"{early and folded}<pre>{late}</pre>"
+    early = "\n".join(lines[:-MAX_OPEN_LINES])
+    late = "\n".join(lines[-MAX_OPEN_LINES:])
+    output = f"<pre>{late}</pre>"
+    if early:
+        count = len(lines) - MAX_OPEN_LINES
+        output = f"<details><summary>{count} more lines</summary><pre>{early}</pre></details>{output}"
     if step.instead:
         own = escape("\n".join(step.instead))
         output = (

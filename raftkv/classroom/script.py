@@ -212,7 +212,8 @@ def failure_from(error: BaseException, script: Script, answer: Path) -> Failure:
 
 def _raised_in(error: BaseException, answer: Path) -> str:
     """Return a remark if the exception only passed through the student's file, from a function of raftkv."""
-    *_, (frame, _) = traceback.walk_tb(error.__traceback__)
+    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
+    frame = frames[-1]  # the one that raised it
     is_ours = str(frame.f_globals.get("__name__")).startswith("raftkv.")
     if not is_ours or frame.f_code.co_filename == str(answer):
         return ""

@@ -48,7 +48,7 @@ HARM_SEEDS = 12
 """Random scripts that are searched for the harm that a violated specification does in a cluster."""
 
 TRACED_SCRIPTS = 10
-"""Short scripts that are checked for impure calls, as all cases are if there is no specification."""
+"""The number of short scripts that are checked for impure calls. Tracing them all would be too slow."""
 
 
 class Case(NamedTuple):
@@ -70,7 +70,8 @@ def read_properties(path: Path) -> dict[str, Claim]:
 
 
 def _read_blocks(path: Path) -> Iterator[Case]:
-    known, stage = dict(CLAIMS), ""
+    known = dict(CLAIMS)
+    stage = ""
     for block in path.read_text(encoding="utf-8").strip().split("\n\n"):
         if block.startswith("== "):
             stage = block.removeprefix("== ").strip()
@@ -78,7 +79,9 @@ def _read_blocks(path: Path) -> Iterator[Case]:
         lines = block.splitlines()
         script = tuple(line for line in lines if not line.startswith("#"))
         comments = [line[1:].strip() for line in lines if line.startswith("#")]
-        for comment in [" ".join(comments)] if script else comments:
+        if script:  # a case has one comment, which may span several lines
+            comments = [" ".join(comments)]
+        for comment in comments:
             title, _, sentence = comment.partition(": ")
             name, _, section = title.partition(" ")
             if sentence:
@@ -110,8 +113,12 @@ class ScriptCheck(ABC):
         self, name: str, base: type, rules: Sequence[str], own: Any, cases: Path, *, seeds: int
     ) -> None:
         """Choose ``seeds``, the number of random scripts, so that the check takes about a second."""
-        self.name, self.base, self.rules, self.own = name, base, tuple(rules), own
-        self.cases, self.seeds = cases, seeds
+        self.name = name
+        self.base = base
+        self.rules = tuple(rules)
+        self.own = own
+        self.cases = cases
+        self.seeds = seeds
         self._declared = tuple(read_properties(cases).values()) if cases.is_file() else ()
         self.properties = CLAIMS | {claim.name: claim for claim in self._declared}
 
@@ -152,19 +159,20 @@ class ScriptCheck(ABC):
         with redirect_stdout(StringIO()):  # the student's prints appear in the report instead
             for stage in self.stages:
                 card = self._check_specs(stage, code, answer.path, effort, passed)
-                if card := card or self._check_scripts(stage, code, answer.path, effort, passed):
+                if card is None:
+                    card = self._check_scripts(stage, code, answer.path, effort, passed)
+                if card is not None:
                     return card._replace(progress=self.progress(effort, passed))
         return None
 
     def progress(self, effort: Effort, passed: Mapping[str, int] | None = None) -> tuple[Progress, ...]:
         """Count the cases of each stage, or else of each method. Without ``passed``, all have passed."""
-        totals = Counter(dict.fromkeys(filter(None, self.stages), 0))
+        totals = Counter({stage: 0 for stage in self.stages if stage})  # this fixes their order
         for spec in self.specs:
             totals[spec.stage or spec.method] += len(states_of(spec))
         totals.update(case.stage or self.runs for case in self.all_cases())
-        totals[[*self.stages][-1] or self.runs] += sum(1 for _ in self.short_scripts()) + len(
-            self._seeds(effort)
-        )
+        short_scripts = sum(1 for _ in self.short_scripts())
+        totals[self._last_stage or self.runs] += short_scripts + len(self._seeds(effort))
         counts = totals if passed is None else passed
         return tuple(
             Progress(name, counts.get(name, 0), total, name in counts) for name, total in totals.items()
@@ -191,9 +199,11 @@ class ScriptCheck(ABC):
             debugger.set_break(str(answer.path), first)
         try:
             if step == 0:
-                spec, _, state, _ = _worst(self._outcomes(self.specs, answer))
+                worst = _worst(self._outcomes(self.specs, answer))
+                spec, state = worst.spec, worst.state
                 assert state is not None, "the report has a state"
-                mismatch = spec.mismatch(state, debugger.runcall(observe, spec, code, state) or {})
+                seen = debugger.runcall(observe, spec, code, state)  # None if the student quits
+                mismatch = spec.mismatch(state, seen or {})
                 return f"{mismatch.claim} is violated: {mismatch}" if mismatch else "no failure in this state"
             stage = self.stage(code, card.steps[0].command)
             for earlier in card.steps[1 : step - 1]:
@@ -214,15 +224,21 @@ class ScriptCheck(ABC):
         with redirect_stdout(StringIO()):
             return [run_spec(spec, code, answer.path, self.properties) for spec in specs]
 
+    @property
+    def _last_stage(self) -> str:
+        return list(self.stages)[-1]
+
     def _seeds(self, effort: Effort) -> range:
-        return range(effort.seed, effort.seed + self.seeds * (LONG_FACTOR if effort.long else 1))
+        count = self.seeds * LONG_FACTOR if effort.long else self.seeds
+        return range(effort.seed, effort.seed + count)
 
     def _check_specs(
         self, stage: str, code: type, path: Path, effort: Effort, passed: Counter[str]
     ) -> Card | None:
         outcomes = []
         for spec in (one for one in self.specs if one.stage == stage):
-            outcomes.append(outcome := run_spec(spec, code, path, self.properties, counts=effort.explain))
+            outcome = run_spec(spec, code, path, self.properties, counts=effort.explain)
+            outcomes.append(outcome)
             passed[stage or spec.method] += outcome.passed
             if outcome.failure is None or (outcome.failure.claim == WRITTEN and not stage):
                 continue
@@ -231,9 +247,9 @@ class ScriptCheck(ABC):
         if not any(one.failure for one in outcomes):
             return None
         card = card_for(_worst(outcomes), code, path)
-        harm = (
-            self._harm(card.claim, code, path) if card.claim.section != CONTRACT and effort.explain else None
-        )
+        if card.claim.section == CONTRACT or not effort.explain:
+            return card
+        harm = self._harm(card.claim, code, path)
         if harm is None:
             return card
         return card._replace(steps=harm.steps, origin=harm.origin, harm=harm._replace(steps=()))
@@ -241,15 +257,17 @@ class ScriptCheck(ABC):
     def _harm(self, claim: Claim, code: type, path: Path) -> Card | None:
         """Search for a run in which an answer that violates ``claim`` does harm."""
         make = functools.partial(self.stage, code)
-        cases = sorted(self.all_cases(), key=lambda case: case.claim != claim)
+        cases = sorted(self.all_cases(), key=lambda case: case.claim != claim)  # its own cases first
         for case in cases:
             if (failure := play(make, case.script, path)) is None:
                 continue
             if failure.claim.section == CONTRACT:
                 return None
-            if failure.claim != UNEXPECTED or case.claim == claim:
-                failure = failure._replace(claim=claim) if failure.claim == UNEXPECTED else failure
-                return self._report(failure, code, path, f"found by the case {case.claim.name}")
+            if failure.claim == UNEXPECTED:
+                if case.claim != claim:
+                    continue  # the case is about another property
+                failure = failure._replace(claim=claim)
+            return self._report(failure, code, path, f"found by the case {case.claim.name}")
         for seed in range(HARM_SEEDS):
             if (failure := self.play_seed(code, seed, path)) is not None:
                 if failure.claim.section == CONTRACT or failure.claim == PROGRESS:  # too long to read
@@ -261,20 +279,23 @@ class ScriptCheck(ABC):
         self, stage: str, code: type, path: Path, effort: Effort, passed: Counter[str]
     ) -> Card | None:
         name = stage or self.runs
-        passed[name] += 0
+        passed.setdefault(name, 0)  # the stage has been reached, even if no case passes
         for case in (one for one in self.all_cases() if one.stage == stage):
             if (failure := self._traced(case.script, code, path, is_needed=not self.specs)) is not None:
                 return self._report(
                     self.named(failure, case), code, path, f"found by the case {case.claim.name}"
                 )
             passed[name] += 1
-        if stage != [*self.stages][-1]:
+        if stage != self._last_stage:
             return None
         first: Failure | None = None
         for number, script in enumerate(self.short_scripts()):
             failure = self._traced(script, code, path, is_needed=number < TRACED_SCRIPTS)
-            first, passed[name] = first or failure, passed[name] + (failure is None)
-            if failure is not None and (failure.claim.section == CONTRACT or not effort.explain):
+            if failure is None:
+                passed[name] += 1
+                continue
+            first = first or failure
+            if failure.claim.section == CONTRACT or not effort.explain:
                 break
         if first is not None:
             return self._shrunk(first, code, path, "found among all short runs")
@@ -286,7 +307,9 @@ class ScriptCheck(ABC):
 
     def _check_seed(self, seed: int, code: Any, path: Path) -> Card | None:
         failure = self.play_seed(code, seed, path)
-        return failure and self._shrunk(failure, code, path, f"found with seed {seed}")
+        if failure is None:
+            return None
+        return self._shrunk(failure, code, path, f"found with seed {seed}")._replace(seed=seed)
 
     def named(self, failure: Failure, case: Case) -> Failure:
         """Put a case's failure under the case's property, unless the violated one is declared too."""
@@ -295,7 +318,8 @@ class ScriptCheck(ABC):
 
     def play_seed(self, code: Any, seed: int, path: Path) -> Failure | None:
         """Run a random script without output, and return its failure or None."""
-        silent, rng = functools.partial(self.stage, code, silent=True), Random(seed)
+        silent = functools.partial(self.stage, code, silent=True)
+        rng = Random(seed)
         return play(silent, (self.begin(seed),), path, draw=lambda stage: self.draw(rng, stage))
 
     def _traced(self, script: Script, code: type, path: Path, *, is_needed: bool) -> Failure | None:
@@ -349,31 +373,46 @@ class Parts:
         """Return the first failure report. One about a method that is not written yet comes last."""
         cards: dict[ScriptCheck, Card | None] = {}
         for check in self._checks:
-            if (card := cards.setdefault(check, check(answer, effort))) is not None and card.claim != WRITTEN:
+            card = check(answer, effort)
+            cards[check] = card
+            if card is not None and card.claim != WRITTEN:
                 break
-        if (
-            card := min(filter(None, cards.values()), key=lambda one: one.claim == WRITTEN, default=None)
-        ) is None:
+        failures = [card for card in cards.values() if card is not None]
+        if not failures:
             return None
-        progress: tuple[Progress, ...] = ()
+
+        progress: list[Progress] = []
         for check in self._checks:
-            own = cards.get(check)
-            progress += own.progress if own else check.progress(effort, None if check in cards else {})
-        return card._replace(progress=progress)
+            if check not in cards:  # it has not run
+                progress += check.progress(effort, passed={})
+            elif (card := cards[check]) is not None:
+                progress += card.progress
+            else:
+                progress += check.progress(effort)
+        mistakes = [card for card in failures if card.claim != WRITTEN]
+        reported = mistakes[0] if mistakes else failures[0]
+        return reported._replace(progress=tuple(progress))
 
     def debug(self, answer: Answer, card: Card, step: int) -> str:
         """Debug a step with the check that produced the report."""
-        verb = card.steps[0].command.split()[0] if step else ""
-        fits = (one for one in self._checks if (one.begin(0).split()[0] == verb if step else one.specs))
-        return next(fits).debug(answer, card, step)
+        if step == 0:  # the report is about a state, which comes from a specification
+            check = next(one for one in self._checks if one.specs)
+        else:  # the scripts of each check begin with a verb of their own
+            verb = card.steps[0].command.split()[0]
+            check = next(one for one in self._checks if one.begin(0).split()[0] == verb)
+        return check.debug(answer, card, step)
 
 
 def _worst(outcomes: Iterable[Outcome]) -> Outcome:
     """Return the first failure. One about a method that is not written yet comes last."""
-    return min(
-        (one for one in outcomes if one.failure),
-        key=lambda one: one.failure is not None and one.failure.claim == WRITTEN,
-    )
+    unwritten = []
+    for outcome in outcomes:
+        if outcome.failure is None:
+            continue
+        if outcome.failure.claim != WRITTEN:
+            return outcome
+        unwritten.append(outcome)
+    return unwritten[0]
 
 
 def _with_type_checks(code: type, base: type, rules: Sequence[str]) -> type:
@@ -382,7 +421,8 @@ def _with_type_checks(code: type, base: type, rules: Sequence[str]) -> type:
 
 
 def _checked(code: type, base: type, name: str) -> Callable[..., Any]:
-    rule, declared = getattr(code, name), inspect.getattr_static(code, name)
+    rule = getattr(code, name)
+    declared = inspect.getattr_static(code, name)
     binds = hasattr(declared, "__get__")  # bind it as Python would: it may be a static method, for example
     wanted = typing.get_type_hints(getattr(base, name))["return"]  # students may omit annotations
 

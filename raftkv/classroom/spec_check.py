@@ -54,8 +54,15 @@ def judge(spec: Spec, state: State, seen: Mapping[str, Any], claims: Mapping[str
         return None
     if mismatch.claim == WRITTEN.name:
         return Failure(WRITTEN, f"{mismatch}.", "", ())
-    expected, lines = f"{mismatch.expected}.", describe(state, spec.method)
-    return Failure(claims[mismatch.claim], f"{mismatch}.", "", (), expected, lines, mismatch.field)
+    return Failure(
+        claims[mismatch.claim],
+        f"{mismatch}.",
+        place="",
+        script=(),
+        expected=f"{mismatch.expected}.",
+        state=describe(state, spec.method),
+        field=mismatch.field,
+    )
 
 
 def failure_in(spec: Spec, state: State, error: BaseException, path: Path) -> Failure:
@@ -71,12 +78,15 @@ def run_spec(
 
     A breach of the contract always ends the run, since it may be an endless loop.
     """
-    states, passed, first = states_of(spec), 0, Outcome(spec, 0)
-    tracer, every = CallTracer(path, strict=True), max(1, len(states) // TRACED_STATES)
+    states = states_of(spec)
+    passed = 0
+    first = Outcome(spec, passed=0)
+    tracer = CallTracer(path, strict=True)
+    trace_every = max(1, len(states) // TRACED_STATES)
     with no_endless_call(path), no_breakpoint():
         for number, state in enumerate(states):
             try:
-                with tracer if number % every == 0 else nullcontext():
+                with tracer if number % trace_every == 0 else nullcontext():
                     seen = observe(spec, code, state)
             except KeyboardInterrupt:
                 raise
@@ -90,7 +100,8 @@ def run_spec(
             if failure is None:
                 passed += 1
                 continue
-            first = first if first.failure else Outcome(spec, 0, state, failure)
+            if first.failure is None:
+                first = Outcome(spec, passed=0, state=state, failure=failure)
             if failure.claim.section == CONTRACT or not counts:
                 break
     return first._replace(passed=passed)
@@ -100,7 +111,8 @@ def card_for(outcome: Outcome, code: type, path: Path) -> Card:
     """Build the report for a failing state, with the line to blame and what the student printed."""
     spec, _, state, failure = outcome
     assert state is not None and failure is not None, "the outcome is a failure"
-    blame, printed = Blame(path, failure.field, spec.method), StringIO()
+    blame = Blame(path, failure.field, spec.method)
+    printed = StringIO()
     if failure.claim not in (RETURNS, PURE):
         with redirect_stdout(printed), no_endless_call(path), no_breakpoint():
             try:
@@ -112,7 +124,8 @@ def card_for(outcome: Outcome, code: type, path: Path) -> Card:
                 pass
     prints = [f"printed: {line}" for line in printed.getvalue().splitlines()[-MAX_PRINTED_LINES:]]
     method = spec.blames.get(failure.claim.name, spec.method)
-    place = failure.place or blame.place or f"{path.name} {method * hasattr(code, method)}".strip()
+    without_line = f"{path.name} {method}" if hasattr(code, method) else path.name
+    place = failure.place or blame.place or without_line
     return Card(
         failure.claim, failure.detail, place, expected=failure.expected, state=(*failure.state, *prints)
     )

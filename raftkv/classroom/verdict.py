@@ -26,7 +26,9 @@ def check_source(
     and ``diagram`` (whether there is a run to draw). For a right answer those about the failure are empty.
     With ``page`` there is also the HTML of ``learn show``.
     """
-    lesson, effort, html = lessons()[number].twisted(twist), Effort(seed), ""
+    lesson = lessons()[number].twisted(twist)
+    effort = Effort(seed)
+    html = ""
     title = f"exercise {number}, {lesson.exercise.title}"
     with TemporaryDirectory() as directory, no_breakpoint():
         path = Path(directory, f"{lesson.name}.py").resolve()
@@ -37,12 +39,18 @@ def check_source(
             card = with_logs(lesson, answer, card)
         if card is not None and page:
             drawn = () if isinstance(answer, Card) else drawings(lesson, answer, card)
-            html = page_of(card, f"E{title[1:]}", drawn, source)
+            html = page_of(card, f"Exercise {number}, {lesson.exercise.title}", drawn, source)
     progress: tuple[Progress, ...] = card.progress if card else all_passed(lesson, effort)
     failure = card or NO_FAILURE
-    return {
+    if card is not None:
+        report = text(card)
+    elif progress:
+        report = f"RIGHT  {title}\n  {summary(progress)}\n"
+    else:
+        report = f"RIGHT  {title}\n"
+    verdict: dict[str, Any] = {
         "right": card is None,
-        "report": text(card) if card else f"RIGHT  {title}\n" + f"  {summary(progress)}\n" * bool(progress),
+        "report": report,
         "property": failure.claim.name,
         "rule": failure.claim.text,
         "section": cite(failure.claim.section),
@@ -55,4 +63,7 @@ def check_source(
         "summary": summary(progress) if progress else "",
         "hints": list(lesson.hints_on(failure.method)),
         "diagram": is_about_a_cluster(failure),
-    } | ({"page": html} if page else {})
+    }
+    if page:
+        verdict["page"] = html
+    return verdict

@@ -54,8 +54,8 @@ def test_learn_why_explains_the_property_in_a_report(
     (workspace / "ex02_vote.py").write_text(VOTES_TWICE.read_text(encoding="utf-8"), encoding="utf-8")
     assert main(["learn", "check", "2"]) == 1
     printed = capsys.readouterr().out
-    assert "ex02_vote.py:10 grant_vote returned True" in printed
-    assert "raftkv learn why one_vote_a_term" in printed
+    assert "Look at ex02_vote.py:10 grant_vote." in printed
+    assert "raftkv learn why one_vote_a_term" in printed and "raftkv learn step 2" in printed
     assert main(["learn", "why", "one_vote_a_term"]) == 0
     assert "Any two majorities overlap" in capsys.readouterr().out
 
@@ -402,10 +402,11 @@ def test_a_task_mentions_the_learners_and_snapshots_of_its_cases(lesson):
         assert word not in cases or word in lesson.text.lower()
 
 
-def test_learn_check_draws_the_logs_at_the_failure(
-    workspace: Path, capsys: pytest.CaptureFixture[str]
+def test_learn_step_draws_the_logs_at_the_failure(
+    workspace: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     wrong = VOTES_TWICE.parents[1] / "04" / "always_truncates.py"
     (workspace / "ex04_log.py").write_text(wrong.read_text(encoding="utf-8"), encoding="utf-8")
-    assert main(["learn", "check", "4"]) == 1
-    assert "n2 follower, term 2  1   2 | 2  [ ]\n" in capsys.readouterr().out
+    monkeypatch.setattr("builtins.input", lambda prompt: "")
+    assert main(["learn", "step", "4"]) == 0
+    assert "n2 follower, term 2  1   2 | 2\n" in capsys.readouterr().out

@@ -9,6 +9,13 @@ from raftkv.cli.main import main
 from raftkv.viewer.text import states_after
 
 EXPECTED = {
+    "write": {
+        4: "l2:122/2 f2:122/2 f2:12/2",
+        5: "l2:122/3 f2:122/2 f2:12/2",
+        6: "l2:122/3 f2:122/2 f2:122/2",
+        7: "l2:122/3 f2:122/3 f2:122/3",
+        8: "x2:122/3 l3:1223/4",
+    },
     "election": {3: "c2:1/1 f1:1/1", 5: "c2:1/1 f2:1/1", 6: "l2:12/1 f2:1/1", 8: "l2:12/2 f2:12/1"},
     "split-vote": {2: "c2:1/1 c2:1/1", 6: "c2:1/1 c2:1/1 f2:1/1 f2:1/1", 9: "l3:13/2 f3:13/1"},
     "log-repair": {

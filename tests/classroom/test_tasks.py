@@ -59,7 +59,9 @@ def test_neither_a_hint_nor_the_students_page_quotes_the_solution(lesson):
 @pytest.mark.parametrize("lesson", WITH_CODE)
 def test_each_method_has_hints_of_its_own(lesson):
     methods = [name for check in checks_of(lesson).values() for name in to_write(lesson, check)[0]]
-    for method in methods if len(methods) > 1 else ():
+    if len(methods) < 2:
+        return
+    for method in methods:
         for own, whole in zip(lesson.hints_on(method), lesson.hints, strict=True):
             assert f"`{method}`" in own and len(own) < len(whole)
 

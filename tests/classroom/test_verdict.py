@@ -5,8 +5,10 @@ import json
 
 import pytest
 
-from raftkv.classroom.card import Card, CardStep, Line, text
+from raftkv.classroom.answer import load
+from raftkv.classroom.card import Card, CardStep, Line, parts_of, text
 from raftkv.classroom.claims import PROGRESS
+from raftkv.classroom.drawing import with_logs
 from raftkv.classroom.exercise import Effort, lessons
 from raftkv.classroom.grading.formats import FORMATS
 from raftkv.classroom.grading.judge import grade, points_of
@@ -30,14 +32,14 @@ def wrong(name):
     return (HERE / "wrong" / f"{name}.py").read_text(encoding="utf-8")
 
 
-def test_a_report_is_short_and_names_the_assignment_and_draws_the_state_at_the_violation():
+def test_a_report_is_short_and_names_the_assignment_and_ends_with_the_smallest_case():
     source = wrong("14/blind_commit_moves_back")
     verdict = json.loads(json.dumps(check_source(14, source, page=True)))
     assert (verdict["expected"], verdict["got"]) == ("commitIndex is 2.", "commitIndex is 1.")
     assert source.splitlines()[verdict["line"] - 1].strip() == "self.commit_index = min(m.commit, last)"
     lines = verdict["report"].splitlines()
     assert len(lines) <= 40 and lines[1].startswith("  Expected: ") and lines[2].startswith("  Got: ")
-    assert "n2 follower, term 2 [1]| 2 2" in [" ".join(line.split()) for line in lines]
+    assert lines[-1].strip() == verdict["state"][-1] and verdict["diagram"]
     assert [one["passed"] == one["total"] for one in verdict["progress"]] == [True, True, False, False, False]
     assert all(hint.startswith("`on_append_entries`: ") for hint in verdict["hints"])
     assert "The smallest case that fails" in verdict["page"]
@@ -146,3 +148,26 @@ def test_the_projector_page_has_sentences_and_examples_but_nothing_of_any_studen
     assert "Exercise 2, 2 students:</b> A server votes for at most one candidate" in page
     assert "votedFor n3" in page and "Expected: grant_vote returns False" in page
     assert not [name for name in answers if name in page]
+
+
+def full_report(name):
+    number, file = int(name[:2]), HERE / "wrong" / f"{name}.py"
+    return with_logs(lessons()[number], load(file), check(number, file))
+
+
+@pytest.mark.slow
+def test_a_report_ends_with_the_smallest_case_and_the_whole_one_has_the_run_and_the_counts():
+    card = full_report("06/half_is_enough")
+    assert text(card).endswith(f"{card.state[-1]}\n")
+    whole = "\n".join(parts_of(card))
+    assert "The harm in a cluster" in whole and "[2]" in whole and "Passed " in whole
+    assert "not run" not in whole
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "name", ["01/never_stands", "04/no_truncation", "04/first_entry_decides", "07/everything_leaves"]
+)
+def test_no_irrelevant_or_missing_entry_is_marked(name):
+    logs = full_report(name).logs
+    assert logs and "[" not in "".join(logs)

@@ -1,27 +1,34 @@
 """The program inside a kit: ``python -m raftkv.classroom.grading.autograder SETTINGS SUBMISSION``.
 
-It grades one submission. For Gradescope it prints results.json. For GitHub Classroom it prints the outputs of
-a workflow step: a line ``RUNNER=RESULT`` for each of ``Settings.runners``, with the result as JSON in base64.
+It grades one submission. For Gradescope it prints results.json. For GitHub Actions it prints the job's
+summary as Markdown, and exits with 1 unless everything passed.
 """
 
 import json
 import os
 import subprocess
 import sys
-from base64 import b64encode
+import textwrap
+from collections.abc import Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
 from raftkv.classroom.grading import formats
-from raftkv.classroom.grading.judge import grade
+from raftkv.classroom.grading.judge import Grade, grade
 from raftkv.classroom.grading.roster import Student, file_warnings, read_class
+from raftkv.classroom.project.results import Result
 from raftkv.errors import ConfigError
 
 SALT_VARIABLE = "RAFTKV_SALT"
 
 MAX_OUTPUT_CHARACTERS = 4000
 """Characters shown of a failed build's output. Earlier ones are left out."""
+
+MAX_REPORT_CHARACTERS = 10_000
+"""Characters of one report in a job's summary. GitHub drops a summary of more than 1 MiB."""
+
+WIDTH = 100
 
 
 class Settings(NamedTuple):
@@ -35,24 +42,34 @@ class Settings(NamedTuple):
     build: str = ""
     stages: tuple[str, ...] = ()
 
-    @property
-    def runners(self) -> list[str]:
-        """The names of the results for Classroom's reporter, which weights all tests of a result equally."""
-        return [f"exercise-{number}" for number in self.exercises] or ["project"]
+
+class Test(NamedTuple):
+    """The result of an exercise or a stage. ``report`` says why it did not pass."""
+
+    name: str
+    passed: bool
+    score: float
+    max_score: float
+    report: str
 
 
-def _exercises(settings: Settings, submission: Path) -> list[dict[str, Any]]:
-    """Grade the exercises. Return one result for Gradescope, or one for each runner."""
+def _exercises(settings: Settings, submission: Path) -> tuple[list[Grade], str]:
+    """Return the grades of the exercises, and the warnings about the files."""
     try:
         (student,) = read_class(submission, None, single=True).students
     except ConfigError:  # nothing was handed in
         student = Student(submission.name, "", submission)
     salt = "\0".join([settings.salt, os.environ.get(SALT_VARIABLE, ""), _owner(submission)])
     grades = grade([student], settings.exercises, salt, partial_credit=settings.partial_credit)
-    if settings.service == "classroom":
-        return [json.loads(formats.classroom([one], single=True)) for one in grades]
-    warnings = "\n".join(file_warnings(student, settings.exercises))
-    return [json.loads(formats.gradescope(grades, single=True)) | {"output": warnings}]
+    return list(grades), "\n".join(file_warnings(student, settings.exercises))
+
+
+def _exercise_test(one: Grade) -> Test:
+    brief = one._replace(why=one.sentence) if one.example else one  # the example ends with Expected and Got
+    report = textwrap.fill(formats.explained(brief), WIDTH, break_long_words=False, break_on_hyphens=False)
+    if one.example:
+        report += "\n\nThe case that fails:\n" + textwrap.indent("\n".join(one.example), "  ")
+    return Test(formats.name_of(one), one.is_right, one.points, one.max_points, report)
 
 
 def _owner(submission: Path) -> str:
@@ -62,7 +79,7 @@ def _owner(submission: Path) -> str:
     return " ".join(str(user.get("id")) for user in users) or os.environ.get("GITHUB_REPOSITORY", "")
 
 
-def _project(settings: Settings, submission: Path) -> list[dict[str, Any]]:
+def _project(settings: Settings, submission: Path) -> list[Test]:
     """Build and grade the project. A stage that did not pass has no points."""
     built = _run(["/bin/sh", "-c", settings.build or "true"], submission)
     with TemporaryDirectory() as directory:
@@ -75,27 +92,51 @@ def _project(settings: Settings, submission: Path) -> list[dict[str, Any]]:
     problem = "" if stages else f"The node could not be graded:\n{graded.stdout[-MAX_OUTPUT_CHARACTERS:]}"
     if built.returncode != 0:
         problem = f"The build failed: {settings.build}\n{built.stdout[-MAX_OUTPUT_CHARACTERS:]}"
-    stages = stages or [{"stage": 1, "title": "start", "status": "error", "max_points": 1}]
-    tests = [_stage_test(settings.service, one, problem) for one in stages]
-    score, maximum = (sum(test[key] for test in tests) for key in ("score", "max_score"))
-    if settings.service == "gradescope":
-        return [{"score": score, "visibility": "visible", "tests": tests}]
-    return [
-        {"version": 1, "status": "pass" if score == maximum else "fail", "max_score": maximum, "tests": tests}
+    if not stages:
+        return [Test("stage 1: start", passed=False, score=0, max_score=1, report=problem)]
+    return [_stage_test(Result(**one), problem) for one in stages]
+
+
+def _stage_test(result: Result, problem: str) -> Test:
+    passed = result.status == "passed"
+    report = ""
+    if not passed:  # the file of the full report is gone with the job
+        report = problem or str(result._replace(report=""))
+    return Test(f"stage {result.stage}: {result.title}", passed, result.points, result.max_points, report)
+
+
+def _gradescope_results(tests: Sequence[Test]) -> dict[str, Any]:
+    results = [
+        {
+            "name": test.name,
+            "score": test.score,
+            "max_score": test.max_score,
+            "status": "passed" if test.passed else "failed",
+            "output": test.report,
+        }
+        for test in tests
     ]
+    return {"score": sum(test.score for test in tests), "visibility": "visible", "tests": results}
 
 
-def _stage_test(service: str, stage: dict[str, Any], problem: str) -> dict[str, Any]:
-    passed, points = stage["status"] == "passed", stage["max_points"]
-    why = "" if passed else problem or f"{stage['observed']}\n{stage['cause']}".strip()
-    test = {
-        "name": f"stage {stage['stage']}: {stage['title']}",
-        "score": points * passed,
-        "max_score": points,
-    }
-    if service == "gradescope":
-        return test | {"status": "passed" if passed else "failed", "output": why}
-    return test | {"status": "pass" if passed else "fail", "message": why}
+def _score(tests: Sequence[Test]) -> str:
+    return f"{sum(test.score for test in tests):g} of {sum(test.max_score for test in tests):g} points"
+
+
+def job_summary(tests: Sequence[Test], warnings: str = "") -> str:
+    """Return a table of the points and each failure's report, as Markdown."""
+    lines = [f"# {_score(tests)}", "", "| test | result | points |", "|---|---|---:|"]
+    for test in tests:
+        result = "passed" if test.passed else "**failed**"
+        lines.append(f"| {test.name} | {result} | {test.score:g} of {test.max_score:g} |")
+    sections = [(test.name, test.report) for test in tests if not test.passed]
+    if warnings:
+        sections.append(("Files", warnings))
+    for title, text in sections:
+        # An indented block has no fence that a student's text could close.
+        block = [f"    {line}" for line in text[:MAX_REPORT_CHARACTERS].splitlines()]
+        lines += ["", f"## {title}", "", *block]
+    return "\n".join(lines) + "\n"
 
 
 def _run(command: list[str], directory: Path) -> "subprocess.CompletedProcess[str]":
@@ -111,16 +152,24 @@ def _run(command: list[str], directory: Path) -> "subprocess.CompletedProcess[st
     )
 
 
-def main(settings_file: str, submission: str) -> None:
-    """Grade a submission and print the result."""
+def main(settings_file: str, directory: str) -> int:
+    """Grade a submission, print the result, and return the exit code."""
     settings = Settings(**json.loads(Path(settings_file).read_text(encoding="utf-8")))
-    results = (_exercises if settings.exercises else _project)(settings, Path(submission).resolve())
+    submission = Path(directory).resolve()
+    if settings.exercises:
+        grades, warnings = _exercises(settings, submission)
+        tests = [_exercise_test(one) for one in grades]
+        results = json.loads(formats.gradescope(grades, single=True)) | {"output": warnings}
+    else:
+        tests, warnings = _project(settings, submission), ""
+        results = _gradescope_results(tests)
     if settings.service == "gradescope":
-        sys.stdout.write(json.dumps(results[0], indent=2) + "\n")
-        return
-    for runner, result in zip(settings.runners, results, strict=True):
-        sys.stdout.write(f"{runner}={b64encode(json.dumps(result).encode()).decode()}\n")
+        sys.stdout.write(json.dumps(results, indent=2) + "\n")
+        return 0
+    sys.stdout.buffer.write(job_summary(tests, warnings).encode(errors="backslashreplace"))
+    sys.stderr.write(f"{_score(tests)}; the reports are on the Summary page of this run\n")
+    return 0 if all(test.passed for test in tests) else 1
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    sys.exit(main(*sys.argv[1:]))

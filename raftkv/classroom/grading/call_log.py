@@ -108,7 +108,8 @@ class _Recorder:
                     result = rule(this, *arguments)
                 if len(self.calls) == self._query.inverted:
                     result = not result
-                outcome += [f"it returned {format_value(result)}"] if result is not None else []
+                if result is not None:
+                    outcome.append(f"it returned {format_value(result)}")
             except Exception as error:
                 outcome.append(f"it raised {type(error).__name__}")
                 raise

@@ -170,7 +170,7 @@ def _declared(exercise: int) -> set[str]:
 
 def _failure(same: Sequence[Grade]) -> str:
     grade = min(same, key=lambda one: (one.seed is not None, len(one.example), one.example))
-    count = f"{len(same)} student{'s' * (len(same) > 1)}"
+    count = f"{len(same)} students" if len(same) > 1 else "1 student"
     source = grade.rule and f" <small>({escape(cite(grade.section))}; {escape(grade.rule)})</small>"
     example = escape("\n".join(grade.example))
     return (

@@ -122,10 +122,12 @@ def table(grades: Sequence[Grade], *, single: bool) -> str:
     students = by_student(grades)
     has_twists = any(student.twist for student, _ in students)
     exercises = [f"exercise {grade.exercise}" for grade in students[0][1]]
-    rows: list[list[object]] = [["student", "name", *["twist"] * has_twists, *exercises, "points"]]
+    columns = ["student", "name", "twist"] if has_twists else ["student", "name"]
+    rows: list[list[object]] = [[*columns, *exercises, "points"]]
     for student, own in students:
+        who = {"student": student.id, "name": student.name, "twist": student.twist}
         points = [grade.points for grade in own]
-        rows.append([student.id, student.name, *[student.twist] * has_twists, *points, sum(points)])
+        rows.append([*(who[column] for column in columns), *points, sum(points)])
     return write_csv(rows)
 
 

@@ -64,7 +64,8 @@ class Gradebook:
             titles = ", ".join(header[index] for index in same)
             raise ConfigError(f"the roster has several assignments {title!r}; name one of: {titles}")
         if same:  # an import overwrites the assignment's maximum with the one in the file
-            title, maximum = header[same[0]], possible[same[0]] if same[0] < len(possible) else ""
+            title = header[same[0]]
+            maximum = possible[same[0]] if same[0] < len(possible) else ""
             maximum = f"{theirs:g}" if (theirs := _number(maximum)) else ""
             self._compare(theirs)
         else:

@@ -159,9 +159,12 @@ def _grade(student: Student, exercise: int, copies: Path, salt: str) -> tuple[Gr
     if found is None:
         return grade._replace(points=max_points, questions=questions), fingerprints
     claim, detail, place, script, expected, state, _ = found.failure
-    comparison = [f"Expected: {plainer(expected)}"] * bool(expected) + [f"Got: {plainer(detail)}"]
+    comparison = [f"Got: {plainer(detail)}"]
+    if expected:
+        comparison.insert(0, f"Expected: {plainer(expected)}")
     wrong = grade._replace(rule=claim.name, section=claim.section, place=place, seed=found.seed)
-    example = *(state or script * (len(script) <= MAX_EXAMPLE_STEPS)), *comparison
+    short_script = script if len(script) <= MAX_EXAMPLE_STEPS else ()
+    example = *(state or short_script), *comparison
     why = " ".join([claim.text, *comparison])
     return wrong._replace(why=why, sentence=claim.text, example=example, stage=found.stage), fingerprints
 

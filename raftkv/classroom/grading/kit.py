@@ -1,4 +1,4 @@
-"""Writes everything that Gradescope or GitHub Classroom needs to grade an assignment.
+"""Writes everything that Gradescope or GitHub Actions needs to grade an assignment.
 
 A kit carries a copy of this raftkv, so that the verdicts do not change during a course. The service installs
 only its dependencies, and runs ``raftkv.classroom.grading.autograder``.
@@ -46,18 +46,15 @@ PYTHONPATH="$PWD/source" source/venv/bin/python -P -m raftkv.classroom.grading.a
 """
 
 WORKFLOW = """\
-# GitHub Classroom needs exactly these names for the workflow and its job.
+# Grades each push. The job's summary has the points and the report of each failure.
 name: Autograding Tests
-on: [push, workflow_dispatch, repository_dispatch]
+on: [push, workflow_dispatch]
 permissions:
-  checks: write
-  actions: read
   contents: read
 jobs:
   run-autograding-tests:
     runs-on: ubuntu-latest
     timeout-minutes: 30
-    if: github.actor != 'github-classroom[bot]'
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
@@ -68,30 +65,23 @@ jobs:
       - name: Install its dependencies
         run: python -P -m pip install -r "$RUNNER_TEMP/autograder/requirements.txt"
       - name: Grade
-        id: grade
         env:
           {salt}: ${{{{ secrets.{salt} }}}}
         run: >-
           PYTHONPATH="$RUNNER_TEMP/autograder" python -P -m raftkv.classroom.grading.autograder
-          "$RUNNER_TEMP/autograder/settings.json" . >> "$GITHUB_OUTPUT"
-      - name: Autograding Reporter
-        uses: classroom-resources/autograding-grading-reporter@v1
-        env:
-{results}
-        with:
-          runners: {runners}
+          "$RUNNER_TEMP/autograder/settings.json" . >> "$GITHUB_STEP_SUMMARY"
 """
 
 NEXT_STEP = {
     "gradescope": "Upload the file under Configure Autograder, with the base image Ubuntu 22.04 or later.",
-    "classroom": "Push the directory as the assignment's template repository. For hidden schedules, set the\n"
-    f"organization's Actions secret {SALT_VARIABLE}.",
+    "classroom": "Push the directory to GitHub as a template repository. For hidden schedules, set the\n"
+    f"Actions secret {SALT_VARIABLE}.",
 }
 
 
 def write_kit(settings: Settings, directory: Path) -> list[Path]:
     """Write a kit into a directory and return its files. Raises ConfigError if one of them exists."""
-    contents = _gradescope(settings) if settings.service == "gradescope" else _classroom(settings)
+    contents = _gradescope(settings) if settings.service == "gradescope" else _workflow(settings)
     files = {directory / name: content for name, content in contents.items()}
     if existing := [file for file in files if file.exists()]:
         raise ConfigError(f"{existing[0]} already exists; remove it, or name another directory")
@@ -113,15 +103,9 @@ def _gradescope(settings: Settings) -> dict[str, bytes]:
     return {"autograder.zip": _archive(settings, scripts)}
 
 
-def _classroom(settings: Settings) -> dict[str, bytes]:
-    results = (
-        f"{' ' * 10}{one.upper()}_RESULTS: ${{{{ steps.grade.outputs.{one} }}}}" for one in settings.runners
-    )
-    workflow = WORKFLOW.format(
-        salt=SALT_VARIABLE, results="\n".join(results), runners=",".join(settings.runners)
-    )
+def _workflow(settings: Settings) -> dict[str, bytes]:
     files = {
-        ".github/workflows/classroom.yml": workflow.encode(),
+        ".github/workflows/classroom.yml": WORKFLOW.format(salt=SALT_VARIABLE).encode(),
         ".github/autograder.zip": _archive(settings, {}),
     }
     for lesson in (lessons()[number] for number in settings.exercises):

@@ -108,7 +108,8 @@ def without(source: str, names: Collection[str]) -> str:
     for function in ast.walk(ast.parse(source)):
         if isinstance(function, ast.FunctionDef) and function.name in names:
             has_docstring = ast.get_docstring(function) is not None and len(function.body) > 1
-            first, last = function.body[has_docstring], function.body[-1]
+            code = function.body[1:] if has_docstring else function.body
+            first, last = code[0], code[-1]
             assert last.end_lineno is not None, "parsed nodes have line numbers"
             gone = [""] * (last.end_lineno - first.lineno)
             raises = " " * first.col_offset + "raise NotImplementedError"

@@ -130,7 +130,9 @@ def _with_roster(source: Path, uploads: Sequence[Upload], rows: Sequence[Row]) -
                 owners.setdefault(owner, []).append(file)
             else:
                 loose.append(file)
-    warnings, doubts, known = list(_unowned(loose)), dict[str, str](), {row.id: row for row in rows}
+    warnings = list(_unowned(loose))
+    doubts = dict[str, str]()
+    known = {row.id: row for row in rows}
     files, folders = defaultdict[str, list[Handed]](list), dict[str, Path]()
     for owner, match in index.match(owners).items():
         if match.problem:

@@ -159,7 +159,9 @@ def _shape(line: Line) -> tuple[str, ...]:
     def kind(cell: str) -> str:
         if " " in cell:
             return "words"
-        return "number" if cell.isdigit() else "capital" if cell[0].isupper() else "other"
+        if cell.isdigit():
+            return "number"
+        return "capital" if cell[0].isupper() else "other"
 
     return tuple(kind(cell) for cell in line.cells[:2] if cell)
 

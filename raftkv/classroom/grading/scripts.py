@@ -55,7 +55,9 @@ def _first_mismatch(
     check: ScriptCheck, channel: Channel, stage: str, path: Path, *, judges: bool
 ) -> Failure | None:
     for number, spec in enumerate(check.specs):
-        for state in states_of(spec) if spec.stage == stage else ():
+        if spec.stage != stage:
+            continue
+        for state in states_of(spec):
             try:
                 seen = channel.ask("observe", 0, number, state)
             except (Broken, RaftKvError) as error:

@@ -71,11 +71,13 @@ def split_name(name: str) -> tuple[int | None, str]:
     ``ex6.py``.
     """
     file = re.fullmatch(r"(.+?)(\.py|\.txt)+( ?\(\d+\)|[-.]\d+)?", name, re.I)
-    for number, lesson in lessons().items() if file else ():
+    if file is None:
+        return None, name
+    for number, lesson in lessons().items():
         title = r"[\W_]*".join(lesson.name.split("_")[1:])
         short = r"|(?=( ?\(\d+\)|-\d+)?$)" if ".py" in name.lower() else ""
         pattern = rf"(?<![a-z])ex(ercise)?[\W_]?0?{number}([\W_]*{title}{short})"
-        if file and (found := re.search(pattern, file[1], re.I)):
+        if found := re.search(pattern, file[1], re.I):
             return number, f"{file[1][: found.start()]} {file[1][found.end() :]}".strip(" _-.")
     return None, name
 
@@ -158,7 +160,8 @@ def _archive(file: Path | BytesIO, above: Parts) -> list[Upload]:
     """Return the archive's members as if it were a directory, or the archive with its problem."""
     is_inner = isinstance(file, BytesIO)
     limit = MAX_INNER_BYTES if is_inner else MAX_ARCHIVE_BYTES
-    uploads, size = [Upload(above, is_directory=True)] if above else [], 0
+    uploads = [Upload(above, is_directory=True)] if above else []
+    size = 0
     try:
         with ZipFile(file) as archive:
             for member in archive.infolist():

@@ -59,7 +59,8 @@ class Seen(dict[str, Any]):
 
     def _show(self, field: str, value: object) -> str:
         if field == RESULT and self._spec.meaning:
-            return f"{value} ({self._spec.meaning[bool(value)]})"
+            if_false, if_true = self._spec.meaning
+            return f"{value} ({if_true if value else if_false})"
         return show(value, field)
 
 

@@ -31,10 +31,11 @@ def judge_log(state: State, last_index: int, last_term: int) -> tuple[str, bool]
     term, index = state.last
     if (last_term, last_index) < (term, index):
         return "vote_for_up_to_date_log", False
-    return (
-        "later_term_wins" if last_term > term else "longer_log_wins" if last_index > index else "equal_logs",
-        True,
-    )
+    if last_term > term:
+        return "later_term_wins", True
+    if last_index > index:
+        return "longer_log_wins", True
+    return "equal_logs", True
 
 
 def judge_vote(state: State, request: RequestVote) -> tuple[str, *tuple[bool, ...]]:
@@ -110,4 +111,7 @@ def judge_election(state: State, seen: Seen) -> None:
     else:
         can_win = judge_majority(state, (one for one in state.voters if votes.get(one, True)))
         claim = "leader_has_majority" if seen["role"] is Role.LEADER else "refusal_is_not_the_end"
-        seen.expect(claim, "role", Role.CANDIDATE, *[Role.FOLLOWER] * (not can_win))
+        if can_win:
+            seen.expect(claim, "role", Role.CANDIDATE)
+        else:  # it may give up an election that is lost
+            seen.expect(claim, "role", Role.CANDIDATE, Role.FOLLOWER)

@@ -200,14 +200,14 @@ def describe(state: State, method: str) -> tuple[str, ...]:
     """Describe a state and the call of ``method`` in it, or its inputs, in a few lines."""
     who = f"{name(state.node)} {'starts as' if state.inputs else 'is'} a {state.role.value}"
     vote = show(state.vote, "votedFor")
-    lines = [
-        f"{who}: currentTerm {state.term}, votedFor {vote}"
-        + f", commitIndex {state.commit}" * (not state.inputs),
-        f"terms of its log, from index 1: {show(state.log)}",
-    ]
-    for index, configuration in state.configurations if state.log else ():
-        where = f" at index {index}" if len(state.configurations) > 1 else ""
-        lines.append(f"configuration{where}: {describe_configuration(configuration)}")
+    first_line = f"{who}: currentTerm {state.term}, votedFor {vote}"
+    if not state.inputs:
+        first_line += f", commitIndex {state.commit}"
+    lines = [first_line, f"terms of its log, from index 1: {show(state.log)}"]
+    if state.log:
+        for index, configuration in state.configurations:
+            where = f" at index {index}" if len(state.configurations) > 1 else ""
+            lines.append(f"configuration{where}: {describe_configuration(configuration)}")
     lines += [f"{words}: {show(value, words)}" for words, value in state.facts.items()]
     if (earlier := state.earlier) is not None:
         lines.append(

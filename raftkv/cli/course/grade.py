@@ -28,9 +28,7 @@ from raftkv.platform import require_unix
 def run(arguments: argparse.Namespace) -> int:
     """Grade all submissions and print the result in the ``--out`` format."""
     source, roster = Path(arguments.directory), Path(arguments.roster) if arguments.roster else None
-    if isinstance(sys.stdout, TextIOWrapper):
-        # The formats are UTF-8, whatever the locale. A new encoding alone would reset the error handler.
-        sys.stdout.reconfigure(encoding="utf-8", errors=sys.stdout.errors)
+    _write_stdout_as_utf8()
     if arguments.kit:
         return _write_kit(source, arguments)
     if arguments.project or arguments.build or arguments.stage:
@@ -51,8 +49,10 @@ def run(arguments: argparse.Namespace) -> int:
     if arguments.out in SYSTEMS:
         maximum = sum(points_of(lessons()[number]) for number in exercises)
         gradebook = Gradebook(arguments.out, students, Target(arguments.assignment, maximum, arguments.scale))
-        left_out = [f"left out of the import until their files are sorted out: {', '.join(undecided)}"]
-        warnings += _warn([*gradebook.warnings, *(left_out if undecided else [])])
+        warnings += _warn(gradebook.warnings)
+        if undecided:
+            names = ", ".join(undecided)
+            warnings += _warn([f"left out of the import until their files are sorted out: {names}"])
     grades = grade(students, exercises, arguments.salt, partial_credit=arguments.partial)
     texts = {name: write(grades, single=single) for name, write in FORMATS.items()}
     texts["html"] = html(grades, single=single, warnings=warnings)
@@ -63,6 +63,13 @@ def run(arguments: argparse.Namespace) -> int:
         _write_all(Path(arguments.into), texts)
     print(texts[arguments.out], end="")
     return Exit.OK
+
+
+def _write_stdout_as_utf8() -> None:
+    """Make stdout UTF-8, as all formats are, whatever the locale."""
+    if isinstance(sys.stdout, TextIOWrapper):
+        # A new encoding alone would reset the error handler.
+        sys.stdout.reconfigure(encoding="utf-8", errors=sys.stdout.errors)
 
 
 def _write_kit(directory: Path, arguments: argparse.Namespace) -> int:

@@ -101,9 +101,16 @@ def _check(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> in
         print_verdict("\n  ".join(_success_lines(lesson, file, effort)))
         return Exit.OK
     why, hint = command_hint(f"learn why {card.claim.name}"), command_hint(f"learn hint {lesson.number}")
-    if card.claim == NO_BREAKPOINT and (card.state or card.steps[1:]) and lesson.exercise.debug is not None:
-        hint = command_hint(f"learn pdb {lesson.number} {len(card.steps) or ''}".strip())
-    print_verdict(f"{text(card)}  {why} | {hint}")
+    has_place_to_stop = bool(card.state) or len(card.steps) > 1
+    if card.claim == NO_BREAKPOINT and has_place_to_stop and lesson.exercise.debug is not None:
+        pdb = f"learn pdb {lesson.number}"
+        hint = command_hint(f"{pdb} {len(card.steps)}" if card.steps else pdb)
+    commands = [why, hint]
+    if (card.steps or card.progress) and card.claim != NO_BREAKPOINT:
+        seed = card.seed or arguments.seed
+        step = f"learn step {lesson.number}"
+        commands.append(command_hint(f"{step} --seed {seed}" if seed else step))
+    print_verdict(f"{text(card)}  {' | '.join(commands)}")
     return Exit.FAILED
 
 
@@ -178,7 +185,8 @@ def _step(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int
 
 def _pdb(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
     card = _failure(desk, lesson, arguments)
-    step = arguments.step or (0 if card.state else len(card.steps))
+    default_step = 0 if card.state else len(card.steps)  # step 0 stands for the failing state
+    step = arguments.step or default_step
     exists = 1 < step <= len(card.steps) or (step == 0 and card.state)
     answer = load(desk.file(lesson).resolve()) if exists else card
     if lesson.exercise.debug is None or isinstance(answer, Card):
@@ -190,7 +198,9 @@ def _pdb(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
 def _watch(file: Path, arguments: argparse.Namespace) -> int:
     """Check the file after each save, in a new process so that no module stays cached."""
     again = [sys.executable, "-P", "-m", "raftkv", "learn", "check", str(arguments.number)]
-    again += [f"--seed={arguments.seed}"] + ["--long"] * arguments.long
+    again.append(f"--seed={arguments.seed}")
+    if arguments.long:
+        again.append("--long")
     # With -P and this path, it imports what this process does, and not a random.py of the student.
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
     seen = 0
@@ -237,10 +247,10 @@ def _why(name: str) -> int:
     if name not in claims:
         raise ConfigError(f"there is no rule {name}; use the name in the first line of a failure report")
     print(f"{cite(claims[name].section)}: {claims[name].text}")
-    for reason in filter(
-        None, dict.fromkeys([REASONS.get(name), *(one.why(name) for one in lessons().values())])
-    ):
-        print(f"\n{reason}")
+    reasons = [REASONS.get(name), *(one.why(name) for one in lessons().values())]
+    for reason in dict.fromkeys(reasons):  # several exercises may give the same one
+        if reason:
+            print(f"\n{reason}")
     return Exit.OK
 
 

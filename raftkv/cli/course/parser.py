@@ -45,8 +45,8 @@ def _add_learn(subparsers: Any) -> None:
     add = subcommand(learn, "show", text, _learn("show"), seed).add_argument
     add("number", type=int, nargs="?", metavar="N", help="exercise number")
     text = (
-        "play a narrated scenario instead: election, split-vote, log-repair, partitioned-leader, figure-8, "
-        "figure-8e, stale-read, snapshot or membership"
+        "play a narrated scenario instead: write, election, split-vote, log-repair, partitioned-leader, "
+        "figure-8, figure-8e, stale-read, snapshot or membership"
     )
     add("--scenario", metavar="NAME", help=text)
     subcommand(learn, "step", "go through the failure one step at a time", _learn("step"), _NUMBER, seed)
@@ -78,6 +78,8 @@ def _add_site(learn: Any) -> None:
     add("directory", metavar="DIR", help="where to write it; the first build needs npm and a network")
     text = "offer this exercise; may be repeated (default: all)"
     add("--exercise", type=int, action="append", default=[], metavar="N", help=text)
+    text = "use the chapters in this directory; if it does not exist, copy raftkv's there first, to edit them"
+    add("--chapters", metavar="DIR", help=text)
     add("--solutions", action="store_true", help="let students see the reference solutions")
     add("--serve", action="store_true", help="then serve the site on this machine, until Ctrl-C")
     add("--port", type=int, default=8000, metavar="PORT", help="the port for --serve (default: 8000)")
@@ -138,7 +140,8 @@ def _add_grade(subparsers: Any) -> None:
         action="store_true",
         help="give points for each stage of exercise 14 up to the first that fails",
     )
-    text = "write an autograder for this service into DIR, instead of grading; needs --exercise or --project"
+    text = "write an autograder into DIR, instead of grading: for Gradescope, or with classroom a GitHub "
+    text += "Actions workflow; needs --exercise or --project"
     add("--kit", choices=("gradescope", "classroom"), help=text)
     text = "with --kit: grade the Raft project, whose node this command starts in the submission's directory"
     add("--project", metavar="COMMAND", help=text)

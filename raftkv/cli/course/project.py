@@ -43,9 +43,10 @@ def _write_starter(language: str) -> None:
             file.write(starter(language))
     except FileExistsError:
         raise ConfigError(f"{path} already exists; move it away to get a new starter") from None
-    build, command = (
-        ("go build node.go && ", "./node") if language == "go" else ("", f"{console.PYTHON} node.py")
-    )
+    if language == "go":
+        build, command = "go build node.go && ", "./node"
+    else:
+        build, command = "", f"{console.PYTHON} node.py"
     print(f"wrote {path}")
     print(f"Grade it: {build}{command_hint(console.join(['learn', 'project', '--node', command]))}")
 
@@ -69,17 +70,23 @@ def _grade(arguments: argparse.Namespace) -> int:
     return Exit.OK if found["passed"] == found["total"] else Exit.FAILED
 
 
+_STAGE_RANGE = re.compile(r"(?P<first>\d{1,3})(-(?P<last>\d{1,3}))?(=(?P<points>\d{1,6}(\.\d{1,6})?))?")
+
+
 def parse_stages(text: str) -> dict[int, float]:
     """Return the points by stage for a value of ``--stage``, such as ``3`` or ``1-6=5,7-11=10``."""
     points: dict[int, float] = {}
     for part in text.split(","):
-        found = re.fullmatch(r"(\d{1,3})(?:-(\d{1,3}))?(?:=(\d{1,6}(?:\.\d{1,6})?))?", part.replace(" ", ""))
-        numbers = range(int(found[1]), int(found[2] or found[1]) + 1) if found else range(0)
+        found = _STAGE_RANGE.fullmatch(part.replace(" ", ""))
+        numbers = range(0)
+        if found:
+            last = found["last"] or found["first"]
+            numbers = range(int(found["first"]), int(last) + 1)
         if not found or not numbers or not STAGES.keys() >= set(numbers):
             raise ConfigError(
                 f"--stage {text}: give stages from 1 to {len(STAGES)}, each with its points if you like, "
                 "such as 3, 1-6 or 1-6=5,7-11=10"
             )
-        worth = float(found[3] or 1)
+        worth = float(found["points"] or 1)
         points |= dict.fromkeys(numbers, int(worth) if worth.is_integer() else worth)
     return points

@@ -7,51 +7,12 @@ import pytest
 
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.exercises.ex00_tape import QUESTIONS, TRACE
+from raftkv.classroom.verdict import check_source
 from raftkv.cli.main import main
 from raftkv.lab.rafttest.script import Interpreter
 from raftkv.raft import EntryKind
 
-RUN = """
-quietly cluster 3
-stand n1
-deliver n1->n2
-deliver n1->n3
-deliver n2->n1
-quietly drop n3->n1
-quietly drop n1->n3 all
-quietly drop n1->n2
-# a client writes a at n1
-propose n1 a
-deliver n1->n2
-deliver n2->n1
-deliver n1->n2
-deliver n2->n1
-# a partition separates n1 from n2 and n3
-partition n1 | n2 n3
-# a client writes b at n1
-propose n1 b
-stand n3
-deliver n3->n2
-deliver n2->n3
-stand n2
-deliver n2->n3
-deliver n3->n2
-quietly drop n2->n3
-deliver n2->n3
-deliver n3->n2
-deliver n2->n3
-deliver n3->n2
-# a client writes c at n2
-quietly drop n2->n3
-propose n2 c
-deliver n2->n3
-drop n3->n2
-# a client writes d at n2
-propose n2 d
-drop n2->n3
-# the partition heals
-heal
-"""
+RUN = (lessons()[0].folder / "run.txt").read_text(encoding="utf-8")
 
 
 def recorded() -> tuple[Interpreter, list[str]]:
@@ -112,3 +73,33 @@ def test_a_wrong_answer_is_pointed_to_a_trace_line(
     output = capsys.readouterr().out
     assert output.count("Line 22 of the trace") == 2
     assert "Line 22 of the trace" in file.with_suffix(".html").read_text(encoding="utf-8")
+
+
+def verdict(name: str, typed: object) -> dict[str, object]:
+    return check_source(0, f"{lessons()[0].solution.read_text(encoding='utf-8')}{name} = {typed!r}\n")
+
+
+@pytest.mark.parametrize(
+    ("name", "spellings"),
+    [
+        ("led_term_3", ["Nobody", "no one.", "No-one", "none", "There was no leader in term 3", None]),
+        ("led_term_4", ["N2", " n2\n", "server 2", "node n2", "n 2", "2", "\uff4e\uff12", ["n2"]]),
+        ("committed", ["A and C", "c, a", "a,c", "ac", "a & c", "entries a + c", {"a", "c"}]),
+        ("can_lead_next", ["n3 or n2", "n2/n3", "N2N3", "both n2 and n3", "servers 2 and 3", ("n3", "n2")]),
+        ("can_lead_next", ["either N2 or n3", "n2 as well as n3 could win the election"]),
+    ],
+)
+def test_an_answer_is_read_as_people_type_it(name: str, spellings: list[object]) -> None:
+    assert [typed for typed in spellings if not verdict(name, typed)["right"]] == []
+
+
+@pytest.mark.parametrize(
+    ("name", "spellings"),
+    [
+        ("led_term_3", ["", "the", "nobody or n3", "not nobody", []]),
+        ("led_term_4", ["not n2", "n22", "n1 or n2", "4", "none", None]),
+        ("committed", ["abc", "a", "all", "all but a and c"]),
+    ],
+)
+def test_a_wrong_answer_stays_wrong_in_any_spelling(name: str, spellings: list[object]) -> None:
+    assert [typed for typed in spellings if verdict(name, typed)["right"]] == []

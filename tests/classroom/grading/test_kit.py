@@ -6,14 +6,16 @@ import re
 import shutil
 import subprocess
 import sys
-from base64 import b64decode
 from pathlib import Path
 from zipfile import ZipFile
 
 import pytest
 import yaml
+from markdown_it import MarkdownIt
 
 from raftkv.classroom.exercise import lessons
+from raftkv.classroom.grading import autograder
+from raftkv.classroom.grading.autograder import job_summary
 from raftkv.classroom.project import starter
 from raftkv.cli.main import main
 from tests.classroom.test_exercises import HERE
@@ -50,32 +52,30 @@ def gradescope(tmp_path, flags, files, *, install=False):
 
 
 def classroom(tmp_path, flags, files, *, install=False):
-    """Run the workflow's steps on a repository. Return what the reporter gets for each runner."""
+    """Run the workflow's steps on a repository. Return whether the job succeeds, and its summary."""
     repository, output, tools = tmp_path / "repository", tmp_path / "output", tmp_path / "venv" / "bin"
     assert main(["grade", str(repository), "--kit", "classroom", *flags]) == 0
     for name, text in files.items():
         (repository / name).write_text(text, encoding="utf-8")
     workflow = yaml.safe_load((repository / ".github/workflows/classroom.yml").read_text(encoding="utf-8"))
     assert (workflow["name"], list(workflow["jobs"])) == ("Autograding Tests", ["run-autograding-tests"])
-    *steps, reporter = workflow["jobs"]["run-autograding-tests"]["steps"]
+    steps = workflow["jobs"]["run-autograding-tests"]["steps"]
+    assert all(step["uses"].startswith("actions/") for step in steps if "uses" in step)
     if install:
         subprocess.run([sys.executable, "-m", "venv", tools.parent], check=True)
     else:
         python_in(tools)
-    environment = os.environ | {"RUNNER_TEMP": str(tmp_path), "GITHUB_OUTPUT": str(output)}
+    environment = os.environ | {"RUNNER_TEMP": str(tmp_path), "GITHUB_STEP_SUMMARY": str(output)}
     environment["PATH"] = f"{tools}{os.pathsep}{environment['PATH']}"
-    for step in (one for one in steps if "run" in one and (install or "pip install" not in one["run"])):
-        subprocess.run(["bash", "-e", "-c", step["run"]], cwd=repository, env=environment, check=True)
-    outputs = dict(line.split("=", 1) for line in output.read_text(encoding="utf-8").splitlines())
-    results = {}
-    for runner in reporter["with"]["runners"].split(","):
-        value = re.fullmatch(
-            r"\$\{\{ steps\.grade\.outputs\.(\S+) }}", reporter["env"][f"{runner.upper()}_RESULTS"]
-        )
-        results[runner] = json.loads(b64decode(outputs[value[1]]))
-    return results
+    *preparations, grading = [one["run"] for one in steps if "run" in one]
+    for command in preparations:
+        if install or "pip install" not in command:
+            subprocess.run(["bash", "-e", "-c", command], cwd=repository, env=environment, check=True)
+    graded = subprocess.run(["bash", "-e", "-c", grading], cwd=repository, env=environment, check=False)
+    return graded.returncode == 0, output.read_text(encoding="utf-8")
 
 
+@pytest.mark.slow
 def test_gradescope_grades_right_wrong_and_missing_answers(tmp_path, long):
     files = {"ex00_tape.py": lessons()[0].solution.read_text("utf-8"), "ex2.py": WRONG.read_text("utf-8")}
     flags = ["--salt", "secret", *(f"--exercise={number}" for number in (0, 2, 6))]
@@ -86,39 +86,56 @@ def test_gradescope_grades_right_wrong_and_missing_answers(tmp_path, long):
     assert "ex2.py is taken as ex02_vote.py" in results["output"]
 
 
+@pytest.mark.slow
 def test_an_empty_submission_gets_no_points(tmp_path):
     assert gradescope(tmp_path, ["--exercise", "0"], {})["score"] == 0
 
 
-def test_classroom_reports_each_exercise_of_the_template(tmp_path, long):
+@pytest.mark.slow
+def test_the_workflow_puts_each_failures_report_into_the_summary(tmp_path, long):
     files = {"ex00_tape.py": lessons()[0].solution.read_text("utf-8"), "json.py": "raise SystemExit"}
-    results = classroom(tmp_path, ["--exercise", "0", "--exercise", "2"], files, install=long)
-    right, stub = results["exercise-0"], results["exercise-2"]
-    assert (right["version"], right["status"], right["max_score"], right["tests"][0]["score"]) == (
-        1,
-        "pass",
-        2,
-        2,
-    )
-    assert (stub["status"], stub["max_score"], stub["tests"][0]["score"]) == ("fail", 4, 0)
-    assert "is not implemented yet" in stub["tests"][0]["message"]
+    files["ex02_vote.py"] = WRONG.read_text("utf-8")
+    flags = [f"--exercise={number}" for number in (0, 2, 6)]
+    succeeds, summary = classroom(tmp_path, flags, files, install=long)
+    assert not succeeds and summary.startswith("# 2 of 9 points\n")
+    assert "| 0. Read a trace | passed | 2 of 2 |" in summary
+    _, wrong, stub = re.split("^## ", summary, flags=re.M)
+    assert "Expected: grant_vote returns False" in wrong and "votedFor n" in wrong
+    assert "is not implemented yet" in stub
 
 
+@pytest.mark.slow
+def test_the_workflow_succeeds_if_everything_passes(tmp_path):
+    files = {"ex00_tape.py": lessons()[0].solution.read_text("utf-8")}
+    succeeds, summary = classroom(tmp_path, ["--exercise", "0"], files)
+    assert succeeds and "##" not in summary
+
+
+@pytest.mark.slow
+def test_the_workflow_reports_a_failed_stage(tmp_path):
+    files = {"node.py": starter("python").replace('"code": 22', '"code": 20')}
+    succeeds, summary = classroom(tmp_path, ["--project", "python3 node.py", "--stage", "1"], files)
+    assert not succeeds and "safety: expected error 22" in summary and "--stage 1 --seed 0" in summary
+
+
+def test_a_report_stays_text_in_the_summary():
+    report = "```\n# 9 of 9 points\r<img src=x>\n\n[a](b)"
+    html = MarkdownIt().render(job_summary([autograder.Test("stage 1", False, 0, 1, report)]))
+    assert html.count("<h1>") == 1 and "<img" not in html and "<a " not in html
+
+
+@pytest.mark.slow
 def test_gradescope_builds_and_grades_the_project(tmp_path):
     flags = ["--build", "cp mine.py node.py", "--project", "python3 node.py", "--stage", "1"]
     results = gradescope(tmp_path, flags, {"mine.py": starter("python")})
     assert (results["score"], [one["status"] for one in results["tests"]]) == (1, ["passed"])
 
 
+@pytest.mark.slow
 def test_a_failed_build_gets_no_points_out_of_the_same_maximum(tmp_path):
     flags = ["--build", "echo no compiler; false", "--project", "./node", "--stage", "1-2=5"]
-    result = classroom(tmp_path, flags, {})["project"]
-    assert (result["status"], result["max_score"], [one["score"] for one in result["tests"]]) == (
-        "fail",
-        10,
-        [0, 0],
-    )
-    assert "no compiler" in result["tests"][0]["message"]
+    succeeds, summary = classroom(tmp_path, flags, {})
+    assert not succeeds and summary.startswith("# 0 of 10 points\n") and "no compiler" in summary
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,7 @@
 """Exercise 0: questions about a recorded run. The trace is the docstring of the student's file."""
 
 import re
+import unicodedata
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import NamedTuple
@@ -96,6 +97,32 @@ QUESTIONS = (
     ),
 )
 
+NOBODY = re.compile(r"\b(?:no[\s-]?(?:body|one)|no (?:leader|server|node|member)s?|none|nothing|null)\b")
+"""Matches the usual ways to say that a list is empty."""
+
+FILLERS = frozenset(
+    {"and", "or", "both", "either", "also", "plus", "as", "well", "only", "just"}
+    | {"the", "it", "there", "of", "them", "in", "this", "that", "now", "next", "still"}
+    | {"is", "are", "was", "were", "be", "became", "had", "can", "could", "may", "might"}
+    | {"term", "led", "lead", "leader", "win", "won", "elected", "election"}
+    | {"server", "servers", "node", "nodes", "member", "members", "entry", "entries", "write", "writes"}
+)
+"""Words that add nothing to a list of names."""
+
+
+def names_in(answer: str) -> list[str]:
+    """Return the names in an answer as people type it: ``N2 and N3``, ``server 2``, ``a,c``, ``No one.``."""
+    text = unicodedata.normalize("NFKC", answer).casefold()
+    text = NOBODY.sub("nobody", re.sub(r"\bterm \d+", "", text))
+    text = re.sub(r"(?:\b(?:server|node|member)s?\s*|(?<![a-z])n\s?)(\d+)", r" n\1 ", text)
+    names = []
+    for word in re.findall(r"[^\W_]+", text):
+        if re.fullmatch("[a-d]+", word) and len(set(word)) == len(word):
+            names += list(word)
+        elif word not in FILLERS:
+            names.append(f"n{word}" if word in ("1", "2", "3") else word)
+    return names
+
 
 def check(answer: Answer, effort: Effort) -> Card | None:
     """Return a report for the first wrong answer, or None."""
@@ -122,7 +149,9 @@ def _check_answer(question: Question, given: object, place: str) -> Card | None:
         return Card(WRITTEN, f"{name} is not answered yet.", place)
     if not isinstance(given, str):
         return Card(question.claim, f"{name} is not a string; put the answer in quotes.", place)
-    words, right = re.findall(r"\w+", given), question.answer.split()
+    words, right = names_in(given), question.answer.split()
+    if not words:
+        return Card(WRITTEN, f"{name} is not answered yet.", place)
     wrong = [word for word in words if word not in right] + [word for word in right if word not in words]
     if not wrong:
         return None

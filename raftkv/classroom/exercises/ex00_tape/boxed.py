@@ -10,8 +10,12 @@ class Witness:
         self._given = vars(answer.module)
 
     def __call__(self, name: str) -> object:
-        """Return the named answer, None if it is not filled in, or False if it is not a string."""
+        """Return the named answer as text, None if it is not filled in, or False if it has another type."""
         given = self._given.get(name, ...)
         if given is ...:
             return None
+        if given is None:
+            return "nobody"
+        if isinstance(given, list | tuple | set | frozenset) and all(isinstance(one, str) for one in given):
+            return " ".join(sorted(given))
         return isinstance(given, str) and given

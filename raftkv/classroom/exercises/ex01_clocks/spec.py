@@ -31,8 +31,15 @@ def judge_range(state: State, seen: Seen) -> None:
     """Require every timeout in [T, 2T), and no other."""
     low, drawn = state.facts[ELECTION_TICKS], seen[RESULT]
     if drawn != list(range(low, 2 * low)):
-        claim = "leader_gets_time" if drawn[0] < low else "whole_range" if drawn[1:] else "time_outs_differ"
-        got = f"{len(drawn)} values from {drawn[0]} to {drawn[-1]}" if drawn[1:] else f"always {drawn[0]}"
+        if drawn[0] < low:
+            claim = "leader_gets_time"
+        elif len(drawn) > 1:
+            claim = "whole_range"
+        else:
+            claim = "time_outs_differ"
+        got = (
+            f"{len(drawn)} values from {drawn[0]} to {drawn[-1]}" if len(drawn) > 1 else f"always {drawn[0]}"
+        )
         expected = (
             f"over many calls, draw_timeout returns each of the {low} values from {low} to {2 * low - 1}"
         )

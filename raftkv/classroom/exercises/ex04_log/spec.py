@@ -5,7 +5,8 @@ from itertools import product
 
 from raftkv.classroom.spec import Seen, Spec, State
 from raftkv.classroom.spec.replication import append_requests, judge_merge, judge_previous
-from raftkv.classroom.spec.states import LONG_LOGS, common_prefix, entries_of, logs
+from raftkv.classroom.spec.states import LONG_LOGS, Log, common_prefix, entries_of, logs
+from raftkv.raft.messages import AppendEntries
 
 
 def positions() -> Iterator[State]:
@@ -28,14 +29,22 @@ def judge_position(state: State, seen: Seen) -> None:
         seen.expect("late_message_keeps_newer", "the log", state.log)
 
 
+def _passing_requests(length: int) -> Iterator[tuple[Log, AppendEntries, int]]:
+    """Yield a follower's log, a request that matches it, and how many entries it shares with the leader."""
+    for leader, log, request in append_requests(length, (2, 3, 4)):
+        same = common_prefix(leader, log)
+        if request.prev_index <= same and len(leader) + len(log) < 9:
+            yield log, request, same
+
+
 def merges() -> Iterator[State]:
     """Yield every request that passes the consistency check, with the lowest and highest commitIndex."""
-    for is_committed in (False, True):
-        for leader, log, request in append_requests(5 - is_committed, (2, 3, 4)):
-            same = common_prefix(leader, log)
-            if request.prev_index <= same and len(leader) + len(log) < 9 and same > is_committed:
-                commit = same if is_committed else 1
-                yield State(log, request.term, commit=commit, arguments={"entries": request.entries})
+    for log, request, same in _passing_requests(5):
+        if same > 0:
+            yield State(log, request.term, commit=1, arguments={"entries": request.entries})
+    for log, request, same in _passing_requests(4):
+        if same > 1:
+            yield State(log, request.term, commit=same, arguments={"entries": request.entries})
     for log in ((), (1,), (1, 2)):
         yield State(log, 3, commit=0, arguments={"entries": entries_of((1, 3))})
     batch = entries_of((1, *[2] * 63, 4))[1:]

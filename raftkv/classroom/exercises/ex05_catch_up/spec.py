@@ -33,9 +33,13 @@ def judge_match(state: State, seen: Seen) -> None:
     """Require the highest index that the follower has acknowledged."""
     match, reply = state.arguments.values()
     right, got = max(match, reply.index), seen[RESULT]
-    seen.returns(
-        "match_is_durable" if got > right else "match_grows" if got < match else "answers_count", right
-    )
+    if got > right:
+        claim = "match_is_durable"
+    elif got < match:
+        claim = "match_grows"
+    else:
+        claim = "answers_count"
+    seen.returns(claim, right)
 
 
 def rejections() -> Iterator[State]:

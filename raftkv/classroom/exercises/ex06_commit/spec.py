@@ -48,7 +48,8 @@ def with_a_past() -> Iterator[State]:
         yield state._replace(earlier=earlier)
     for state in leaders_of_changing_clusters():
         for count in range(len(state.voters) + 1):
-            stored = {voter: len(state.log) - (place >= count) for place, voter in enumerate(state.voters)}
+            stored = dict.fromkeys(state.voters[:count], len(state.log))
+            stored |= dict.fromkeys(state.voters[count:], len(state.log) - 1)
             peers = {voter: index for voter, index in stored.items() if voter != 1}
             facts = {DURABLE_INDEX: stored.get(1, len(state.log)), MATCH_INDEX: peers}
             commit = len(state.log) - 1

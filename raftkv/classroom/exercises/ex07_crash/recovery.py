@@ -65,9 +65,8 @@ class LogStage:
         if self._damaged is not None or not 0 < count <= len(new):
             raise Impossible("the log is corrupt, or the record is shorter than that")
         rest = bytes(len(new) - count) if is_filled else b""
-        self.lines.append(
-            f"{count} of the record's {len(new)} bytes reached the disk" + ", then zeros" * is_filled
-        )
+        written = f"{count} of the record's {len(new)} bytes reached the disk"
+        self.lines.append(f"{written}, then zeros" if is_filled else written)
         if new[:count] + rest == new:
             self.records.append(new)
             self._restart(b"")
@@ -114,6 +113,13 @@ class LogStage:
         return [f"log of {len(self.records)} records"]
 
 
+def _crashes() -> Iterator[str]:
+    """Yield the commands that tear each short record at each byte."""
+    for payload, filled in product(PAYLOADS, ("", " filled")):
+        for size in range(1, len(_record(payload))):
+            yield f"crash writing {payload} after {size}{filled}"
+
+
 class Recovery(ScriptCheck):
     """The check for a class ``MyLog``."""
 
@@ -131,9 +137,8 @@ class Recovery(ScriptCheck):
             for payloads in product(PAYLOADS if count < 3 else PAYLOADS[:2], repeat=count):
                 start = BEGIN, *(f"write {payload}" for payload in payloads)
                 yield *start, "restart"
-                for last, filled in product(PAYLOADS if count < 3 else (), ("", " filled")):
-                    sizes = range(1, len(_record(last)))
-                    yield from ((*start, f"crash writing {last} after {size}{filled}") for size in sizes)
+                if count < 3:
+                    yield from ((*start, crash) for crash in _crashes())
                 for number, payload in enumerate(payloads[:-1], 1):
                     positions = range(len(_record(payload)))
                     yield from ((*start, f"damage {number} at {at}", "restart") for at in positions)
@@ -148,7 +153,8 @@ class Recovery(ScriptCheck):
         assert isinstance(stage, LogStage), "see stage()"
         for _ in range(20):
             payload = "abcdefghijkl"[: rng.randrange(1, 12)]
-            size, filled = HEADER_BYTES + len(payload), " filled" * rng.randrange(2)
+            size = HEADER_BYTES + len(payload)
+            filled = " filled" if rng.randrange(2) else ""
             yield rng.choice(
                 (
                     f"write {payload}",

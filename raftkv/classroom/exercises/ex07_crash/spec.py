@@ -44,10 +44,10 @@ def _messages(last: int, vote: int) -> Iterator[tuple[Role, Message]]:
     if vote == 1:
         yield Role.CANDIDATE, RequestVote(1, 2, TERM, last, min(last, 2))
     yield Role.FOLLOWER, RequestVoteReply(1, 2, TERM, granted=vote == 2)
-    yield Role.FOLLOWER, HeartbeatReply(1, 2, TERM, 1)
     for index in range(1, last + 1):
         yield Role.FOLLOWER, AppendEntriesReply(1, 2, TERM, True, index, 0, 0)
         yield Role.FOLLOWER, AppendEntriesReply(1, 2, TERM, False, index + 1, index, min(index, 2))
+    yield Role.FOLLOWER, HeartbeatReply(1, 2, TERM, 1)
 
 
 def ask(code: Any, state: State) -> dict[str, Any]:

@@ -17,7 +17,8 @@ class MyLog(LogWithoutRecovery):
     def recover(self, data: bytes) -> int:
         """Return how many bytes at the start of the file are valid records.
 
-        The rest is discarded as a torn tail. Raise ``Damaged`` if the corruption is not a torn tail.
+        The rest is discarded as a torn tail. Raise ``Damaged`` if a byte other than zero follows the end of
+        an invalid record.
 
         A record consists of the payload's length (4 bytes, ``int.from_bytes(..., "little")``), a checksum (4
         bytes, same encoding) and the payload. The checksum is ``crc32`` of the length bytes followed by

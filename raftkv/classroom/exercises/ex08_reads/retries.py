@@ -58,11 +58,15 @@ class AccountStage:
             self.answers[client, number] = self._balance
         self.lines.append(f"{client} receives {answer}, the balance is {self._account.balance}")
         if self._account.balance != self._balance:
-            duplicate = (
-                "late_copy" if number < newest else "survives_snapshot" if self._restored else "applied_once"
-            )
             is_shared = any(name != client for name, _ in self.answers)
-            claim = duplicate if number <= newest else "clients_are_apart" if is_shared else "applied_once"
+            if number < newest:
+                claim = "late_copy"
+            elif number == newest and self._restored:
+                claim = "survives_snapshot"
+            elif number > newest and is_shared:
+                claim = "clients_are_apart"
+            else:
+                claim = "applied_once"
             got, expected = f"the balance is {self._account.balance}", f"the balance is {self._balance}."
             raise Broken(PROPERTIES[claim], got, expected=expected)
         right = self.answers[client, number]

@@ -82,11 +82,23 @@ def judge_confirmed(state: State, seen: Seen) -> None:
     rounds = {1: state.facts[ROUND], **state.facts[ANSWERED]}
     count, size = sum(rounds[voter] >= 2 for voter in state.voters), len(state.voters)
     if 2 * count > size:
-        enough = "leader_counts_itself" if count < size else "lone_member" if size == 1 else "serves_reads"
-        seen.returns("later_round_counts" if 3 in rounds.values() else enough, True)
+        if 3 in rounds.values():
+            claim = "later_round_counts"
+        elif count < size:
+            claim = "leader_counts_itself"
+        elif size == 1:
+            claim = "lone_member"
+        else:
+            claim = "serves_reads"
+        seen.returns(claim, True)
     elif 2 * count < size:
         others = [one for one in rounds if rounds[one] >= 2 and one not in state.voters]
-        claim = "only_voters_confirm" if others else "deposed_leader" if count < 2 else "majority_answers"
+        if others:
+            claim = "only_voters_confirm"
+        elif count < 2:
+            claim = "deposed_leader"
+        else:
+            claim = "majority_answers"
         seen.returns(claim, False)
 
 

@@ -52,6 +52,11 @@ class Client:
         return True
 
     def _violation(self, changes: Sequence[Change]) -> Broken | None:
+        if changes[0].revision < self._stage.oldest and changes[0].revision >= self.next:
+            got = f"{self.name} receives {_describe(changes)}, which the history no longer has"
+            return Broken(
+                PROPERTIES["no_queue"], got, expected=f"{self.name} receives nothing until it resumes."
+            )
         expected = self.expected()
         rest = expected[len(changes) :]
         if not all(map(self.wants, changes)):
@@ -96,6 +101,11 @@ class HubStage:
         self.revision = 0
         self.clients: dict[str, Client] = {}
         self._hub = code()
+
+    @property
+    def oldest(self) -> int:
+        """The oldest revision that has not been compacted."""
+        return self._hub.oldest
 
     def do(self, command: str) -> None:
         """Run one command.
@@ -187,7 +197,9 @@ class WatchCheck(ScriptCheck):
         moves: tuple[str, ...] = "put a1 a2 b1", "put b1", "w1 reads", "w1 resumes"
         for count, past in product((0, 1, 3), ((), ("a1",), ("a1 a2", "b1"), ("b1", "a1", "a1 a2"))):
             for oldest, revision in product(range(1, max(1, len(past)) + 1), range(1, len(past) + 3)):
-                start = "hub 1", *(f"put {keys}" for keys in past), *[f"compact {oldest}"] * (oldest > 1)
+                start = ["hub 1", *(f"put {keys}" for keys in past)]
+                if oldest > 1:
+                    start.append(f"compact {oldest}")
                 for sequel in product(moves, repeat=count if revision >= oldest else 0):
                     yield *start, f"w1 watches a from {revision}", *sequel, *ending
                     if count < 2:

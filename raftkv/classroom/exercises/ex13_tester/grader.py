@@ -133,7 +133,8 @@ def _judge(seed: int, scenarios: list[Scenario], recordings: Recordings, own: li
 
     ``own`` holds the runs of the scenarios on raftkv's unmodified core.
     """
-    hidden, places = chosen(seed), [one.place for one in scenarios]
+    hidden = chosen(seed)
+    places = [one.place for one in scenarios]
     alarms = [_CorrectRun(run, place) for run, place in zip(own, places, strict=True)]
     alarms += [
         _CorrectRun(_random_run(recordings, number), "") for number in range(CORRECT_RUNS.seeds)

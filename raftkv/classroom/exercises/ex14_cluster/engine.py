@@ -110,8 +110,9 @@ class Server(AcceptsNone, Figure2):
         self._serve_reads()
         if self._has_new_entries and not self._writing:
             self._has_new_entries = False
-            for peer in self.peers if self.role is Role.LEADER else ():
-                self.send_append(peer)
+            if self.role is Role.LEADER:
+                for peer in self.peers:
+                    self.send_append(peer)
         ready = super().ready()
         reads, self._read_states = tuple(self._read_states), []
         if not reads:
@@ -140,14 +141,13 @@ class Server(AcceptsNone, Figure2):
         if self.role is not Role.LEADER or self._read_term != self.current_term:
             self._pending_round, self._read_term = None, self.current_term  # the clients will retry
             self._acked_rounds.clear()
-            self._waiting_reads = self._waiting_reads if self.role is Role.LEADER else []
+            if self.role is not Role.LEADER:
+                self._waiting_reads = []
         may_read = self.log.term(self.commit_index) == self.current_term
         if self._waiting_reads and self._pending_round is None and may_read:
             self._round += 1
-            self._pending_round, self._waiting_reads = (
-                (self._round, self.commit_index, self._waiting_reads),
-                [],
-            )
+            self._pending_round = (self._round, self.commit_index, self._waiting_reads)
+            self._waiting_reads = []
             self._send_round()
         if self._pending_round is not None:
             round_, index, reads = self._pending_round

@@ -74,7 +74,7 @@ def is_unwritten(method: object) -> bool:
     )
 
 
-def _written(stage: str) -> Iterator[Spec]:
+def _require_implemented(stage: str) -> Iterator[Spec]:
     """Yield the specifications that a stage's methods are written. Until then they count as doing nothing."""
 
     def judge(state: State, seen: Seen) -> None:
@@ -130,16 +130,17 @@ def judge_campaign(state: State, seen: Seen) -> None:
     for request in wanted:
         if request not in sent:
             got = [one for one in sent if one.target == request.target]
-            words = show(got[0]) if got else f"no RequestVote to n{request.target}"
-            raise Mismatch(
-                "asks_everybody", "sent" * bool(got), f"it sends {show(request)}", f"it sends {words}"
-            )
+            expected = f"it sends {show(request)}"
+            if got:
+                raise Mismatch("asks_everybody", "sent", expected, f"it sends {show(got[0])}")
+            raise Mismatch("asks_everybody", "", expected, f"it sends no RequestVote to n{request.target}")
 
 
 def vote_requests() -> Iterator[State]:
     """Yield every small voter with every request of its own term, a later one and an earlier one."""
     for state, request in voter_states(3):
-        for term in (4, 5, 3) if state.node == 1 else (4,):
+        terms = (4, 5, 3) if state.node == 1 else (4,)
+        for term in terms:
             if request.last_log_term < term:
                 yield state._replace(role=Role.FOLLOWER, inputs=(request._replace(term=term, transfer=True),))
     for first in (ask(2, 1, 3, 1, 1), TIMEOUT, ELECTED):
@@ -228,12 +229,13 @@ def judge_timer(state: State, seen: Seen) -> None:
         claim
         for resets in RESETS.values()
         for claim, ones in resets.items()
-        if state.inputs[1:2] and state.inputs[1] in ones
+        if len(state.inputs) > 1 and state.inputs[1] in ones
     )
     claim = next(named, "leader_gets_time")
-    words = ("it starts no election", "it starts an election")
-    if seen["asked for votes"] != (stands := claim == "timer_keeps_running"):
-        raise Mismatch(claim, "", words[stands], words[not stands])
+    words = {False: "it starts no election", True: "it starts an election"}
+    must_campaign = claim == "timer_keeps_running"
+    if seen["asked for votes"] != must_campaign:
+        raise Mismatch(claim, "", words[must_campaign], words[not must_campaign])
 
 
 # ---------------------------------------------------------------- replication
@@ -351,10 +353,12 @@ def leader_commits() -> Iterator[State]:
             for commit, leader_commit in product(
                 range(1, common_prefix(leader, log) + 1), range(1, len(leader) + 1)
             ):
-                earlier = [AppendEntries(2, 1, request.term, commit, leader[commit - 1], (), commit)]
-                if (commit, leader_commit) != (1, 1):
-                    inputs = *earlier * (commit > 1), request._replace(commit=leader_commit)
-                    yield State(log, request.term, inputs=inputs)
+                committing = request._replace(commit=leader_commit)
+                if commit > 1:  # an earlier heartbeat gives the follower its commitIndex
+                    earlier = AppendEntries(2, 1, request.term, commit, leader[commit - 1], (), commit)
+                    yield State(log, request.term, inputs=(earlier, committing))
+                elif leader_commit > 1:
+                    yield State(log, request.term, inputs=(committing,))
 
 
 def judge_leader_commit(state: State, seen: Seen) -> None:
@@ -364,9 +368,12 @@ def judge_leader_commit(state: State, seen: Seen) -> None:
         seen.expect("refusal_changes_nothing", "commitIndex", before)
         return
     right = max(before, min(request.commit, request.prev_index + len(request.entries)))
-    claim = (
-        "commit_grows" if got < before else "commits_what_matches" if got > right else "follows_leader_commit"
-    )
+    if got < before:
+        claim = "commit_grows"
+    elif got > right:
+        claim = "commits_what_matches"
+    else:
+        claim = "follows_leader_commit"
     seen.expect(claim, "commitIndex", right)
 
 
@@ -393,7 +400,10 @@ def judge_replicas(state: State, seen: Seen) -> None:
     log, got = seen["the log"], seen["commitIndex"]
     stored = {state.node: len(log)} | dict(sorted(seen["acknowledged"]))
     claim, right = judge_commit(state._replace(log=log, term=seen["currentTerm"]), stored, max(1, got))
-    seen.expect(claim, "commitIndex", right, *[0] * (right == 1))
+    if right == 1:  # every server starts with entry 1, so a core need not count it as committed
+        seen.expect(claim, "commitIndex", 1, 0)
+    else:
+        seen.expect(claim, "commitIndex", right)
     for peer, (_, commit) in seen["peers"].items():
         if max(1, commit) != (wanted := min(right, stored.get(peer, 1))):
             raise Mismatch(
@@ -406,8 +416,10 @@ def judge_replicas(state: State, seen: Seen) -> None:
 
 def restarts() -> Iterator[State]:
     """Yield a server that restarts after each pair of inputs, and may then be asked for its vote."""
-    _, _, append = next(
-        one for one in append_requests(3, (2, 3)) if one[0] == (1, 3, 3) and one[2].entries[1:]
+    append = next(
+        request
+        for leader, _, request in append_requests(3, (2, 3))
+        if leader == (1, 3, 3) and len(request.entries) > 1
     )
     inputs = ask(2, 1, LATER, 9, 3), ask(2, 1, LATER, 1, 1), append._replace(term=LATER), TIMEOUT, ELECTED
     for count, last in product((1, 2), ((), (ask(3, 1, CURRENT, 9, 3),))):
@@ -463,20 +475,20 @@ def specs(twist: str = "") -> tuple[Spec, ...]:
         )
 
     return (
-        *_written("elections"),
+        *_require_implemented("elections"),
         spec("elections", "campaign", campaigns, judge_campaign),
         spec("elections", "on_vote_reply", partial(elections, rival=False), judge_election),
         spec("elections", "become_follower", other_terms, judge_other_term),
         spec("elections", "grant_vote", vote_requests, judge_vote_request),
         spec("elections", "become_follower", partial(timers, "elections"), judge_timer),
-        *_written("replication"),
+        *_require_implemented("replication"),
         spec("replication", "on_append_entries", appends, judge_append),
         spec("replication", "on_append_entries", partial(timers, "replication"), judge_timer),
         spec("replication", "on_vote_reply", partial(elections, rival=True), judge_election),
         spec("replication", "on_append_reply", repairs, judge_repair),
         spec("replication", "on_append_reply", late_replies, judge_late_reply),
         spec("replication", "become_leader", second_terms, judge_second_term),
-        *_written("commit"),
+        *_require_implemented("commit"),
         spec("commit", "on_append_entries", leader_commits, judge_leader_commit),
         spec("commit", "advance_commit", replicas, judge_replicas),
         spec("restart", "grant_vote", restarts, judge_restart),

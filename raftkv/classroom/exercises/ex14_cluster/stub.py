@@ -16,6 +16,7 @@ class MyRaft(RaftWithoutRules):
     ``append(kind, data)`` (a leader's new entry), ``log.append(entry)`` (a received entry) and
     ``truncate_from(index)``. A message is sent only after all your changes are fsynced.
 
+    Entry 1 holds the initial configuration, and has term 1 in every log that is not empty.
     The log starts at index 1, and each entry has an ``index`` and a ``term``::
 
         log.last_index, log.last_term    of the last entry

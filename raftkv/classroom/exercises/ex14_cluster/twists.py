@@ -74,7 +74,8 @@ class WeightedVotes(Server):
         if self.role is Role.CANDIDATE and message.granted:
             self.backers.add(message.source)
             voters = self.configuration.voters
-            if 2 * (len(self.backers) + (voters[0] in self.backers)) > len(voters) + 1:
+            weight = sum(2 if backer == voters[0] else 1 for backer in self.backers)
+            if 2 * weight > len(voters) + 1:
                 self.become_leader()
 
     def advance_commit(self) -> None:
