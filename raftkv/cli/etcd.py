@@ -8,14 +8,16 @@ import os
 import sys
 import textwrap
 from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext, redirect_stderr
 
-from raftkv.cli.admin.etcd_flags import ALL_FLAGS, ETCD_FLAGS, NOTICE, REFUSED, TABLE, flags_in
+from raftkv.cli.admin.etcd_flags import ALL_FLAGS, ETCD_FLAGS, NOTICE, REFUSED, TABLE, Warn, flags_in
 from raftkv.cli.admin.flags import FLAGS, given_twice
-from raftkv.cli.admin.serve import run_member, serving, warn
+from raftkv.cli.admin.serve import run_member, serving, warn, with_config_file
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import discard_stdout, print_stderr
 from raftkv.cli.version import etcd_version_text
 from raftkv.errors import ConfigError, RaftKvError
+from raftkv.server.logs.zap import ZapStream
 from raftkv.text.switches import parse_switch
 
 USAGE = """\
@@ -38,6 +40,9 @@ Usage:
 DATA_DIR_SUFFIX = ".etcd"
 """As in etcd, so that a member finds and refuses etcd's data instead of starting empty beside it."""
 
+DEFAULTS = {"log-format": "json", "allow-expired-crl": "true"}
+"""etcd's defaults, where those of ``raftkv serve`` differ."""
+
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run a member until it stops. As in etcd, the exit code is 2 for a bad flag and 1 for other errors."""
@@ -51,14 +56,43 @@ def main(argv: Sequence[str] | None = None) -> int:
         return _print(flags_help())
     if parse_switch(given.pop("version", "")):
         return _print(etcd_version_text())
+    return _run(given)
+
+
+def _run(given: dict[str, str]) -> int:
+    notices: list[str] = []  # held back until the log's format is known
     try:
         with serving():
-            return run_member(*with_environment(given, os.environ), data_dir_suffix=DATA_DIR_SUFFIX)
+            given, variables = with_environment(given, os.environ, notices.append)
+            given, origins = with_config_file(given, variables, notices.append)
+            with _stderr_as_log(given):
+                while notices:
+                    warn(notices.pop(0))
+                return run_member(with_defaults(given), origins)
     except KeyboardInterrupt:
         return Exit.INTERRUPTED
     except (RaftKvError, OSError) as error:
-        print_stderr(f"raftkv: {error}")
+        with _stderr_as_log(given):
+            for notice in notices:
+                warn(notice)
+            print_stderr(f"raftkv: {error}")
         return Exit.FAILED
+
+
+def with_defaults(given: Mapping[str, str]) -> dict[str, str]:
+    """Return the flags with etcd's defaults added. etcd's log format "json" is raftkv's "zap"."""
+    flags = DEFAULTS | dict(given)
+    if not flags.get("data-dir"):
+        flags["data-dir"] = flags.get("name", "default") + DATA_DIR_SUFFIX
+    if flags["log-format"].lower() in ("", "json", "zap"):
+        flags["log-format"] = "zap"
+    return flags
+
+
+def _stderr_as_log(given: Mapping[str, str]) -> AbstractContextManager[object]:
+    """Return a block in which nothing but JSON reaches standard error, if that is the log's format."""
+    is_json = with_defaults(given)["log-format"] == "zap"
+    return redirect_stderr(ZapStream(sys.stderr)) if is_json and sys.stderr else nullcontext()
 
 
 def _print(text: str) -> int:
@@ -110,7 +144,7 @@ def _undefined(name: str) -> str:
 
 
 def with_environment(
-    given: Mapping[str, str], environ: Mapping[str, str]
+    given: Mapping[str, str], environ: Mapping[str, str], warn: Warn = warn
 ) -> tuple[dict[str, str], dict[str, str]]:
     """Return the flags with those that ``ETCD_*`` variables set, and the variable of each of those.
 
@@ -140,11 +174,12 @@ def with_environment(
 def flags_help() -> str:
     """Return the list of flags. Only those that work start a line, since envtest searches for them so."""
     lines = []
+    defaults = DEFAULTS | {"data-dir": "${name}" + DATA_DIR_SUFFIX}
     for title, is_etcds in (("Flags of etcd:", True), ("Flags that only raftkv has:", False)):
         lines += ["", title]
         for flag in FLAGS:
             if (flag.name in ETCD_FLAGS) is is_etcds:
-                default = "${name}" + DATA_DIR_SUFFIX if flag.name == "data-dir" else flag.default
+                default = defaults.get(flag.name, flag.default)
                 shown = "" if default.startswith("(") else default
                 names = ALL_FLAGS[flag.name].names
                 lines += [*(f"  --{name} '{shown}'" for name in names), f"    {flag.help}"]

@@ -38,7 +38,8 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _run_lines(arguments: argparse.Namespace, parser: Parser) -> int:
     options, code = client_option_words(arguments), int(Exit.OK)
-    for line in _prompt_lines(arguments, parser) if sys.stdin.isatty() else sys.stdin:
+    lines = _prompt_lines(arguments, parser) if sys.stdin.isatty() else sys.stdin
+    for line in lines:
         try:
             words = console.split(line)
         except ValueError as error:

@@ -10,13 +10,10 @@ from raftkv.client import SyncClient, WrongAnswer
 from raftkv.client.endpoint import Endpoint
 from raftkv.errors import ConfigError
 from raftkv.platform.signals import interruptible
-from raftkv.text.urls import unix_path, uses_tls
+from raftkv.text.urls import UNIX_HOST, unix_path, uses_tls
 
 if TYPE_CHECKING:
     from ssl import SSLContext
-
-UNIX_HOST = "localhost"
-"""The name in the ``Host`` header for a unix socket, and the name that its certificate must have."""
 
 
 class ConnectionOptions(NamedTuple):
@@ -117,10 +114,7 @@ class CommandClient(SyncClient):
     """A ``SyncClient`` that connects through ``Connection``. Raises ValueError for an invalid URL."""
 
     def __init__(self, urls: Sequence[str], options: ConnectionOptions, *times: float, **more: Any) -> None:
-        endpoints = tuple(parse_endpoint(url, "http" if more["tls"] is None else "https") for url in urls)
-        # The base class takes only TCP URLs, and needs only their schemes.
-        super().__init__([f"{one.scheme}://{UNIX_HOST}:1" for one in endpoints], *times, **more)
-        self._endpoints.all, self._first = endpoints, endpoints[0]
+        super().__init__(urls, *times, **more)
         self._options = options
 
     def read(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
@@ -137,5 +131,8 @@ class CommandClient(SyncClient):
             raise ConfigError(f"the request has {size} bytes, more than --max-request-bytes {limit}")
         return body
 
+    def _parse_endpoint(self, url: str, scheme: str) -> Endpoint:
+        return parse_endpoint(url, scheme)
+
     def _connection(self, endpoint: Endpoint) -> http.client.HTTPConnection:
-        return Connection(endpoint, self._timeout, self._context, self._options)
+        return Connection(endpoint, self._timeout, self._ssl_context(), self._options)

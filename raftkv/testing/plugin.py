@@ -70,9 +70,16 @@ def raftkv_shared_cluster(raftkv_session_cluster: LocalCluster) -> Iterator[Loca
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
     """Add the members' last log lines to the report of a failed test."""
     outcome = yield
-    if outcome.excinfo is not None or (report := outcome.get_result()).when != "call" or not report.failed:
+    if outcome.excinfo is not None:
         return
-    for cluster in filter(None, map(getattr(item, "funcargs", {}).get, CLUSTER_FIXTURES)):
+    report = outcome.get_result()
+    if report.when != "call" or not report.failed:
+        return
+    fixtures = getattr(item, "funcargs", {})
+    for name in CLUSTER_FIXTURES:
+        cluster = fixtures.get(name)
+        if cluster is None:
+            continue
         from raftkv.testing.cluster import LocalCluster
 
         if isinstance(cluster, LocalCluster):

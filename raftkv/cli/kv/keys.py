@@ -96,8 +96,10 @@ def _old_value_hint(client: SyncClient, key: str, revision: int) -> str:
 
     This is a separate read because ``prev_kv`` would make the put fail for a user who may only write.
     """
-    words = ["get", "--rev", str(revision), *(["--"] if key.startswith("-") else []), key]
-    command = command_hint(console.join(words))
+    words = ["get", "--rev", str(revision)]
+    if key.startswith("-"):
+        words.append("--")
+    command = command_hint(console.join([*words, key]))
     try:
         found = client.read("/v3/kv/range", {"key": to_base64(os.fsencode(key)), "revision": revision})
     except RaftKvError:

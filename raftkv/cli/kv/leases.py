@@ -69,7 +69,8 @@ def keep_alive(arguments: argparse.Namespace) -> int:
         if arguments.once:
             return Exit.OK
         time.sleep(ttl / RENEWALS_PER_TTL)
-        what, seconds = f"renewing lease {text}", ttl / RENEWALS_PER_TTL / 2
+        what = f"renewing lease {text}"
+        seconds = ttl / RENEWALS_PER_TTL / 2
         call = Call(client.endpoints, math.inf, repeatable=True, what=what, attempt_seconds=seconds)
         response = client.send(call, path, request, streamed=True)
 

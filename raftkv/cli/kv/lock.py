@@ -41,14 +41,16 @@ def _acquired(
     If no member grants the first lease, the endpoints are probably wrong, and that error is raised. After
     that, this waits through any outage.
     """
-    contender, session = Contender(f"acquiring {what}"), None
+    contender = Contender(f"acquiring {what}")
+    session = None
     while True:
         is_held = False
         try:
             with Session(client, ttl) as session:
                 contender.outage.end(time.monotonic())
                 response = client.wait(path, {**request, "lease": session.lease})
-                session.hold(from_base64(response.get("leader", response)["key"]), revision_of(response))
+                key = response["leader"]["key"] if "leader" in response else response["key"]
+                session.hold(from_base64(key), revision_of(response))
                 is_held = True
                 yield session, response
                 return
@@ -63,7 +65,8 @@ def _acquired(
 
 def lock(arguments: argparse.Namespace) -> int:
     """Acquire a lock, then run a command under it or hold it until Ctrl-C."""
-    client, name = connect(arguments), os.fsencode(arguments.name)
+    client = connect(arguments)
+    name = os.fsencode(arguments.name)
     request = {"name": to_base64(name)}
     with _acquired(client, f"the lock {shown(name)}", arguments.ttl, "/v3/lock/lock", request) as held:
         session, response = held
@@ -98,20 +101,25 @@ def _run_program(session: Session, response: dict[str, Any], arguments: argparse
             raise
     if session.loss:
         raise OwnershipLost(f"{lost}, so {program} was terminated: {session.loss}")
-    return code if code >= 0 else 128 - code
+    return code if code >= 0 else 128 - code  # as in a shell: 128 plus the number of the signal
 
 
 def _terminate(process: "subprocess.Popen[bytes]") -> None:
     """Send SIGTERM to a process, and to all that it has started unless it shares our terminal."""
-    if process.returncode is None:
-        (Process if sys.stdin.isatty() else ProcessTree).of(process.pid).terminate()
+    if process.returncode is not None:
+        return
+    if sys.stdin.isatty():
+        Process.of(process.pid).terminate()
+    else:
+        ProcessTree.of(process.pid).terminate()
 
 
 def elect(arguments: argparse.Namespace) -> int:
     """Campaign and stay leader until Ctrl-C, or with --listen print each successive leader."""
     if arguments.listen == (arguments.proposal is not None):
         raise ConfigError("use elect NAME PROPOSAL to campaign, or elect --listen NAME to observe")
-    client, name = connect(arguments), os.fsencode(arguments.name)
+    client = connect(arguments)
+    name = os.fsencode(arguments.name)
     if arguments.listen:
         for reply, leaders in follow(client, LeaderPosition(name), time.sleep):
             if leaders:
@@ -121,10 +129,8 @@ def elect(arguments: argparse.Namespace) -> int:
         return Exit.OK
     what = f"the leadership of {shown(name)}"
     request = {"name": to_base64(name), "value": to_base64(os.fsencode(arguments.proposal))}
-    with _acquired(client, what, ELECTION_TTL_SECONDS, "/v3/election/campaign", request) as (
-        session,
-        response,
-    ):
+    with _acquired(client, what, ELECTION_TTL_SECONDS, "/v3/election/campaign", request) as held:
+        session, response = held
         return _hold(client, response["leader"]["key"], session, arguments)
 
 

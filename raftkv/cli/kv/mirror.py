@@ -12,8 +12,9 @@ from raftkv.cli.connection import connect, connect_to_destination
 from raftkv.cli.encoding import from_base64, to_base64
 from raftkv.cli.kv.ranges import pages
 from raftkv.client import Refused, SyncClient, Unreachable
+from raftkv.client.classification import is_transient
 from raftkv.client.keys import prefix_of
-from raftkv.client.retry import backoff, is_transient
+from raftkv.client.retry import backoff
 from raftkv.client.sync_streams import watch
 from raftkv.errors import ConfigError
 

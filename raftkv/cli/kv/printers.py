@@ -45,8 +45,9 @@ class RangePrinter:
     def as_json(self) -> dict[str, object]:
         """See ``Printable``. Omits what --keys-only and --count-only exclude."""
         kvs = [pair.as_json() for pair in self.pairs]
-        for pair in kvs if self._keys_only else ():
-            del pair["value"]
+        if self._keys_only:
+            for pair in kvs:
+                del pair["value"]
         header = header_json(self._response)
         if self._count_only:
             return {"header": header, "count": self._count}

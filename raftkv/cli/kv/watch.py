@@ -110,8 +110,9 @@ def _follow(arguments: argparse.Namespace, options: argparse.Namespace, printing
                 del reply.changes[remaining:]
                 remaining -= len(reply.changes)
             print_streamed(reply, options)
-            for change in reply.changes if arguments.program else ():
-                _run_program(arguments.program, change, reply.revision)
+            if arguments.program:
+                for change in reply.changes:
+                    _run_program(arguments.program, change, reply.revision)
         if remaining == 0:
             return
 
