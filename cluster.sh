@@ -3,7 +3,9 @@
 # On first use it creates .venv beside this file and installs raftkv into it.
 #   ./cluster.sh SUBCOMMAND ...           the same as raftkv SUBCOMMAND ...; see ./cluster.sh --help
 #   ./cluster.sh test --quick             lint, and the in-process tests of the store
-#   ./cluster.sh test [--long]            all checks and every kind of test; --long adds the long campaigns
+#   ./cluster.sh test                     all checks, and the tests that fit into five minutes
+#   ./cluster.sh test --all               all checks and every kind of test
+#   ./cluster.sh test --long              the same, and the long campaigns
 #   ./cluster.sh test PYTEST_ARGUMENTS    only these tests
 set -eu
 
@@ -42,10 +44,10 @@ pip() { # a progress message, then pip's arguments; pip's output is shown only i
     die "pip could not install it (log: $venv/install.log). Is the package index reachable from here?"
 }
 
-# $1 is "run", "quick" or "test". A stamp file holds the checksum of what was installed,
-# so this does nothing until pyproject.toml or requirements.txt changes. Runtime dependencies are installed only
-# with the versions and hashes in requirements.txt. That file includes setuptools, so that building raftkv
-# fetches nothing else, and cryptography, so that `up --tls` and `certs` work on a fresh clone.
+# $1 is "run", "quick", "default" or "test"; each includes those before it. A stamp file holds the checksum of what
+# was installed, so this does nothing until pyproject.toml or requirements.txt changes. Runtime dependencies are
+# installed only with the versions and hashes in requirements.txt. That file includes setuptools, so that building
+# raftkv fetches nothing else, and cryptography, so that `up --tls` and `certs` work on a fresh clone.
 install() {
     stamp=$venv/.installed-$1
     wanted=$(printf '%s %s' "$(cat "$here/pyproject.toml" "$here/requirements.txt" | cksum)" "$here")
@@ -56,12 +58,14 @@ install() {
     # Compiling only what the tests import, when they import it, is faster.
     if [ "$1" = test ]; then
         pip "installing the test tools" --no-compile --editable "${here}[test]"
-    elif [ "$1" = quick ]; then
+    elif [ "$1" != run ]; then
         pip "upgrading pip, for dependency groups" 'pip>=25.1'
-        pip "installing the test tools" --no-compile --group "$here/pyproject.toml:quick"
+        pip "installing the test tools" --no-compile --group "$here/pyproject.toml:$1"
     fi
-    printf '%s' "$wanted" | tee "$venv/.installed-run" >"$stamp"
-    if [ "$1" = test ]; then cp "$stamp" "$venv/.installed-quick"; fi # "test" includes "quick"
+    for included in run quick default test; do
+        printf '%s' "$wanted" >"$venv/.installed-$included"
+        if [ "$included" = "$1" ]; then break; fi
+    done
 }
 
 step() { printf '\n$ %s\n' "$*"; "$@"; }
@@ -72,19 +76,21 @@ quick_tests() {
     step pytest --quick --quiet --numprocesses auto --maxprocesses 4 --dist worksteal
 }
 
-all_tests() {
+checks_and_tests() { # $1 is the level: --default, --all or --long
     hung=120 # seconds after which a test prints its stack
-    if [ "$*" = --long ]; then hung=3600; fi
+    if [ "$1" = --long ]; then hung=3600; fi
+    slowest=10
+    if [ -n "${CI-}" ]; then slowest=50; fi
     # Every pytest worker imports all tests. Compile them once, on the core that the checks leave idle.
-    pytest --collect-only --quiet >"$venv/compile.log" 2>&1 &
+    pytest "$1" --collect-only --quiet >"$venv/compile.log" 2>&1 &
     compiling=$!
     trap 'kill "$compiling" 2>/dev/null || true' EXIT
     for check in "ruff check ." "ruff format --check ." mypy lint-imports; do step $check; done
     wait "$compiling" || true # the real run reports collection errors
     trap - EXIT
     # tests/conftest.py decides how many workers there are, and which tests share one.
-    step pytest --numprocesses auto --dist loadgroup --no-loadscope-reorder -o "faulthandler_timeout=$hung" \
-        ${CI:+--durations=50} "$@"
+    step pytest "$1" --numprocesses auto --dist loadgroup --no-loadscope-reorder \
+        -o "faulthandler_timeout=$hung" --durations="$slowest"
 }
 
 if [ "${1-}" = test ]; then
@@ -93,7 +99,8 @@ if [ "${1-}" = test ]; then
     PATH=$venv/bin:$PATH
     case "$*" in
         --quick) install quick; quick_tests ;;
-        '' | --long) install test; all_tests "$@" ;;
+        '') install default; checks_and_tests --default ;;
+        --all | --long) install test; checks_and_tests "$1" ;;
         *) install test; exec pytest "$@" ;;
     esac
     exit

@@ -10,20 +10,13 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from raftkv.platform import usable_cores
-from tests import examples, guardian
+from tests import examples, guardian, levels, programs
+from tests.levels import TESTS, Level
 from tests.programs import SKIP_PREFIX, how_to_install
 
 if "CI" not in os.environ:  # in CI, Hypothesis does this by itself
     settings.register_profile("busy", deadline=None, suppress_health_check=[HealthCheck.too_slow])
     settings.load_profile("busy")  # the time that an example takes depends on the machine's load
-
-TESTS = Path(__file__).parent
-
-QUICK = (
-    "raft",
-    *(f"server/{name}" for name in ("node", "runtime", "service", "state", "storage")),
-)
-"""The directories that ``--quick`` runs, without their tests that are marked ``slow`` or ``long``."""
 
 ALLOWED_SKIP = "git does not have commit"
 """The only reason to skip a test in CI: the upgrade tests run the release, which a shallow clone lacks."""
@@ -47,8 +40,13 @@ _skip_reasons: dict[str, str] = {}
 
 
 def pytest_addoption(parser):
-    parser.addoption("--quick", action="store_true", help="run only the fast in-process tests of the store")
-    parser.addoption("--long", action="store_true", help="add the tests marked long, and try many more seeds")
+    for level, text in (
+        (Level.QUICK, "run only the fast in-process tests of the store"),
+        (Level.DEFAULT, "run only the tests of ./cluster.sh test, which need nothing but Python"),
+        (Level.ALL, "run all tests that are not marked long, as without an option"),
+        (Level.LONG, "add the tests marked long, and try many more seeds"),
+    ):
+        parser.addoption(level.value, action="store_true", help=text)
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -58,29 +56,21 @@ def pytest_xdist_auto_num_workers():
 
 def pytest_configure(config):
     examples.load_profile(long=config.getoption("--long"))
+    programs.are_allowed = levels.level_of(config) in (Level.ALL, Level.LONG)
     # A background job ignores SIGINT, and would pass that on to the processes that tests start.
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 def pytest_ignore_collect(collection_path, config):
-    """With ``--quick``, do not even import other tests: their dependencies may not be installed."""
-    if not config.getoption("--quick"):
-        return None
-    directories = [TESTS / name for name in QUICK]
-    wanted = any(
-        collection_path.is_relative_to(one) or one.is_relative_to(collection_path) for one in directories
-    )
-    return None if wanted else True
+    return None if levels.collects(levels.level_of(config), collection_path) else True
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
     """Deselect the tests of higher levels, then group and order the rest for ``--dist loadgroup``."""
-    excluded = (
-        ("long", "slow") if config.getoption("--quick") else () if config.getoption("--long") else ("long",)
-    )
-    deselected = {item for item in items if any(map(item.get_closest_marker, excluded))}
+    level = levels.level_of(config)
+    deselected = {item for item in items if not levels.runs(level, item.path, markers_of(item))}
     config.hook.pytest_deselected(items=list(deselected))
     items[:] = sorted((item for item in items if item not in deselected), key=queue_position)
     for item in items:
@@ -92,6 +82,10 @@ def pytest_collection_finish():
     """Keep the collected tests out of garbage collection, where each full pass would visit them all."""
     gc.collect()
     gc.freeze()
+
+
+def markers_of(item):
+    return {marker.name for marker in item.iter_markers()}
 
 
 def suite_of(item):

@@ -11,6 +11,7 @@ PACKAGES = {
     "chromium": ("chromium", "google-chrome"),
     "curl": ("curl",),
     "etcd-client": ("etcdctl",),
+    "firefox-esr": ("firefox-esr", "firefox"),
     "npm": ("npm",),
     "postgresql": ("pg_ctlcluster", "initdb"),
     "redis-server": ("redis-server", "valkey-server"),
@@ -26,9 +27,14 @@ WINDOWS_PYTHON = "windows-python"
 
 SKIP_PREFIX = "needs the package "
 
+are_allowed = True
+"""False at the test levels that promise to need nothing but Python."""
+
 
 def require(package):
     """Return the path of a package's program, or skip the test. The virtual environment is not searched."""
+    if not are_allowed:
+        pytest.fail(f"this test needs {package}, so only --all may run it: mark it `extra`")
     own = Path(sys.executable).parent
     path = os.pathsep.join(directory for directory in os.get_exec_path() if Path(directory) != own)
     if package in CONDA_PACKAGES:

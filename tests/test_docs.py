@@ -8,7 +8,8 @@ and a prepared virtual environment.
   of ``learn`` is deterministic, so it is not normalised.
 - A Python block gives its expected output in a comment after each ``print``. Without such comments, its
   output is not compared.
-- A Python block whose first line is a comment with only a file name is saved to that file, not run.
+- A block with a title, as in ``text title="partition.txt"``, is saved to that file for later examples, and
+  is not run. So is a Python block whose first line is a comment with only a file name.
 """
 
 import contextlib
@@ -29,7 +30,7 @@ from tests.programs import require
 
 ROOT = Path(__file__).parent.parent
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
-FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.M | re.S)
+FENCE = re.compile(r'^```(\w*)(?: title="([\w.-]+)")?\n(.*?)^```$', re.M | re.S)
 NOT_RUN = {"mermaid", "py"}
 """Languages of blocks that are not run: diagrams, and source excerpts, which tests/docs checks."""
 
@@ -46,16 +47,28 @@ class Step(NamedTuple):
     shown: str | None
 
 
-def blocks(page: Path) -> list[tuple[str, str]]:
-    return FENCE.findall(page.read_text(encoding="utf-8"))
+class Block(NamedTuple):
+    """A fenced block. ``file`` is the name of the file that it shows, or "" if it is not a file."""
+
+    language: str
+    file: str
+    content: str
+
+
+def blocks(page: Path) -> list[Block]:
+    found = []
+    for language, title, content in FENCE.findall(page.read_text(encoding="utf-8")):
+        comment = FILE.match(content) if language == "python" else None
+        found.append(Block(language, comment[1] if comment else title, content))
+    return found
 
 
 def steps(page: Path) -> Iterator[Step]:
-    for language, content in blocks(page):
-        if language == "console":
+    for language, file, content in blocks(page):
+        if file:
+            yield Step(["/bin/sh", "-c", 'printf %s "$0" > "$1"', content, file], file, None)
+        elif language == "console":
             yield from console_steps(content)
-        elif language == "python" and (file := FILE.match(content)):
-            yield Step(["/bin/sh", "-c", 'printf %s "$0" > "$1"', content, file[1]], file[1], None)
         elif language == "python":
             yield Step([sys.executable, "-c", content], content, printed(content))
 
@@ -73,14 +86,14 @@ def printed(program: str) -> str | None:
 
 
 def commands_written(page: Path) -> int:
-    """Count the commands and programs in a page, independently of ``steps``.
+    """Count the commands, programs and files in a page, independently of ``steps``.
 
     A line with a prompt counts in a block of any language, so that a mislabelled block is noticed.
     """
     count = 0
-    for language, content in blocks(page):
+    for language, file, content in blocks(page):
         prompts = sum(line.startswith("$ ") for line in content.splitlines())
-        count += 1 if language == "python" else prompts
+        count += 1 if file or language == "python" else prompts
     return count
 
 
@@ -185,8 +198,16 @@ def test_examples_run_as_documented(
 
 
 def test_every_fenced_block_has_a_known_language() -> None:
-    kinds = {language for page in PAGES for language, _ in blocks(page)}
+    kinds = {block.language for page in PAGES for block in blocks(page) if not block.file}
     assert kinds - {"console", "python"} - NOT_RUN - {"text"} == set()
+
+
+def test_block_with_a_title_is_saved_for_later_examples(checkout: Checkout) -> None:
+    content = '{"value": "100% $HOME \\n"}\n'
+    page = checkout.directory / "page.md"
+    page.write_text(f'```json title="a-b.jsonl"\n{content}```\n\n```console\n$ cat a-b.jsonl\n```\n')
+    assert [checkout.run(step).stdout for step in steps(page)] == ["", content]
+    assert commands_written(page) == 2
 
 
 def test_every_fence_is_parsed() -> None:

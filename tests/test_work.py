@@ -7,7 +7,6 @@ checks them.
 """
 
 import asyncio
-import io
 import sys
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack
@@ -17,10 +16,11 @@ import pytest
 
 from raftkv.raft import Role
 from raftkv.server.config import Config
-from raftkv.server.main import EventLog, Server, build
+from raftkv.server.main import Server
 from raftkv.server.node import outbound
 from raftkv.server.storage import disk
 from tests.server.api.http.client import encode
+from tests.server.in_loop import start
 from tests.server.test_main import free_port
 
 MEMBERS = 3
@@ -62,11 +62,9 @@ async def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncItera
     async with AsyncExitStack() as stack:
         servers = []
         for name in names:
-            config = config_of(tmp_path, names, name)
-            server = await build(config, EventLog(config, io.StringIO()))
-            task = asyncio.create_task(server.run())
-            stack.push_async_callback(_end, server, task)
-            servers.append(server)
+            member = await start(config_of(tmp_path, names, name))
+            stack.push_async_callback(member.stop)
+            servers.append(member.server)
         yield servers
 
 
@@ -78,11 +76,6 @@ async def leader(cluster: list[Server]) -> Server:
         await leading[0].node.recovered()
         await leading[0].node.read_barrier()
     return leading[0]
-
-
-async def _end(server: Server, task: "asyncio.Task[None]") -> None:
-    server.stop()
-    await task
 
 
 class Calls:

@@ -82,6 +82,7 @@ def test_backup_leaves_no_file_when_its_client_disconnects(tmp_path: Path) -> No
         with client:
             assert client.stdout is not None
             assert client.stdout.read(1000).startswith(b'{"result":{"remaining_bytes":"')
-            assert [path.suffix for path in snapshots.iterdir()] == [".draft"]
+            assert sorted(path.suffix for path in snapshots.iterdir()) == [".draft", ".json"]
             client.kill()
-        assert wait_until(lambda: not any(snapshots.iterdir()), SECONDS), list(snapshots.iterdir())
+        only_the_record = [snapshots / "identity.json"]
+        assert wait_until(lambda: list(snapshots.iterdir()) == only_the_record, SECONDS)

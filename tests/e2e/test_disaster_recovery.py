@@ -21,6 +21,7 @@ pytestmark = pytest.mark.e2e
 NUMBERS = (1, 2, 3)
 RAFTKV = f"{sys.executable} -m raftkv"
 SHELL_FUNCTIONS = f'raftkv() {{ {RAFTKV} "$@"; }}; sudo() {{ shift 2; "$@"; }}; '
+REASONS_TO_REPEAT = ("unhealthy cluster", "in sync with leader")
 PAGE = (DEPLOYMENT / "disaster-recovery.md").read_text(encoding="utf-8")
 COMMANDS = {
     section.partition("\n")[0]: re.findall(r"^n(\d)# (.+)$", section, re.M)
@@ -61,7 +62,7 @@ class Site:
         shutil.rmtree(self.places[number].folder)
 
     def shell(self, number, command):
-        """Run a command; repeat it while the cluster is "unhealthy", as the page says."""
+        """Run a command; repeat it while it fails for one of the reasons that the page gives for that."""
         results = []
 
         def attempt():
@@ -76,7 +77,7 @@ class Site:
                     check=False,
                 )
             )
-            return "unhealthy cluster" not in results[-1].stderr
+            return not any(reason in results[-1].stderr for reason in REASONS_TO_REPEAT)
 
         wait_until(attempt, SECONDS)
         assert results[-1].returncode == 0, f"{command}\n{results[-1].stderr}"

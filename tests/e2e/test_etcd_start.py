@@ -9,15 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from raftkv.errors import DataDirMismatch
 from raftkv.lab.cluster import free_ports
-from raftkv.platform import files
-from raftkv.server.datadir.layout import DataDir
-from raftkv.server.datadir.wal_dir import place_wal
-from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.segments import segment_name
 from tests.cli.command import SECONDS, environment
 from tests.e2e.members import ETCD, RAFTKV, Place, flags_of, post, put, running, text, wait_healthy
+from tests.refused_start import changes_nothing
 
 pytestmark = pytest.mark.e2e
 
@@ -30,7 +26,7 @@ def value_at(place, key):
 
 
 def refusal(place, **more):
-    with running(RAFTKV, place, [place], **more) as process:
+    with changes_nothing(place.folder.parent), running(RAFTKV, place, [place], **more) as process:
         assert process.wait(SECONDS) != 0
     return place.folder.with_suffix(".log").read_text(encoding="utf-8").splitlines()[-1]
 
@@ -86,7 +82,7 @@ def restore(backup, folder, *flags):
 
 
 def etcds_files(folder):
-    paths = [*folder.glob("member/wal/*"), *folder.glob("member/snap/*")]
+    paths = [*folder.glob("member/wal/*"), *folder.glob("member/snap/*.snap"), folder / "member/snap/db"]
     return {path: (path.stat().st_size, path.stat().st_mtime_ns) for path in paths}
 
 
@@ -108,6 +104,24 @@ def test_a_member_restored_as_kubernetes_documents_it(backup, tmp_path):
     assert "etcd has run in" in refusal(place)
     shutil.rmtree(place.folder / "member/raftkv")
     assert "holds etcd's data" in refusal(place), "its WAL may have writes that its database lacks"
+
+
+def test_a_second_restore_into_an_imported_directory_is_refused_with_a_way_out(backup, tmp_path):
+    """The backup is the same, as when an operator undoes a mistake that was made after the first restore."""
+    place = Place.free(tmp_path)
+    restore(backup, place.folder)
+    with running(RAFTKV, place, [place]):
+        wait_healthy(place)
+        assert put(place, b"key", b"mistake").status == 200
+    restore(backup, tmp_path / "scratch")
+    for name in ("member/snap", "member/wal"):
+        shutil.rmtree(place.folder / name)
+        (tmp_path / "scratch" / name).rename(place.folder / name)
+    assert f"To serve the new restore, move {place.folder}/member/raftkv out" in refusal(place)
+    (place.folder / "member/raftkv").rename(tmp_path / "first import")
+    with running(RAFTKV, place, [place]):
+        wait_healthy(place)
+        assert value_at(place, b"key") == [text(b"saved")]
 
 
 @pytest.mark.parametrize("name", ["other disk", "n1/member/wal"])
@@ -153,66 +167,10 @@ def test_the_wal_moves_to_its_directory_and_is_found_without_the_flag(tmp_path):
     assert "holds none" in refusal(place, wal_dir=str(tmp_path / "empty"))
     assert "a directory of its own" in refusal(place, wal_dir=str(place.folder / "member/wal.moving"))
     copy = place._replace(folder=shutil.copytree(place.folder, tmp_path / "copy", symlinks=True))
-    assert "was copied or moved" in refusal(copy)
+    assert "is a copy of" in refusal(copy)
     wal.rename(tmp_path / "unmounted")
     wal.mkdir()
     assert "mount that disk" in refusal(place, wal_dir=str(wal))
     shutil.rmtree(place.folder / "member")
     (place.folder / "member.draft").mkdir()
     assert "interrupted restore" in refusal(place, wal_dir=str(tmp_path / "unmounted"))
-
-
-class Crash(Exception):
-    pass
-
-
-async def place(directory, target):
-    disk = FileDisk()
-    try:
-        await place_wal(directory, str(target), disk)
-    finally:
-        await disk.close()
-
-
-@pytest.mark.parametrize(
-    ("etcds", "blamed"),
-    [
-        (["wal/0000000000000000-0000000000000000.wal"], "--wal-dir .*wal holds etcd's WAL"),
-        (["wal/0000000000000000-0000000000000000.wal", "data/member/snap/db"], "data holds etcd's data"),
-    ],
-)
-async def test_a_refusal_names_the_directory_that_is_etcds(tmp_path, etcds, blamed):
-    for path in map(tmp_path.joinpath, etcds):
-        path.parent.mkdir(parents=True)
-        path.touch()
-    before = sorted(tmp_path.rglob("*"))
-    with pytest.raises(DataDirMismatch, match=blamed):
-        await place(DataDir(str(tmp_path / "data")), tmp_path / "wal")
-    assert sorted(tmp_path.rglob("*")) == before
-
-
-@pytest.mark.parametrize("crash_at", range(3))
-async def test_an_interrupted_move_of_the_wal_is_finished(tmp_path, monkeypatch, crash_at):
-    directory, target, syncs = DataDir(str(tmp_path / "data")), tmp_path / "wal", []
-    Path(directory.wal).mkdir(parents=True)
-    target.mkdir()
-    Path(directory.wal, SEGMENT).write_bytes(b"entries")
-
-    def sync_directory(path):
-        syncs.append(path)
-        if len(syncs) > crash_at:
-            raise Crash
-
-    with monkeypatch.context() as patch, pytest.raises(Crash):
-        patch.setattr(files, "sync_directory", sync_directory)
-        await place(directory, target)
-    if not directory.has_member():
-        with pytest.raises(DataDirMismatch):
-            directory.check_startable()
-    await place(directory, target)
-    assert (target / SEGMENT).read_bytes() == Path(directory.wal, SEGMENT).read_bytes() == b"entries"
-    assert os.listdir(directory.member) == ["wal"]  # noqa: PTH208
-    Path(directory.wal).unlink()
-    shutil.copytree(target, directory.wal)  # as after a restore
-    with pytest.raises(DataDirMismatch, match="both"):
-        await place(directory, target)

@@ -13,6 +13,7 @@ import pytest
 from raftkv.lab.cluster.processes import wait_until
 from tests.cli.command import SECONDS
 from tests.e2e.members import Answer, Place, post, put, running, text, wait_healthy
+from tests.refused_start import changes_nothing
 
 pytestmark = pytest.mark.e2e
 
@@ -233,7 +234,11 @@ def test_a_member_moves_to_another_peer_port(cluster: Cluster) -> None:
 
 def refusal(cluster: Cluster, name: str, places: list[Place]) -> str:
     """Start a member that must refuse to run, and return the last line of its log."""
-    with running(FAST_HEALTH, cluster.places[name], places, initial_cluster_state="existing") as process:
+    place = cluster.places[name]
+    with (
+        changes_nothing(place.folder),
+        running(FAST_HEALTH, place, places, initial_cluster_state="existing") as process,
+    ):
         assert process.wait(SECONDS) == 1
     return cluster.log(name).splitlines()[-1]
 
@@ -255,7 +260,6 @@ def test_flags_that_do_not_describe_the_running_cluster_are_refused(cluster: Clu
     )
     assert "names 3 members, and the cluster has 2" in refusal(cluster, "n2", [first, own, other])
     assert "no member of a running cluster answered" in refusal(cluster, "n2", [own])
-    assert not (own.folder / "member" / "wal").exists()
 
 
 @pytest.mark.long
@@ -265,6 +269,7 @@ def test_member_that_lost_its_data_directory_cannot_rejoin(cluster: Cluster) -> 
     cluster.processes["n3"].wait()
     cluster.places["n3"].folder.rename(cluster.folder / "lost")
     assert "has been started before, but" in refusal(cluster, "n3", list(cluster.places.values()))
-    with running(FAST_HEALTH, cluster.places["n3"], list(cluster.places.values())) as process:
+    place = cluster.places["n3"]
+    with changes_nothing(place.folder), running(FAST_HEALTH, place, list(cluster.places.values())) as process:
         assert process.wait(SECONDS) == 1
     assert "has been part of this cluster before" in cluster.log("n3").splitlines()[-1]

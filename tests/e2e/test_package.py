@@ -176,4 +176,6 @@ def test_everything_that_is_imported_is_a_dependency_or_in_an_extra() -> None:
 
 def test_the_extra_for_tests_includes_the_smaller_sets() -> None:
     extras = PROJECT["project"]["optional-dependencies"]
-    assert {*extras["docs"], *PROJECT["dependency-groups"]["quick"]} <= set(extras["test"])
+    groups = PROJECT["dependency-groups"]
+    beyond_quick = [one for one in groups["default"] if one != {"include-group": "quick"}]
+    assert {*extras["docs"], *groups["quick"], *beyond_quick} <= set(extras["test"])

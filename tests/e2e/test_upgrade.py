@@ -43,6 +43,7 @@ class Release(NamedTuple):
     level: int
     module: str
     too_new: str
+    has_wal_dir: bool = False
     code: Path = Path()
 
     @property
@@ -53,6 +54,7 @@ class Release(NamedTuple):
 KNOWN = {
     "0.1.0": Release(3, "raftkv.node.log_tail", "known here"),
     "0.2.0": Release(4, "raftkv.server.node.snapshots.retention", "needs a later version"),
+    "0.3.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
 }
 *_, LATEST = RELEASES
 
@@ -84,9 +86,10 @@ class Cluster:
             if member in self._upgraded
             else ((*self._release.command, "serve"), self._release.code)
         )
-        process = running(
-            program, member, self.members, code=code, log_format="json", election_timeout="1000"
-        )
+        flags = {"log_format": "json", "election_timeout": "1000"}
+        if self._release.has_wal_dir:
+            flags["wal_dir"] = str(member.folder.with_suffix(".wal"))
+        process = running(program, member, self.members, code=code, **flags)
         process = self._processes[member] = self._stack.enter_context(process)
         wait_until(
             lambda: process.poll() is not None or count_events(member, "Started") > started, START_SECONDS
@@ -260,7 +263,7 @@ def test_a_backup_that_a_release_saves_of_a_current_member_opens(tmp_path, relea
     assert load_backup(backup).store.live_keys == 1
 
 
-def test_a_downgrade_is_refused_without_loss(tmp_path, release):
+def test_a_downgrade_works_or_is_refused_without_loss(tmp_path, release):
     member = Place.free(tmp_path)
     with running(RAFTKV, member, [member]):
         wait_healthy(member)
@@ -268,8 +271,12 @@ def test_a_downgrade_is_refused_without_loss(tmp_path, release):
         assert put(member, b"key", b"value").status == 200
         written = keys_of(member)
     with running(RAFTKV, member, [member], code=release.code) as process:
-        assert process.wait(SECONDS) == 1
-        assert release.too_new in log_of(member).splitlines()[-1]
+        if release.level == SUPPORTED_LEVEL:
+            wait_healthy(member)
+            assert keys_of(member) == written
+        else:
+            assert process.wait(SECONDS) == 1
+            assert release.too_new in log_of(member).splitlines()[-1]
     with running(RAFTKV, member, [member]):
         wait_healthy(member)
         assert keys_of(member) == written
