@@ -5,7 +5,8 @@ runs against one and then the other for S seconds, in K rounds. The machine's sp
 the round with the median ratio. A "spread" workload goes to all three members, a "follower" one to a
 follower, and any other to the leader. The generator is wrk, one process per target member. The table includes
 its CPU use, and is followed by the rate of a plain fsync loop on the same disk. ``--baseline`` puts another
-checkout of raftkv in etcd's place.
+checkout of raftkv in etcd's place, or with ``--etcd`` beside it. The CPU time is that of all three members
+per request.
 """
 
 import argparse
@@ -100,11 +101,12 @@ class Row(NamedTuple):
 
 
 def measure(
-    directory: Path, works: Sequence[Workload], rounds: int, seconds: int, baseline: Path | None
+    directory: Path, works: Sequence[Workload], options: argparse.Namespace
 ) -> tuple[list[Row], list[float]]:
     """Return the rows, and the rate of a plain fsync loop before each round."""
     disk: list[float] = []
-    with side_by_side(directory, MEMBERS, baseline) as clusters:
+    rounds, seconds = options.rounds, options.seconds
+    with side_by_side(directory, MEMBERS, options) as clusters:
         rows = [Row(work, {system: [] for system in clusters}) for work in works]
         for cluster in clusters.values():
             load_keys(cluster.leader().url, 0, KEYS)
@@ -142,9 +144,11 @@ def compact_history(cluster: Cluster) -> None:
 def run_load(cluster: Cluster, work: Workload, seconds: int, seed: int) -> Load:
     target = cluster.follower() if work.at_follower else cluster.leader()
     urls = [member.url for member in cluster.members] if work.spread else [target.url]
-    return generator.load(
+    before = cluster.cpu_seconds()
+    load = generator.load(
         urls, work.kind, work.connections, seconds, value=work.value, keys=KEYS, seed=seed + 1
     )
+    return load._replace(cpu=1e6 * (cluster.cpu_seconds() - before) / load.requests)
 
 
 def latest(row: Row) -> str:
@@ -154,24 +158,21 @@ def latest(row: Row) -> str:
 # ---------------------------------------------------------------- output
 
 
-def markdown(rows: Sequence[Row], disk: Sequence[float], baseline: Path | None) -> Iterator[str]:
-    """Yield the lines of the table."""
-    columns = ("work, connections", *(f"{system} /s" for system in rows[0].loads), "ratio", "(rounds)")
-    columns += ("p50 ms", "ratio", "p99 ms", "ratio", "wrk")
+def markdown(rows: Sequence[Row], other: str) -> Iterator[str]:
+    """Yield the lines of a table that compares raftkv with the system ``other``."""
+    columns = ["work, connections", f"{other} /s", "raftkv /s", "ratio", "(rounds)"]
+    columns += ["p50 ms", "ratio", "p99 ms", "ratio", f"{other} CPU, µs", "raftkv CPU, µs", "wrk"]
     yield f"| {' | '.join(columns)} |"
     yield f"| --- |{' ---: |' * (len(columns) - 1)}"
     for row in rows:
-        theirs, ours, ratios = median_round(zip(*row.loads.values(), strict=True), lambda load: load.rate)
+        rounds = zip(row.loads[other], row.loads["raftkv"], strict=True)
+        theirs, ours, ratios = median_round(rounds, lambda load: load.rate)
         cells = [row.work.name, f"{theirs.rate:,.0f}", f"{ours.rate:,.0f}", *ratios]
         cells += [
             f"{figure:.2f}" for figure in (ours.p50, ours.p50 / theirs.p50, ours.p99, ours.p99 / theirs.p99)
         ]
-        cells.append(f"{100 * ours.generator:.0f} %")
+        cells += [f"{theirs.cpu:.0f}", f"{ours.cpu:.0f}", f"{100 * ours.generator:.0f} %"]
         yield f"| {' | '.join(cells)} |"
-    yield ""
-    rates = ", ".join(f"{rate:,.0f}" for rate in disk)
-    yield f"Plain fsync loop before each round: {rates} per second."
-    yield versions(baseline)
 
 
 def figures(rows: Sequence[Row], disk: Sequence[float]) -> dict[str, Any]:
@@ -191,8 +192,13 @@ def figures(rows: Sequence[Row], disk: Sequence[float]) -> dict[str, Any]:
 
 def main(directory: Path, options: argparse.Namespace) -> None:
     works = selected(options, WORKLOADS)
-    rows, disk = measure(directory, works, options.rounds, options.seconds, options.baseline)
-    print("\n".join(markdown(rows, disk, options.baseline)))
+    rows, disk = measure(directory, works, options)
+    *others, _ = rows[0].loads
+    for other in others:
+        print(*markdown(rows, other), "", sep="\n")
+        print(versions(None if other == "etcd" else options.baseline), end="\n\n")
+    rates = ", ".join(f"{rate:,.0f}" for rate in disk)
+    print(f"Plain fsync loop before each round: {rates} per second.")
     if options.json is not None:
         options.json.write_text(json.dumps(figures(rows, disk), indent=1) + "\n", encoding="utf-8")
 

@@ -15,13 +15,18 @@ SCRIPT = Path(__file__).with_name("requests.lua")
 
 
 class Load(NamedTuple):
-    """Requests per second, latencies in milliseconds, and the generator's CPU use (1.0 is one core)."""
+    """Requests per second, latencies in milliseconds, and the generator's CPU use (1.0 is one core).
+
+    ``cpu`` is the members' CPU time per request in µs, if the caller has measured it.
+    """
 
     rate: float
     p50: float
     p99: float
     worst: float
     generator: float
+    requests: int
+    cpu: float = 0.0
 
 
 def load(
@@ -57,7 +62,7 @@ def load(
     # Percentiles cannot be combined, so report those of the slowest process.
     p50, p99, worst = (max(result[name] for result in results) / 1000 for name in ("p50", "p99", "max"))
     answered = sum(result["requests"] for result in results)
-    return Load(answered / took, p50, p99, worst, (children_cpu_seconds() - before) / took)
+    return Load(answered / took, p50, p99, worst, (children_cpu_seconds() - before) / took, answered)
 
 
 @contextmanager

@@ -1,4 +1,4 @@
--- wrk script: repeats one kind of request on existing keys.
+-- wrk script: repeats one kind of request on existing keys, each with a deadline of 5 s.
 --   wrk ... -s requests.lua URL -- KIND VALUE_BYTES KEYS SEED [TOKEN]
 -- KIND: put, range, serializable, range100, serializable100, txn
 -- (compare-and-swap of the value, which holds), mixed (a put in ten requests, the others linearizable ranges),
@@ -41,6 +41,7 @@ function init(args)
    math.randomseed(tonumber(args[4]))
    wrk.method = "POST"
    wrk.headers["Content-Type"] = "application/json"
+   wrk.headers["Grpc-Timeout"] = "5S"
    if args[5] and args[5] ~= "" then wrk.headers["Authorization"] = args[5] end
 end
 

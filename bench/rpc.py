@@ -2,7 +2,8 @@
 
 Both clusters have three members and run side by side. Each workload goes to one cluster and then the other
 for S seconds, in K rounds; a row shows the round with the median ratio. Calls go to the leader, or with
-"follower" to a follower. ``--baseline`` puts another checkout of raftkv in etcd's place.
+"follower" to a follower. ``--baseline`` puts another checkout of raftkv in etcd's place, or with
+``--etcd`` beside it. Every call has a deadline of 5 s, except on open streams, where clients set none.
 
 The generator is h2load, with one connection per call in flight. "One connection" multiplexes all calls, as
 etcd's client does. h2load opens a stream for each keepalive, so "open keepalive" uses open_streams.py, with
@@ -47,7 +48,7 @@ KEY = b"key"
 LEASE, TTL = 7777, 3600
 OPEN = "open keepalive"
 MISSING = "the load generator h2load is missing; on Debian and Ubuntu: apt install nghttp2-client"
-HEADERS = ("content-type: application/grpc", "te: trailers")
+HEADERS = ("content-type: application/grpc", "te: trailers", "grpc-timeout: 5S")
 CALLS = {
     "put": ("KV/Put", PutRequest(KEY, b"v" * 256)),
     "range": ("KV/Range", RangeRequest(KEY)),
@@ -162,7 +163,7 @@ def version_of(member: Member) -> int:
 
 def measure(directory: Path, works: Sequence[Workload], options: argparse.Namespace) -> dict[Workload, Loads]:
     """Return the results of each workload."""
-    with side_by_side(directory, MEMBERS, options.baseline) as clusters:
+    with side_by_side(directory, MEMBERS, options) as clusters:
         loads: dict[Workload, Loads] = {work: {name: [] for name in clusters} for work in works}
         for cluster in clusters.values():
             cluster.leader().post("/v3/lease/grant", {"ID": LEASE, "TTL": TTL})
@@ -176,15 +177,14 @@ def measure(directory: Path, works: Sequence[Workload], options: argparse.Namesp
     return loads
 
 
-def markdown(measured: dict[Workload, Loads]) -> Iterator[str]:
-    """Yield the lines of a table."""
-    other, _ = next(iter(measured.values()))
+def markdown(measured: dict[Workload, Loads], other: str) -> Iterator[str]:
+    """Yield the lines of a table that compares raftkv with the system ``other``."""
     columns = [f"{other} /s", "raftkv /s", "ratio", "(rounds)", f"{other} p50, ms", "raftkv p50, ms"]
     columns += [f"{other} CPU, µs", "raftkv CPU, µs", "generator"]
     yield f"| call, in flight | {' | '.join(columns)} |"
     yield f"| --- |{' ---: |' * len(columns)}"
     for work, loads in measured.items():
-        *pair, ratios = median_round(zip(*loads.values(), strict=True), lambda load: load.rate)
+        *pair, ratios = median_round(zip(loads[other], loads["raftkv"], strict=True), lambda load: load.rate)
         cells = [
             *(f"{load.rate:,.0f}" for load in pair),
             *ratios,
@@ -199,7 +199,10 @@ def main(directory: Path, options: argparse.Namespace) -> None:
     if shutil.which("h2load") is None:
         raise BenchError(MISSING)
     measured = measure(directory, selected(options, WORKLOADS), options)
-    print("\n".join([*markdown(measured), "", versions(options.baseline)]))
+    *others, _ = next(iter(measured.values()))
+    for other in others:
+        print(*markdown(measured, other), "", sep="\n")
+        print(versions(None if other == "etcd" else options.baseline), end="\n\n")
     if options.json is not None:
         found = {
             work.name: {system: [load._asdict() for load in of] for system, of in loads.items()}

@@ -18,7 +18,7 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from importlib.metadata import version
 from pathlib import Path
 from statistics import median
@@ -312,15 +312,19 @@ def running(
 
 
 @contextmanager
-def side_by_side(directory: Path, size: int, baseline: Path | None) -> Iterator[dict[str, Cluster]]:
-    """Run two clusters, by name: first etcd or the checkout ``baseline``, then this checkout's raftkv."""
-    name = "etcd" if baseline is None else "baseline"
-    system: System = "etcd" if baseline is None else "raftkv"
-    with (
-        running(system, directory / name, size, checkout=baseline or ROOT) as theirs,
-        running("raftkv", directory / "raftkv", size) as ours,
-    ):
-        yield {name: theirs, "raftkv": ours}
+def side_by_side(directory: Path, size: int, options: argparse.Namespace) -> Iterator[dict[str, Cluster]]:
+    """Run the clusters to compare, by name: etcd, the ``--baseline`` checkout or both, and last this one."""
+    wanted: dict[str, tuple[System, Path]] = {}
+    if options.baseline is None or options.etcd:
+        wanted["etcd"] = "etcd", ROOT
+    if options.baseline is not None:
+        wanted["baseline"] = "raftkv", options.baseline
+    wanted["raftkv"] = "raftkv", ROOT
+    with ExitStack() as stack:
+        yield {
+            name: stack.enter_context(running(system, directory / name, size, checkout=checkout))
+            for name, (system, checkout) in wanted.items()
+        }
 
 
 def median_round(
@@ -345,6 +349,7 @@ def add_comparison_arguments(
     add("--rounds", type=_positive, default=rounds, metavar="K", help="default: %(default)s")
     add("--baseline", type=_checkout, metavar="DIR", help="compare with another checkout of raftkv, not etcd")
     if has_workloads:
+        add("--etcd", action="store_true", help="with --baseline: compare with etcd too, in the same rounds")
         add("--seconds", type=_positive, default=5, metavar="S", help="duration of each run (default: 5)")
         add(
             "--only",
