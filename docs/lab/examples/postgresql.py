@@ -5,11 +5,12 @@ are neither on PATH nor where Debian puts them.
 """
 
 # ruff: noqa: S603
+import atexit
 import os
 import shutil
 import subprocess
+import threading
 import time
-from contextlib import closing
 from pathlib import Path
 
 import psycopg
@@ -35,6 +36,7 @@ class PostgreSQL:
 
     shared_port = True  # standbys connect to the clients' port
     consistency = "serializable"
+    local = threading.local()  # each thread keeps its connection
 
     def setup_node(self, node):
         """Create the primary's data directory, or copy it for a standby."""
@@ -77,15 +79,23 @@ class PostgreSQL:
             db.execute("create table t (k text primary key, v jsonb)")
 
     def perform(self, node, f, key, value):
-        """Run one transaction. If the connection breaks after it was opened, the outcome is unknown."""
+        """Run one transaction. If the connection breaks during it, it is indeterminate."""
+        db = getattr(self.local, "db", None)
+        if db is None or db.closed:
+            db = self.local.db = connect(node.cluster[0])
+            atexit.register(db.close)
         try:
-            with closing(connect(node.cluster[0])) as db:
-                db.execute(f"begin isolation level {ISOLATION}")
-                steps = [run_step(db, *step) for step in value]
-                db.execute("commit")
-                return steps
-        except (psycopg.errors.SerializationFailure, psycopg.errors.DeadlockDetected) as error:
+            db.execute(f"begin isolation level {ISOLATION}")
+        except psycopg.Error as error:  # the connection has broken since its last use
+            db.close()
             raise Failed(error) from error
+        try:
+            steps = [run_step(db, *step) for step in value]
+            db.execute("commit")
+        except (psycopg.errors.SerializationFailure, psycopg.errors.DeadlockDetected) as error:
+            db.rollback()
+            raise Failed(error) from error
+        return steps
 
 
 def run_step(db, f, key, value):
