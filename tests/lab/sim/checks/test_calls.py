@@ -101,3 +101,11 @@ def test_bug_is_found(monkeypatch, bug):
     mutate(monkeypatch, *edit)
     result = run_scenario(parse_scenario(text))
     assert result.check == check, result.detail
+
+
+def test_checkpoint_may_wait_behind_leases_that_are_then_revoked():
+    grants = at_n1(*(f"grant ID={lease} TTL=60" for lease in range(1, 13)))
+    revokes = [f"at 6 c1 via n1 revoke ID={lease}" for lease in range(1, 12)]
+    text = api("option checkpoint-seconds 1", "option checkpoints-per-check 1", *grants, *revokes, end=8)
+    result = run_scenario(parse_scenario(text))
+    assert result.passed, f"{result.check}: {result.detail}"

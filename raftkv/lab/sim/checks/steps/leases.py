@@ -46,6 +46,7 @@ class _Timer:
     grace: float = 0.0
     healthy_ticks: int = 0  # consecutive, since the last keepalive or attempt to expire a lease
     unsaved_ticks: int = 0  # healthy ones, since the last keepalive or checkpoint
+    most_leases: int = 0  # at any of those ticks; their checkpoints may all have come first
     is_renewing: bool = False  # whether a keepalive has arrived since
     restored: int = 0  # the most seconds that an entry has given it since, by changing its checkpoint
     expired: bool = False
@@ -254,7 +255,10 @@ class LeaseCheck(StepCheck):
         """Check the promise of ``--enable-lease-checkpoint``: a long lease is saved in every period."""
         if not self.node.config.experimental_enable_lease_checkpoint or timer.is_renewing:
             return
-        checks_for_all = 1 + len(self._timers) // lessor_limits.MAX_CHECKPOINTS_PER_CHECK
+        if timer.unsaved_ticks <= 1:
+            timer.most_leases = 0  # a new wait has begun
+        timer.most_leases = max(timer.most_leases, len(self._timers))
+        checks_for_all = 1 + timer.most_leases // lessor_limits.MAX_CHECKPOINTS_PER_CHECK
         period = lessor_limits.CHECKPOINT_SECONDS + (checks_for_all + 1) * EXPIRY_CHECK_SECONDS
         if unsaved_seconds > period and self.node.lessor.seconds_left(lease) > period:
             self.fail(CHECKPOINT, f"has written no checkpoint of lease {lease} for {unsaved_seconds:.1f} s")
