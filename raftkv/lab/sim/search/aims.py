@@ -1,4 +1,4 @@
-"""Steering: seeds that aim at the pairs of a state and an event that a campaign has not seen.
+"""Steering: seeds that aim at the pairs of a state and an event that a campaign has rarely or never seen.
 
 The number of an aimed seed spells out its aim, so it replays and shrinks like any other seed. In the seed
 1,014,030,257, for example, 014 is the turn, 03 the state, and 0257 a bit mask of the events.
@@ -9,15 +9,18 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
 from raftkv.lab.sim.faults.trigger_events import PAIRED_EVENTS, pair_name
-from raftkv.lab.sim.search.patterns.pairs import events_in
+from raftkv.lab.sim.search.patterns.pairs import reachable_in
 from raftkv.lab.sim.world.states import STATES
 
 FIRST_AIMED = 10**9
 TURN_STRIDE, STATE_STRIDE = 10**6, 10**4
 
 ROUND_SEEDS = 5
-AIMED_PER_ROUND = 2
+AIMED_PER_ROUND = 3
 """After each ``ROUND_SEEDS`` ordinary seeds, a campaign runs this many aimed ones."""
+
+ENOUGH_HITS = 2
+"""A pair stays an aim until it has this many hits, because a bug does not show at every hit."""
 
 AIMED_STATES = tuple(state for state in STATES if state != "founding")
 """A cluster is founded only once, so every aimed seed begins with one episode in that state."""
@@ -51,15 +54,15 @@ def steered(seeds: Iterable[int], hits: Callable[[str], int]) -> Iterator[int]:
     """Yield ``seeds`` in rounds, each followed by aimed ones. ``hits`` counts a pair's hits so far."""
     tries: Counter[str] = Counter()
 
-    def unseen_in(state: str) -> tuple[str, ...]:
-        return tuple(event for event in events_in(state) if not hits(pair_name(state, event)))
+    def rare_in(state: str) -> tuple[str, ...]:
+        return tuple(event for event in reachable_in(state) if hits(pair_name(state, event)) < ENOUGH_HITS)
 
     for count, seed in enumerate(seeds, 1):
         yield seed
         if count % ROUND_SEEDS:
             continue
         for turn in range(seed, seed + AIMED_PER_ROUND):
-            # The states take turns, because some of their pairs are impossible and will never be seen.
-            state = min(AIMED_STATES, key=lambda state: (tries[state], -len(unseen_in(state))))
+            # The states take turns, so that a pair which is hard to reach does not get every seed.
+            state = min(AIMED_STATES, key=lambda state: (tries[state], -len(rare_in(state))))
             tries[state] += 1
-            yield Aim(state, unseen_in(state), turn).seed
+            yield Aim(state, rare_in(state), turn).seed

@@ -36,8 +36,11 @@ _C, _S, _L, _H = Tier
 CYCLE = (_L, _C, _S, _L, _L, _C, _S, _H, _L, _C, _S, _L, _L, _C, _H)
 """The tiers of consecutive seeds."""
 
-DEFAULT_SEED_COUNT = 3 * len(CYCLE)
-"""The ordinary seeds of the default campaign. With the aimed ones, it takes about 60 CPU seconds."""
+DEFAULT_SEED_COUNT = 40
+"""The ordinary seeds of the default campaign, which takes about 60 CPU seconds.
+
+The aimed seeds between them give each state two turns.
+"""
 
 SEED_SECONDS = {DEFAULT: 0.9, "core": 0.3, "state": 0.9, "light": 0.9}
 HEAVY_SEED_SECONDS = 2.0

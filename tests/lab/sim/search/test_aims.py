@@ -31,17 +31,31 @@ def test_aimed_seed_spells_out_its_aim_and_is_a_valid_script(state, tmp_path):
     assert read_scenario(path).faults == scenario.faults
 
 
-def test_first_aim_is_the_pair_that_was_not_seen():
-    seeds = list(steered(range(ROUND_SEEDS), lambda pair: pair != "voted while dumping"))
+def aims_of_default_campaign(rare_hits):
+    """Return the aims of a campaign that has often seen every pair except those in ``rare_hits``."""
+    seeds = list(steered(range(DEFAULT_SEED_COUNT), lambda pair: rare_hits.get(pair, 100)))
+    assert len(set(seeds)) == len(seeds)
+    return [aim for aim in map(aim_of, seeds) if aim]
+
+
+def test_aimed_seeds_follow_a_round_of_ordinary_ones():
+    seeds = list(steered(range(ROUND_SEEDS), lambda pair: 0))
     assert seeds[:ROUND_SEEDS] == [*range(ROUND_SEEDS)] and len(seeds) == ROUND_SEEDS + AIMED_PER_ROUND
-    aim = aim_of(seeds[ROUND_SEEDS])
+
+
+@pytest.mark.parametrize("hits", [0, 1])
+def test_first_aim_is_the_rare_pair(hits):
+    aim = aims_of_default_campaign({"voted while dumping": hits})[0]
     assert (aim.state, aim.events) == ("dumping", ("voted",))
 
 
-def test_impossible_pair_does_not_take_every_turn():
-    seeds = list(steered(range(DEFAULT_SEED_COUNT), lambda pair: pair != "elected while half-applied"))
-    assert len(set(seeds)) == len(seeds)
-    assert {aim.state for aim in map(aim_of, seeds) if aim} == set(AIMED_STATES)
+def test_no_seed_aims_at_an_event_that_its_state_prevents():
+    assert not any(aim.events for aim in aims_of_default_campaign({"users-changed while half-applied": 0}))
+
+
+def test_each_state_gets_two_turns_although_one_pair_is_never_seen():
+    aims = aims_of_default_campaign({"elected while half-applied": 0})
+    assert sorted(aim.state for aim in aims) == sorted(2 * AIMED_STATES)
 
 
 @pytest.mark.long

@@ -51,11 +51,16 @@ class Recipe(NamedTuple):
     options: Sequence[tuple[str, str]] = ()
     recovery_seconds: float = 0.0
     """The time that a member needs to leave the state once its cause has ended."""
+    prevents: Sequence[str] = ()
+    """The events that cannot meet a member while these lines hold it in the state."""
 
     def allows(self, *, leads: bool | None) -> bool:
         """Return whether this recipe works at a member that ``leads`` or not. None leaves that open."""
         return leads is None or self.needs_lead in (None, leads)
 
+
+_APPLIED_EVENTS = ("history-compacted", "users-changed")
+"""The events for which a member must apply a new entry."""
 
 _LARGE_TXN = "txn " + " ".join(f"success{{{{ request_put{{{{ key=b{one} }}}} }}}}" for one in range(8))
 _STALL = ["at 0 stall-apply {it} for {hold}", "at 0.01 c1 via {it} " + _LARGE_TXN]
@@ -70,7 +75,7 @@ _LEFT_BEHIND = [
 
 STATE_RECIPES = {
     "founding": Recipe(["at 0 pause {third} for {hold} | at 0 slow-disk {it} 20 for {hold}"]),
-    "half-applied": Recipe(_STALL, 0.1),
+    "half-applied": Recipe(_STALL, 0.1, prevents=_APPLIED_EVENTS),
     "record-unapplied": Recipe(
         [
             "at 0 stall-apply {it} for {hold} | at 0 hold {leader}>{third} append for {hold}",
@@ -79,6 +84,7 @@ STATE_RECIPES = {
             "at 0.05 add {new} voter | at 0.05 add {new}",
         ],
         0.1,
+        prevents=["installing"],
     ),
     "open-seat": Recipe(
         [
@@ -94,6 +100,7 @@ STATE_RECIPES = {
         ],
         0.5,
         needs_lead=False,
+        prevents=["installing"],
     ),
     "at-barrier": Recipe(
         [
@@ -104,16 +111,18 @@ STATE_RECIPES = {
             "at {hold} release *>{it}",
         ]
     ),
-    "unsynced": Recipe(["at 0 hung-disk {it} for {hold}", *_LARGE_PUTS[:2]]),
+    "unsynced": Recipe(["at 0 hung-disk {it} for {hold}", *_LARGE_PUTS[:2]], prevents=["elected"]),
     "out-of-space": Recipe(
         ["at 0 io-error {it} create segment-draft 0 enospc for {hold}", *_SMALL_PUTS],
         0.3,
         options=[("segment-bytes", "1024")],
         recovery_seconds=0.7,
+        prevents=["elected", *_APPLIED_EVENTS],
     ),
     "dumping": Recipe(
         ["at 0 slow-disk {it} 50 for {hold}", "at 0 snapshot {it}", "at 0.5 snapshot {it}"],
         options=[("snapshot-write-bytes", "200"), ("snapshot-sync-bytes", "200")],
+        prevents=["compacted"],
     ),
     "uncommitted": Recipe(
         ["at 0 hold {it}>* append for {hold}", "at 0 hold *>{other} proposal for {hold}", *_LARGE_PUTS],
@@ -128,6 +137,7 @@ STATE_RECIPES = {
         ],
         0.9,
         needs_lead=True,
+        prevents=["truncated", *_APPLIED_EVENTS],
     ),
     "expiry-pending": Recipe(
         [
@@ -139,10 +149,12 @@ STATE_RECIPES = {
         ],
         1.4,
         needs_lead=True,
+        prevents=_APPLIED_EVENTS,
     ),
     "candidate": Recipe(
         ["at 0 hold *>{it} vote-reply for {hold}", "at 0 transfer {it}", "at {hold} release *>{it}"],
         needs_lead=False,
+        prevents=["installing", *_APPLIED_EVENTS],
     ),
 }
 
@@ -209,6 +221,11 @@ def events_in(state: str) -> list[str]:
     """Return the events whose recipes combine with that of a state."""
     leads = STATE_RECIPES[state].needs_lead
     return [event for event in PAIRED_EVENTS if EVENT_RECIPES[event].allows(leads=leads)]
+
+
+def reachable_in(state: str) -> list[str]:
+    """Return the events that can meet a member before its state ends. The others only follow the state."""
+    return [event for event in events_in(state) if event not in STATE_RECIPES[state].prevents]
 
 
 def with_pairs(scenario: Scenario, state: str, wanted: Sequence[str] = ()) -> Scenario:
