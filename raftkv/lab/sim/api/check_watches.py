@@ -16,12 +16,16 @@ from raftkv.lab.sim.failure import CheckFailed
 from raftkv.lab.sim.world.calls import ApiCall
 from raftkv.schema.kv import KeyValue
 from raftkv.schema.watch import Event, EventType, FilterType, WatchCreateRequest, WatchResponse
+from raftkv.server.service import watch as watch_limits
 from raftkv.text.values import plain
 
 CHECK = "model watch"
 
 NO_WATCH = -1
 """The watch id of a response that concerns the whole stream, or a watch that was refused."""
+
+PROGRESS_ROUNDS = 2
+"""The rounds of progress notifications that a stream is sure to send in ``SETTLE_SECONDS`` without events."""
 
 
 def _revision(event: Event) -> int:
@@ -270,5 +274,13 @@ class StreamCheck:
                 )
                 if (event := watch.due(revision)) is not None:
                     raise self._mismatch(f"never got {plain(event)}, although its member is healthy", watch)
-                if watch.request.progress_notify and watch.start <= revision:
-                    self._require(watch.reached >= revision, "got no progress notification while idle", watch)
+        self._check_notified(revision)
+
+    def _check_notified(self, revision: int) -> None:
+        """Check that idle watches were told of ``revision``. If they exceed the queue, they take turns."""
+        asking = [one for one in self._watches.values() if one.request.progress_notify]
+        waiting = [one for one in asking if not one.is_compacted and one.start <= revision]
+        waiting = [one for one in waiting if one.reached < revision]
+        may_wait = max(0, len(asking) - PROGRESS_ROUNDS * watch_limits.MAX_QUEUED_REPLIES)
+        if len(waiting) > may_wait:
+            raise self._mismatch("got no progress notification while idle", waiting[0])

@@ -65,6 +65,7 @@ OPTIONS = api(
     "at 6 transfer n2",
     end=7,
 )
+MANY_WATCHES = api("option watch-queue-replies 1", *at_n1(*["watch key=z progress_notify"] * 12, "put key=b"))
 
 BUGS = [
     ("read round", READS, Batches, "after_barrier", " or batch.has_started", ""),
@@ -81,6 +82,7 @@ BUGS = [
     ("model token", OLD_TOKEN, AuthStore, "_change_password", "self._revoke_tokens(request.name)", "pass"),
     ("model token", IDLE_TOKEN, SimpleTokens, "principal_of", "now + self._ttl", "now + 60"),
     ("model watch", OPTIONS, WatchStream, "_tick", "-> None:", "-> None:\n    return"),
+    ("model watch", MANY_WATCHES, WatchStream, "_tick", "self._watches.pop(watch.id)", "watch"),
     ("lease checkpoint", OPTIONS, Lessor, "_expire_due", "self._log_checkpoints()", "pass"),
     ("lease checkpoint", OPTIONS, Lessor, "_log_checkpoints", "ceil(left)", "ceil(left) - 1"),
     ("lease overdue", OPTIONS, Lessor, "_deadline", "_leases.remaining(lease)", "_leases.granted(lease)"),
