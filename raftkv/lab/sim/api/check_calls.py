@@ -124,7 +124,9 @@ def _check_on_arrival(state: State, call: ApiCall, config: Config) -> None:
     request = call.request
     is_local_range = isinstance(request, RangeRequest) and request.serializable
     is_for_learners = is_local_range or isinstance(request, StatusRequest | SnapshotRequest)
-    if state.cluster.is_learner(call.member) and not is_for_learners:
+    # A learner may serve as soon as its promotion is in its log, before it has applied that entry.
+    acts_as_learner = call.is_learner_in_log or isinstance(call.result, errors.NotSupportedForLearner)
+    if state.cluster.is_learner(call.member) and acts_as_learner and not is_for_learners:
         raise errors.NotSupportedForLearner
     if isinstance(request, StatusRequest):
         state.auth.check_user(call.user)

@@ -54,6 +54,8 @@ class ApiCall:
     clock_after: float | None = None
     tokens_lost_up_to: int = 0
     """The index up to which a restart or a snapshot had made the member forget tokens by then."""
+    is_learner_in_log: bool = False
+    """Whether the newest configuration in the member's log had it as a learner, on arrival and at the end."""
     answer: Any = None
     """The response or the error with which the member ended the call."""
 
