@@ -6,7 +6,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine
-from contextlib import aclosing
+from contextlib import aclosing, nullcontext
 from functools import partial
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
@@ -241,7 +241,8 @@ class Routes:
         return await asyncio.create_task(self._catch_up(options))  # a batched call has no task for a timeout
 
     async def _catch_up(self, options: CallOptions) -> CallOptions:
-        async with asyncio.timeout(options.seconds) as limit:
+        leader_scope = self._node.streams.until_leaderless() if options.needs_leader else nullcontext()
+        async with asyncio.timeout(options.seconds) as limit, leader_scope:
             await self._node.read_barrier()
         end = limit.when()
         return options if end is None else options._replace(seconds=end - asyncio.get_running_loop().time())

@@ -34,6 +34,7 @@ class OpenStreams:
         self._leaderless_since: float | None = None
         self._leader_known = asyncio.Event()
         self._waits: dict[asyncio.Timeout, None] = {}  # the open ``until_stopped`` blocks
+        self._leader_waits: dict[asyncio.Timeout, None] = {}  # the open ``until_leaderless`` blocks
         self._is_stopped = False
 
     def __len__(self) -> int:
@@ -105,6 +106,21 @@ class OpenStreams:
             self._check_running()
             raise
 
+    @asynccontextmanager
+    async def until_leaderless(self) -> AsyncIterator[None]:
+        """Cancel the block when the streams that require a leader end, and raise NoLeader."""
+        wait = asyncio.timeout(None)
+        try:
+            async with wait:
+                self._leader_waits[wait] = None
+                yield
+        except TimeoutError:
+            if wait.expired():
+                raise NoLeader from None
+            raise
+        finally:
+            self._leader_waits.pop(wait, None)
+
     def _check_running(self) -> None:
         if self._is_stopped:
             raise NodeStopped("the member is stopping")
@@ -121,6 +137,8 @@ class OpenStreams:
             self._leaderless_since = now
         elif now - self._leaderless_since >= self._leaderless_seconds:
             self._end([end for end, stream in self._streams.items() if stream.needs_leader], NoLeader())
+            while self._leader_waits:
+                self._leader_waits.popitem()[0].reschedule(0.0)
 
     def stop(self) -> None:
         """End all streams and waits and reject new ones, because the member is stopping."""

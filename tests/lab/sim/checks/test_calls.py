@@ -49,6 +49,9 @@ ISOLATED = api(
 )
 RENEWALS = api(*USERS, "at 2 c2 via n1 renew 1 1 as=ann", "at 2 c1 via n1 login name=ann password=wrong")
 NEW_TOKEN = api(*LOGIN, "at 1.4 hung-disk n3 for 0.4", "at 1.5 c1 via n3 status token=ann")
+TOKEN_WITHOUT_LEADER = api(
+    *LOGIN, "at 1.4 isolate n3 both for 4", "at 1.6 c2 via n3 watch key=a token=ann require-leader", end=6
+)
 OLD_TOKEN = api(
     *LOGIN, "at 2 c1 via n1 user-password name=ann password=q as=root", "at 2 c1 via n1 status token=ann"
 )
@@ -73,6 +76,7 @@ BUGS = [
     ("call options", ISOLATED, routes, "_with_timeout", "asyncio.timeout(seconds)", "asyncio.timeout(0.1)"),
     ("call options", ISOLATED, Routes, "_checked", "raise NoLeader", "pass"),
     ("call options", ISOLATED, OpenStreams, "tick", "if stream.needs_leader", "if False"),
+    ("call options", TOKEN_WITHOUT_LEADER, Routes, "_catch_up", "limit, leader_scope", "limit"),
     ("call status", ISOLATED, Routes, "_checked", "raise NoLeader", "raise RaftKvError"),
     ("model response", RENEWALS, LeaseService, "keep_alive_batches", "node.machine.auth.enabled", "False"),
     ("model response", RENEWALS, AuthService, "_check_password", "raise AuthFailed", "pass"),
@@ -103,6 +107,12 @@ def test_bug_is_found(monkeypatch, bug):
     mutate(monkeypatch, *edit)
     result = run_scenario(parse_scenario(text))
     assert result.check == check, result.detail
+
+
+def test_learner_may_serve_once_its_promotion_is_in_its_log():
+    promotion = ["at 2 hold *>n1 append-reply for 0.3", "at 2.05 promote n4", "at 2.3 release *>n1"]
+    result = run_scenario(parse_scenario(api("at 1.2 add n4", *promotion, "at 2.1 c1 via n4 range key=a")))
+    assert result.passed, f"{result.check}: {result.detail}"
 
 
 def test_checkpoint_may_wait_behind_leases_that_are_then_revoked():
