@@ -181,6 +181,8 @@ class Routes:
 
     async def _caller_for(self, message: object, options: CallOptions) -> tuple[Caller, CallOptions]:
         """Like ``caller_of``, but a lock or election call reports an invalid token with code Unknown."""
+        if options.needs_leader and not self._node.has_leader and self._must_wait_for(options.token):
+            raise NoLeader  # only a stream waits for a leader
         try:
             return await self.caller_of(options)
         except InvalidAuthToken as error:
@@ -232,13 +234,12 @@ class Routes:
         A client may log in at one member and send its next request to any other. Returns the options with the
         remaining timeout. Raises NoLeader, TimeoutError and the errors of a linearizable read.
         """
-        if not options.token or not self._node.machine.auth.enabled:
+        if not self._must_wait_for(options.token):
             return options
-        if not self._node.tokens.is_not_yet_applied(options.token):
-            return options
-        if options.needs_leader and not self._node.has_leader:
-            raise NoLeader
         return await asyncio.create_task(self._catch_up(options))  # a batched call has no task for a timeout
+
+    def _must_wait_for(self, token: str) -> bool:
+        return bool(token) and self._node.machine.auth.enabled and self._node.tokens.is_not_yet_applied(token)
 
     async def _catch_up(self, options: CallOptions) -> CallOptions:
         leader_scope = self._node.streams.until_leaderless() if options.needs_leader else nullcontext()

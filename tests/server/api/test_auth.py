@@ -426,6 +426,8 @@ async def test_token_works_at_a_member_that_has_not_applied_it_yet(tmp_path: Pat
         while cluster.node(behind).has_leader:
             await asyncio.sleep(0.01)
         with pytest.raises(NoLeader):
+            await routes.answer(read, RangeRequest(b"a"), options._replace(needs_leader=True))
+        with pytest.raises(NoLeader):
             await routes.caller_of(options._replace(needs_leader=True))
         asked = asyncio.create_task(routes.caller_of(options._replace(seconds=60.0)))
         await asyncio.sleep(0)

@@ -119,14 +119,24 @@ def _is_serializable(request: Any) -> bool:
     return isinstance(request, RangeRequest) and request.serializable
 
 
+def _acts_as_learner(state: State, call: ApiCall) -> bool:
+    """Return whether a call's member is a learner whose promotion is not in its log yet."""
+    if not state.cluster.is_learner(call.member):
+        return False
+    if all(call.member in configuration.learners for configuration in call.configurations):
+        return True
+    if all(call.member in configuration.voters for configuration in call.configurations):
+        return False
+    # Its role changed during the call, or it is being removed, so either answer is right.
+    return isinstance(call.result, errors.NotSupportedForLearner)
+
+
 def _check_on_arrival(state: State, call: ApiCall, config: Config) -> None:
     """Raise the error with which a member rejects a request immediately, in its own state."""
     request = call.request
     is_local_range = isinstance(request, RangeRequest) and request.serializable
     is_for_learners = is_local_range or isinstance(request, StatusRequest | SnapshotRequest)
-    # A learner may serve as soon as its promotion is in its log, before it has applied that entry.
-    acts_as_learner = call.is_learner_in_log or isinstance(call.result, errors.NotSupportedForLearner)
-    if state.cluster.is_learner(call.member) and acts_as_learner and not is_for_learners:
+    if _acts_as_learner(state, call) and not is_for_learners:
         raise errors.NotSupportedForLearner
     if isinstance(request, StatusRequest):
         state.auth.check_user(call.user)

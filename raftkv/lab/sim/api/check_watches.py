@@ -277,10 +277,14 @@ class StreamCheck:
         self._check_notified(revision)
 
     def _check_notified(self, revision: int) -> None:
-        """Check that idle watches were told of ``revision``. If they exceed the queue, they take turns."""
-        asking = [one for one in self._watches.values() if one.request.progress_notify]
-        waiting = [one for one in asking if not one.is_compacted and one.start <= revision]
-        waiting = [one for one in waiting if one.reached < revision]
-        may_wait = max(0, len(asking) - PROGRESS_ROUNDS * watch_limits.MAX_QUEUED_REPLIES)
+        """Check that idle watches got progress up to ``revision``, as far as their turns allow."""
+        newest = self._history.states[-1].store.revision
+        taking_turns = [
+            watch
+            for watch in self._watches.values()
+            if watch.request.progress_notify and not watch.is_compacted and watch.start <= newest + 1
+        ]
+        waiting = [watch for watch in taking_turns if watch.start <= revision and watch.reached < revision]
+        may_wait = max(0, len(taking_turns) - PROGRESS_ROUNDS * watch_limits.MAX_QUEUED_REPLIES)
         if len(waiting) > may_wait:
             raise self._mismatch("got no progress notification while idle", waiting[0])

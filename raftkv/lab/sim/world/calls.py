@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from raftkv.lab.sim.failure import FactFields
 from raftkv.lab.sim.world.loop import SimLoop
+from raftkv.raft import Configuration
 from raftkv.server.config import Config
 from raftkv.text.values import plain
 
@@ -54,8 +55,8 @@ class ApiCall:
     clock_after: float | None = None
     tokens_lost_up_to: int = 0
     """The index up to which a restart or a snapshot had made the member forget tokens by then."""
-    is_learner_in_log: bool = False
-    """Whether the newest configuration in the member's log had it as a learner, on arrival and at the end."""
+    configurations: tuple[Configuration, ...] = ()
+    """The newest configuration in the member's log on arrival, and when the call ended there."""
     answer: Any = None
     """The response or the error with which the member ended the call."""
 

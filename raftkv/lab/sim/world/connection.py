@@ -161,7 +161,7 @@ class Connection:
         for sent in client.arrived[call.requests_read :]:
             sent.config = self._node.config
             sent.before, sent.clock_before = self._applied_index, self._loop.time()
-            sent.is_learner_in_log = self._is_learner_in_log
+            sent.configurations = (self._node.status().configuration,)
             message = protobuf.encode(sent.request)
             data += prefix(len(message)) + message
         call.requests_read = len(client.arrived)
@@ -178,12 +178,8 @@ class Connection:
         for sent in call.client.arrived:
             sent.after, sent.clock_after = self._applied_index, self._loop.time()
             sent.tokens_lost_up_to = self._tokens_lost_up_to
-            sent.is_learner_in_log &= self._is_learner_in_log
+            sent.configurations += (self._node.status().configuration,)
         self.closed(call.client)
-
-    @property
-    def _is_learner_in_log(self) -> bool:
-        return self._node.member_id in self._node.status().configuration.learners
 
     @property
     def _applied_index(self) -> int:

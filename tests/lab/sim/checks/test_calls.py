@@ -9,6 +9,7 @@ from raftkv.server.api.batches import Batches
 from raftkv.server.api.routes import Routes
 from raftkv.server.auth.tokens import SimpleTokens
 from raftkv.server.node import background
+from raftkv.server.node.node import Node
 from raftkv.server.node.tasks.lessor import Lessor
 from raftkv.server.runtime.streams import OpenStreams
 from raftkv.server.service import kv
@@ -59,6 +60,13 @@ IDLE_TOKEN = api(
     "option auth-token-ttl 1", *LOGIN, *(f"at {at} c1 via n1 status token=ann" for at in (1.6, 2.9))
 )
 LEARNER = api("at 1.2 add n4", "at 2 c1 via n4 range key=a")
+UNCOMMITTED_PROMOTION = api(
+    "at 1.2 add n4",
+    "at 2 hold *>n1 append-reply for 0.3",
+    "at 2.05 promote n4",
+    "at 2.1 c1 via n4 range key=a",
+    "at 2.3 release *>n1",
+)
 OPTIONS = api(
     "option checkpoint-seconds 1",
     "option auto-compaction-seconds 1",
@@ -69,6 +77,11 @@ OPTIONS = api(
     end=7,
 )
 MANY_WATCHES = api("option watch-queue-replies 1", *at_n1(*["watch key=z progress_notify"] * 12, "put key=b"))
+FUTURE_WATCHES = api(
+    "option watch-queue-replies 1",
+    *at_n1(*["watch key=z progress_notify start_revision=999"] * 8),
+    *at_n1("watch key=z progress_notify", "put key=b"),
+)
 
 BUGS = [
     ("read round", READS, Batches, "after_barrier", " or batch.has_started", ""),
@@ -81,11 +94,13 @@ BUGS = [
     ("model response", RENEWALS, LeaseService, "keep_alive_batches", "node.machine.auth.enabled", "False"),
     ("model response", RENEWALS, AuthService, "_check_password", "raise AuthFailed", "pass"),
     ("model response", LEARNER, Routes, "_needs_no_check", " or node.is_learner", ""),
+    ("model response", UNCOMMITTED_PROMOTION, Node, "is_learner", "self.status()", "self.applier.applied"),
     ("model response", OPTIONS, kv, "check_proposal", "raise RequestTooLarge", "pass"),
     ("model token", NEW_TOKEN, Routes, "_catch_up", "await self._node.read_barrier()", "pass"),
     ("model token", OLD_TOKEN, AuthStore, "_change_password", "self._revoke_tokens(request.name)", "pass"),
     ("model token", IDLE_TOKEN, SimpleTokens, "principal_of", "now + self._ttl", "now + 60"),
     ("model watch", OPTIONS, WatchStream, "_tick", "-> None:", "-> None:\n    return"),
+    ("model watch", FUTURE_WATCHES, WatchStream, "_tick", "-> None:", "-> None:\n    return"),
     ("model watch", MANY_WATCHES, WatchStream, "_tick", "self._watches.pop(watch.id)", "watch"),
     ("lease checkpoint", OPTIONS, Lessor, "_expire_due", "self._log_checkpoints()", "pass"),
     ("lease checkpoint", OPTIONS, Lessor, "_log_checkpoints", "ceil(left)", "ceil(left) - 1"),
@@ -109,15 +124,25 @@ def test_bug_is_found(monkeypatch, bug):
     assert result.check == check, result.detail
 
 
-def test_learner_may_serve_once_its_promotion_is_in_its_log():
-    promotion = ["at 2 hold *>n1 append-reply for 0.3", "at 2.05 promote n4", "at 2.3 release *>n1"]
-    result = run_scenario(parse_scenario(api("at 1.2 add n4", *promotion, "at 2.1 c1 via n4 range key=a")))
-    assert result.passed, f"{result.check}: {result.detail}"
-
-
 def test_checkpoint_may_wait_behind_leases_that_are_then_revoked():
     grants = at_n1(*(f"grant ID={lease} TTL=60" for lease in range(1, 13)))
     revokes = [f"at 6 c1 via n1 revoke ID={lease}" for lease in range(1, 12)]
     text = api("option checkpoint-seconds 1", "option checkpoints-per-check 1", *grants, *revokes, end=8)
     result = run_scenario(parse_scenario(text))
     assert result.passed, f"{result.check}: {result.detail}"
+
+
+def test_stream_with_a_new_token_waits_out_a_short_time_without_a_leader(monkeypatch):
+    had_leader, caller_of = [], Routes.caller_of
+
+    async def record_if_accepted(routes, options):
+        has_leader = routes._node.has_leader
+        accepted = await caller_of(routes, options)
+        if options.needs_leader:
+            had_leader.append(has_leader)
+        return accepted
+
+    monkeypatch.setattr(Routes, "caller_of", record_if_accepted)
+    watch = "at 2.5 c2 via n3 watch key=a token=ann require-leader"
+    result = run_scenario(parse_scenario(api(*LOGIN, "at 1.4 isolate n3 both for 1.3", watch, end=4)))
+    assert result.passed and had_leader == [False]
