@@ -71,7 +71,9 @@ def test_workload_catches_its_mutant(name: str) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", ["W1", "W2"])
-def test_beyond_profile_catches_the_mutant_as_wrong_data(name: str) -> None:
+def test_beyond_profile_catches_the_mutant_as_wrong_data(name: str, monkeypatch) -> None:
+    # This check would find the mutant before any member has started on a corrupt disk.
+    monkeypatch.setattr("raftkv.lab.sim.checks.damaged_copies.check_damaged_copies", lambda *_: None)
     found = first_failure(name, "beyond")
     # A healthy member that rejects its own log has received corrupt entries. A member that mistakes a corrupt
     # log for a shorter one lacks entries that it acknowledged.

@@ -239,7 +239,7 @@ BUGS = {
     "restored state is wrong until it is overwritten": (
         (AuthStore.load, "self.roles = dict(map(_load_role, roles))", "self.roles = {'r': ()}"),
         script(f"{USERS}; {RESTART}; at 3.5 c2 via n1 role-delete role=r as=root"),
-        "equal content",
+        "snapshot content",
     ),
     "forwarded proposal is applied twice": (
         (Sessions.admit, "return session.admit(sequence)", "return True"),

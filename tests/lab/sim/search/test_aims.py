@@ -28,7 +28,7 @@ def test_aimed_seed_spells_out_its_aim_and_is_a_valid_script(state, tmp_path):
     assert aim_of(aim.seed) == aim
     scenario, path = Job().scenario(aim.seed), tmp_path / "script.txt"
     path.write_text(format_scenario(scenario), encoding="utf-8")
-    assert read_scenario(path).faults == scenario.faults
+    assert read_scenario(path) == scenario
 
 
 def aims_of_default_campaign(rare_hits):

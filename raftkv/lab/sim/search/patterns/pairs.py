@@ -321,9 +321,9 @@ class _Episodes:
             else:
                 self.faults.append(fault._replace(at=round(at + fault.at, 3)))
         for operation in script.operations:
-            verb, *fields = operation.words
             client = f"c{self._clients + int(operation.client[1:])}"
-            words = (verb, "as=root", *fields)  # a later word names another user
+            names_user = any(word.startswith("as=") for word in operation.words)
+            words = operation.words if names_user else (*operation.words, "as=root")
             self.operations.append(
                 Operation(round(at + delay + operation.at, 3), client, operation.via, words)
             )
