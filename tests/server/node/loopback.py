@@ -274,14 +274,18 @@ class LoopbackCluster:
             await asyncio.sleep(0.01)
 
     async def converged(self) -> None:
-        """Wait until all running members have the same log and have applied all of it."""
+        """Wait until all running members have the same log, and have applied and saved all of it.
+
+        A member applies entries and snapshots before its WAL has them, so ``stop`` could lose them.
+        """
         while True:
             states = [r.node.status() for r in self.running.values()]
             marks = {
                 (s.log.last_index, s.commit_index, r.node.applied_index)
                 for s, r in zip(states, self.running.values(), strict=True)
             }
-            if len(marks) == 1 and len(set(next(iter(marks)))) == 1:
+            is_saved = not any(r.node._writer._queue for r in self.running.values())
+            if is_saved and len(marks) == 1 and len(set(next(iter(marks)))) == 1:
                 return
             await asyncio.sleep(0.01)
 
