@@ -104,7 +104,7 @@ class RegisterOrder:
         }
 
     def follows_read(self, source: int, edge: Edge) -> bool:
-        """Return whether the target of a WW edge read the source's version before it wrote that key."""
+        """Return whether a WW edge's target first reads what ``source`` wrote, and then overwrites it."""
         steps = self._found.operations[edge.target].input[1]
         first_step = next(name for name, key, _ in steps if key == edge.key)
         return not edge.order and first_step == "r" and self._first[edge.target][edge.key] == source

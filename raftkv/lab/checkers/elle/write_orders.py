@@ -171,7 +171,11 @@ class WriteOrderSearch:
         return (Choice(key, earlier, later) for earlier, later in pairwise(writers))
 
     def _edges(self, choice: Choice) -> list[tuple[int, int]]:
-        """Return the WW edge of a choice, and the RW edges from the readers of the earlier version."""
+        """Return the edges that a choice implies.
+
+        A WW edge joins its two writers. An RW edge leads from each reader of the overwritten value to the
+        transaction that overwrites it.
+        """
         key, earlier, later = choice
         width, commit = self._width, self._commit(later)
         stale = [(reader * width, commit) for reader in self._versions[key][earlier] if reader != later]

@@ -46,7 +46,7 @@ class _Timer:
     grace: float = 0.0
     healthy_ticks: int = 0  # consecutive, since the last keepalive or attempt to expire a lease
     unsaved_ticks: int = 0  # healthy ones, since the last keepalive or checkpoint
-    most_leases: int = 0  # at any of those ticks; their checkpoints may all have come first
+    most_leases: int = 0  # the peak number of leases while this one has waited for a checkpoint
     is_renewing: bool = False  # whether a keepalive has arrived since
     restored: int = 0  # the most seconds that an entry has given it since, by changing its checkpoint
     expired: bool = False
