@@ -21,6 +21,10 @@ class Running:
         """Wait until the server accepts clients, or has exited."""
         await until(lambda: self.task.done() or "started as" in self.lines.getvalue())
 
+    async def ready(self) -> None:
+        """Wait until the server has logged the last line of its start, or has exited. It needs a majority."""
+        await until(lambda: self.task.done() or "ready to serve client requests" in self.lines.getvalue())
+
     async def stop(self) -> None:
         """Stop the server, and raise its error if it has failed."""
         self.server.stop()

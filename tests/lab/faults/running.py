@@ -63,6 +63,7 @@ class Member:
     def __init__(self, started: Running, session: aiohttp.ClientSession) -> None:
         self.server = started.server
         self.task = started.task
+        self.ready = started.ready
         self.name = self.server.config.name
         self.url = self.server.config.listen_client_urls[0]
         self.faults = FaultClient(session, self.url, TOKEN)
@@ -95,7 +96,7 @@ class Member:
 
 @asynccontextmanager
 async def running(settings: list[Config]) -> AsyncIterator[list[Member]]:
-    """Run members until they serve clients and have a leader, and stop them after the block."""
+    """Run members until all are ready, and stop them after the block."""
     async with AsyncExitStack() as stack:
         session = await stack.enter_async_context(aiohttp.ClientSession())
         members = []
@@ -104,6 +105,8 @@ async def running(settings: list[Config]) -> AsyncIterator[list[Member]]:
             members.append(Member(started, session))
             stack.push_async_callback(members[-1].stop)
             await started.serving()
+        for member in members:
+            await member.ready()
         await until(members[0].can_write)
         yield members
 
