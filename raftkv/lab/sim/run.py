@@ -484,9 +484,9 @@ class _Run:
 
     def _first_anomaly(self) -> CheckFailed | None:
         """Return the first anomaly in the clients' histories, or None."""
-        truth = with_clock_faults(history_of(self.world).change_log(), self.scenario)
         if isinstance(self.workload, ApiWorkload):
-            return self._timed("answers", partial(self.workload.first_failure, truth))
+            return self._timed("answers", self.workload.first_failure)
+        truth = with_clock_faults(history_of(self.world).change_log(), self.scenario)
         findings = self._timed("answers", lambda: self._findings(truth))
         if (anomaly := next(filter(None, map(final.anomaly_of, findings)), None)) is not None:
             refuse_foreign_keys(self.scenario, anomaly.check)

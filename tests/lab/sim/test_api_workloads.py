@@ -18,7 +18,7 @@ from raftkv.lab.sim.search.tiers import lightened
 from raftkv.lab.sim.world.world import World
 from raftkv.schema import auth, kv, lease, watch
 from raftkv.schema.base import Kind, fields_of
-from raftkv.server.node.tasks.lessor import Lessor
+from raftkv.server.node.renewals import RenewalBatcher
 from raftkv.server.service import ElectionService, KvService, LeaseService, MaintenanceService
 from raftkv.server.service.concurrency import WaitQueue
 from raftkv.server.service.watch import WatchStream
@@ -278,17 +278,20 @@ BUGS = {
     ),
     "keepalive does not renew": (
         (
-            Lessor.keep_alive_batch,
-            "self._renew_on_arrival(lease)",
-            "return [self._leases.granted(lease) or 0]",
+            LeaseService.keep_alive_shared,
+            "await self._batcher.renew(node.member_id, request.ID, 0.0)",
+            "node.machine.leases.granted(request.ID)",
         ),
         script("hold 2 1000"),
-        "model lease",
+        "model response",
     ),
-    "lease never expires": (
-        (Lessor._expire_due, "if self._applied_term != term", "if True"),
-        script("hold 1 1"),
-        "model lease",
+    "batched keepalives get each other's answers": (
+        (RenewalBatcher._run, ", results, strict", ", results[::-1], strict"),
+        script(
+            "grant ID=1 TTL=10; grant ID=2 TTL=20; grant ID=3 TTL=30; "
+            + "; ".join(f"at 2 c1{n} via n1 keepalive ID={n}" for n in (1, 2, 3))
+        ),
+        "model response",
     ),
     "lock does not wait": (
         (WaitQueue.wait_for_front, "while view.older is not None", "while False"),

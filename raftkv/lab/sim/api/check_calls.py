@@ -14,6 +14,7 @@ from raftkv.lab.sim.api.auth_model import MEMBER
 from raftkv.lab.sim.api.check_maintenance import MAINTENANCE, problem_with
 from raftkv.lab.sim.api.history import History, Write
 from raftkv.lab.sim.api.model import READ, WRITE, State, adds_data, outcome, parts_of, validate
+from raftkv.lab.sim.api.record import LeaseAnswers
 from raftkv.lab.sim.api.sessions import ELECTION, LOCK
 from raftkv.lab.sim.difference import difference
 from raftkv.lab.sim.failure import CheckFailed
@@ -196,8 +197,9 @@ def _needs_no_call(write: Write) -> bool:
 class CallCheck:
     """Checks all calls of a run. The methods raise CheckFailed."""
 
-    def __init__(self, history: History, calls: list[ApiCall]) -> None:
+    def __init__(self, history: History, calls: list[ApiCall], lease_answers: LeaseAnswers) -> None:
         self._history = history
+        self._lease_answers = lease_answers
         self._calls = [call for call in calls if not _is_judged_elsewhere(call)]
         self._chosen_ids = {one.request.ID for one in calls if isinstance(one.request, LeaseGrantRequest)}
         self._unclaimed: dict[str, list[Write]] = {}
@@ -402,6 +404,8 @@ class CallCheck:
                 call,
                 f"in the model, lease {lease} " + (f"has TTL {ttls[0]}" if ttls[0] else "does not exist"),
             )
+        if observed.TTL not in self._lease_answers.during(call):
+            raise mismatch(call, "no leader gave that answer while the call was in flight")
         if is_query:
             longest = granted + ceil(config.election_timeout / 1000)
             if not (0 <= observed.TTL <= longest if granted else observed.TTL == -1):

@@ -1,6 +1,4 @@
-"""Checks of lease lifetimes, locks and elections against the reference model. All raise CheckFailed."""
-
-from collections.abc import Callable
+"""Checks of locks and elections against the reference model. All raise CheckFailed."""
 
 from raftkv.errors import RaftKvError, SessionExpired
 from raftkv.lab.sim.api.check_calls import mismatch
@@ -12,78 +10,13 @@ from raftkv.lab.sim.failure import CheckFailed
 from raftkv.lab.sim.world.calls import ApiCall
 from raftkv.schema.election import CampaignRequest
 from raftkv.schema.kv import KeyValue
-from raftkv.schema.lease import LeaseGrantRequest, LeaseKeepAliveRequest
 from raftkv.schema.lock import LockRequest
-from raftkv.schema.maintenance import AlarmType
 from raftkv.text.values import plain
 
-LEASE, QUEUE = "model lease", "model lock"
-
-LATE_SECONDS = 2.0
-"""Seconds by which a healthy leader may expire a lease later than its TTL plus an election timeout."""
-
-BACKLOG_SECONDS = 1.0
-"""A leader that expired a lease this recently may have a backlog, since expiries are rate-limited."""
+QUEUE = "model lock"
 
 STUCK_SECONDS = 12.0
 """Age in seconds from which a lock request can no longer be waiting for its own proposal."""
-
-
-def check_early_expiry(history: History, record: ApiRecord, slack_for: Callable[[int], float]) -> None:
-    """Check that no lease expired within its TTL of an acknowledged grant or keepalive."""
-    renewals: dict[int, list[ApiCall]] = {}
-    for call in record.calls:
-        is_renewal = isinstance(call.request, LeaseGrantRequest | LeaseKeepAliveRequest)
-        if (
-            is_renewal
-            and call.result is not None
-            and not isinstance(call.result, RaftKvError)
-            and call.result.TTL
-        ):
-            renewals.setdefault(call.result.ID, []).append(call)
-    for expiry in history.expiries:
-        index, lease_id, lease = expiry.index, expiry.id, expiry.lease
-        expired = record.committed_by(index)
-        for call in renewals.get(lease_id, ()):
-            if expired < call.begun + lease.ttl - slack_for(lease.ttl):
-                states = history.between(call.floor, call.ceiling)
-                grants = {state.leases[lease_id].index for state in states if lease_id in state.leases}
-                if grants == {lease.index}:
-                    raise CheckFailed(
-                        LEASE,
-                        f"lease {lease_id} with TTL {lease.ttl} expired at index {index}, at most "
-                        f"{expired - call.begun:.2f} s after c{call.client} sent a successful "
-                        f"{type(call.request).__name__} to n{call.member}",
-                        expired,
-                        **call.facts(log_index=index),
-                    )
-
-
-def check_late_expiry(history: History, record: ApiRecord) -> None:
-    """Check that a healthy leader has expired every lease that is not kept alive."""
-    configs = [call.config for call in record.calls if call.config is not None]
-    if not configs:
-        return
-    blocked = [index for index, state in enumerate(history.states) if state.has_alarm(AlarmType.CORRUPT)]
-    since = max(record.healthy_since, record.committed_by(blocked[-1] + 1) if blocked else 0.0)
-    if history.expiries and record.committed_by(history.expiries[-1].index) > record.now - BACKLOG_SECONDS:
-        return
-    keepalives = [call for call in record.calls if isinstance(call.request, LeaseKeepAliveRequest)]
-    for lease_id, lease in history.states[-1].leases.items():
-        timeout = configs[0].request_timeout
-        renewed = [
-            call.begun + timeout if call.result is None else call.ended or 0.0
-            for call in keepalives
-            if lease_id == call.request.ID
-        ]
-        idle = record.now - max(since, record.committed_by(lease.index), *renewed)
-        if idle > lease.ttl + configs[0].election_timeout / 1000 + LATE_SECONDS:
-            raise CheckFailed(
-                LEASE,
-                f"lease {lease_id} with TTL {lease.ttl} still exists after {idle:.1f} s without a keepalive "
-                "under a healthy leader",
-                log_index=lease.index,
-            )
 
 
 def _owner(state: State, name: bytes) -> KeyValue | None:

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from raftkv.lab.sim.api.cluster_model import ClusterModel, ClusterRecord, RequestIds
-from raftkv.lab.sim.api.model import Lease, State, outcome
+from raftkv.lab.sim.api.model import State, outcome
 from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads.port import Change, ChangeHistory
 from raftkv.raft import Entry, EntryKind, decode_configuration
@@ -29,15 +29,6 @@ class Write:
     result: Any
 
 
-@dataclass
-class Expiry:
-    """A lease that expired at a log index."""
-
-    index: int
-    id: int
-    lease: Lease
-
-
 class History:
     """The model's run over a committed log.
 
@@ -49,7 +40,6 @@ class History:
         self.entries: list[Entry] = []
         self.states = [State()]
         self.writes: dict[int, Write] = {}
-        self.expiries: list[Expiry] = []
         self.events: list[Event] = []
         self.index_of = {1: 0}
         self.request_ids = RequestIds()
@@ -126,7 +116,6 @@ class History:
             return before
         after = before.successor()
         after.revoke(request.id)
-        self.expiries.append(Expiry(entry.index, request.id, lease))
         return after
 
     def _checkpoint(self, request: CheckpointLeases) -> State:

@@ -1,7 +1,6 @@
-"""The record of a run for the checks: calls, streams, commit times and leaked pins."""
+"""The record of a run for the checks: calls, streams, the leaders' answers about leases, and leaked pins."""
 
 import asyncio
-from bisect import bisect_left
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
@@ -24,7 +23,7 @@ from raftkv.schema.auth import AuthenticateResponse
 from raftkv.server.storage.snapshots import DRAFT_SUFFIX
 
 SAMPLE_SECONDS = 0.25
-"""Interval at which the commit index is sampled."""
+"""Interval at which the leader's progress and the members' pins are sampled."""
 
 SETTLE_SECONDS = 3.0
 """Seconds that a healthy member gets to send to its streams what it has applied."""
@@ -61,6 +60,23 @@ class StreamRecord:
     is_open: bool = True
 
 
+class LeaseAnswers:
+    """The answers of all lessors of a run. The step check of leases judges each one, and adds it here."""
+
+    def __init__(self, world: World) -> None:
+        self._loop = world.loop
+        self._answers: dict[tuple[type, int], list[tuple[float, int]]] = {}
+
+    def add(self, request_type: type, lease: int, ttl: int) -> None:
+        """Record the TTL with which a leader answers a keepalive or a query now."""
+        self._answers.setdefault((request_type, lease), []).append((self._loop.now, ttl))
+
+    def during(self, call: ApiCall) -> list[int]:
+        """Return the TTLs with which leaders answered such a request while a call was in flight."""
+        answers = self._answers.get((type(call.request), call.request.ID), [])
+        return [ttl for at, ttl in answers if call.begun <= at <= (call.ended or inf)]
+
+
 def _leaked_pins(member: Member) -> str:
     """Describe pins that neither watchers nor a dump explain, or return "". Reads hold theirs briefly."""
     node = member.node
@@ -85,7 +101,6 @@ class ApiRecord:
         self.tokens: dict[str, str] = {}  # by user: the latest one, until a member refuses it
         self.revision = 1
         self.healthy_since = 0.0
-        self._commits: list[tuple[int, float]] = []
         self._leadership = (0, 0)  # the member and the term at the last sample
         self._last_index = 0
         self._leaks: dict[int, tuple[str, float]] = {}
@@ -162,7 +177,6 @@ class ApiRecord:
 
     def sample(self) -> None:
         """Take a sample now, and again at every interval."""
-        self._commits.append((self.committed, self.now))
         if self.now <= self.world.scenario.safety_end or not self._leader_keeps_up():
             self.healthy_since = self.now
         else:
@@ -196,11 +210,6 @@ class ApiRecord:
         )
         self._leadership, self._last_index = (leader.node_id, leader.term), leader.log.last_index
         return keeps_up
-
-    def committed_by(self, index: int) -> float:
-        """Return a time by which an index was committed, at most one sampling interval late."""
-        place = bisect_left(self._commits, (index, 0.0))
-        return self._commits[place][1] if place < len(self._commits) else self.now
 
     def settled_index(self, member: int, busy_until: float) -> int | None:
         """Return an index whose effects a client of a healed member must have seen by now, or None.

@@ -5,7 +5,6 @@ checks need the committed log, so only the simulator has these workloads.
 """
 
 from collections.abc import Sequence
-from math import inf
 from random import Random
 from typing import Any
 
@@ -18,7 +17,7 @@ from raftkv.lab.sim.api.check_tokens import TokenCheck
 from raftkv.lab.sim.api.check_watches import StreamCheck
 from raftkv.lab.sim.api.generate import RequestGenerator
 from raftkv.lab.sim.api.history import history_of
-from raftkv.lab.sim.api.record import ApiRecord
+from raftkv.lab.sim.api.record import ApiRecord, LeaseAnswers
 from raftkv.lab.sim.api.sessions import Sessions
 from raftkv.lab.sim.api.text import is_metadata, parse_metadata, parse_request
 from raftkv.lab.sim.failure import CheckFailed
@@ -149,28 +148,26 @@ class ApiWorkload:
 
     def check(self, truth: ChangeHistory | None) -> list[Finding]:
         """Return ``first_failure`` as a finding."""
-        failure, calls = self.first_failure(truth or ChangeHistory((), slack=inf)), len(self._record.calls)
+        failure, calls = self.first_failure(), len(self._record.calls)
         anomalies = [Anomaly(failure.check, failure.detail, ())] if failure else []
         return [Finding(self.name, one_of_each(anomalies, calls), calls)]
 
-    def first_failure(self, truth: ChangeHistory) -> CheckFailed | None:
-        """Compare everything that the clients saw with the model. ``truth`` knows the clock faults."""
+    def first_failure(self) -> CheckFailed | None:
+        """Compare everything that the clients saw with the model."""
         try:
-            self._compare(truth)
+            self._compare()
         except CheckFailed as failure:
             return failure
         return None
 
-    def _compare(self, truth: ChangeHistory) -> None:
+    def _compare(self) -> None:
         record, history = self._record, history_of(self._record.world)
         TokenCheck(history, record).run()
-        CallCheck(history, record.calls).run()
+        CallCheck(history, record.calls, record.world.get(LeaseAnswers)).run()
         for stream in record.watch_streams:
             busy_until = max(stream.stalled_until, stream.sent[-1].begun, record.slow_until)
             StreamCheck(history, stream).run(record.settled_index(stream.member, busy_until))
         record.check_leaks()
-        check_sessions.check_early_expiry(history, record, truth.slack_for)
-        check_sessions.check_late_expiry(history, record)
         check_sessions.check_contenders(history, record)
         for stream in record.observers:
             check_sessions.check_observer(history, record, stream)

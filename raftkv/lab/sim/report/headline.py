@@ -33,7 +33,6 @@ SENTENCES = {
     "model response": "A response differs from that of the reference model of etcd.",
     "model token": "A member accepted a token that was not valid, or refused one that was.",
     "model watch": "A watch stream differs from that of the reference model of etcd.",
-    "model lease": "A lease ended earlier or later than its TTL allows.",
     "model lock": "A lock or an election had the wrong holder, or left a contender waiting.",
     "bounds": "A member's log or its pending requests grew without bound.",
     "loose end": "A background task ended with an error that nothing handled.",

@@ -12,8 +12,8 @@ from raftkv.lab.sim.scenario import parse_scenario
 from raftkv.server.node.applier import Applier
 from raftkv.server.node.proposals import Waiters
 from raftkv.server.node.read_index import ReadBarrier
-from raftkv.server.node.renewals import RenewalBatcher
 from raftkv.server.node.snapshots.store import SnapshotStore
+from raftkv.server.node.tasks.leader_proposals import LeaderProposals
 from raftkv.server.node.tasks.lessor import Lessor
 from raftkv.server.service.kv import KvService
 from raftkv.server.service.watch import WatchStream
@@ -61,10 +61,14 @@ WATCH = script(
 GRANT = ("workload lease", "at 1 c1 via n1 grant 1 2")
 LEASE = script(*GRANT, "at 2 c1 via n2 keepalive 1", end=9)
 BATCH = script(*GRANT, *[f"at 2 c{n} via n{n % 3 + 1} keepalive 1" for n in range(1, 10)])
-TWO_LEASES = script(
+PENDING_CHECKPOINT = script(
     "workload api",
-    *[f"at 1 c1 via n1 grant ID={n} TTL={10 * n}" for n in (1, 2, 3)],
-    *[f"at 2 c{m}{n} via n{m} keepalive ID={n}" for m in (1, 2, 3) for n in (1, 2, 3)],
+    "option checkpoint-seconds 1",
+    "at 1 transfer n1",
+    "at 1.2 c1 via n1 grant ID=1 TTL=20",
+    "at 1.5 hold n1>* append for 2",
+    "at 3 c1 via n1 keepalive ID=1",
+    end=4,
 )
 REGRANT = script("workload api", "at 1 c1 via n1 grant ID=1 TTL=2", "at 4 c1 via n1 grant ID=1 TTL=9", end=5)
 ELECTION = script(*GRANT, "at 2 transfer n3", "at 2.1 transfer n2", end=6)
@@ -144,12 +148,16 @@ BUGS = [
     ("watch events", WATCH, Watches, "_deliver", "< watcher.next_revision", "<= watcher.next_revision"),
     ("watch progress", WATCH, WatchStream, "_tick", "watches.delivered", "watches.delivered + 1"),
     ("lease renewal", LEASE, Lessor, "keep_alive", "return granted", "return granted + 1"),
-    ("lease renewal", TWO_LEASES, RenewalBatcher, "_run", ", results, strict", ", results[::-1], strict"),
+    ("lease renewal", PENDING_CHECKPOINT, Lessor, "_has_checkpoint", " or lease in self._logged", ""),
     ("read round", LEASE, Lessor, "keep_alive", "await self._confirm_leadership()", "self._leader_term()"),
     ("read round", BATCH, Lessor, "keep_alive_batch", "await self._confirm_leadership()", "pass"),
     ("lease expiry", LEASE, Lessor, "_start", "now() + seconds", "now() + seconds - 1"),
     ("lease expiry", REGRANT, Lessor, "applied", "self._expired.pop(lease, None)", "pass"),
     ("lease expiry", ELECTION, Lessor, "_deadline", " + self._grace", ""),
+    ("lease expiry", LEASE, Lessor, "_expire", "self._machine.applied_index", "0"),
+    ("lease expiry", LEASE, Lessor, "_expire", "applied_index", "applied_index + 9"),
+    ("lease checkpoint", PENDING_CHECKPOINT, Lessor, "_log_checkpoints", "self._machine.applied_index", "0"),
+    ("lease overdue", LEASE, Lessor, "_expire_due", "if self._applied_term != term", "if True"),
     ("lease overdue", LEASE, Lessor, "_start", "now() + seconds", "now() + seconds * 10"),
     (
         "lease overdue",
@@ -189,6 +197,14 @@ def test_bug_fails_at_its_first_step(monkeypatch, bug):
     result = safety_phase(text)
     assert result.check == check, result.detail
     assert result.detail.startswith("n") and "(term " in result.detail
+
+
+@pytest.mark.parametrize("instead", ["pass", "raise NotLeader(0)"])
+def test_attempts_without_effect_do_not_excuse_a_late_expiry(monkeypatch, instead):
+    append = "self._append(encode_command(self._waiters.next_id(), request), request.term)"
+    all_but_expiries = f"if not hasattr(request, 'seen'): {append}\nelse: {instead}"
+    mutate(monkeypatch, LeaderProposals, "propose", append, all_but_expiries)
+    assert safety_phase(LEASE).check == "lease overdue"
 
 
 def test_only_the_probe_may_touch_private_names_of_the_store():

@@ -1,7 +1,7 @@
 """Step checks of the lessor: who may renew and expire a lease, and when.
 
 The leases are the model's. Times are read from the leader's own clock, so the bounds are exact whatever its
-drift and jumps.
+drift and jumps. The model requires that a client's response about a lease is one that was judged here.
 """
 
 from collections.abc import Awaitable, Callable
@@ -11,12 +11,12 @@ from typing import Any
 from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.api.model import Lease
+from raftkv.lab.sim.api.record import LeaseAnswers
 from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
 from raftkv.lab.sim.checks.steps.reads import Arrival, ReadCheck
-from raftkv.lab.sim.world.world import World
 from raftkv.raft import Entry, Role, Snapshot
+from raftkv.schema.lease import LeaseKeepAliveRequest, LeaseTimeToLiveRequest
 from raftkv.schema.maintenance import AlarmType
-from raftkv.server.node.leader_rpc import KeepAlive, KeepAliveBatch, TimeToLive
 from raftkv.server.node.tasks import lessor as lessor_limits
 from raftkv.server.state.commands import CheckpointLeases, ExpireLease
 
@@ -49,14 +49,8 @@ class _Timer:
     most_leases: int = 0  # the peak number of leases while this one has waited for a checkpoint
     is_renewing: bool = False  # whether a keepalive has arrived since
     restored: int = 0  # the most seconds that an entry has given it since, by changing its checkpoint
+    checkpoint_index: int = 0  # of its last proposed checkpoint
     expired: bool = False
-
-
-class _Answers(list[tuple[object, object]]):
-    """Each request that a lessor of the run has answered, with the answer."""
-
-    def __init__(self, _world: World) -> None:
-        super().__init__()
 
 
 @step_check
@@ -65,7 +59,7 @@ class LeaseCheck(StepCheck):
 
     def start(self) -> None:
         self._reads, self._machine, lessor = self.other(ReadCheck), self.node.machine, self.node.lessor
-        self._answers = self.world.get(_Answers)
+        self._answers = self.world.get(LeaseAnswers)
         self._grace = self.node.config.election_timeout / 1000
         self._term = 0  # in which the timers were started
         self._timers: dict[int, _Timer] = {}
@@ -75,7 +69,6 @@ class LeaseCheck(StepCheck):
         intercept(lessor, "keep_alive", self._keep_alive)
         intercept(lessor, "keep_alive_batch", self._keep_alive_batch)
         intercept(lessor, "time_to_live", self._time_to_live)
-        intercept(self.node, "forward_to_leader_with_retry", self._forward)
 
     def _leading_term(self) -> int:
         status = self.node.status()
@@ -111,8 +104,16 @@ class LeaseCheck(StepCheck):
         if isinstance(command, ExpireLease):
             self.world.hit("lease expiry refused")
             self._attempted(command)
+            if self._can_append(command.term):
+                self.fail(OVERDUE, f"refused to append the expiry of lease {command.id} without cause")
         elif isinstance(command, CheckpointLeases):
             self._check_checkpoints(command)
+
+    def _can_append(self, term: int) -> bool:
+        """Return whether this member leads in ``term``, and has no reason to refuse a proposal."""
+        status = self.node.status()
+        is_busy = status.transferee or self.probe.index < status.log.last_index
+        return term == self._leading_term() and self.node.wal.has_space and not is_busy
 
     def _check_checkpoints(self, command: CheckpointLeases) -> None:
         """Check that a checkpoint holds the time that its lease has left, rounded up. 0 clears one."""
@@ -146,13 +147,30 @@ class LeaseCheck(StepCheck):
     def proposed(self, command: object) -> None:
         if isinstance(command, CheckpointLeases):
             self._check_checkpoints(command)
-        if not isinstance(command, ExpireLease):
-            return
-        self._attempted(command)
+            for checkpoint in command.checkpoints:
+                self._check_grant(CHECKPOINT, checkpoint.ID, command.seen)
+                if (timer := self._timers.get(checkpoint.ID)) is not None:
+                    timer.checkpoint_index = self.node.status().log.last_index
+        elif isinstance(command, ExpireLease):
+            self._attempted(command)
+            self._check_expiry(command)
+            self._check_grant(EXPIRY, command.id, command.seen)
+
+    def _check_grant(self, check: str, lease: int, seen: int) -> None:
+        """Check that a command will affect the lease's current grant, and no later one with the same id."""
+        if lease in self._leases and not self._leases[lease].index <= seen <= self.probe.index:
+            granted = self._leases[lease].index
+            self.fail(
+                check, f"referred to lease {lease} as of index {seen}, but its grant is entry {granted}"
+            )
+
+    def _check_expiry(self, command: ExpireLease) -> None:
         if command.term != self._leading_term():
             self.fail(EXPIRY, f"expired lease {command.id} without being the leader of term {command.term}")
         elif self.committed.term_before(self.probe.index) != command.term:
             self.fail(EXPIRY, f"expired lease {command.id} before applying the entries of earlier leaders")
+        elif self.node.status().log.last_index == self.probe.index:
+            self.fail(OVERDUE, f"proposed the expiry of lease {command.id}, but appended no entry")
 
     async def _keep_alive(self, keep_alive: Callable[[int], Awaitable[int]], lease: int) -> int:
         arrival, term = self._keepalives_arrived([lease])
@@ -180,43 +198,28 @@ class LeaseCheck(StepCheck):
         return self._reads.arrival(), self._leading_term()
 
     def _check_renewal(self, lease: int, seconds: int, arrival: Arrival, term: int) -> None:
-        self._answers.append((KeepAlive(lease), seconds))
+        self._answers.add(LeaseKeepAliveRequest, lease, seconds)
         self._check_leader(term, f"answered a keepalive of lease {lease}")
         self._reads.check(arrival, f"a keepalive of lease {lease}")
         granted = self._leases[lease].ttl if lease in self._leases else 0
         timer = self._timers.get(lease)
+        has_pending_checkpoint = timer is not None and timer.checkpoint_index > self.probe.index
         if seconds != granted:
             self.fail(RENEWAL, f"renewed lease {lease} for {seconds} s, but its TTL is {granted} s")
         elif timer is not None and timer.expired:
             self.fail(RENEWAL, f"renewed lease {lease} after it had decided to expire it")
-        elif seconds and self._leases[lease].remaining:
+        elif seconds and (self._leases[lease].remaining or has_pending_checkpoint):
             self.fail(RENEWAL, f"renewed lease {lease}, but left a shorter checkpoint for the next leader")
         elif seconds:
             self._timers[lease] = _Timer(self.probe.local_time(), seconds)
 
     async def _time_to_live(self, time_to_live: Callable[[int], Awaitable[Any]], lease: int) -> Any:
         arrival, term = self._reads.arrival(), self._leading_term()
-        answer = await time_to_live(lease)
-        self._answers.append((TimeToLive(lease), answer))
+        left, granted = await time_to_live(lease)
+        self._answers.add(LeaseTimeToLiveRequest, lease, left)
         self._check_leader(term, f"reported the remaining time of lease {lease}")
         self._reads.check(arrival, f"the remaining time of lease {lease}")
-        return answer
-
-    async def _forward(self, forward: Callable[[Any], Awaitable[Any]], request: Any) -> Any:
-        """Check that retries, batches and the wire return a leader's fresh answer to this very request."""
-        first = len(self._answers)
-        answer = await forward(request)
-        parts = [(request, tuple(answer) if isinstance(answer, list) else answer)]
-        if isinstance(request, KeepAliveBatch):
-            ttls = zip(request.leases, answer, strict=True)
-            parts = [(KeepAlive(lease), ttl) for lease, ttl in ttls if ttl is not None]
-        for part, result in parts:
-            given = [
-                one for asked, one in self._answers[first:] if type(asked) is type(part) and asked == part
-            ]
-            if result not in given:
-                self.fail(RENEWAL, f"returned {result} for {part}, but leaders have answered {given}")
-        return answer
+        return left, granted
 
     def _check_leader(self, term: int, did: str) -> None:
         if not term or term != self._leading_term():
