@@ -60,6 +60,8 @@ WATCH = script(
 )
 GRANT = ("workload lease", "at 1 c1 via n1 grant 1 2")
 LEASE = script(*GRANT, "at 2 c1 via n2 keepalive 1", end=9)
+UNRENEWED = script(*GRANT, end=9)
+GARBLED = "__import__('dataclasses').replace(request, seen=0) if hasattr(request, 'seen') else request"
 BATCH = script(*GRANT, *[f"at 2 c{n} via n{n % 3 + 1} keepalive 1" for n in range(1, 10)])
 PENDING_CHECKPOINT = script(
     "workload api",
@@ -157,6 +159,10 @@ BUGS = [
     ("lease expiry", LEASE, Lessor, "_expire", "self._machine.applied_index", "0"),
     ("lease expiry", LEASE, Lessor, "_expire", "applied_index", "applied_index + 9"),
     ("lease checkpoint", PENDING_CHECKPOINT, Lessor, "_log_checkpoints", "self._machine.applied_index", "0"),
+    ("lease overdue", LEASE, Lessor, "_expire", "(self._term, lease", "(self._term - 1, lease"),
+    ("lease overdue", UNRENEWED, Lessor, "_expire", "(self._term, lease", "(self._term, lease + 1"),
+    ("lease expiry", LEASE, LeaderProposals, "propose", "(), request)", f"(), {GARBLED})"),
+    ("lease checkpoint", PENDING_CHECKPOINT, LeaderProposals, "propose", "(), request)", f"(), {GARBLED})"),
     ("lease overdue", LEASE, Lessor, "_expire_due", "if self._applied_term != term", "if True"),
     ("lease overdue", LEASE, Lessor, "_start", "now() + seconds", "now() + seconds * 10"),
     (
@@ -199,12 +205,14 @@ def test_bug_fails_at_its_first_step(monkeypatch, bug):
     assert result.detail.startswith("n") and "(term " in result.detail
 
 
-@pytest.mark.parametrize("instead", ["pass", "raise NotLeader(0)"])
-def test_attempts_without_effect_do_not_excuse_a_late_expiry(monkeypatch, instead):
+@pytest.mark.parametrize(
+    ("instead", "check"), [("pass", "lease expiry"), ("raise NotLeader(0)", "lease overdue")]
+)
+def test_attempts_without_effect_do_not_excuse_a_late_expiry(monkeypatch, instead, check):
     append = "self._append(encode_command(self._waiters.next_id(), request), request.term)"
     all_but_expiries = f"if not hasattr(request, 'seen'): {append}\nelse: {instead}"
     mutate(monkeypatch, LeaderProposals, "propose", append, all_but_expiries)
-    assert safety_phase(LEASE).check == "lease overdue"
+    assert safety_phase(LEASE).check == check
 
 
 def test_only_the_probe_may_touch_private_names_of_the_store():

@@ -1,7 +1,7 @@
 """Step checks of the lessor: who may renew and expire a lease, and when.
 
 The leases are the model's. Times are read from the leader's own clock, so the bounds are exact whatever its
-drift and jumps. The model requires that a client's response about a lease is one that was judged here.
+drift and jumps. The lessor's answers go to ``LeaseAnswers``, with which the model compares what clients got.
 """
 
 from collections.abc import Awaitable, Callable
@@ -14,11 +14,12 @@ from raftkv.lab.sim.api.model import Lease
 from raftkv.lab.sim.api.record import LeaseAnswers
 from raftkv.lab.sim.checks.steps.base import StepCheck, step_check
 from raftkv.lab.sim.checks.steps.reads import Arrival, ReadCheck
-from raftkv.raft import Entry, Role, Snapshot
+from raftkv.raft import Entry, EntryKind, Role, Snapshot
 from raftkv.schema.lease import LeaseKeepAliveRequest, LeaseTimeToLiveRequest
 from raftkv.schema.maintenance import AlarmType
 from raftkv.server.node.tasks import lessor as lessor_limits
-from raftkv.server.state.commands import CheckpointLeases, ExpireLease
+from raftkv.server.state.commands import CheckpointLeases, ExpireLease, decode_command
+from raftkv.text.values import plain
 
 EXPIRY = "lease expiry"
 RENEWAL = "lease renewal"
@@ -104,16 +105,17 @@ class LeaseCheck(StepCheck):
         if isinstance(command, ExpireLease):
             self.world.hit("lease expiry refused")
             self._attempted(command)
-            if self._can_append(command.term):
+            if self._can_append():
                 self.fail(OVERDUE, f"refused to append the expiry of lease {command.id} without cause")
         elif isinstance(command, CheckpointLeases):
             self._check_checkpoints(command)
 
-    def _can_append(self, term: int) -> bool:
-        """Return whether this member leads in ``term``, and has no reason to refuse a proposal."""
+    def _can_append(self) -> bool:
+        """Return whether this member still leads, and has no reason to refuse a proposal."""
         status = self.node.status()
         is_busy = status.transferee or self.probe.index < status.log.last_index
-        return term == self._leading_term() and self.node.wal.has_space and not is_busy
+        leads = status.role is Role.LEADER and status.term == self._term
+        return leads and self.node.wal.has_space and not is_busy
 
     def _check_checkpoints(self, command: CheckpointLeases) -> None:
         """Check that a checkpoint holds the time that its lease has left, rounded up. 0 clears one."""
@@ -129,10 +131,12 @@ class LeaseCheck(StepCheck):
     def _attempted(self, command: ExpireLease) -> None:
         if self._corrupt_ticks > 1:
             self.fail(EXPIRY, f"tried to expire lease {command.id}, which the CORRUPT alarm forbids")
+        timer = self._timers.get(command.id)
+        if timer is None:
+            return
         for other in self._timers.values():
             other.healthy_ticks = 0  # the lessor is at work, and limits its rate
-        timer = self._timers.get(command.id)
-        if timer is not None and not timer.expired:
+        if not timer.expired:
             timer.expired = True
             self._check_not_early(command.id, timer, 0.0)
 
@@ -147,6 +151,7 @@ class LeaseCheck(StepCheck):
     def proposed(self, command: object) -> None:
         if isinstance(command, CheckpointLeases):
             self._check_checkpoints(command)
+            self._check_appended(CHECKPOINT, command)
             for checkpoint in command.checkpoints:
                 self._check_grant(CHECKPOINT, checkpoint.ID, command.seen)
                 if (timer := self._timers.get(checkpoint.ID)) is not None:
@@ -155,6 +160,15 @@ class LeaseCheck(StepCheck):
             self._attempted(command)
             self._check_expiry(command)
             self._check_grant(EXPIRY, command.id, command.seen)
+            self._check_appended(EXPIRY, command)
+
+    def _check_appended(self, check: str, command: ExpireLease | CheckpointLeases) -> None:
+        """Check that the log ends in the command that was judged here, since the model trusts the log."""
+        log = self.node.status().log
+        last = log.slice(max(log.first_index, log.last_index), log.last_index)
+        logged = [decode_command(entry.data).request for entry in last if entry.kind == EntryKind.COMMAND]
+        if logged != [command]:
+            self.fail(check, f"proposed the {plain(command)}, but its log does not end in that command")
 
     def _check_grant(self, check: str, lease: int, seen: int) -> None:
         """Check that a command will affect the lease's current grant, and no later one with the same id."""
@@ -169,8 +183,6 @@ class LeaseCheck(StepCheck):
             self.fail(EXPIRY, f"expired lease {command.id} without being the leader of term {command.term}")
         elif self.committed.term_before(self.probe.index) != command.term:
             self.fail(EXPIRY, f"expired lease {command.id} before applying the entries of earlier leaders")
-        elif self.node.status().log.last_index == self.probe.index:
-            self.fail(OVERDUE, f"proposed the expiry of lease {command.id}, but appended no entry")
 
     async def _keep_alive(self, keep_alive: Callable[[int], Awaitable[int]], lease: int) -> int:
         arrival, term = self._keepalives_arrived([lease])
