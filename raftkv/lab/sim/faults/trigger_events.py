@@ -18,6 +18,7 @@ from raftkv.lab.sim.world.states import STATES, MemberStates
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import NO_NODE, Entry, EntryKind, Message, Write, messages
 from raftkv.server.node.node import Node
+from raftkv.server.node.transport import Introduction
 
 
 class EventKind(NamedTuple):
@@ -57,6 +58,7 @@ EVENTS = {
     "installing": EventKind("it is about to replace its state by a fetched snapshot"),
     "history-compacted": EventKind("it applied a compaction of old revisions"),
     "users-changed": EventKind("it applied a change of the users or roles"),
+    "old-message": EventKind("it received a Raft message that was held or copied", "the sender"),
     "paused": EventKind("it was paused"),
     "disk-replaced": EventKind("its disk was wiped or rolled back"),
     "stopped": EventKind("it crashed or exited"),
@@ -66,7 +68,7 @@ EVENTS = {
 
 PAIRED_EVENTS = (
     *("stopped", "paused", "elected", "deposed", "following", "voted", "truncated", "compacted"),
-    *("installing", "history-compacted", "users-changed", "change-committed", "disk-replaced"),
+    *("installing", "history-compacted", "users-changed", "change-committed", "disk-replaced", "old-message"),
 )
 """The events that a campaign tries to bring about in every state of a member."""
 
@@ -144,6 +146,9 @@ class EventDetector(Listener):
 
     def disk_replaced(self, member: Member) -> None:
         self._publish("disk-replaced", member.number, NO_NODE)
+
+    def released(self, message: Message, addressee: Introduction) -> None:
+        self._publish("old-message", message.target, message.source)
 
     def attached(self, node: int) -> None:
         self._publish("started", node, NO_NODE)

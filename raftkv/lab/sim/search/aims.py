@@ -1,7 +1,7 @@
 """Steering: seeds that aim at the pairs of a state and an event that a campaign has rarely or never seen.
 
 The number of an aimed seed spells out its aim, so it replays and shrinks like any other seed. In the seed
-1,014,030,257, for example, 014 is the turn, 03 the state, and 0257 a bit mask of the events.
+1140300257, for example, 14 is the turn, 03 the state, and 00257 a bit mask of the events.
 """
 
 from collections import Counter
@@ -13,7 +13,7 @@ from raftkv.lab.sim.search.patterns.pairs import reachable_in
 from raftkv.lab.sim.world.states import STATES
 
 FIRST_AIMED = 10**9
-TURN_STRIDE, STATE_STRIDE = 10**6, 10**4
+TURN_STRIDE, STATE_STRIDE = 10**7, 10**5
 
 ROUND_SEEDS = 5
 AIMED_PER_ROUND = 3

@@ -18,14 +18,9 @@ from random import Random
 from raftkv.errors import ConfigError
 from raftkv.lab.sim.api.generate import API, API_WORKLOADS, generate_operations
 from raftkv.lab.sim.scenario import OFF, SAFETY_END, Conditions, DiskSpeed, Heal, Operation, Scenario
-from raftkv.lab.sim.search.aims import AIMED_STATES, Aim
+from raftkv.lab.sim.search.aims import Aim
 from raftkv.lab.sim.search.patterns.disk_calls import storage_limits
-from raftkv.lab.sim.search.patterns.events import (
-    EVENT_PATTERNS,
-    INSTALL_RACES,
-    SNAPSHOT_INSTALLS,
-    short_retention,
-)
+from raftkv.lab.sim.search.patterns.events import EVENT_PATTERNS
 from raftkv.lab.sim.search.patterns.overlays import (
     as_read,
     with_calls_to_newcomers,
@@ -33,7 +28,7 @@ from raftkv.lab.sim.search.patterns.overlays import (
     with_long_fault,
     with_operator_requests,
 )
-from raftkv.lab.sim.search.patterns.pairs import with_pairs
+from raftkv.lab.sim.search.patterns.pairs import draw_state, with_pairs
 from raftkv.lab.sim.search.patterns.timed import DISK_KINDS, SELF_DRAWN, generate_faults
 from raftkv.lab.sim.world.limits import draw_limits
 from raftkv.lab.workloads import NAMES, make
@@ -124,7 +119,7 @@ DEFAULT_KINDS = {
     "snapshot": 0.4,
     "lag": 0.3,
     **{name: odds for name, (odds, _) in EVENT_PATTERNS.items()},
-    "pairs": 0.5,
+    "pairs": 0.85,
     "learner": 0.25,
     "long fault": 0.15,
     "operator": 0.25,
@@ -172,8 +167,6 @@ def generate_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:
     }
     if "full disk" in kinds:  # so that the reserved segments are soon used up
         options["segment-bytes"] = "1024"
-    if SNAPSHOT_INSTALLS in kinds or INSTALL_RACES in kinds:
-        options |= short_retention(Random(f"{seed}:retention"))
     sizes = Random(f"{seed}:sizes")
     drawn = {name: sizes.choice(choices) for name, choices in profile.sizes.items()}
     options |= {name: value for name, value in drawn.items() if value}
@@ -210,7 +203,7 @@ def _with_overlays(scenario: Scenario, profile: Profile, kinds: list[str]) -> Sc
     if scenario.nodes >= 3 and profile.aim is not None:
         scenario = with_pairs(_for_aiming(scenario), profile.aim.state, profile.aim.events)
     elif scenario.nodes >= 3 and "pairs" in kinds:
-        scenario = with_pairs(scenario, Random(f"{scenario.seed}:state").choice(AIMED_STATES))
+        scenario = with_pairs(scenario, draw_state(Random(f"{scenario.seed}:state")))
     if "long fault" in kinds and not profile.damage:
         scenario = with_long_fault(scenario)
     if "learner" in kinds:

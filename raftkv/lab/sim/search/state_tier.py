@@ -9,7 +9,7 @@ from random import Random
 
 from raftkv.lab.sim.api.generate import API, generate_dense_operations
 from raftkv.lab.sim.scenario import Conditions, DiskSpeed, Fault, Heal, Operation, Scenario
-from raftkv.lab.sim.search.patterns.events import short_retention
+from raftkv.lab.sim.search.patterns.pairs import short_retention
 from raftkv.lab.sim.world.limits import LIMITS, draw_limits
 
 SECONDS = 7.0

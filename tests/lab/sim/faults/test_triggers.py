@@ -123,6 +123,8 @@ at 7.6 c1 via n2 keepalive ID=7
 at 7.6 c1 via n2 range key=a
 at 7.6 c1 via n2 compact revision=1
 at 7.6 c1 via n2 role-add name=r
+at 10 duplicate n1>n2 for 0.5
+at 10.6 release n1>n2
 at 11 pause n2 for 0.1
 at 11.5 kill n3
 at 11.6 wipe n3

@@ -69,6 +69,21 @@ def test_aimed_seeds_pass_and_stop_a_member_in_their_state(state):
     pytest.fail(f"no member stopped while {state}")
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("state", "event", "mark"),
+    [
+        ("uncommitted", "installing", "snapshot replaced a longer log"),
+        ("uncommitted", "old-message", "old reply to a new leadership"),
+        ("snapshot-in-transit", "following", "snapshot installed while the leader changed"),
+        ("snapshot-in-transit", "compacted", "two snapshots in a row"),
+    ],
+)
+def test_pair_leads_to_a_rare_situation(state, event, mark):
+    scenarios = (Job().scenario(Aim(state, (event,), turn).seed) for turn in range(8))
+    assert any(mark in run_scenario(scenario, safety_only=True).coverage for scenario in scenarios)
+
+
 def is_found(state, event):
     scenarios = (Job().scenario(Aim(state, (event,), turn).seed) for turn in range(8))
     return any(not run_scenario(scenario, safety_only=True).passed for scenario in scenarios)

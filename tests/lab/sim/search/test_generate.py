@@ -28,9 +28,8 @@ QUIET = replace(DEFAULT, pause_seconds=60.0)
 def generated() -> list[Scenario]:
     """Return 200 scenarios. They have few operations, which are slow to generate."""
     return [
-        generate_scenario(seed, replace(DEFAULT, pause_seconds=0.5), nodes)
-        for seed in range(100)
-        for nodes in (3, 5)
+        generate_scenario(seed, replace(DEFAULT, pause_seconds=0.5), 5 if seed % 2 else 3)
+        for seed in range(200)
     ]
 
 

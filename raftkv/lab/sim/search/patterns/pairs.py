@@ -6,6 +6,7 @@ A recipe is a list of script lines, with times from its own beginning and these 
 - ``{it}`` is the member, and ``{other}`` and ``{third}`` are two more. ``{leader}`` is one of the first two.
 - ``{new}`` and ``{newer}`` are members that do not exist yet. ``{victim}`` may be wiped.
 - ``{hold}`` is the number of seconds for which a state must last, and ``{crash}`` a kind of crash.
+- ``{calls}`` is a small number of disk calls, and ``{damage}`` a kind of damage to a file.
 
 The faults of an event become triggers on the state, so they wait until the member has really entered it.
 """
@@ -32,6 +33,9 @@ SETTLE_SECONDS = 0.2
 QUICK_EVENTS = ("compacted", "voted")
 """Events that take little time and end few states, so that an episode can have them besides its own."""
 
+LAST_EVENTS = ("old-message", "stopped")
+"""Events that come last in an episode. A release ends the states that need held messages, and a stop all."""
+
 QUICK_BEFORE_SHARE, QUICK_AFTER_SHARE = 0.6, 0.3
 """The fractions of episodes that have the quick events before their own events, and after them."""
 
@@ -53,6 +57,14 @@ class Recipe(NamedTuple):
     """The time that a member needs to leave the state once its cause has ended."""
     prevents: Sequence[str] = ()
     """The events that cannot meet a member while these lines hold it in the state."""
+    weight: int = 1
+    """How often ordinary seeds choose the state. One that can end in many ways needs more runs."""
+    at_leader: "Recipe | None" = None
+    """The recipe to use instead if the member leads."""
+
+    def for_role(self, *, leads: bool) -> "Recipe":
+        """Return the variant of this recipe for a member that ``leads`` or not."""
+        return self.at_leader if leads and self.at_leader else self
 
     def allows(self, *, leads: bool | None) -> bool:
         """Return whether this recipe works at a member that ``leads`` or not. None leaves that open."""
@@ -66,15 +78,33 @@ _LARGE_TXN = "txn " + " ".join(f"success{{{{ request_put{{{{ key=b{one} }}}} }}}
 _STALL = ["at 0 stall-apply {it} for {hold}", "at 0.01 c1 via {it} " + _LARGE_TXN]
 _LARGE_PUTS = [f"at 0.01 c{one} via {{leader}} put key=b value=v{one}*400" for one in range(1, 9)]
 _SMALL_PUTS = [f"at {one / 50} c{one} via {{leader}} put key=b value=v{one}*40" for one in range(1, 15)]
-_LEFT_BEHIND = [
-    "at 0 isolate {it} both for 0.4",
+_COMPACTION_BY_OTHERS = [
     *(f"at {at} c1 via {{other}} put key=b value=missed{at}" for at in (0.05, 0.1, 0.15, 0.2)),
     "at 0.25 snapshot {other}",
     "at 0.25 snapshot {third}",
 ]
+_LEFT_BEHIND = [
+    "at 0 isolate {it} both for 0.4",
+    "at 0.02 transfer {other} | at 0.02 transfer {third}",  # the leader stays, or changes
+    *_COMPACTION_BY_OTHERS,
+]
+_LEADER_LEFT_BEHIND = [
+    "at 0 isolate {it} both for 1.4",
+    *(f"at 0.1 c{one} via {{it}} put key=b value=lost{one}" for one in range(2, 14)),
+    *(f"at {at} c1 via {{other}} put key=b value=missed{at}" for at in (1.1, 1.15)),
+    "at 1.25 snapshot {other}",
+    "at 1.25 snapshot {third}",
+]
+_AT_THE_SENDER = (
+    "at 0.4 when offered on {it} within 1 damage peer snapshot {damage}",
+    "at 0.4 when offered on {it} within 1 io-error peer read snapshot 0 eio",
+    "at 0.6 snapshot leader",
+    "at 0.6 transfer follower",
+    "at 0.6 c1 via {other} put key=b value=newer",
+)
 
 STATE_RECIPES = {
-    "founding": Recipe(["at 0 pause {third} for {hold} | at 0 slow-disk {it} 20 for {hold}"]),
+    "founding": Recipe(["at 0 pause {third} for {hold} | at 0 slow-disk {it} 20 for {hold}"], weight=0),
     "half-applied": Recipe(_STALL, 0.1, prevents=_APPLIED_EVENTS),
     "record-unapplied": Recipe(
         [
@@ -97,9 +127,11 @@ STATE_RECIPES = {
             *_LEFT_BEHIND,
             "at 0 hold *>{it} chunk-reply for {hold} | at 0.4 slow-disk {it} 50 for {hold}",
             "at {hold} release *>{it} chunk-reply",
+            " | ".join(_AT_THE_SENDER),
         ],
         0.5,
         needs_lead=False,
+        weight=6,
         prevents=["installing"],
     ),
     "at-barrier": Recipe(
@@ -128,6 +160,7 @@ STATE_RECIPES = {
         ["at 0 hold {it}>* append for {hold}", "at 0 hold *>{other} proposal for {hold}", *_LARGE_PUTS],
         needs_lead=True,
         options=[("segment-bytes", "2048"), ("kept-snapshots", "1"), ("snapshot-count", "100000")],
+        weight=4,
     ),
     "handing-over": Recipe(
         [
@@ -137,7 +170,7 @@ STATE_RECIPES = {
         ],
         0.9,
         needs_lead=True,
-        prevents=["truncated", *_APPLIED_EVENTS],
+        prevents=["truncated", "installing", *_APPLIED_EVENTS],
     ),
     "expiry-pending": Recipe(
         [
@@ -149,7 +182,7 @@ STATE_RECIPES = {
         ],
         1.4,
         needs_lead=True,
-        prevents=_APPLIED_EVENTS,
+        prevents=["installing", *_APPLIED_EVENTS],
     ),
     "candidate": Recipe(
         ["at 0 hold *>{it} vote-reply for {hold}", "at 0 transfer {it}", "at {hold} release *>{it}"],
@@ -169,7 +202,8 @@ EVENT_RECIPES = {
         ["at 0 isolate {it} both for 1.2", "at 0.1 c1 via {it} put key=b"], 1.3, needs_lead=True
     ),
     "compacted": Recipe(["at 0 snapshot {it}", "at 0.05 snapshot {other}"], 0.15),
-    "installing": Recipe(_LEFT_BEHIND, 1.2, needs_lead=False),
+    "installing": Recipe(_LEFT_BEHIND, 1.2, at_leader=Recipe(_LEADER_LEFT_BEHIND, 1.6)),
+    "old-message": Recipe(["at 0 release *>{it} | at 0 release *>{it} 30%"], 0.05),
     "history-compacted": Recipe(
         ["at 0.05 c1 via {other} delete key=b range_end=c", "at 0.05 c1 via {other} compact revision=@"], 0.15
     ),
@@ -193,6 +227,18 @@ EVENT_RECIPES = {
         0.8,
     ),
 }
+
+_AT_A_DISK_CALL = "at 0 when writing on {it} within 1 skip {calls}"
+EXITS = (
+    [_AT_A_DISK_CALL + " snapshot {it}"],
+    [_AT_A_DISK_CALL + " restart {it} {crash} for 0.05"],
+    [_AT_A_DISK_CALL + " hung-disk {it} for 0.3", _AT_A_DISK_CALL + " transfer {third}"],
+    ["at 0 transfer {other}", "at 0 hold *>{it} append for 0.5", *_COMPACTION_BY_OTHERS],
+)
+"""Faults that may meet a member while it leaves a state, and finishes the work that was held up."""
+
+EXIT_SHARE = 0.25
+"""The fraction of episodes that have each of these."""
 
 _RESTARTS = [
     "at 0.2 snapshot {it}",
@@ -228,10 +274,21 @@ def reachable_in(state: str) -> list[str]:
     return [event for event in events_in(state) if event not in STATE_RECIPES[state].prevents]
 
 
+def short_retention(random: Random) -> dict[str, str]:
+    """Return options that retain almost no log, in half of the runs not even for a follower's install."""
+    return {"tail-entries": "1"} | ({"installing-tail-bytes": "1"} if random.random() < 0.5 else {})
+
+
+def draw_state(random: Random) -> str:
+    """Return the state for the episodes of an ordinary seed."""
+    return random.choices(list(STATE_RECIPES), [recipe.weight for recipe in STATE_RECIPES.values()])[0]
+
+
 def with_pairs(scenario: Scenario, state: str, wanted: Sequence[str] = ()) -> Scenario:
     """Add episodes in which a member in ``state`` meets events: the ``wanted`` ones in turn, and others."""
     random = Random(f"{scenario.seed}:pairs")
     episodes = _Episodes(scenario, random)
+    episodes.play(0.0, [f"at 0 duplicate *>* for {scenario.safety_end}"])  # the supply of old messages
     possible = events_in(state)
     aims = [event for event in wanted if event in possible] or possible
     events = cycle(random.sample(aims, len(aims)))
@@ -241,7 +298,7 @@ def with_pairs(scenario: Scenario, state: str, wanted: Sequence[str] = ()) -> Sc
         at = episodes.add(at, state, chosen)
     if random.random() < 0.3 and wanted:  # ordinary seeds choose their own victims
         episodes.play(scenario.safety_end - 0.5, LAST_AFTERMATH)
-    options = {"tail-entries": "1", "election-timeout": "500", **dict(STATE_RECIPES[state].options)}
+    options = {**short_retention(random), "election-timeout": "500", **dict(STATE_RECIPES[state].options)}
     faults = [fault for fault in episodes.faults if fault.at < scenario.safety_end]
     operations = episodes.operations if scenario.workload in API_WORKLOADS else []
     return replace(
@@ -271,16 +328,21 @@ class _Episodes:
         if not adds_member and at < 0.7 * self._scenario.safety_end:
             events = [one for one in events if one != "disk-replaced"]  # later episodes need the founders
         leads, events = self._role_and_events(recipe, events)
-        hold = recipe.seconds + sum(EVENT_RECIPES[event].seconds for event in events)
+        steps = [EVENT_RECIPES[event].for_role(leads=leads) for event in events]
+        hold = recipe.seconds + sum(step.seconds for step in steps)
         hold += random.choice((0.2, 0.2, 0.2, 1.5))
         self._choose_placeholders(leads=leads, adds_member=adds_member, hold=hold)
         self.play(at, ["at 0 transfer {leader}"])
         at += SETTLE_SECONDS
         self.play(at, recipe.lines)
         delay = 0.0
-        for event in events:
-            self.play(at + recipe.seconds, EVENT_RECIPES[event].lines, state, delay)
-            delay += EVENT_RECIPES[event].seconds
+        for step in steps:
+            self.play(at + recipe.seconds, step.lines, state, delay)
+            delay += step.seconds
+        for lines in EXITS:
+            if random.random() < EXIT_SHARE:
+                self._names["calls"] = random.randrange(10)
+                self.play(at + hold, lines)
         at += hold + recipe.recovery_seconds
         if adds_member:
             self.play(at, ["at 0.3 remove {new}"])
@@ -298,7 +360,8 @@ class _Episodes:
             allowed = [*QUICK_EVENTS, *allowed]
         if self._random.random() < QUICK_AFTER_SHARE:
             allowed = [*allowed, *QUICK_EVENTS]
-        return leads, sorted(allowed, key=lambda event: event == "stopped")  # a stop ends every state
+        early = [event for event in allowed if event not in LAST_EVENTS]
+        return leads, early + [event for event in LAST_EVENTS if event in allowed]
 
     def _choose_placeholders(self, *, leads: bool, adds_member: bool, hold: float) -> None:
         it, other, third = self._random.sample(self._scenario.members, 3)
@@ -308,6 +371,7 @@ class _Episodes:
         self._names["leader"] = it if leads else other
         self._names["victim"] = new if adds_member else third
         self._names |= {"hold": round(hold, 3), "crash": self._random.choice(CRASHES)}
+        self._names["damage"] = self._random.choice(("flip", "cut", "gone"))
 
     def play(self, at: float, lines: Sequence[str], state: str = "", delay: float = 0.0) -> None:
         """Add lines that begin at ``at``. With ``state``, faults begin ``delay`` after its entry instead."""

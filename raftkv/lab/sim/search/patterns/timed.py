@@ -25,10 +25,9 @@ DISK_KINDS = {"wipe": 0.15, "rollback": 0.3, "hung disk": 0.25}
 
 FOCUS_WEIGHTS = (20, 5, 25, 30, 20)
 """Percent of seeds that drop the event patterns, the timed kinds, all but a few timed kinds, nothing, or
-everything but a few event patterns."""
+everything but the event patterns."""
 
 FEW_KINDS = 3
-FEW_PATTERNS = 2
 
 Pattern = Callable[[Random, int], Iterable[Fault]]
 """Generates all faults of one kind for a run, given its own random stream and the number of members."""
@@ -82,8 +81,7 @@ def _focused(random: Random, kinds: list[str]) -> list[str]:
     if not aimed or not timed:
         return kinds
     most_timed = random.sample(timed, len(timed))[FEW_KINDS:]
-    kept = random.sample(aimed, min(FEW_PATTERNS, len(aimed)))
-    choices = [aimed, timed, most_timed, [], [kind for kind in kinds if kind not in kept]]
+    choices = [aimed, timed, most_timed, [], [kind for kind in kinds if kind not in aimed]]
     dropped = random.choices(choices, FOCUS_WEIGHTS)[0]
     return [kind for kind in kinds if kind not in dropped]
 
