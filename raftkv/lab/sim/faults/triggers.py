@@ -46,7 +46,7 @@ MAX_DEPTH = 8
 """Triggers that one line may nest. A line with more is rejected."""
 
 CLOCK_FAULTS = ("drift", "jump")
-"""Faults that cannot be triggered: the lease check derives its tolerance from them before the run."""
+"""Faults that cannot be triggered: the ``lease`` workload reads them from the script for its tolerance."""
 
 
 class Trigger(NamedTuple):

@@ -34,7 +34,10 @@ QUICK_EVENTS = ("compacted", "voted")
 """Events that take little time and end few states, so that an episode can have them besides its own."""
 
 LAST_EVENTS = ("old-message", "stopped")
-"""Events that come last in an episode. A release ends the states that need held messages, and a stop all."""
+"""Events that come last in an episode, because they may end its state.
+
+Releasing old messages also releases those that were held to keep the member in the state.
+"""
 
 QUICK_BEFORE_SHARE, QUICK_AFTER_SHARE = 0.6, 0.3
 """The fractions of episodes that have the quick events before their own events, and after them."""
@@ -275,7 +278,10 @@ def reachable_in(state: str) -> list[str]:
 
 
 def short_retention(random: Random) -> dict[str, str]:
-    """Return options that retain almost no log, in half of the runs not even for a follower's install."""
+    """Return options that retain almost no log after a snapshot, so that a short lag requires an install.
+
+    In half of the runs, a leader does not retain more for a follower that is fetching a snapshot either.
+    """
     return {"tail-entries": "1"} | ({"installing-tail-bytes": "1"} if random.random() < 0.5 else {})
 
 
