@@ -154,6 +154,7 @@ def _child_main(function: Callable[[], object], result: IO[bytes], dump: IO[byte
     faulthandler.enable(dump)
     if hasattr(signal, "setitimer"):
         faulthandler.register(signal.SIGPROF, dump, chain=True)
+    _restart_kill_timer(dump)  # the function may get stuck before the thread has had its first turn
     threading.Thread(target=_postpone_kill, args=(dump,), daemon=True).start()
     outcome: tuple[Any, Exception | None]
     try:
@@ -169,8 +170,12 @@ def _child_main(function: Callable[[], object], result: IO[bytes], dump: IO[byte
 def _postpone_kill(dump: IO[bytes]) -> None:
     """Keep restarting the kill timer. It fires only if this thread stops being scheduled."""
     while True:
-        if hasattr(signal, "setitimer"):
-            signal.setitimer(signal.ITIMER_PROF, STUCK_SECONDS)
-        else:
-            faulthandler.dump_traceback_later(STUCK_WALL_SECONDS, exit=True, file=dump)
         time.sleep(STUCK_SECONDS / 8)
+        _restart_kill_timer(dump)
+
+
+def _restart_kill_timer(dump: IO[bytes]) -> None:
+    if hasattr(signal, "setitimer"):
+        signal.setitimer(signal.ITIMER_PROF, STUCK_SECONDS)
+    else:
+        faulthandler.dump_traceback_later(STUCK_WALL_SECONDS, exit=True, file=dump)

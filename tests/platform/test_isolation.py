@@ -50,6 +50,15 @@ def test_a_loop_in_c_is_reported_as_stuck_with_its_stack(run):
     assert "spin_in_c" in [frame.name for frame in raised.value.frames]
 
 
+if hasattr(os, "fork"):  # a spawned child would not inherit the patch
+
+    def test_a_loop_in_c_is_ended_even_if_the_watchdog_thread_never_ran(monkeypatch):
+        monkeypatch.setattr(isolation, "STUCK_SECONDS", 0.1)
+        monkeypatch.setattr(isolation, "_postpone_kill", lambda dump: None)
+        with pytest.raises(isolation.Died, match="stuck"):
+            isolation.run(partial(sum, range(10**9)))
+
+
 def test_an_exit_is_not_reported_as_stuck(run):
     with pytest.raises(isolation.Died, match="an exit"):
         run(partial(os._exit, 1))
