@@ -2,7 +2,9 @@
 
 import re
 import signal
+import socket
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -11,6 +13,14 @@ from raftkv.client import BlockingClient
 from raftkv.errors import ConfigError, DataDirInUse
 from raftkv.server import EmbeddedMember
 from raftkv.server.auth.jwt import JwtTokens
+
+
+def test_threads_that_send_to_a_socket_pair_at_once_are_not_refused():
+    """An asyncio loop relies on this to wake up. Under Wine it needs ``wine_sitecustomize.py``."""
+    reader, writer = socket.socketpair()
+    writer.setblocking(False)
+    with reader, writer, ThreadPoolExecutor(4) as pool:
+        assert sum(pool.map(writer.send, [b"."] * 1000)) == 1000
 
 
 def test_the_fixture_serves_a_client(raftkv_url):

@@ -38,6 +38,7 @@ def site(tmp_path_factory):
     subprocess.run(build, check=True, capture_output=True)
     with zipfile.ZipFile(next(directory.glob("*.whl"))) as wheel:
         wheel.extractall(installed)
+    shutil.copy(HERE / "wine_sitecustomize.py", installed / "sitecustomize.py")
     wine.start_server()
     site = wine.windows_path(installed)
     # pip would have compiled the bytecode; without it, a member needs twice as long to start
@@ -122,5 +123,6 @@ def test_the_seam_and_the_fixtures(python, home):
     shutil.copytree(HERE, home / "tests/platform", ignore=shutil.ignore_patterns("__pycache__"))
     (home / "tests/__init__.py").touch()
     names = ("test_files", "test_isolation", "test_trees", "on_windows")
-    output = python("-m", "pytest", "-q", *(f"tests/platform/{one}.py" for one in names))
+    files = [f"tests/platform/{one}.py" for one in names]
+    output = python("-m", "pytest", "-q", "-o", "faulthandler_timeout=120", *files)
     assert "skipped" not in output

@@ -3,6 +3,9 @@
     python -m tests.platform.wine
 
 It needs micromamba and Wine, and does nothing if the installation is up to date.
+
+On Debian, install ``wine64-preloader`` too. It reserves the addresses that Windows programs expect. Without
+it, Linux puts the heap there in about one process of a thousand, and that process fails to start.
 """
 
 import os
@@ -58,7 +61,7 @@ def windows_path(path):
 
 
 def python(*arguments, cwd, **variables):
-    """Run the Windows Python, and return its exit code and its output.
+    """Run the Windows Python, and return its exit code and its output. The code is None after a timeout.
 
     Wine cannot write to a regular file, and detached processes keep a pipe open. Hence ``END``.
     """
@@ -75,6 +78,8 @@ def python(*arguments, cwd, **variables):
         streams = {"stdin": subprocess.DEVNULL, "stdout": writer, "stderr": writer}
         command, env = ["wine", PYTHON, *arguments], environment(**variables)
         code = subprocess.run(command, cwd=cwd, env=env, timeout=SECONDS, check=False, **streams).returncode
+    except subprocess.TimeoutExpired:
+        code = None  # the output shows where it hung
     finally:
         os.write(writer, END)
         thread.join()

@@ -1,0 +1,32 @@
+"""Workaround for a fault of Wine 8. The Windows Python of the tests imports this file as ``sitecustomize``.
+
+Wine refuses a non-blocking ``send`` while another thread's ``send`` on that socket has not returned, even if
+the other thread's bytes have already been read. Threads wake an asyncio loop by sending a byte to a socket
+pair, and asyncio takes a refusal to mean that unread bytes will wake the loop anyway. So a loop without
+timers, such as that of a member which starts or stops, would sleep forever.
+"""
+
+import socket
+import threading
+
+_socketpair = socket.socketpair
+
+
+class SerialSocket(socket.socket):
+    """A socket on which only one thread sends at a time."""
+
+    def __init__(self, *arguments, **options):
+        super().__init__(*arguments, **options)
+        self._sending = threading.RLock()  # reentrant, because a signal handler may send
+
+    def send(self, *arguments):
+        with self._sending:
+            return super().send(*arguments)
+
+
+def serial_socketpair(*arguments, **options):
+    pair = _socketpair(*arguments, **options)
+    return tuple(SerialSocket(end.family, end.type, end.proto, end.detach()) for end in pair)
+
+
+socket.socketpair = serial_socketpair
