@@ -448,28 +448,32 @@ class Peers:
         """Ask for a vote, by default in a new term and with an equal log. Return the term.
 
         A node that has just heard from a leader may disregard a candidate (§6). Then ask again later.
+        With ``kill``, the node is killed right after its reply.
         """
         own = end_of(self.log)
         rpc = RequestVote(term or self.new_term(), own if last is None else last)
-        is_stale, voted = rpc.term < self.term, self.wire.vote_of(self.name, rpc.term)
+        is_stale = rpc.term < self.term
+        voted_for = self.wire.vote_of(self.name, rpc.term)
         may_disregard = self._may_disregard
-        is_due = not (may_disregard or is_stale or voted or rpc.last < own)
-        reply = await self._ask(src, rpc, is_due=is_due, kill=kill)
-        theirs = f"{src}, whose log {self._ends(rpc.last)}; its own log {self._ends(own)}"
+        must_grant = not (may_disregard or is_stale or voted_for or rpc.last < own)
+        reply = await self._ask(src, rpc, is_due=must_grant, kill=kill)
+        both_logs = f"{src}, whose log {self._ends(rpc.last)}; its own log {self._ends(own)}"
+        # A refusal says nothing about the logs if the candidate's was good enough, or its term was ignored.
+        is_inconclusive = rpc.last >= own or not reply or reply.term < rpc.term
         if reply and reply.ok:
             if rpc.last < own:
-                raise Broken(Rule.UP_TO_DATE, f"{self.name} voted for {theirs}")
-        elif may_disregard and not term and (rpc.last >= own or not reply or reply.term < rpc.term):
+                raise Broken(Rule.UP_TO_DATE, f"{self.name} voted for {both_logs}")
+        elif may_disregard and not term and is_inconclusive:
             await (self.restart() if kill else self.campaign())
             return await self.vote(src, last, kill=False)
-        elif voted == src and not is_stale:
+        elif voted_for == src and not is_stale:
             self.remarks.append(
                 f"{self.name} refuses a repeated request of the candidate that it voted for. That is safe, "
                 "but Figure 2 grants it, in case the first reply was lost."
             )
-        elif is_due:
+        elif must_grant:
             verb = "refused" if reply else "ignored"
-            text = f"{self.name} had not voted in term {rpc.term}, but {verb} {theirs}"
+            text = f"{self.name} had not voted in term {rpc.term}, but {verb} {both_logs}"
             raise Broken(Rule.GRANT_VOTE, text, check="progress")
         return rpc.term
 
@@ -656,6 +660,11 @@ class Peers:
         return self.program.writes.new(key)
 
     def _on_client_reply(self, sent: Sent) -> None:
+        """Check a reply to a client.
+
+        If a leader answers before its entry is committed, keep the error instead of raising it.
+        ``_await_cause`` then gives the node time to show the cause, a wrong leader_commit.
+        """
         try:
             self.clients.on_reply(sent, self.log)
         except Broken as error:

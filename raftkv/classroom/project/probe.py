@@ -64,7 +64,8 @@ async def learn_dialect(program: Program, out: Path) -> bool:
         return works
     if works:
         await _choose_entries(program, out)
-    # A hint that follows no pattern is copied from the last sample. That of an empty log is never too high.
+    # A refusal may have a hint at where the leader should retry. If the hints follow no pattern, the grader
+    # copies the last sample. So an empty log is sampled last: its hint is never too high.
     refusals: list[Script] = [partial(_sample_refusals, lengths=lengths) for lengths in ((1, 4), (0, 0))]
     scripts = [*refusals, _sample_successes]
     if works:
@@ -72,10 +73,11 @@ async def learn_dialect(program: Program, out: Path) -> bool:
     for script in scripts:
         outcome = await play(Situation((), "", script, 3), program, out / "logs" / "alone.log")
         error = outcome.error
-        is_bug = script in refusals or (isinstance(error, Broken) and error.check == "safety")
+        # These failures show a bug, which a stage will name, and not an unknown dialect.
+        is_left_to_stages = script in refusals or (isinstance(error, Broken) and error.check == "safety")
         if isinstance(error, NoVerdict):
             raise error
-        if error and works and not is_bug:
+        if error and works and not is_left_to_stages:
             raise Undocumented(
                 f"it works with its own kind, but not when the grader plays its peers: {error}"
             )

@@ -41,26 +41,30 @@ async def _rival_after_victory(peers: Peers) -> None:
 async def _repeat(
     peers: Peers, send: Callable[[], Sent], interval: float, seconds: float, *, must_grant: bool = False
 ) -> float | None:
-    """Repeat a request for some time, and return None unless the node starts an election.
+    """Send a request every ``interval`` for ``seconds``, and stop if the node starts an election.
 
-    Otherwise return the time since the last request that it answered before that. This is never too short.
+    Return None if it starts none. Otherwise return an upper bound on the time from the last request that it
+    answered to the election, or inf if it answered none. With ``must_grant``, a refusal is not an answer.
     """
-    elections, answered = len(peers.campaigns), -inf
+    elections = len(peers.campaigns)
+    last_answered_at = -inf
 
     def has_reacted(request: Sent | None = None) -> bool:
         return len(peers.campaigns) > elections or bool(request and peers.reply_to(request))
 
     for _ in range(ceil(seconds / interval)):
-        begun, request = peers.clock(), send()
-        await peers.wait(has_reacted, interval)
-        await peers.wait(partial(has_reacted, request), PATIENCE_SECONDS)
+        sent_at = peers.clock()
+        request = send()
+        await peers.wait(has_reacted, interval)  # only an election ends this wait early
+        await peers.wait(partial(has_reacted, request), PATIENCE_SECONDS)  # the reply may be late
         reply = peers.reply_to(request)
         if must_grant and not (reply and isinstance(reply.rpc, Reply) and reply.rpc.ok):
             reply = None
         if len(peers.campaigns) > elections:
-            is_earlier = reply and reply.rpc and reply.rpc.term < max(peers.campaigns)
-            return peers.clock() - (begun if is_earlier else answered)
-        answered = begun if reply else answered
+            replied_before_election = reply and reply.rpc and reply.rpc.term < max(peers.campaigns)
+            return peers.clock() - (sent_at if replied_before_election else last_answered_at)
+        if reply:
+            last_answered_at = sent_at
     return None
 
 

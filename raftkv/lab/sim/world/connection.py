@@ -87,6 +87,7 @@ class Connection:
         self._node = node
         self._loop, self._context = asyncio.get_running_loop(), copy_context()
         self._open: dict[int, _OpenCall] = {}  # by stream id, which is the number of the call
+        # After a restart or an install, the member has forgotten the tokens issued up to this log index.
         self._tokens_lost_up_to = node.status().log.last_index
         routes = Routes(node, self._loop.time)
         routes.services.auth.secrets = _Secrets()
@@ -94,7 +95,8 @@ class Connection:
         routes.by_grpc_path[BY_PATH[BACKUP_PATH].grpc_path] = routes.by_path[BACKUP_PATH]
         self._grpc = GrpcCalls(node, routes, budgets_of(node.config))
         self._grpc.watch_messages.limit = FRAGMENT_BYTES
-        self._prepared = cache(self._prepare)  # as in a real connection, equal headers are parsed once
+        # As in a real connection, equal headers are parsed once.
+        self._prepare_cached = cache(self._prepare)
         on(node.observer, "installed", self._installed)
 
     # ---------------------------------------------------------------- events; subscribe with ``on``
@@ -146,7 +148,7 @@ class Connection:
         server = Stream(self, client.call.number, cost=1)
         self._open[server.id] = _OpenCall(client, server, method)
         self.opened(client)
-        server.receiver = self._prepared(method, client.call.metadata)(server)
+        server.receiver = self._prepare_cached(method, client.call.metadata)(server)
         self._read(client)
         if client.is_unary:
             server.is_ended = True
