@@ -52,7 +52,10 @@ def of_model(model: str, header: Mapping[str, Any], *, ignore_nulls: bool) -> It
     if model == RW_REGISTER and header.get("writes_follow_reads"):
         yield "a write follows the version that its transaction read, at every level"
     elif model == RW_REGISTER:
-        yield "below snapshot isolation, a write may precede the version that it read (--writes-follow-reads)"
+        yield (
+            "below snapshot isolation, a write may precede the version that it read; "
+            "--writes-follow-reads rules that out"
+        )
     if model == CUSTOM:
         return
     if model == "mutex":

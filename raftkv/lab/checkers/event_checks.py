@@ -49,7 +49,7 @@ def report_events(text: str, name: str, given: CheckOptions, model: str) -> Repo
     """Read and check the text of a file called ``name``. Raises ``HistoryError``."""
     log = read_events(text, model, name)
     log.check_times(given.order)
-    readings, order = _real_time_orders(log, model, given.order)
+    readings, order = _real_time_orders(log, model, given)
     checked = _apply(readings[0], given)
     notes = list(assumptions.gaps(log, checked, model))
     of_file = list(assumptions.of_file(log, checked))
@@ -70,15 +70,18 @@ def report_events(text: str, name: str, given: CheckOptions, model: str) -> Repo
     return Report(model, examined, count_outcomes(checked.operations), assumed, notes, checked.operations)
 
 
-def _real_time_orders(log: EventLog, model: str, order: Order | None) -> tuple[list[Records], str]:
+def _real_time_orders(log: EventLog, model: str, given: CheckOptions) -> tuple[list[Records], str]:
     """Return the history in each order that may be the real-time order, and that assumption in words.
 
     Jepsen's threads take a timestamp before they record an event, so real files have small inversions. Such a
     file is checked in both orders.
     """
+    order = given.order
+    unique = model in (SET, *TRANSACTIONAL)
+    initial = frozen({**log.header, **given.header}.get("initial"))
 
     def read(order: Order | None) -> Records:
-        operations, keys = read_operations(log, model, order, unique=model in (SET, *TRANSACTIONAL))
+        operations, keys = read_operations(log, model, order, unique=unique, initial=initial)
         return Records(operations, log.header, keys)
 
     by_time = f"the {log.clock} of the events gives the real-time order, on one clock for all processes"

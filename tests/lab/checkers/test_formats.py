@@ -243,3 +243,10 @@ def test_an_error_names_the_file_wherever_it_is_found(tmp_path: Path) -> None:
     file.write_text(HEAD % "set" + add % 0 + add % 1)
     with pytest.raises(HistoryError, match="twice:3: 1 is added in line 2 too"):
         examine_file(file, "set")
+
+
+def test_a_write_of_the_initial_value_is_refused_with_its_line(tmp_path: Path) -> None:
+    file, write = tmp_path / "null", '{"process":%d,"type":"invoke","f":"txn","value":[["w","x",%s]]}\n'
+    file.write_text(HEAD % "rw-register" + write % (0, "1") + write % (1, "null"))
+    with pytest.raises(HistoryError, match="null:3: null is the initial value"):
+        examine_file(file, "rw-register")

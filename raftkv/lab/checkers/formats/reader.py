@@ -50,17 +50,18 @@ def parse_history(
 
 
 def read_operations(
-    log: EventLog, model: str, order: Order | None, *, unique: bool = False
+    log: EventLog, model: str, order: Order | None, *, unique: bool = False, initial: Any = None
 ) -> tuple[list[Operation], list[Any]]:
     """Return the operations of a log in call order, and the key of each. Raises ``HistoryError``.
 
     With ``unique``, an element must not be added twice: a read would not show which of the two it saw.
-    Additions that failed do not count, so they may be retried.
+    Additions that failed do not count, so they may be retried. Nor may a transaction write ``initial``, the
+    value with which registers start.
     """
     log.check_times(order)
     if order is None and log.disorder is not None:
         try:
-            return read_operations(log, model, "time", unique=unique)
+            return read_operations(log, model, "time", unique=unique, initial=initial)
         except HistoryError as error:
             reason = f"{log.disorder.reason}; sorting by {log.clock} fails too ({error})"
             advice = "give --order lines if the line order is right"
@@ -74,11 +75,13 @@ def read_operations(
         raise HistoryError(log.name, "values nest too deep") from None
     check_value_shapes(model, operations, invocations)
     if unique:
-        _check_unique(operations, keys, [event.place for event in invocations])
+        _check_unique(operations, keys, [event.place for event in invocations], initial)
     return operations, keys
 
 
-def _check_unique(operations: Sequence[Operation], keys: Sequence[Any], places: Sequence[str]) -> None:
+def _check_unique(
+    operations: Sequence[Operation], keys: Sequence[Any], places: Sequence[str], initial: Any
+) -> None:
     first: dict[tuple[Any, Any], str] = {}
     for operation, key, place in zip(operations, keys, places, strict=True):
         if operation.outcome is Outcome.FAIL:
@@ -87,6 +90,10 @@ def _check_unique(operations: Sequence[Operation], keys: Sequence[Any], places: 
         verb = request[0]
         steps = request[1] if verb == "txn" else [(verb, key, request[-1])]
         for name, on, element in steps:
+            if name == "w" and element == initial:
+                raise HistoryError(
+                    place, f"{show(element)} is the initial value; a key's values must be unique"
+                )
             if name in ("add", "append", "w"):
                 if (on, element) in first:
                     line = first[on, element].rpartition(":")[2]
