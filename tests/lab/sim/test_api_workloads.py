@@ -383,6 +383,12 @@ def test_request_that_writes_a_file_may_find_the_disk_full(verb):
     [
         ("put key=z as=ann", "request refused (etcdserver: permission denied)"),
         ("lock 3 1 release as=ann", "request refused (etcdserver: permission denied)"),
+        (
+            "grant ID=1 TTL=50 as=root; put key=z lease=1 as=root; renew 1 as=ann",
+            "request refused (etcdserver:",
+        ),
+        ("watch key=z as=ann", "permission denied"),
+        ("watch key=a as=ann; watch key=z as=ann", "permission denied"),
         ("cancel watch_id=1", "request not sent, since the client has no watch at n1"),
         ("close", "request not sent, since the client has no watch at n1"),
         ("watch key=a as=root; watch key=b as=ann", "request sent with the user and the options of"),

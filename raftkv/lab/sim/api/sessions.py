@@ -21,7 +21,7 @@ from raftkv.schema.election import CampaignRequest, LeaderRequest, ProclaimReque
 from raftkv.schema.kv import PutRequest
 from raftkv.schema.lease import LeaseGrantRequest, LeaseKeepAliveRequest
 from raftkv.schema.lock import LockRequest, UnlockRequest
-from raftkv.schema.watch import WatchCancelRequest, WatchCreateRequest, WatchRequest
+from raftkv.schema.watch import WatchCancelRequest, WatchCreateRequest, WatchRequest, WatchResponse
 
 LOCK, ELECTION = b"L", b"E"
 """The names of the lock and the election. Their keys sort before those of the generated requests."""
@@ -52,6 +52,7 @@ class Sessions:
         self._streams: dict[int, StreamRecord] = {}
         self._watchers: dict[int, asyncio.Task[None]] = {}
         self._tasks: dict[asyncio.Task[None] | None, list[str]] = {}  # each with its remarks
+        self._watch_remarks: dict[int, list[str]] = {}  # by the number of a call on a watch stream
 
     def start(
         self, work: Coroutine[Any, Any, None], remarks: list[str] | None = None
@@ -72,12 +73,16 @@ class Sessions:
         """Return the latest stream of the watch session that began at a member, if there is one."""
         return self._streams.get(member.number)
 
-    def send(self, request: Any, metadata: Metadata, member: Member) -> None:
-        """Send a request in a member's watch session. Only a create request begins a session."""
+    def send(self, request: Any, metadata: Metadata, member: Member, remarks: list[str]) -> None:
+        """Send a request in a member's watch session. Only a create request begins a session.
+
+        If the member refuses to create a watch, that is described in ``remarks``.
+        """
         if isinstance(request, WatchCreateRequest):
             message = WatchRequest(create_request=request)
             if member.number not in self._streams:
-                self._open(member.number, member, metadata, message)
+                opened = self._open(member.number, member, metadata, message)
+                self._watch_remarks[opened.sent[0].number] = remarks
                 self._watchers[member.number] = self.start(self._follow(member))
                 return
         elif isinstance(request, WatchCancelRequest):
@@ -86,6 +91,7 @@ class Sessions:
             message = WatchRequest(progress_request=request)
         if (stream := self.stream_via(member)) is not None:
             self._send(stream, message)
+            self._watch_remarks[stream.sent[-1].number] = remarks
 
     def _new_stream(self, member: Member, metadata: Metadata, request: Any) -> StreamRecord:
         call = self._world.new_call(member, request, metadata, self._client)
@@ -145,11 +151,23 @@ class Sessions:
             async with self._world.open(stream.wire) as responses:
                 async for response in responses:
                     stream.received.append(StreamReply(response, record.now, record.committed))
+                    if isinstance(response, WatchResponse) and response.created and response.canceled:
+                        self._note_refused_watch(stream, response.cancel_reason)
                     if stream.stalled_until > record.now:
                         await asyncio.sleep(stream.stalled_until - record.now)
         except RaftKvError as error:
             record.end(stream.wire.call, error)
         stream.is_open = False
+
+    def _note_refused_watch(self, stream: StreamRecord, reason: str) -> None:
+        """Remark on the create request that was just answered. A member answers them in order."""
+        creates = [call for call in stream.sent if call.request.create_request]
+        answers = [reply for reply in stream.received if reply.response.created]
+        if len(answers) > len(creates):
+            return  # a bug of the member, which ``StreamCheck`` reports
+        refused = creates[len(answers) - 1]
+        if refused.number in self._watch_remarks:  # a resumed watch has no line in the script
+            self._watch_remarks[refused.number].append(f"refused ({reason})")
 
     # ---------------------------------------------------------------- leases, locks and elections
 
@@ -202,8 +220,12 @@ class Sessions:
                 return result
             member = self._after(member)
             await asyncio.sleep(RETRY_SECONDS)
-        self._tasks[asyncio.current_task()].append("unanswered" if result is None else f"refused ({result})")
+        self._note_failure(result)
         return None
+
+    def _note_failure(self, result: object) -> None:
+        """Remark that the current session gives up a request, whose last result is None or an error."""
+        self._tasks[asyncio.current_task()].append("unanswered" if result is None else f"refused ({result})")
 
     async def renew(self, member: Member, metadata: Metadata, leases: Sequence[int]) -> None:
         """Send keepalives together on one stream, and then read their responses."""
@@ -216,6 +238,7 @@ class Sessions:
                 stream.send(call)
             for call in calls:
                 if not await self._is_answered(call, responses):
+                    self._note_failure(call.result)
                     return
 
     async def _keep_alive(self, member: Member, metadata: Metadata, lease: int) -> None:

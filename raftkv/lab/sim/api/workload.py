@@ -53,7 +53,7 @@ class ApiClient:
         request = parse_request(words, self._record.revision)
         port.requests += 1
         if words[0] in STREAM_VERBS:
-            self._sessions.send(request, metadata, port.member)
+            self._sessions.send(request, metadata, port.member, port.remarks)
             return Outcome.OK
         port.sent.append(request)
         call = await self._record.call(request, metadata, self._number, port.member)
@@ -99,7 +99,7 @@ class ApiClient:
             case ("observe",):
                 sessions.start(sessions.observe(member, metadata))
             case ("renew", *leases):
-                sessions.start(sessions.renew(member, metadata, [int(lease) for lease in leases]))
+                sessions.start(sessions.renew(member, metadata, [int(lease) for lease in leases]), remarks)
             case ("hold", ttl, seconds):
                 sessions.start(sessions.hold(member, metadata, int(ttl), parse_seconds(seconds)), remarks)
             case ("lock" | "campaign" as verb, ttl, seconds, "release" | "abandon" | "lapse" as end):

@@ -121,7 +121,7 @@ def _suspend(driver: Driver, fault: Fault, member: Member, links: list[Link]) ->
 
 @fault_kind("stall-apply", MEMBER, lasts=True)
 def _stall_apply(driver: Driver, fault: Fault) -> Effect:
-    """Let a member's next command of several keys last until the fault ends, as a huge one would."""
+    """Let a member's next command of three or more keys last until the fault ends, as a huge one would."""
     world, member = driver.world, driver.member_of(fault)
     probe = world.get(MemberStates).probe_of(member.number)
     if probe is None or member.stalled_until >= world.loop.now:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, NamedTuple
 
-from raftkv.errors import RequestError
+from raftkv.errors import NodeStopped, RequestError
 from raftkv.lab.invariants.hooks import intercept
 from raftkv.lab.invariants.ledger import Step
 from raftkv.lab.invariants.rules import Violation
@@ -313,7 +313,8 @@ class FailureTrace(StepTrace):
             served.response = answer
             return
         served.error = answer
-        if not isinstance(answer, RequestError):  # such an error is the request's regular result
+        # A RequestError is the request's regular result. NodeStopped only follows from the member's exit.
+        if not isinstance(answer, RequestError | NodeStopped):
             self.note(
                 "refused call", member.name, f"ended the request {short(served.message)} with: {answer}"
             )

@@ -14,6 +14,7 @@ from raftkv.lab.sim.report.headline import SENTENCES, headline
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import parse_scenario
 from raftkv.lab.sim.search.core_tier import run_batch
+from raftkv.raft.core import Raft
 from raftkv.server.api.batches import _Batch
 from raftkv.server.node.applier import Applier
 from raftkv.server.node.inbox import Inbox
@@ -90,6 +91,17 @@ def test_exception_shows_the_innermost_frames(monkeypatch):
     lines = report(f"{PUTS}; heal at 3 with n1 n2 n3").splitlines()
     assert lines[0].startswith("Member n1 raised ")
     assert lines[3].lstrip().startswith("raftkv/") and "lab/sim" not in lines[3]
+
+
+def test_requests_that_an_exception_ended_are_not_listed_as_its_cause(monkeypatch):
+    def check_quorum(self, check=Raft.check_quorum):
+        if self.commit_index < self.log.last_index:
+            raise KeyError("planted")
+        check(self)
+
+    monkeypatch.setattr(Raft, "check_quorum", check_quorum)
+    text = report("at 2 isolate n1 in; at 2.01 c1 via n1 put k1 a; heal at 6 with n1 n2 n3")
+    assert "planted" in text and "server stopped" not in text
 
 
 def test_stuck_leader_says_what_it_waits_for():
