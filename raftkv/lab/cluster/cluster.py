@@ -407,8 +407,9 @@ class LocalCluster:
             if self.layout.tls and self.layout.certs.is_dir() and not self.layout.certs.is_symlink():
                 shutil.rmtree(self.layout.certs)
             (root / layouts.LOCK).unlink()
-        if self.layout.temporary and Path(self.layout.temporary).is_symlink():
-            Path(self.layout.temporary).unlink()
+        link = Path(self.layout.temporary)
+        if self.layout.temporary and link.is_symlink() and link.resolve() == root:
+            link.unlink()
         left = sorted(path for path in root.iterdir() if not (path.name in DESKTOP_FILES and path.is_file()))
         if not left and self.layout.made_folder:
             for path in root.iterdir():

@@ -308,13 +308,19 @@ def load(root: Path) -> Layout:
             core=str(content.get("core", "")),
             core_on=tuple(str(name) for name in content.get("core_on", ())),
             changed=bool(content.get("changed", False)),
-            temporary=str(content.get("temporary", "")),
+            temporary=_link_if_temporary(root, str(content.get("temporary", ""))),
         )
         return found.with_tls() if content.get("tls", False) else found
     except (KeyError, TypeError, ValueError) as error:
         raise NotOurs(
             f"{marker} was not written by this version of raftkv ({type(error).__name__}: {error})"
         ) from None
+
+
+def _link_if_temporary(root: Path, link: str) -> str:
+    """Return a temporary cluster's recorded link. Return "" for a copy of one, which is there to be kept."""
+    is_original = is_temporary(root) or Path(link).resolve() == root
+    return link if is_original else ""
 
 
 def _member(fields: Mapping[str, object]) -> MemberPlace:

@@ -60,6 +60,20 @@ def test_a_copy_of_the_directory_leaves_the_original_alone(cluster: LocalCluster
     assert cluster.down() == ["n1"]
 
 
+def test_a_copy_of_a_temporary_cluster_is_kept_and_leaves_the_link_alone(tmp_path: Path) -> None:
+    link = tmp_path / "link"
+    original = LocalCluster.open_or_create(link, 1, free_ports(2), temporary=True)
+    try:
+        copy = LocalCluster.open(shutil.copytree(link, tmp_path / "copy"))
+        copy.down()
+        assert copy.layout.root.is_dir()
+        copy.clean()
+        assert link.is_symlink()
+    finally:
+        original.down()
+    assert not link.is_symlink() and not original.layout.root.exists()
+
+
 @pytest.mark.parametrize("name", [".DS_Store", "Thumbs.db", "desktop.ini", "._n1"])
 def test_a_file_of_the_desktop_does_not_block_a_new_cluster(cluster: LocalCluster, name: str) -> None:
     root = cluster.layout.root
