@@ -64,6 +64,8 @@ class FileMonitor:
     ) -> None:
         """Take the first samples. Call this as soon as the member has opened its files."""
         self._directory = directory
+        # A relative path would follow the working directory when that is moved, but the next start would not.
+        self._base = Path() if Path(directory.path).is_absolute() else Path.cwd()
         self._disk = disk
         self._identity = identity
         self._wal = wal
@@ -153,7 +155,7 @@ class FileMonitor:
     def _sample_again(self, path: str, how: Watched) -> bool:
         """Return whether a file matches its previous sample and the last write. If so, take a new sample."""
         before = self._samples.get(path)
-        descriptor = files.open_file(path, os.O_RDONLY)
+        descriptor = files.open_file(self._base / path, os.O_RDONLY)
         try:
             status = os.fstat(descriptor)
             inode = (status.st_dev, status.st_ino)

@@ -72,6 +72,18 @@ async def test_the_member_stops(tmp_path, checks, name, change):
             await until(member.task.done)
 
 
+async def test_a_relative_path_does_not_follow_a_replaced_working_directory(tmp_path, checks, monkeypatch):
+    (flags,) = plan(tmp_path, 1)
+    (tmp_path / "work").mkdir()
+    monkeypatch.chdir(tmp_path / "work")
+    with pytest.RaisesGroup(pytest.RaisesExc(DataDirMismatch, match="while the member was running")):
+        async with running(flags, data_dir="data") as member:
+            await member.put(b"k")
+            await after_a_whole_check(checks)
+            replace_with_a_copy(tmp_path / "work")
+            await until(member.task.done)
+
+
 async def test_a_full_segment_and_a_separate_wal_are_checked_too(tmp_path, checks):
     (flags,) = plan(tmp_path, 1)
     with pytest.RaisesGroup(pytest.RaisesExc(DataDirMismatch, match=f"{segment_name(1)} was deleted")):
