@@ -39,6 +39,7 @@ def restore(machine, config, member_directory):
         write_etcd_backup(machine, file)
         file.truncate(file.tell() - SEAL_BYTES)
     members = bootstrap_members(config)
+    (member_directory / "snap" / f"{1:016x}-{len(members):016x}.snap").write_bytes(b"etcd's Raft snapshot")
     own = next(member for member in members if member.name == config.name)
     records = [_record(METADATA, Message(own.id))]
     for member in members:

@@ -65,9 +65,10 @@ class EtcdFiles:
         with self._database.open("rb") as file:
             return ImportRecord(file_digest(file, "sha256").hexdigest(), status.st_size, status.st_mtime_ns)
 
-    def check_unchanged(self, identity: WalIdentity) -> ImportRecord | None:
+    def check_unchanged(self, identity: WalIdentity, own_wal: str) -> ImportRecord | None:
         """Raise DataDirMismatch unless these are the files from which the member ``identity`` was imported.
 
+        ``own_wal`` is the directory of that member's WAL.
         Returns the record to write, or None if the stored ones are up to date.
         """
         restored = read_restored(self._wal)
@@ -89,15 +90,15 @@ class EtcdFiles:
                 f"either etcdutl has restored into {self.path} again from the same backup, or "
                 f"{self._database} was touched or copied. {self.imported.path} holds {identity}, with all "
                 f"writes since the import. Nothing was changed. {self._keep_import}. To serve the new "
-                f"restore, move {self._import_directories} out of the data directory"
+                f"restore, move {self._import_directories(own_wal)} out of the data directory"
             )
         if not is_same:
             source = "another restore" if of_import is None else f"the database {of_import.sha256[:16]}"
             raise DataDirMismatch(
                 f"etcdutl has restored into {self.path} again (database {found.sha256[:16]}), but "
                 f"{self.imported.path} still holds {identity}, which was imported from {source}. Nothing was "
-                f"changed. To serve the new restore, move {self._import_directories} out of the data "
-                f"directory. {self._keep_import}"
+                f"changed. To serve the new restore, move {self._import_directories(own_wal)} out of the "
+                f"data directory. {self._keep_import}"
             )
         return None if found == of_import else found
 
@@ -115,14 +116,16 @@ class EtcdFiles:
             return True  # --force-new-cluster has drawn another id
         return f"{_cluster_id(self._load(), restored):x}" == identity.cluster_id
 
-    @property
-    def _import_directories(self) -> str:
-        if self.imported.has_linked_wal():
-            return f"{self.imported.shown(self.imported.wal)} away and {self.imported.path}"
-        return self.imported.path
+    def _import_directories(self, own_wal: str) -> str:
+        if Path(own_wal).resolve().is_relative_to(Path(self.imported.path).resolve()):
+            return self.imported.path
+        return f"{self.imported.shown(own_wal)} away and {self.imported.path}"
 
     @property
     def _keep_import(self) -> str:
+        """The advice for keeping the import. It must name only etcd's files."""
+        if not _has_etcd_segments(self._wal):  # --wal-dir may then hold raftkv's own WAL
+            return f"To keep raftkv's data, delete {self._database.parent}"
         wal = self._wal if self._wal == Path(self.path, MEMBER, "wal") else f"{self._wal}/*.wal"
         return f"To keep raftkv's data, delete {wal} and {self._database.parent}"
 

@@ -181,13 +181,21 @@ class DataDir:
         segments = _names(wal or f"{path}/{MEMBER}/wal")
         return "db" in _names(f"{path}/{MEMBER}/snap") or any(map(_ETCD_SEGMENT.fullmatch, segments))
 
+    def etcd_segments(self) -> list[str]:
+        """Return the paths of etcd's segments in ``member/wal``."""
+        return [f"{self.wal}/{name}" for name in _names(self.wal) if _ETCD_SEGMENT.fullmatch(name)]
+
     def check_not_etcd(self) -> None:
         """Raise DataDirMismatch if etcd wrote the directory."""
         if self.holds_etcd(self.path):
+            if_restored = (
+                "" if self.etcd_segments() else ". If etcdutl restored it with --wal-dir, give that too"
+            )
             raise DataDirMismatch(
                 f"{self.path} holds etcd's data, which raftkv cannot open; it was left untouched. Back it up "
                 f"with etcdctl snapshot save FILE, and run raftkv snapshot restore FILE with a new "
                 f"--data-dir. If etcd no longer runs, restore {self.snap}/db with --skip-hash-check"
+                f"{if_restored}"
             )
 
     def _foreign_entries(self) -> Iterator[str]:

@@ -22,7 +22,13 @@ from raftkv.server.datadir.identity import (
 )
 from raftkv.server.datadir.layout import DataDir
 from raftkv.server.datadir.ownership import ExclusionRecord, IdentityRecord, ImportRecord, read_record
-from raftkv.server.datadir.stored import StoredMember, keep_writers_out, read_member, replay_log
+from raftkv.server.datadir.stored import (
+    StoredMember,
+    keep_writers_out,
+    read_member,
+    replay_log,
+    unregistered_snapshots,
+)
 from raftkv.server.datadir.wal_dir import (
     WalLocation,
     check_new_wal_dir,
@@ -115,7 +121,7 @@ async def plan_start(config: Config, tls: Tls) -> Plan:
             await keep_writers_out(disk, location.source, locks)
         stored = await read_member(disk, current, location.source)
         check_not_shared(current, location.source)
-        import_record = None if etcd is None else etcd.check_unchanged(stored.identity)
+        import_record = None if etcd is None else etcd.check_unchanged(stored.identity, location.source)
         action = _plan_later_start(config, current, location, stored)
         return Plan(directory, action, location.new_link, import_record, etcd.record_paths if etcd else ())
 
@@ -167,8 +173,9 @@ def _plan_later_start(
 ) -> StoredMember | Force:
     members = recorded_members(stored.loaded.machine, stored.entries)
     name = check_not_another_member(config, stored.log.metadata, members)
-    if location.source == str(location.new_link) and name != config.name:
-        _check_vouched_for(config, directory, location, stored)
+    _check_not_restored_over(directory, stored)
+    if location.source == str(location.new_link) and read_record(IdentityRecord, directory.identity) is None:
+        _check_vouched_for(config, directory, location, stored, is_renamed=name != config.name)
     if config.force_new_cluster and not directory.has_force_guard():
         directory.check_replaceable(location.new_link)
         return _plan_force(config, directory, stored)
@@ -179,12 +186,29 @@ def _plan_later_start(
     return stored
 
 
+def _check_not_restored_over(directory: DataDir, stored: StoredMember) -> None:
+    """Refuse a member over which etcdutl's database and snapshot were copied. A start would ignore them."""
+    database = Path(directory.snap, "db")
+    if database.exists() and (snapshots := unregistered_snapshots(directory, stored)):
+        etcds_files = " ".join(map(str, [database, *snapshots, *directory.etcd_segments()]))
+        raise DataDirMismatch(
+            f"{directory.path} holds {stored.identity}, and also files that etcdutl has restored. Nothing "
+            f"was changed. To serve the restore, put it into an empty data directory. To keep raftkv's data, "
+            f"delete {etcds_files}"
+        )
+
+
 def _check_vouched_for(
-    config: Config, directory: DataDir, location: WalLocation, stored: StoredMember
+    config: Config, directory: DataDir, location: WalLocation, stored: StoredMember, *, is_renamed: bool
 ) -> None:
-    """Refuse a WAL in a new place under a new name, unless the data directory shows that it is its own."""
-    has_record = read_record(IdentityRecord, directory.identity) is not None
-    if not has_record and not stored.loaded.kept:
+    """Check a WAL in a new place for a data directory without a record. Only its snapshots can tell."""
+    if snapshots := unregistered_snapshots(directory, stored):
+        raise DataDirMismatch(
+            f"--wal-dir {location.source} holds the WAL of {stored.identity}, which does not know the "
+            f"snapshot {snapshots[-1]}. So {directory.path} may be another member's. Nothing was changed. "
+            f"Correct --data-dir or --wal-dir. If both are right, a crash has left that file: move it away"
+        )
+    if is_renamed and not stored.loaded.kept:
         raise DataDirMismatch(
             f"--wal-dir {location.source} holds the WAL of {stored.identity}, but --name is "
             f"{config.name!r}, and {directory.path} has no record of its WAL. Nothing was changed. Correct "

@@ -8,6 +8,7 @@ belongs to a request whose outcome its client does not know, and applying it is 
 
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
+from pathlib import Path
 from typing import NamedTuple
 
 from raftkv.errors import DataDirMismatch
@@ -20,7 +21,7 @@ from raftkv.server.state.machine import Machine
 from raftkv.server.storage.disk import ReadableDisk, ReadOnlyDisk
 from raftkv.server.storage.recovery import RecoveredLog, read_log
 from raftkv.server.storage.snapshot_format import SnapshotMeta
-from raftkv.server.storage.snapshots import SnapshotReader
+from raftkv.server.storage.snapshots import SUFFIX, SnapshotReader, snapshot_name
 from raftkv.server.storage.wal import LOCK_NAME
 
 
@@ -68,6 +69,12 @@ async def read_member(disk: ReadableDisk, directory: DataDir, wal: str) -> Store
     for header in await snapshots.headers():
         _check_snapshot(directory, header, log, wal)
     return StoredMember(log, await load_newest(snapshots, log.replay.snapshots, log.replay.base_index))
+
+
+def unregistered_snapshots(directory: DataDir, stored: StoredMember) -> list[Path]:
+    """Return the snapshot files that the member's WAL does not know. A start deletes them."""
+    registered = {snapshot_name(ref.snapshot) for ref in stored.log.replay.snapshots}
+    return sorted(path for path in Path(directory.snap).glob(f"[!.]*{SUFFIX}") if path.name not in registered)
 
 
 def wrong_wal(directory: DataDir, own: WalIdentity | str, wal: str, found: WalIdentity) -> DataDirMismatch:

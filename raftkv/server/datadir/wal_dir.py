@@ -13,6 +13,7 @@ from typing import NamedTuple
 from raftkv.errors import ConfigError, DataDirMismatch, StorageError
 from raftkv.server.datadir.layout import (
     BESIDE_ETCD,
+    IMPORTED,
     MEMBER,
     WAL_OWNER,
     DataDir,
@@ -79,18 +80,15 @@ async def check_new_wal_dir(disk: ReadableDisk, directory: DataDir, target: Path
 async def _source_for(disk: ReadableDisk, directory: DataDir, own: str, target: Path) -> str:
     """Return the WAL to use when ``member/wal`` does not lead to ``target`` yet."""
     directory.check_not_etcd()
+    if not directory.is_begun() and has_segments(target / BESIDE_ETCD):  # the WAL of an import
+        raise await _belongs_elsewhere(disk, directory, target / BESIDE_ETCD)
     _check_target(directory, target)
     if directory.has_linked_wal():
         await _check_new_place(disk, directory, target)
         return str(target)
     if own:
         if has_segments(target):
-            raise DataDirMismatch(
-                f"both {own} and --wal-dir {target} hold a WAL: the data directory has that of "
-                f"{await _describe(disk, own)}, and --wal-dir that of {await _describe(disk, str(target))}. "
-                f"Nothing was changed. Correct the flag. After a restore, the WAL in --wal-dir is out of "
-                f"date: move it away"
-            )
+            raise await _two_wals(disk, own, str(target))
         return own
     if has_segments(directory.moving_wal):  # the target may hold a part of it
         await _check_same_wal(disk, directory, directory.moving_wal, target)
@@ -134,8 +132,7 @@ async def _check_new_place(disk: ReadableDisk, directory: DataDir, target: Path)
     await _check_same_wal(disk, directory, directory.wal, target)
     if not has_segments(directory.wal) or _other_owner(directory, directory.wal):
         return
-    # A corrupt WAL raises an error here: it may be the only one that has the latest writes.
-    if (await read_log(disk, str(target))).position < (await read_log(disk, directory.wal)).position:
+    if await _is_older(disk, str(target), directory.wal):
         raise DataDirMismatch(
             f"--wal-dir {target} holds an old copy of the WAL in {former}, which belongs to "
             f"{await _describe(disk, directory.wal)}. Nothing was changed. Give --wal-dir {former}, or copy "
@@ -149,9 +146,33 @@ async def _check_same_wal(disk: ReadableDisk, directory: DataDir, own: str, targ
         raise wrong_wal(directory, expected, str(target), found)
 
 
+async def _two_wals(disk: ReadableDisk, own: str, target: str) -> DataDirMismatch:
+    """Return the error for a WAL both in the data directory and in ``--wal-dir``."""
+    identity = await _identity_of(disk, own)
+    if identity is not None and identity == await _identity_of(disk, target):  # as after cp -rL
+        is_target_older = await _is_older(disk, target, own)
+        older, newer = (target, own) if is_target_older else (own, target)
+        return DataDirMismatch(
+            f"both {own} and --wal-dir {target} hold the WAL of {identity}. Nothing was changed. {newer} has "
+            f"the latest writes: move {older} away"
+        )
+    return DataDirMismatch(
+        f"both {own} and --wal-dir {target} hold a WAL: the data directory has that of "
+        f"{await _describe(disk, own)}, and --wal-dir that of {await _describe(disk, target)}. Nothing was "
+        f"changed. Correct the flag. After a restore, the WAL in --wal-dir is out of date: move it away"
+    )
+
+
+async def _is_older(disk: ReadableDisk, wal: str, other: str) -> bool:
+    """Compare two copies of a WAL. A corrupt one raises an error: it may have the latest writes."""
+    return (await read_log(disk, wal)).position < (await read_log(disk, other)).position
+
+
 async def _belongs_elsewhere(disk: ReadableDisk, directory: DataDir, target: Path) -> DataDirMismatch:
     owner = read_record(OwnerRecord, f"{target}/{WAL_OWNER}")
-    last_seen = f", whose data directory was {owner.data_dir}" if owner is not None else ""
+    last_seen = ""
+    if owner is not None:
+        last_seen = f", whose data directory was {owner.data_dir.removesuffix(f'/{IMPORTED}')}"
     return DataDirMismatch(
         f"{directory.path} holds no member that has run, but --wal-dir {target} holds the WAL of "
         f"{await _describe(disk, str(target))}{last_seen}. Nothing was changed. Give --data-dir that "

@@ -109,6 +109,31 @@ async def test_a_directory_without_records_or_snapshots_is_known_by_its_linked_w
     assert not Path(other["data_dir"], "member/wal.owner").exists()
 
 
+async def test_moved_directories_without_records_are_known_by_their_snapshots(tmp_path):
+    n1, n2 = cluster = [flags | {"wal_dir": f"{flags['data_dir']}.wal"} for flags in plan(tmp_path, 2)]
+    await run_cluster(cluster)
+    async with running(n1) as first, running(n2):
+        await first.keys()
+        await first.node.snapshot_now()
+    for flags in cluster:
+        as_release_0_3_0(flags)
+        for name in ("data_dir", "wal_dir"):
+            flags[name] = str(Path(flags[name]).rename(f"{flags[name]}.moved"))
+    assert "does not know the snapshot" in await refusal(n2, data_dir=n1["data_dir"])
+    await run_cluster(cluster, b"later")
+
+
+@pytest.mark.parametrize("newer", ["--wal-dir", "member/wal"])
+async def test_of_two_copies_of_the_wal_the_older_must_be_moved_away(own, tmp_path, newer):
+    """``cp -rL`` turns the link into a copy of the WAL."""
+    copy = own | {"data_dir": str(shutil.copytree(own["data_dir"], tmp_path / "copy"))}
+    await run_cluster([own if newer == "--wal-dir" else without(copy, "wal_dir")], b"later")
+    shutil.rmtree(own["data_dir"])
+    older = (await refusal(copy)).rpartition(": move ")[2].removesuffix(" away")
+    Path(older).rename(tmp_path / "older")
+    assert await keys_at(copy) == [b"later", *KEYS]
+
+
 async def test_a_wal_does_not_start_in_an_empty_data_directory(other, tmp_path):
     assert f"whose data directory was {other['data_dir']}" in await refusal(
         other, data_dir=str(tmp_path / "typo")
@@ -345,6 +370,66 @@ async def test_a_second_restore_is_refused(imported, tmp_path, replaced, is_upgr
     assert await keys_at(imported, data_dir=str(kept)) == [b"first", b"later"]
     shutil.rmtree(member / "raftkv")
     assert await keys_at(imported) == [b"second"]
+
+
+def delete_as_advised(message):
+    for word in message.partition("To keep raftkv's data, delete ")[2].split():
+        path = Path(word)
+        for found in [] if word == "and" else path.parent.glob(path.name):
+            if found.is_dir():
+                shutil.rmtree(found)
+            else:
+                found.unlink()
+
+
+def restore_with_wal_dir(key, flags, wal_dir):
+    """Restore as ``etcdutl snapshot restore --wal-dir`` does."""
+    member = Path(flags["data_dir"], "member")
+    etcdutl.restore(machine_with(key), Config.from_flags(flags), member)
+    shutil.copytree(member / "wal", wal_dir, dirs_exist_ok=True)
+    shutil.rmtree(member / "wal")
+
+
+@pytest.mark.parametrize("has_flag", [True, False])
+async def test_the_advice_for_keeping_an_import_spares_its_own_wal(imported, tmp_path, has_flag):
+    flags = imported | {"wal_dir": str(tmp_path / "wal")}
+    await keys_at(flags)
+    restore_with_wal_dir(b"second", flags, tmp_path / "elsewhere")
+    delete_as_advised(await refusal(flags if has_flag else imported))
+    assert await keys_at(flags) == [b"first", b"later"]
+
+
+@pytest.fixture
+async def imported_with_wal_dir(tmp_path):
+    flags = alone(tmp_path)
+    restore_with_wal_dir(b"first", flags, flags["wal_dir"])
+    assert "If etcdutl restored it with --wal-dir, give that too" in await refusal(without(flags, "wal_dir"))
+    await run_cluster([flags], b"later")
+    return flags
+
+
+async def test_the_advice_for_a_copy_of_an_import_spares_the_original(imported_with_wal_dir, tmp_path):
+    original = imported_with_wal_dir
+    copy = original | {
+        name: str(shutil.copytree(original[name], tmp_path / f"copied {name}", symlinks=True))
+        for name in ("data_dir", "wal_dir")
+    }
+    restore_with_wal_dir(b"second", copy, copy["wal_dir"])
+    assert f"move {copy['wal_dir']}/raftkv away" in await refusal(copy)
+
+
+async def test_the_wal_of_an_import_names_its_data_directory(imported_with_wal_dir, tmp_path):
+    message = await refusal(imported_with_wal_dir, data_dir=str(tmp_path / "typo"))
+    assert f"whose data directory was {imported_with_wal_dir['data_dir']}. " in message
+
+
+async def test_a_restore_copied_over_a_member_that_was_not_imported_is_refused(tmp_path):
+    (flags,) = plan(tmp_path, 1)
+    await run_cluster([flags])
+    etcdutl.restore(machine_with(b"restored"), Config.from_flags(flags), tmp_path / "scratch")
+    shutil.copytree(tmp_path / "scratch", tmp_path / "n1/member", dirs_exist_ok=True)
+    delete_as_advised(await refusal(flags))
+    assert await keys_at(flags, wal_dir=str(tmp_path / "wal")) == [b"k"]
 
 
 async def test_the_same_backup_copied_over_an_import_is_refused(imported, tmp_path):
