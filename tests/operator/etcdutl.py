@@ -15,6 +15,9 @@ from raftkv.server.etcd_format.restored import FIRST_SEGMENT
 
 METADATA, ENTRY, HARD_STATE = 1, 2, 3
 
+SNAPSHOT = b"\x08\x01\x12\x00"
+"""etcd's snapshot file, with a checksum and no data."""
+
 
 @dataclass(slots=True)
 class Message:
@@ -39,7 +42,7 @@ def restore(machine, config, member_directory):
         write_etcd_backup(machine, file)
         file.truncate(file.tell() - SEAL_BYTES)
     members = bootstrap_members(config)
-    (member_directory / "snap" / f"{1:016x}-{len(members):016x}.snap").write_bytes(b"etcd's Raft snapshot")
+    (member_directory / "snap" / f"{1:016x}-{len(members):016x}.snap").write_bytes(SNAPSHOT)
     own = next(member for member in members if member.name == config.name)
     records = [_record(METADATA, Message(own.id))]
     for member in members:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import secrets
 import tempfile
 from collections.abc import Mapping, Sequence
@@ -224,7 +225,8 @@ def temporary_directory() -> Path:
 
 def is_temporary(folder: Path) -> bool:
     """Return whether ``temporary_directory`` could have produced this path."""
-    return folder.parent == Path(tempfile.gettempdir()).resolve() and folder.name.startswith(TEMPORARY_PREFIX)
+    has_generated_name = re.fullmatch(f"{TEMPORARY_PREFIX}[0-9a-f]{{12}}", folder.name) is not None
+    return has_generated_name and folder.parent == Path(tempfile.gettempdir()).resolve()
 
 
 def link_to(folder: Path, link: Path) -> None:

@@ -75,7 +75,8 @@ class EtcdFiles:
         if restored is None and _has_etcd_segments(self._wal):
             raise DataDirMismatch(
                 f"etcd has run in {self.path} since raftkv imported its data into {self.imported.path}, so "
-                f"the two may differ. {self._keep_import}"
+                f"each may have writes that the other lacks. To keep etcd's data, save a backup with etcdctl "
+                f"and restore it into a new directory. {self._keep_import}"
             )
         if not self._database.exists():
             return None

@@ -1,9 +1,9 @@
-"""The paths in a data directory, and what their names alone say about it. This module only reads."""
+"""The paths in a data directory, and what the names of its files say about it. This module only reads."""
 
 import os
 import re
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from copy import copy
 from pathlib import Path
 from typing import Self
@@ -43,6 +43,9 @@ OPERATOR_SUFFIXES = (
 """Certificates, settings, logs and notes. Such files beside a new member are not another program's data."""
 
 _ETCD_SEGMENT = re.compile(r"[0-9a-f]{16}-[0-9a-f]{16}\.wal")
+
+_ETCD_SNAPSHOT_START = b"\x08"
+"""The protobuf tag of the checksum, which is the first field of etcd's snapshot files."""
 
 
 class DataDir:
@@ -185,6 +188,20 @@ class DataDir:
         """Return the paths of etcd's segments in ``member/wal``."""
         return [f"{self.wal}/{name}" for name in _names(self.wal) if _ETCD_SEGMENT.fullmatch(name)]
 
+    def check_not_restored_over(self) -> None:
+        """Raise DataDirMismatch if etcdutl's files were copied over this member. A start would ignore them.
+
+        A database without etcd's snapshot does not count: release 0.3.0 has run on such directories.
+        """
+        paths = [f"{self.snap}/{name}" for name in _names(self.snap) if name.endswith(SUFFIX)]
+        if "db" in _names(self.snap) and (snapshots := list(filter(_is_etcd_snapshot, paths))):
+            etcds_files = " ".join([f"{self.snap}/db", *snapshots, *self.etcd_segments()])
+            raise DataDirMismatch(
+                f"{self.path} holds a raftkv member, and also files that etcdutl has restored. Nothing was "
+                f"changed. To serve the restore, put it into an empty data directory. To keep raftkv's data, "
+                f"delete {etcds_files}"
+            )
+
     def check_not_etcd(self) -> None:
         """Raise DataDirMismatch if etcd wrote the directory."""
         if self.holds_etcd(self.path):
@@ -280,6 +297,13 @@ def _contents(directory: str) -> list[str]:
         for name in _names(directory)
         if not (files.is_left_by_system(name) or _is_empty_directory(Path(directory, name)))
     ]
+
+
+def _is_etcd_snapshot(path: str) -> bool:
+    """Tell etcd's snapshot files from raftkv's, which have the same kind of name."""
+    with suppress(OSError), Path(path).open("rb") as file:
+        return file.read(len(_ETCD_SNAPSHOT_START)) == _ETCD_SNAPSHOT_START
+    return False
 
 
 def _is_empty_directory(path: Path) -> bool:

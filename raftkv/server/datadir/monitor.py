@@ -64,8 +64,7 @@ class FileMonitor:
     ) -> None:
         """Take the first samples. Call this as soon as the member has opened its files."""
         self._directory = directory
-        # A relative path would follow the working directory when that is moved, but the next start would not.
-        self._base = Path() if Path(directory.path).is_absolute() else Path.cwd()
+        self._resolved_path = Path(directory.path).resolve()
         self._disk = disk
         self._identity = identity
         self._wal = wal
@@ -101,7 +100,20 @@ class FileMonitor:
         for path, change in changes.items():
             if path in self._watched():  # otherwise the member has just deleted it itself
                 raise _changed(path, change)
+        if not Path(self._directory.path).is_absolute():
+            await loop.run_in_executor(self._worker, self._check_resolved_path)
         return await loop.run_in_executor(self._worker, self._check_record)
+
+    def _check_resolved_path(self) -> None:
+        """Notice a moved working directory. Relative paths follow it, but the next start would not."""
+        try:
+            is_same = self._resolved_path.samefile(self._directory.path)
+        except OSError as error:
+            if error.errno in _GONE:  # other errors, such as a parent that cannot be searched, prove nothing
+                raise _changed(str(self._resolved_path), "deleted or moved") from None
+            return
+        if not is_same:
+            raise _changed(str(self._resolved_path), "replaced")
 
     def _check_record(self) -> bool:
         path = self._directory.identity
@@ -155,7 +167,7 @@ class FileMonitor:
     def _sample_again(self, path: str, how: Watched) -> bool:
         """Return whether a file matches its previous sample and the last write. If so, take a new sample."""
         before = self._samples.get(path)
-        descriptor = files.open_file(self._base / path, os.O_RDONLY)
+        descriptor = files.open_file(path, os.O_RDONLY)
         try:
             status = os.fstat(descriptor)
             inode = (status.st_dev, status.st_ino)

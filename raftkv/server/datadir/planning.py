@@ -119,6 +119,7 @@ async def plan_start(config: Config, tls: Tls) -> Plan:
             return Plan(directory, await _plan_first_start(config, tls), location.new_link)
         if location.source != current.wal:
             await keep_writers_out(disk, location.source, locks)
+        current.check_not_restored_over()
         stored = await read_member(disk, current, location.source)
         check_not_shared(current, location.source)
         import_record = None if etcd is None else etcd.check_unchanged(stored.identity, location.source)
@@ -173,8 +174,7 @@ def _plan_later_start(
 ) -> StoredMember | Force:
     members = recorded_members(stored.loaded.machine, stored.entries)
     name = check_not_another_member(config, stored.log.metadata, members)
-    _check_not_restored_over(directory, stored)
-    if location.source == str(location.new_link) and read_record(IdentityRecord, directory.identity) is None:
+    if location.source == str(location.new_link):
         _check_vouched_for(config, directory, location, stored, is_renamed=name != config.name)
     if config.force_new_cluster and not directory.has_force_guard():
         directory.check_replaceable(location.new_link)
@@ -186,29 +186,20 @@ def _plan_later_start(
     return stored
 
 
-def _check_not_restored_over(directory: DataDir, stored: StoredMember) -> None:
-    """Refuse a member over which etcdutl's database and snapshot were copied. A start would ignore them."""
-    database = Path(directory.snap, "db")
-    if database.exists() and (snapshots := unregistered_snapshots(directory, stored)):
-        etcds_files = " ".join(map(str, [database, *snapshots, *directory.etcd_segments()]))
-        raise DataDirMismatch(
-            f"{directory.path} holds {stored.identity}, and also files that etcdutl has restored. Nothing "
-            f"was changed. To serve the restore, put it into an empty data directory. To keep raftkv's data, "
-            f"delete {etcds_files}"
-        )
-
-
 def _check_vouched_for(
     config: Config, directory: DataDir, location: WalLocation, stored: StoredMember, *, is_renamed: bool
 ) -> None:
-    """Check a WAL in a new place for a data directory without a record. Only its snapshots can tell."""
+    """Refuse a doubtful WAL in a new place, unless the data directory shows that it is its own."""
+    if stored.loaded.kept or read_record(IdentityRecord, directory.identity) is not None:
+        return
     if snapshots := unregistered_snapshots(directory, stored):
         raise DataDirMismatch(
             f"--wal-dir {location.source} holds the WAL of {stored.identity}, which does not know the "
             f"snapshot {snapshots[-1]}. So {directory.path} may be another member's. Nothing was changed. "
-            f"Correct --data-dir or --wal-dir. If both are right, a crash has left that file: move it away"
+            f"Correct --data-dir or --wal-dir. If both are right, the member stopped just after it had "
+            f"written that file: move it away"
         )
-    if is_renamed and not stored.loaded.kept:
+    if is_renamed:
         raise DataDirMismatch(
             f"--wal-dir {location.source} holds the WAL of {stored.identity}, but --name is "
             f"{config.name!r}, and {directory.path} has no record of its WAL. Nothing was changed. Correct "

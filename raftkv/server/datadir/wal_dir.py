@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from raftkv.errors import ConfigError, DataDirMismatch, StorageError
+from raftkv.errors import ConfigError, DataDirMismatch, StorageCorrupt, StorageError
 from raftkv.server.datadir.layout import (
     BESIDE_ETCD,
     IMPORTED,
@@ -79,7 +79,8 @@ async def check_new_wal_dir(disk: ReadableDisk, directory: DataDir, target: Path
 
 async def _source_for(disk: ReadableDisk, directory: DataDir, own: str, target: Path) -> str:
     """Return the WAL to use when ``member/wal`` does not lead to ``target`` yet."""
-    directory.check_not_etcd()
+    if not own:  # beside a member, etcd's database is only a leftover
+        directory.check_not_etcd()
     if not directory.is_begun() and has_segments(target / BESIDE_ETCD):  # the WAL of an import
         raise await _belongs_elsewhere(disk, directory, target / BESIDE_ETCD)
     _check_target(directory, target)
@@ -88,6 +89,7 @@ async def _source_for(disk: ReadableDisk, directory: DataDir, own: str, target: 
         return str(target)
     if own:
         if has_segments(target):
+            check_not_shared(directory, str(target))
             raise await _two_wals(disk, own, str(target))
         return own
     if has_segments(directory.moving_wal):  # the target may hold a part of it
@@ -101,7 +103,7 @@ async def _source_for(disk: ReadableDisk, directory: DataDir, own: str, target: 
 
 
 def _check_target(directory: DataDir, target: Path) -> None:
-    if DataDir.holds_etcd(directory.path, str(target)):
+    if DataDir.holds_etcd(str(target), str(target)):
         raise DataDirMismatch(
             f"--wal-dir {target} holds etcd's WAL, which raftkv cannot open; it was left untouched. Give a "
             f"new or empty directory"
@@ -150,11 +152,16 @@ async def _two_wals(disk: ReadableDisk, own: str, target: str) -> DataDirMismatc
     """Return the error for a WAL both in the data directory and in ``--wal-dir``."""
     identity = await _identity_of(disk, own)
     if identity is not None and identity == await _identity_of(disk, target):  # as after cp -rL
-        is_target_older = await _is_older(disk, target, own)
-        older, newer = (target, own) if is_target_older else (own, target)
+        both = f"both {own} and --wal-dir {target} hold the WAL of {identity}. Nothing was changed"
+        try:
+            older, newer = (own, target) if await _is_older(disk, own, target) else (target, own)
+        except StorageCorrupt as error:
+            return DataDirMismatch(
+                f"{both}. If the damaged one is only a partial copy, move it away: {error}"
+            )
         return DataDirMismatch(
-            f"both {own} and --wal-dir {target} hold the WAL of {identity}. Nothing was changed. {newer} has "
-            f"the latest writes: move {older} away"
+            f"{both}. Unless members have run on both since the copy was made, {newer} has all writes: move "
+            f"{older} away"
         )
     return DataDirMismatch(
         f"both {own} and --wal-dir {target} hold a WAL: the data directory has that of "

@@ -60,11 +60,12 @@ def test_a_copy_of_the_directory_leaves_the_original_alone(cluster: LocalCluster
     assert cluster.down() == ["n1"]
 
 
-def test_a_copy_of_a_temporary_cluster_is_kept_and_leaves_the_link_alone(tmp_path: Path) -> None:
+def test_a_copy_of_a_temporary_cluster_is_kept_and_leaves_the_link_alone(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     link = tmp_path / "link"
     original = LocalCluster.open_or_create(link, 1, free_ports(2), temporary=True)
     try:
-        copy = LocalCluster.open(shutil.copytree(link, tmp_path / "copy"))
+        copy = LocalCluster.open(shutil.copytree(link, tmp_path / "raftkv-copy"))
         copy.down()
         assert copy.layout.root.is_dir()
         copy.clean()

@@ -84,6 +84,17 @@ async def test_a_relative_path_does_not_follow_a_replaced_working_directory(tmp_
             await until(member.task.done)
 
 
+async def test_a_working_directory_beside_the_data_may_be_deleted(tmp_path, checks, monkeypatch):
+    (flags,) = plan(tmp_path, 1)
+    (tmp_path / "work").mkdir()
+    monkeypatch.chdir(tmp_path / "work")
+    async with running(flags, data_dir="../data") as member:
+        await member.put(b"k")
+        (tmp_path / "work").rmdir()
+        await after_a_whole_check(checks)
+        assert await member.keys() == [b"k"]
+
+
 async def test_a_full_segment_and_a_separate_wal_are_checked_too(tmp_path, checks):
     (flags,) = plan(tmp_path, 1)
     with pytest.RaisesGroup(pytest.RaisesExc(DataDirMismatch, match=f"{segment_name(1)} was deleted")):

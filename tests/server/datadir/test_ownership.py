@@ -134,6 +134,20 @@ async def test_of_two_copies_of_the_wal_the_older_must_be_moved_away(own, tmp_pa
     assert await keys_at(copy) == [b"later", *KEYS]
 
 
+async def test_a_copy_with_a_wal_of_its_own_is_not_told_to_move_the_originals(own, tmp_path):
+    copy = own | {"data_dir": str(shutil.copytree(own["data_dir"], tmp_path / "copy"))}
+    await run_cluster([without(copy, "wal_dir")], b"only in the copy")
+    assert f"is in use by {own['data_dir']}" in await refusal(copy)
+
+
+async def test_a_partial_copy_of_the_wal_is_named_as_such(tmp_path):
+    flags = alone(tmp_path)
+    await run_cluster([without(flags, "wal_dir")], b"k" * 2000)
+    partial = shutil.copytree(tmp_path / "n1/member/wal", tmp_path / "wal")
+    os.truncate(min(partial.glob("*.wal")), 1000)
+    assert "only a partial copy" in await refusal(flags)
+
+
 async def test_a_wal_does_not_start_in_an_empty_data_directory(other, tmp_path):
     assert f"whose data directory was {other['data_dir']}" in await refusal(
         other, data_dir=str(tmp_path / "typo")
@@ -423,12 +437,29 @@ async def test_the_wal_of_an_import_names_its_data_directory(imported_with_wal_d
     assert f"whose data directory was {imported_with_wal_dir['data_dir']}. " in message
 
 
-async def test_a_restore_copied_over_a_member_that_was_not_imported_is_refused(tmp_path):
+@pytest.mark.parametrize("was_restored", [False, True])
+async def test_a_restore_copied_over_a_member_that_was_not_imported_is_refused(tmp_path, was_restored):
+    """After raftkv's own restore, etcd's snapshot overwrites the member's first one, which has its name."""
     (flags,) = plan(tmp_path, 1)
-    await run_cluster([flags])
+    if was_restored:
+        await restore(Machine(), Config.from_flags(flags), b"digest")
+    async with running(flags) as member:
+        await member.put(b"k")
+        await member.node.snapshot_now()
     etcdutl.restore(machine_with(b"restored"), Config.from_flags(flags), tmp_path / "scratch")
     shutil.copytree(tmp_path / "scratch", tmp_path / "n1/member", dirs_exist_ok=True)
     delete_as_advised(await refusal(flags))
+    assert await keys_at(flags, wal_dir=str(tmp_path / "wal")) == [b"k"]
+
+
+async def test_a_leftover_database_does_not_refuse_a_member(tmp_path):
+    (flags,) = plan(tmp_path, 1)
+    async with running(flags) as member:
+        await member.put(b"k")
+        await member.node.snapshot_now()
+    (snapshot,) = (tmp_path / "n1/member/snap").glob("*.snap")
+    shutil.copy(snapshot, snapshot.with_stem(f"{1:016x}-{1:016x}"))  # as if a crash had left it
+    snapshot.with_name("db").touch()
     assert await keys_at(flags, wal_dir=str(tmp_path / "wal")) == [b"k"]
 
 
