@@ -16,6 +16,7 @@ PACKAGES = {
     "postgresql": ("pg_ctlcluster", "initdb"),
     "redis-server": ("redis-server", "valkey-server"),
     "wine": ("wine",),
+    "wine64-preloader": ("/usr/lib/wine/wine64-preloader", "wine64-preloader", "wine-preloader"),
 }
 """Debian package -> the programs of which any one will do. ``.ci/run`` installs the same packages."""
 

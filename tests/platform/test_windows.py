@@ -26,6 +26,7 @@ HERE = Path(__file__).parent
 def site(tmp_path_factory):
     """The directory in which the wheel is installed, as Windows names it."""
     require("wine")
+    require("wine64-preloader")
     if not wine.is_installed():
         pytest.skip(SKIP_PREFIX + WINDOWS_PYTHON)
     directory = tmp_path_factory.mktemp("windows")
