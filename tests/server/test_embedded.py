@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import itertools
 import logging
 import os
 import resource
@@ -11,7 +12,9 @@ import subprocess
 import sys
 import tempfile
 import threading
+import types
 from contextlib import AsyncExitStack
+from functools import partial
 
 import pytest
 
@@ -19,7 +22,7 @@ from raftkv.client import BlockingClient, Client, Tls
 from raftkv.errors import ConfigError, DataDirInUse, StorageError
 from raftkv.lab.cluster import free_ports
 from raftkv.lab.cluster.processes import wait_until
-from raftkv.server import EmbeddedMember
+from raftkv.server import EmbeddedMember, embedded
 from raftkv.server.storage.disk import FileDisk
 from tests.authority import Authority
 
@@ -162,6 +165,41 @@ async def test_cancelled_start_releases_everything(delay):
     with pytest.raises(asyncio.CancelledError):
         await task
     assert not member.is_running
+
+
+@types.coroutine
+def cancelled_at(step, coroutine):
+    """Await a coroutine, and cancel the task when the coroutine suspends for the ``step``-th time."""
+    resume = partial(coroutine.send, None)
+    for number in itertools.count():
+        try:
+            awaited = resume()
+        except StopIteration:
+            return
+        if number == step:
+            asyncio.current_task().cancel()
+        try:
+            yield awaited
+            resume = partial(coroutine.send, None)
+        except asyncio.CancelledError as cancelled:
+            resume = partial(coroutine.throw, cancelled)
+
+
+@pytest.mark.slow
+def test_a_start_releases_everything_at_whichever_step_it_is_cancelled(monkeypatch):
+    start, files = embedded._Instance.start, len(os.listdir("/dev/fd"))  # noqa: PTH208
+    for step in itertools.count():
+        monkeypatch.setattr(
+            embedded._Instance, "start", lambda self, step=step: cancelled_at(step, start(self))
+        )
+        try:
+            with EmbeddedMember():
+                break
+        except RuntimeError as error:
+            if str(error) != "the member is closed":  # that is how a cancelled call ends
+                raise
+        assert len(os.listdir("/dev/fd")) <= files, f"after step {step}"  # noqa: PTH208
+    assert step > 20
 
 
 def test_failure_is_logged_and_raised_at_the_end(monkeypatch, caplog):

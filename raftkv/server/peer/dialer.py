@@ -31,8 +31,10 @@ class Dialer:
 
     async def aclose(self) -> None:
         """Close all connections."""
-        await self._tcp.close()
-        await self._unix.close()
+        try:
+            await self._tcp.close()
+        finally:
+            await self._unix.close()
 
 
 def _session(connector: aiohttp.BaseConnector) -> aiohttp.ClientSession:

@@ -40,10 +40,14 @@ class Binder:
         if path := unix_path(url):
             bound = bind_unix(path)
             self._files.append(path)
-            return await loop.create_server(accept, sock=bound, backlog=backlog)
-        parts = urlsplit(url)
-        port = HTTP_PORT if parts.port is None else parts.port
-        return await loop.create_server(accept, parts.hostname, port, backlog=backlog)
+            server = await loop.create_server(accept, sock=bound, backlog=backlog, start_serving=False)
+        else:
+            parts = urlsplit(url)
+            port = HTTP_PORT if parts.port is None else parts.port
+            server = await loop.create_server(
+                accept, parts.hostname, port, backlog=backlog, start_serving=False
+            )
+        return await _start_serving(server)
 
     def remove_files(self) -> None:
         """Delete the socket files. Do so before closing the sockets, or a successor's could be deleted."""
@@ -70,7 +74,20 @@ async def listen_on_other_family(
         bound = socket.create_server((_OTHER_WILDCARD[host], port), family=family, backlog=backlog)
     except OSError:
         return None
-    return await asyncio.get_running_loop().create_server(accept, sock=bound, backlog=backlog)
+    loop = asyncio.get_running_loop()
+    return await _start_serving(
+        await loop.create_server(accept, sock=bound, backlog=backlog, start_serving=False)
+    )
+
+
+async def _start_serving(server: asyncio.Server) -> asyncio.Server:
+    """Start a server, or close it. A cancelled ``create_server`` that does this itself keeps the port."""
+    try:
+        await server.start_serving()
+    except BaseException:
+        server.close()
+        raise
+    return server
 
 
 def bind_unix(path: str) -> socket.socket:

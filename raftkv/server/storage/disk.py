@@ -192,8 +192,10 @@ class FileDisk:
         return secrets.token_bytes(7) + b"\xa5"
 
     async def close(self) -> None:
-        await self._run("close", "disk", lambda: None)
-        self._worker.shutdown()
+        try:
+            await self._run("close", "disk", lambda: None)
+        finally:
+            self._worker.shutdown()
 
     async def run_synced(self, action: str, path: str, call: Callable[[], None]) -> None:
         """Run a synced write: inline if the disk is fast and the worker is idle, else on the worker."""
@@ -226,6 +228,14 @@ class FileDisk:
             raise _storage_error(action, path, error) from error
         finally:
             self._in_flight -= 1
+
+    async def _release(self, action: str, path: str, descriptor: int) -> None:
+        """Close a file descriptor on the worker thread, even if the caller is cancelled meanwhile."""
+        closing = asyncio.get_running_loop().run_in_executor(self._worker, _close, descriptor)
+        try:
+            await asyncio.shield(closing)
+        except OSError as error:
+            raise _storage_error(action, path, error) from error
 
     async def _acquire(self, action: str, path: str, call: Callable[[], int]) -> int:
         """Like ``_run``, for a call that returns a file descriptor. Cancellation does not leak it."""
@@ -295,7 +305,7 @@ class _OpenFile:
     async def close(self) -> None:
         descriptor, self._descriptor = self._descriptor, -1
         if descriptor >= 0:
-            await self._disk._run("close", self._path, lambda: _close(descriptor))  # noqa: SLF001
+            await self._disk._release("close", self._path, descriptor)  # noqa: SLF001
 
     def _write(self, offset: int, data: bytes, *, sync: bool) -> None:
         view = memoryview(data)
@@ -356,7 +366,7 @@ class _FileLock:
     async def release(self) -> None:
         descriptor, self._descriptor = self._descriptor, -1
         if descriptor >= 0:
-            await self._disk._run("unlock", self._path, lambda: _close(descriptor))  # noqa: SLF001
+            await self._disk._release("unlock", self._path, descriptor)  # noqa: SLF001
 
 
 def _storage_error(action: str, path: str, error: OSError) -> StorageError:
