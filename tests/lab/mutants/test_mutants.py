@@ -114,6 +114,7 @@ def _found(seeds: int, check: str, seconds: float = 1.0, mutant: str = "E1") -> 
     return SearchResult(mutant, 0, seeds, seconds, seeds - 1, check, "seen", tier="core" if check else "")
 
 
+@pytest.mark.slow
 def test_search_ends_at_its_budget(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(BY_ID, "X1", Mutant("X1", "no bug at all", lambda patch: None))
     for params in (MutantSearch("X1", seconds=0.0), MutantSearch("X1", max_seeds=1)):
@@ -153,6 +154,7 @@ def test_page_has_every_mutant_and_new_results_change_only_their_rows() -> None:
     assert changed == [f"| E1 | {BY_ID['E1'].text} | 1.0 | 999 | core | rule vote_stays |"]
 
 
+@pytest.mark.slow
 def test_failure_is_shrunk_and_timed_separately() -> None:
     found = search(MutantSearch("L9", max_seeds=MAX_SEEDS, shrink_seconds=60.0))
     assert found.check and 0 < found.lines <= 25 and found.shrink_seconds > 0
@@ -173,6 +175,7 @@ def test_one_command_searches_and_writes_the_page_and_the_seed_replays(
     assert f"replay it: raftkv sim replay {found[1]} --mutant L9\n" in output
 
 
+@pytest.mark.slow
 def test_shrinking_is_the_default(capsys):
     assert main(["sim", "mutants", "--only", "L9"]) == 0
     assert " lines after " in capsys.readouterr().out
