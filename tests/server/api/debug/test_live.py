@@ -87,10 +87,12 @@ async def test_sender_and_receiver_describe_a_message_identically(tmp_path: Path
         other = next(member for member in members if member is not leader)
         async with viewing(leader) as sender, viewing(other) as receiver:
             await leader.put()
+            # An earlier message may have been seen by only one of the two streams.
+            carries_put = f"{leader.server.node.status().log.last_index} after "
 
             def appends(frame: Frame, *, leaves: bool) -> Any:
                 messages = [one for one in frame.get("messages", ()) if one[3] == "AppendEntries"]
-                return [one[2:] for one in messages if one[1] is leaves]
+                return [one[2:] for one in messages if one[1] is leaves and carries_put in one[4]]
 
             sent = await sender.until(lambda frame: appends(frame, leaves=True))
             received = await receiver.until(lambda frame: appends(frame, leaves=False))
