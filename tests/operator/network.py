@@ -91,13 +91,21 @@ class NetworkLoop(SimLoop):
         if (host, port) in self._listeners:
             raise OSError(errno.EADDRINUSE, "Address already in use")
 
-    async def create_server(self, protocol_factory, host=None, port=None, *, sock=None, backlog=None):
-        """A unix socket's ``sock`` is its path, which stands for a host without a port."""
+    async def create_server(self, protocol_factory, host=None, port=None, *, sock=None, **_options):
+        """Listen at once. A unix socket's ``sock`` is its path, which stands for a host without a port."""
+
+        async def start_serving():
+            pass
+
         host = sock or host
         self._check_free(host, port)
         self._listeners[host, port] = protocol_factory, copy_context()
         bound = SimpleNamespace(family=socket.AF_INET, getsockname=lambda: (host, port), fileno=lambda: -1)
-        return SimpleNamespace(sockets=[bound], close=lambda: self._listeners.pop((host, port), None))
+        return SimpleNamespace(
+            sockets=[bound],
+            start_serving=start_serving,
+            close=lambda: self._listeners.pop((host, port), None),
+        )
 
     def remove_reader(self, descriptor):
         pass

@@ -120,7 +120,9 @@ def test_a_new_member_gets_the_lowest_free_name_and_the_usual_ports(tmp_path: Pa
 
 
 def test_member_options_are_stored_and_reach_the_command_line(tmp_path: Path) -> None:
-    kind = plan(tmp_path / "c", 1)._replace(chaos=True, core="my.py:Mine", changed=True, temporary="/link")
+    link = tmp_path / "link"
+    link.symlink_to(tmp_path / "c")
+    kind = plan(tmp_path / "c", 1)._replace(chaos=True, core="my.py:Mine", changed=True, temporary=str(link))
     layouts.make_directory(kind)
     layouts.save(kind)
     assert layouts.load(kind.root) == kind
