@@ -94,7 +94,10 @@ class Scenario:
         self._note("excluded", get(place, "/health?exclude=NOSPACE"))
         self._note("put", seen(put(place, b"small", b"")))
         self._note("txn", seen(post(place, "/v3/kv/txn", {"success": [DELETE], "failure": [PUT]})))
-        self._note("deleting txn", seen(post(place, "/v3/kv/txn", {"failure": [DELETE]})))
+        # etcd refuses every txn while its file is above the quota. Whether a compaction makes the file grow
+        # that far depends on the timing of its commits.
+        if when != "compacted":
+            self._note("deleting txn", seen(post(place, "/v3/kv/txn", {"failure": [DELETE]})))
         self._note("range", seen(post(place, "/v3/kv/range", KEY)))
 
     def _alarms(self, request: dict[str, str]) -> Any:
