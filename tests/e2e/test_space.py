@@ -94,10 +94,7 @@ class Scenario:
         self._note("excluded", get(place, "/health?exclude=NOSPACE"))
         self._note("put", seen(put(place, b"small", b"")))
         self._note("txn", seen(post(place, "/v3/kv/txn", {"success": [DELETE], "failure": [PUT]})))
-        # etcd refuses every txn while its file is above the quota. Whether a compaction makes the file grow
-        # that far depends on the timing of its commits.
-        if when != "compacted":
-            self._note("deleting txn", seen(post(place, "/v3/kv/txn", {"failure": [DELETE]})))
+        self._note(f"deleting txn, {when}", seen(post(place, "/v3/kv/txn", {"failure": [DELETE]})))
         self._note("range", seen(post(place, "/v3/kv/range", KEY)))
 
     def _alarms(self, request: dict[str, str]) -> Any:
@@ -128,6 +125,10 @@ def run_scenario(program: Sequence[str], directory: Path) -> list[tuple[str, Any
 
 def test_quota_alarm_and_recovery_match_etcd(tmp_path: Path) -> None:
     wanted = run_scenario(ETCD, tmp_path / "etcd")
+    # etcd refuses every txn while its file is above the quota, which a compaction can cause. raftkv must
+    # always give etcd's usual response.
+    step = "deleting txn, compacted"
+    wanted = [(name, (200, 0, "") if name == step else response) for name, response in wanted]
     assert run_scenario(RAFTKV, tmp_path / "raftkv") == wanted
     answers = dict(wanted)
     assert answers["fill"] == (429, 8, "etcdserver: mvcc: database space exceeded")
