@@ -546,6 +546,12 @@ class Peers:
         """Return a peer's answer to the node's request for its vote in a term, without sending it."""
         return self.dialect.reply(self.campaigns[term][voter], Reply(reply_term or term, ok))
 
+    def send_late_ballots(self, term: int, *, ok: bool) -> None:
+        """Deliver the answers of the peers whose votes the node did not need to win a term."""
+        for peer in self.others:
+            if self.wire.vote_of(peer, term) is None:
+                self.send(self.ballot(term, peer, ok=ok))
+
     async def elect(
         self,
         reach: float = inf,

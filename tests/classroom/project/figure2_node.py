@@ -57,6 +57,8 @@ BUGS = {
     "reply-keeps-vote": (9, "grant vote"),
     "leader-times-out": (10, "heartbeats"),
     "slow-heartbeats": (10, "heartbeats"),
+    "late-refusal-deposes": (10, "heartbeats"),
+    "late-vote-elects-again": (10, "commit"),
     "unconfirmed-reads": (10, "fresh read"),
     "grants-before-saving": (11, "persist vote"),
     "checks-first-entry-only": (8, "conflict"),
@@ -86,6 +88,7 @@ BUGS = {
     "term-not-saved": (11, "persist term"),
     "vote-not-saved": (11, "persist vote"),
     "own-vote-not-saved": (11, "persist vote"),
+    "leads-before-saving": (11, "persist vote"),
     "log-not-saved": (11, "persist log"),
     "leader-log-not-saved": (11, "persist log"),
     "truncation-not-saved": (11, "persist log"),
@@ -233,7 +236,8 @@ class Node:
         self.role, self.leader, self.term = "candidate", None, self.term + 1
         self.vote = None if "no-vote-for-itself" in ON else self.name
         self.votes = [self.name, *(set(self.votes) - {self.name} if "keeps-old-votes" in ON else ())]
-        self.save()
+        if "leads-before-saving" not in ON:
+            self.save()
         self.reset_timer()
         last = self.term if "current-term-as-last" in ON and len(self.log) > 1 else self.log[-1]["term"]
         for peer in self.peers:
@@ -328,6 +332,8 @@ class Node:
         granted = (
             is_current and is_free and self.is_up_to_date((body["last_log_term"], body["last_log_index"]))
         )
+        if body["term"] == self.term and "leads-before-saving" in ON:
+            self.save()
         if granted or (is_current and is_free and "refusal-uses-vote" in ON):
             self.vote = src
             if "grants-before-saving" not in ON:
@@ -346,7 +352,10 @@ class Node:
         is_current = body["term"] == self.term or "counts-stale-votes" in ON
         if self.role == "candidate" and not body["vote_granted"] and "refusal-ends-election" in ON:
             self.role = "follower"
-        if self.role == "candidate" and is_current and (body["vote_granted"] or "counts-refusals" in ON):
+        if self.role == "leader" and is_current and not body["vote_granted"] and "late-refusal-deposes" in ON:
+            self.role = "follower"
+        is_counting = self.role == "candidate" or (self.role == "leader" and "late-vote-elects-again" in ON)
+        if is_counting and is_current and (body["vote_granted"] or "counts-refusals" in ON):
             if src not in self.votes or "counts-duplicate-votes" in ON:
                 self.votes.append(src)
             self.count_votes()
@@ -357,6 +366,8 @@ class Node:
         if "needs-all-votes" in ON and len(self.votes) <= len(self.peers):
             return
         self.reads, self.answered = [], {}
+        if "late-vote-elects-again" in ON:
+            self.waiting.clear()
         print("leader in term", self.term, file=sys.stderr)
         self.role, self.elected = "leader", time.monotonic()
         self.next = dict.fromkeys(self.peers, len(self.log))
@@ -503,7 +514,7 @@ class Node:
                     self.send(waiting[0], in_reply_to=waiting[1]["msg_id"], type="write_ok")
                 elif "answers-last-write-only" in ON and op["type"] == "write" and index < max(indexes):
                     continue
-                elif self.role == "leader":
+                elif self.role == "leader" and (waiting or "late-vote-elects-again" not in ON):
                     self.send(op["client"], in_reply_to=op["msg_id"], **reply)
 
     def execute(self, request):

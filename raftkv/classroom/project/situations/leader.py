@@ -41,6 +41,17 @@ async def _heartbeats(peers: Peers) -> None:
         )
 
 
+@situation(SITUATIONS, Rule.HEARTBEATS)
+async def _late_refusals(peers: Peers) -> None:
+    """n1 is elected by a bare majority. Then the other peers' refusals of their votes arrive."""
+    term = await peers.elect()
+    peers.send_late_ballots(term, ok=False)
+    await peers.settle()
+    if peers.term > term:
+        text = f"{peers.name} gave up its leadership of term {term}, although it had won that election"
+        raise Suspected(Rule.HEARTBEATS, text, check="progress")
+
+
 SITUATIONS += leader_orders.situations()
 
 

@@ -15,7 +15,7 @@ from math import inf
 from typing import NamedTuple
 
 from raftkv.classroom.project.clients import Call, index_of
-from raftkv.classroom.project.dialect import Sent
+from raftkv.classroom.project.dialect import VOTE, Append, Sent
 from raftkv.classroom.project.peers import PATIENCE_SECONDS, SILENT, Interrupted, Peers, Suspected
 from raftkv.classroom.project.rules import Rule
 from raftkv.classroom.project.situations import Situation
@@ -39,6 +39,7 @@ class Move(Enum):
     OLD_ENTRIES = "n2 answers whatever has no entry of n1's term"
     REPEAT = "n2's replies arrive again"
     LATE = "n2's reply from n1's earlier term arrives"
+    VOTES = "the remaining votes for n1 arrive"
 
 
 Order = tuple[Move, ...]
@@ -117,6 +118,7 @@ def situations() -> list[Situation]:
         orders = every_order(moves, length, partial(_is_useful, first=[Move.WRITE]))
         for at in range(0, len(orders), ROUNDS_PER_NODE):
             found.append(_situation(start, orders[at : at + ROUNDS_PER_NODE]))
+        found.append(_situation(start, [(Move.WRITE, Move.VOTES)]))  # on a new node: they arrive only once
 
     rules = Rule.COMMIT_OWN_TERM, Rule.FRESH_READ, Rule.BACK_UP
     moves = [Move.WRITE, Move.READ, Move.OLDEST, Move.NEWEST, Move.OLD_ENTRIES, Move.REPEAT]
@@ -220,6 +222,8 @@ class Round:
             case Move.LATE:
                 for reply in self._delayed:
                     peers.send(reply)
+            case Move.VOTES:
+                peers.send_late_ballots(self._term, ok=True)
         await peers.catch_up(briefly=True)
 
     async def _answer(self, move: Move) -> None:
@@ -256,4 +260,12 @@ class Round:
         if not await peers.wait(lambda: all(call.reply for call in committed), PATIENCE_SECONDS):
             value = next(call.request["value"] for call in committed if not call.reply)
             text = f"{peers.name} committed the write of {value}, but did not answer its client"
-            raise Suspected(Rule.COMMIT, text, check="progress")
+            raise Suspected(Rule.COMMIT, text, self._evidence_of_commit(safe.index), "progress")
+
+    def _evidence_of_commit(self, index: int) -> list[Sent]:
+        """Return this round's writes, the votes, and the first leader_commit that covers an index."""
+        peers = self._peers
+        messages = [one for one in peers.transcript[peers.round_start :] if isinstance(one, Sent)]
+        votes = [one for one in messages if one.body["type"] == VOTE]
+        commits = [one for one in messages if isinstance(one.rpc, Append) and one.rpc.commit >= index]
+        return [*(one for call in self._writes for one in call.messages), *votes, *commits[:1]]

@@ -113,6 +113,16 @@ async def _saved_vote(peers: Peers, variant: str) -> None:
             await peers.vote("n3", Place(term - 1, len(peers.log) + 1), term)
 
 
+@situation(SITUATIONS, Rule.PERSIST_VOTE)
+async def _saved_candidacy(peers: Peers) -> None:
+    """n1 wins an election, and is killed after its first append_entries. Then a rival asks in that term."""
+    term = await peers.elect(SILENT)
+    await peers.restart()
+    # It may campaign at once.
+    with peers.blaming(Rule.PERSIST_VOTE, Rule.ONE_VOTE), suppress(Interrupted):
+        await peers.vote("n5", EMPTY, term)
+
+
 @situation(SITUATIONS, Rule.PERSIST_LOG)
 async def _saved_as_leader(peers: Peers) -> None:
     """n1 commits a write as the leader, with a bare majority, and is killed and started twice."""
