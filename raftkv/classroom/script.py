@@ -106,6 +106,8 @@ class Found(NamedTuple):
     seed: int | None = None
     stage: str = ""
     """The stage that failed, in an exercise that has stages."""
+    state: tuple[int, int] | None = None
+    """The positions of the specification and of its state, if the failure was found in a state."""
 
 
 class CodeLine(str):

@@ -5,6 +5,7 @@ optional, is for whole stages. An exercise is worth one point per ten minutes of
 """
 
 import os
+import re
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from concurrent.futures import ProcessPoolExecutor
@@ -17,6 +18,7 @@ from types import FrameType
 from typing import NamedTuple
 
 from raftkv.classroom.answer import Endless
+from raftkv.classroom.claims import CONTRACT
 from raftkv.classroom.exercise import Lesson, Submission, lessons
 from raftkv.classroom.explain import plainer
 from raftkv.classroom.grading.package import write_copy
@@ -185,10 +187,40 @@ def _run_checks(lesson: Lesson, student: Student, source: str, package: Path, sa
         with Sandbox(package) as sandbox:
             sandbox.begin(lesson.name, name, task)
             fingerprints = sandbox.fingerprints
-            if (found := _guarded(partial(first_failure, check, sandbox, task))) is not None:
-                return Outcome(found, fingerprints)
-            asked.append(_follow_up_questions(lesson, check, task, sandbox))
+            found = _guarded(partial(first_failure, check, sandbox, task))
+            if found is None:
+                asked.append(_follow_up_questions(lesson, check, task, sandbox))
+                continue
+        line = _wrong_line(lesson, name, task, package, found)
+        place = found.failure.place or line or _method_of(check, found, file)
+        return Outcome(found._replace(failure=found.failure._replace(place=place)), fingerprints)
     return Outcome(None, fingerprints, mixed(asked))
+
+
+def _wrong_line(lesson: Lesson, check_name: str, task: Task, package: Path, found: Found) -> str:
+    """Return the line that produced a failure's wrong value, or "".
+
+    This needs a new sandbox, because the first does not know the verdict and has gone on to later cases.
+    """
+    if found.failure.place or found.failure.claim.section == CONTRACT:
+        return ""
+    with Sandbox(package) as sandbox:
+        sandbox.begin(lesson.name, check_name, task._replace(only_queries=True))
+        sandbox.seconds = RUN_SECONDS
+        try:
+            line = sandbox.question(found)
+        except Exception:  # noqa: BLE001 (untrusted input; the verdict stands)
+            return ""
+    is_line = isinstance(line, str) and re.fullmatch(rf"{re.escape(task.file)}:\d{{1,6}} \w{{1,100}}", line)
+    return line if is_line else ""
+
+
+def _method_of(check: ScriptCheck, found: Found, file: str) -> str:
+    """Return the method that was wrong in a state, as ``file.py method``; "" for a script."""
+    if found.state is None:
+        return ""
+    spec = check.specs[found.state[0]]
+    return f"{file} {spec.blames.get(found.failure.claim.name, spec.method)}"
 
 
 def _follow_up_questions(lesson: Lesson, check: ScriptCheck, task: Task, sandbox: Sandbox) -> list[Question]:

@@ -40,6 +40,7 @@ ALLOWED = frozenset(
         "sys._getframe",
         "sys._getframemodulename",  # named tuples use it from Python 3.12 on
         "sys.setprofile",  # the call log traces which line returns
+        "sys.settrace",  # the search for the wrong line traces every line
     )
 )
 """Audit events that are harmless. Any other event terminates the process."""

@@ -17,12 +17,16 @@ from raftkv.lab.rafttest.cluster import parts_of
 
 
 class Task(NamedTuple):
-    """A grading task: the submission's file name and source, the cases, and the seeds of random scripts."""
+    """A grading task: the submission's file name and source, the cases, and the seeds of random scripts.
+
+    With ``only_queries``, the worker runs no states or scripts, and answers queries at once.
+    """
 
     file: str
     source: str
     cases: tuple[Case, ...]
     seeds: tuple[int, ...]
+    only_queries: bool = False
 
 
 def first_failure(check: ScriptCheck, channel: Channel, task: Task, *, judges: bool = True) -> Found | None:
@@ -41,8 +45,8 @@ def first_failure(check: ScriptCheck, channel: Channel, task: Task, *, judges: b
         cores = RemoteCoreFactory(code, frozenset(declared) if check.declares_parts else parts_of(check.own))
     make = partial(check.stage, cores)
     for stage in check.stages:
-        if (failure := _first_mismatch(check, channel, stage, path, judges=judges)) is not None:
-            return Found(failure, stage=stage)
+        if (found := _first_mismatch(check, channel, stage, path, judges=judges)) is not None:
+            return found
         for case in (one for one in task.cases if one.stage == stage):
             if (failure := play(make, case.script, path)) is not None:
                 return Found(check.named(failure, case), stage=stage)
@@ -53,19 +57,17 @@ def first_failure(check: ScriptCheck, channel: Channel, task: Task, *, judges: b
 
 def _first_mismatch(
     check: ScriptCheck, channel: Channel, stage: str, path: Path, *, judges: bool
-) -> Failure | None:
+) -> Found | None:
     for number, spec in enumerate(check.specs):
         if spec.stage != stage:
             continue
-        for state in states_of(spec):
+        for position, state in enumerate(states_of(spec)):
             try:
                 seen = channel.ask("observe", 0, number, state)
             except (Broken, RaftKvError) as error:
-                return failure_in(spec, state, error, path)
+                return Found(failure_in(spec, state, error, path), stage=stage)
             if judges and (failure := judge(spec, state, seen, check.properties)) is not None:
-                return failure._replace(
-                    place=f"{path.name} {spec.blames.get(failure.claim.name, spec.method)}"
-                )
+                return Found(failure, stage=stage, state=(number, position))
     return None
 
 

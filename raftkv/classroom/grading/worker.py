@@ -12,7 +12,8 @@ worker sends one response for each request that a script makes:
 The first response holds the fingerprints of the source, which are computed before any of it runs.
 
 The requests are not sent, because the ``judge`` runs the same scripts and knows them. Explicit queries go
-only to the ``Witness`` of an exercise without cases, and to the call log after all scripts have passed.
+only to the ``Witness`` of an exercise without cases, to the call log after all scripts have passed, and to a
+second worker that looks for the wrong line after a failure.
 
 The grader trusts nothing that this process sends. Its correctness matters only for honest submissions.
 """
@@ -31,7 +32,7 @@ from raftkv.classroom.answer import Answer, described, place_of, run_source
 from raftkv.classroom.card import Card
 from raftkv.classroom.claims import LOADS
 from raftkv.classroom.core_rules import CoreRules
-from raftkv.classroom.grading.call_log import record_calls
+from raftkv.classroom.grading.call_log import CallQuery, record_calls
 from raftkv.classroom.grading.codec import LENGTH_BYTES, framed, unpack
 from raftkv.classroom.grading.remote import (
     CallResult,
@@ -44,7 +45,8 @@ from raftkv.classroom.grading.remote import (
 from raftkv.classroom.grading.sandbox import lock
 from raftkv.classroom.grading.scripts import Task, first_failure
 from raftkv.classroom.grading.similarity import fingerprints
-from raftkv.classroom.script import Broken, Failure, failure_from
+from raftkv.classroom.grading.wrong_line import find_line
+from raftkv.classroom.script import Broken, Failure, Found, failure_from
 from raftkv.classroom.script_check import ScriptCheck
 from raftkv.classroom.spec_check import observe
 from raftkv.raft import Part
@@ -232,6 +234,12 @@ def _serve_queries(pipe: _Pipe, witness: Callable[[Answer], Callable[..., Any]],
         pipe.flush()
 
 
+def _answer_query(check: ScriptCheck, answer: Answer, query: CallQuery | Found) -> Any:
+    if isinstance(query, Found):
+        return find_line(check, answer, query)
+    return record_calls(check, answer, query)
+
+
 def main() -> None:
     """Lock down the process, and then run the scripts or answer queries."""
     pipe = _Pipe()
@@ -250,8 +258,9 @@ def main() -> None:
     pipe.send(framed(("ok", fingerprints(task.source))))
     pipe.flush()
     if isinstance(check, ScriptCheck):
-        first_failure(check, _Dispatcher(pipe, check, Path(task.file)), task, judges=False)
-        pipe.flush()
-        _serve_queries(pipe, lambda loaded: partial(record_calls, check, loaded), task)
+        if not task.only_queries:
+            first_failure(check, _Dispatcher(pipe, check, Path(task.file)), task, judges=False)
+            pipe.flush()
+        _serve_queries(pipe, lambda loaded: partial(_answer_query, check, loaded), task)
     else:
         _serve_queries(pipe, check, task)

@@ -28,6 +28,7 @@ from tests.classroom.hostile import (
 )
 from tests.classroom.make_class import EXERCISES, kind_of, make_class
 from tests.classroom.test_exercises import HERE
+from tests.classroom.test_exercises import check as learn_check
 
 LATE = RIGHT.replace(
     "        free = ", "        if self.current_term > 5:\n            return True\n        free = "
@@ -122,6 +123,29 @@ def answers_to(number: int, kind: str) -> dict[str, str]:
 
 def broken_by(answer: str) -> str:
     return answer.partition("\n")[0].removeprefix("# breaks ")
+
+
+@pytest.mark.parametrize(("number", "name"), [(2, "length_only"), (7, "last_record_lost")])
+def test_a_grade_names_the_same_line_as_learn_check(number, name, tmp_path):
+    """The first answer fails in a state, and the second in a script."""
+    file = f"{lessons()[number].name}.py"
+    (graded,) = grade(hand_in(tmp_path, {"a": answers_to(number, "wrong")[name]}, file), [number], "salt")
+    card = learn_check(number, tmp_path / "a" / file)
+    assert card.line is not None and graded.place == card.place
+
+
+FORGES_THE_LINE = """
+import sys
+sys.modules["raftkv.classroom.grading.worker"].find_line = lambda *arguments: {line}
+"""
+
+
+@pytest.mark.parametrize("line", ["'ex02_vote.py:1 f <b>'", "7", "1 / 0"])
+def test_a_forged_line_changes_nothing_but_the_line(line, tmp_path):
+    answer = answers_to(2, "wrong")["length_only"]
+    answers = {"forged": answer + FORGES_THE_LINE.format(line=line), "honest": answer}
+    forged, honest = grade(hand_in(tmp_path, answers), [2], "salt")
+    assert (forged.points, forged.why, forged.place) == (0, honest.why, "ex02_vote.py log_is_up_to_date")
 
 
 WITHOUT_HOOK = """

@@ -101,6 +101,7 @@ def test_the_workflow_puts_each_failures_report_into_the_summary(tmp_path, long)
     assert "| 0. Read a trace | passed | 2 of 2 |" in summary
     _, wrong, stub = re.split("^## ", summary, flags=re.M)
     assert "Expected: grant_vote returns False" in wrong and "votedFor n" in wrong
+    assert re.search(r"Look\s+at\s+ex02_vote\.py:\d+", wrong)
     assert "is not implemented yet" in stub
 
 

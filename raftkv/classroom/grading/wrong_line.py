@@ -1,0 +1,23 @@
+"""Finds the line of a submission that caused a failure. It runs in the sandbox, after the verdict."""
+
+from functools import partial
+
+from raftkv.classroom.answer import Answer
+from raftkv.classroom.blame import Blame
+from raftkv.classroom.explain import card_of
+from raftkv.classroom.script import Found
+from raftkv.classroom.script_check import ScriptCheck
+from raftkv.classroom.spec_check import observe, states_of
+
+
+def find_line(check: ScriptCheck, answer: Answer, found: Found) -> str:
+    """Repeat the failing case, and return its place, which is ``file.py:12 method`` if a line decided."""
+    code = check.code_of(answer)
+    if found.state is None:
+        stage = partial(check.stage, code)  # the sandbox has no reference solution to compare with
+        return card_of(found.failure, stage, stage, answer.path, origin="").place
+    spec_number, state_number = found.state
+    spec = check.specs[spec_number]
+    with Blame(answer.path, found.failure.field, spec.method) as blame:
+        observe(spec, code, states_of(spec)[state_number])
+    return blame.place
