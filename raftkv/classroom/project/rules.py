@@ -86,7 +86,7 @@ class Rule(Enum):
             "a majority still follows it."
         ),
     )
-    PERSIST_TERM = "Figure 2", "currentTerm is on stable storage before the node replies."
+    PERSIST_TERM = "Figure 2", "currentTerm is on stable storage before the node replies, or acts as leader."
     PERSIST_VOTE = "Figure 2", "votedFor is on stable storage before the node replies, or acts as leader."
     PERSIST_LOG = "Figure 2", "The log is on stable storage before the node replies."
     ELECTION_SAFETY = "§5.2", invariants.one_leader_a_term.text

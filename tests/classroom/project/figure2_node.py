@@ -72,6 +72,7 @@ BUGS = {
     "match-survives-election": (10, "match index"),
     "stale-reply-counts": (10, "match index"),
     "never-backs-up": (10, "back up"),
+    "backs-up-too-far": (10, "back up"),
     "append-reply-term-ignored": (10, "higher term"),
     "leader-stays": (10, "higher term"),
     "replies-by-index": (10, "client reply"),
@@ -88,7 +89,7 @@ BUGS = {
     "term-not-saved": (11, "persist term"),
     "vote-not-saved": (11, "persist vote"),
     "own-vote-not-saved": (11, "persist vote"),
-    "leads-before-saving": (11, "persist vote"),
+    "leads-before-saving": (11, "persist term"),
     "log-not-saved": (11, "persist log"),
     "leader-log-not-saved": (11, "persist log"),
     "truncation-not-saved": (11, "persist log"),
@@ -476,6 +477,9 @@ class Node:
             self.advance_commit()
             if is_news and "small-batches" in ON and self.next[src] < len(self.log):
                 self.replicate([src])
+        elif "backs-up-too-far" in ON:
+            self.next[src] = max(0, self.next[src] - 1)
+            self.replicate([src])
         elif request["prev_log_index"] == self.next[src] - 1 > self.match[src] and "never-backs-up" not in ON:
             self.next[src] -= 1
             self.replicate([src])

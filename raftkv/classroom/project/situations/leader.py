@@ -106,17 +106,18 @@ async def _read_when_cut_off(peers: Peers) -> None:
     if await peers.wait(lambda: peers.term > term, timeout):
         return
     call = peers.call({"type": "read", "key": peers.program.writes.new_key()})
+    replies = [peers.handle(request) for request in old]
     with suppress(Interrupted):
         await peers.catch_up()
-        for request in old:
-            peers.answer(request)
+        for reply in replies:
+            peers.send(reply)
         await peers.settle()
     if call.is_served:
         text = (
-            f"{peers.name} answered a read, but no peer had answered any request of the last {timeout:.1f} s"
+            f"{peers.name} answered a read, but the peers had answered only requests that it sent over "
+            f"{timeout:.1f} s before that read; another leader could be elected by now"
         )
-        peers.note(f"{peers.name} sent these requests over {timeout:.1f} s before it got the read")
-        raise Broken(Rule.FRESH_READ, f"{text}; another leader could be elected by now", old + call.messages)
+        raise Broken(Rule.FRESH_READ, text, [*old, *replies, *call.messages])
 
 
 @situation(SITUATIONS, Rule.APPLY)

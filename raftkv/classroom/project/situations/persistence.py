@@ -113,13 +113,15 @@ async def _saved_vote(peers: Peers, variant: str) -> None:
             await peers.vote("n3", Place(term - 1, len(peers.log) + 1), term)
 
 
-@situation(SITUATIONS, Rule.PERSIST_VOTE)
+@situation(SITUATIONS, Rule.PERSIST_TERM)
 async def _saved_candidacy(peers: Peers) -> None:
-    """n1 wins an election, and is killed after its first append_entries. Then a rival asks in that term."""
+    """n1 wins an election, and is killed after its first append_entries. Then delayed requests arrive."""
+    earlier = await peers.load(())
     term = await peers.elect(SILENT)
     await peers.restart()
     # It may campaign at once.
     with peers.blaming(Rule.PERSIST_VOTE, Rule.ONE_VOTE), suppress(Interrupted):
+        await peers.append("n2", earlier, ())  # the reply shows its term
         await peers.vote("n5", EMPTY, term)
 
 

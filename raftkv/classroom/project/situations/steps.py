@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from raftkv.classroom.project.dialect import (
+    Append,
     Log,
     Reply,
     end_of,
@@ -100,4 +101,6 @@ async def replicated(peers: Peers, followers: Sequence[str]) -> None:
         messages = peers.exchanged_with(peer)
         has_refused = any(isinstance(one.rpc, Reply) and not one.rpc.ok for one in messages)
         text = f"{error}: it has [{terms(peers.log)}], and {peer} still has [{terms(peers.logs[peer])}]"
+        if any(isinstance(one.rpc, Append) and one.rpc.previous.index < 0 for one in messages):
+            text += f". Its nextIndex for {peer} fell below the first index, perhaps after a repeated refusal"
         raise Broken(Rule.BACK_UP if has_refused else Rule.REPLICATE, text, messages, "progress") from None
