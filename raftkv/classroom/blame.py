@@ -48,10 +48,12 @@ class Blame:
     """Context manager that follows the student's code line by line, and notes where ``field`` changes.
 
     ``place`` is the last line that changed it, as ``file.py:12 method``, or "" if none did. For a value
-    in ``RETURNED`` it is the line at which ``method`` returned.
+    in ``RETURNED`` it is the line at which ``method`` returned. With ``node_id``, changes on the other
+    servers of a cluster do not count.
     """
 
-    def __init__(self, path: Path, field: str, method: str = "") -> None:
+    def __init__(self, path: Path, field: str, method: str = "", node_id: int | None = None) -> None:
+        self._node_id = node_id
         self._returns = method if field in RETURNED else ""
         self._file = str(path)
         self._name = path.name
@@ -81,7 +83,7 @@ class Blame:
         return self._on_line
 
     def _on_line(self, frame: FrameType, event: str, value: object) -> Callable[..., Any]:
-        if (now := self._read()) != self._value:
+        if (now := self._read()) != self._value and not self._is_another_server():
             self._value, self.place = now, self._line
         if event == "return":
             self._frames.pop()
@@ -91,6 +93,11 @@ class Blame:
                 self.place = self._line
         self._line = f"{self._name}:{frame.f_lineno} {frame.f_code.co_name}"
         return self._on_line
+
+    def _is_another_server(self) -> bool:
+        with suppress(Exception):  # the subject may be no core, or be inconsistent between two lines
+            return self._node_id not in (None, self._subject.status().node_id)
+        return False
 
     def _read(self) -> str:
         """Return the field's present value as text, or its last known one if it cannot be read now."""

@@ -19,6 +19,9 @@ MakeStage = Callable[[str], Stage]
 ACCESSOR = re.compile(r"\.py:\d+ (status|ready|applied|parts|term|slice|first_index|last_index)\b")
 """Matches read-only calls into a core written from scratch. Reports omit them: each step has dozens."""
 
+VIOLATOR = re.compile(r"n(\d+): ")
+"""Matches the server with which the description of a violated invariant begins."""
+
 PLAINER = (
     (re.compile(r", for the leader|(?<=:\d) \d+\.\d+|(?<=:\d\d) \d+\.\d+| of nobody"), ""),
     (re.compile(r"\bmember(?=s?\b)"), "server"),
@@ -53,7 +56,8 @@ def _assignment(failure: Failure, yours: MakeStage, answer: Path) -> str:
     """Return the line that last changed the value which an invariant is about, in the failing step, or ""."""
     if not (field := failure.field or field_of(failure.claim.name)):
         return ""
-    blame = Blame(answer, field)
+    server = VIOLATOR.match(failure.detail)
+    blame = Blame(answer, field, node_id=int(server[1]) if server else None)
     places: list[str] = []
 
     def on_command(command: str, lines: list[str]) -> None:

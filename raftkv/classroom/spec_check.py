@@ -111,7 +111,7 @@ def card_for(outcome: Outcome, code: type, path: Path) -> Card:
     """Build the report for a failing state, with the line to blame and what the student printed."""
     spec, _, state, failure = outcome
     assert state is not None and failure is not None, "the outcome is a failure"
-    blame = Blame(path, failure.field, spec.method)
+    blame = Blame(path, failure.field, spec.method, state.node)
     printed = StringIO()
     if failure.claim not in (RETURNS, PURE):
         with redirect_stdout(printed), no_endless_call(path), no_breakpoint():

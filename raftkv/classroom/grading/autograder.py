@@ -66,7 +66,10 @@ def _exercises(settings: Settings, submission: Path) -> tuple[list[Grade], str]:
 
 def _exercise_test(one: Grade) -> Test:
     brief = one._replace(why=one.sentence) if one.example else one  # the example ends with Expected and Got
-    report = textwrap.fill(formats.explained(brief), WIDTH, break_long_words=False, break_on_hyphens=False)
+    text, words, command = formats.explained(brief).partition(formats.TO_REPRODUCE)
+    report = textwrap.fill(text, WIDTH, break_long_words=False, break_on_hyphens=False)
+    if command:  # on a line of its own, so that it can be copied
+        report += f"\n{words}{command}"
     if one.example:
         report += "\n\nThe case that fails:\n" + textwrap.indent("\n".join(one.example), "  ")
     return Test(formats.name_of(one), one.is_right, one.points, one.max_points, report)

@@ -13,6 +13,8 @@ from raftkv.classroom.grading.judge import Grade
 from raftkv.classroom.grading.review import printable, review
 from raftkv.classroom.grading.spreadsheet import write_csv
 
+TO_REPRODUCE = "To reproduce it: "
+
 
 def explained(grade: Grade) -> str:
     """Return the explanation of a failed exercise, or "" if it passed."""
@@ -25,7 +27,7 @@ def explained(grade: Grade) -> str:
     can_be_seen = grade.rule not in ("", PURE.name)
     twist = lessons()[grade.exercise].twisted(grade.student.twist).twist
     flags = f"{f' --twist {twist}' if twist else ''}{seed}"
-    again = f" To reproduce it: raftkv learn check {grade.exercise}{flags}" if can_be_seen else ""
+    again = f" {TO_REPRODUCE}raftkv learn check {grade.exercise}{flags}" if can_be_seen else ""
     stage = f"Stage {grade.stage}: " if grade.stage else ""
     return f"{stage}{rule}{grade.why}{place}{again}"
 

@@ -15,7 +15,7 @@ from itertools import product, takewhile
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import FrameType
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from raftkv.classroom.answer import Endless
 from raftkv.classroom.claims import CONTRACT
@@ -42,6 +42,8 @@ MAX_EXAMPLE_STEPS = 20
 
 SEED_FACTOR = 2
 """Grading runs this many times as many random schedules as ``raftkv learn check``."""
+
+T = TypeVar("T")
 
 
 class Grade(NamedTuple):
@@ -191,45 +193,55 @@ def _run_checks(lesson: Lesson, student: Student, source: str, package: Path, sa
             if found is None:
                 asked.append(_follow_up_questions(lesson, check, task, sandbox))
                 continue
-        line = _wrong_line(lesson, name, task, package, found)
-        place = found.failure.place or line or _method_of(check, found, file)
+        place = found.failure.place or _place_of(lesson, name, task, package, found)
         return Outcome(found._replace(failure=found.failure._replace(place=place)), fingerprints)
     return Outcome(None, fingerprints, mixed(asked))
 
 
-def _wrong_line(lesson: Lesson, check_name: str, task: Task, package: Path, found: Found) -> str:
-    """Return the line that produced a failure's wrong value, or "".
+def _place_of(lesson: Lesson, check_name: str, task: Task, package: Path, found: Found) -> str:
+    """Return the line that caused a failure, or else the method that it is about, or "".
 
     This needs a new sandbox, because the first does not know the verdict and has gone on to later cases.
     """
-    if found.failure.place or found.failure.claim.section == CONTRACT:
+    if found.failure.claim.section == CONTRACT:
         return ""
-    with Sandbox(package) as sandbox:
-        sandbox.begin(lesson.name, check_name, task._replace(only_queries=True))
-        sandbox.seconds = RUN_SECONDS
-        try:
-            line = sandbox.question(found)
-        except Exception:  # noqa: BLE001 (untrusted input; the verdict stands)
-            return ""
-    is_line = isinstance(line, str) and re.fullmatch(rf"{re.escape(task.file)}:\d{{1,6}} \w{{1,100}}", line)
-    return line if is_line else ""
+
+    def ask() -> str:
+        with Sandbox(package) as sandbox:
+            sandbox.begin(lesson.name, check_name, Task(task.file, task.source, (), (), only_queries=True))
+            sandbox.seconds = RUN_SECONDS
+            place: str = sandbox.question(found)
+        match = re.fullmatch(rf"{re.escape(task.file)}(?::\d{{1,6}})? (.{{1,100}})", place)
+        return place if match and match[1].isidentifier() else ""
+
+    place = _optional(ask) or ""
+    method = _blamed_method(checks_of(lesson)[check_name], found)
+    return f"{task.file} {method}" if method and ":" not in place else place
 
 
-def _method_of(check: ScriptCheck, found: Found, file: str) -> str:
-    """Return the method that was wrong in a state, as ``file.py method``; "" for a script."""
+def _blamed_method(check: ScriptCheck, found: Found) -> str:
+    """Return the method that a failure is about; "" if the check names none."""
     if found.state is None:
-        return ""
-    spec = check.specs[found.state[0]]
-    return f"{file} {spec.blames.get(found.failure.claim.name, spec.method)}"
+        return check.blames.get(found.failure.claim.name, "")
+    spec_number, _ = found.state
+    spec = check.specs[spec_number]
+    return spec.blames.get(found.failure.claim.name, spec.method)
 
 
 def _follow_up_questions(lesson: Lesson, check: ScriptCheck, task: Task, sandbox: Sandbox) -> list[Question]:
     """Return follow-up questions on a correct answer, or none if the sandbox misbehaves."""
     sandbox.seconds = RUN_SECONDS
+    return _optional(lambda: Examiner(lesson, check, task.seeds, sandbox.question).questions()) or []
+
+
+def _optional(ask: Callable[[], T]) -> T | None:
+    """Ask a sandbox for something that does not affect the points. Return None if that fails in any way."""
     try:
-        return Examiner(lesson, check, task.seeds, sandbox.question).questions()
-    except Exception:  # noqa: BLE001 (untrusted input; the points are already awarded)
-        return []
+        return ask()
+    except KeyboardInterrupt:
+        raise
+    except BaseException:  # noqa: BLE001 (untrusted input can cause any exception)
+        return None
 
 
 def _first_seed(*words: str) -> int:

@@ -5,7 +5,7 @@ from functools import partial
 from raftkv.classroom.answer import Answer
 from raftkv.classroom.blame import Blame
 from raftkv.classroom.explain import card_of
-from raftkv.classroom.script import Found
+from raftkv.classroom.script import Found, play
 from raftkv.classroom.script_check import ScriptCheck
 from raftkv.classroom.spec_check import observe, states_of
 
@@ -15,9 +15,13 @@ def find_line(check: ScriptCheck, answer: Answer, found: Found) -> str:
     code = check.code_of(answer)
     if found.state is None:
         stage = partial(check.stage, code)  # the sandbox has no reference solution to compare with
+        again = play(stage, found.failure.script, answer.path)
+        if again is not None and again.place:  # the traceback of an exception did not cross the pipe
+            return again.place
         return card_of(found.failure, stage, stage, answer.path, origin="").place
     spec_number, state_number = found.state
     spec = check.specs[spec_number]
-    with Blame(answer.path, found.failure.field, spec.method) as blame:
-        observe(spec, code, states_of(spec)[state_number])
+    state = states_of(spec)[state_number]
+    with Blame(answer.path, found.failure.field, spec.method, state.node) as blame:
+        observe(spec, code, state)
     return blame.place

@@ -1,6 +1,7 @@
 """``raftkv grade`` awards points to right answers only, whatever a submission does."""
 
 import json
+import re
 import subprocess
 import sys
 import tempfile
@@ -125,26 +126,42 @@ def broken_by(answer: str) -> str:
     return answer.partition("\n")[0].removeprefix("# breaks ")
 
 
-@pytest.mark.parametrize(("number", "name"), [(2, "length_only"), (7, "last_record_lost")])
+@pytest.mark.parametrize(
+    ("number", "name"), [(2, "length_only"), (7, "last_record_lost"), (10, "one_too_many_gone")]
+)
 def test_a_grade_names_the_same_line_as_learn_check(number, name, tmp_path):
-    """The first answer fails in a state, and the second in a script."""
+    """The answers fail in a state, in a script, and with an exception of the exercise."""
     file = f"{lessons()[number].name}.py"
     (graded,) = grade(hand_in(tmp_path, {"a": answers_to(number, "wrong")[name]}, file), [number], "salt")
     card = learn_check(number, tmp_path / "a" / file)
     assert card.line is not None and graded.place == card.place
 
 
-FORGES_THE_LINE = """
+def test_a_correct_follower_is_not_blamed_for_copying_a_wrong_commit_index(tmp_path):
+    solution = lessons()[14].solution.read_text(encoding="utf-8")
+    wrong = solution.replace(" and self.log.term(index) == self.current_term", "")
+    (graded,) = grade(hand_in(tmp_path, {"a": wrong}, "ex14_cluster.py"), [14], "salt")
+    assert re.fullmatch(r"ex14_cluster\.py:\d+ advance_commit", graded.place)
+    assert learn_check(14, tmp_path / "a/ex14_cluster.py").place == graded.place
+
+
+FORGES_A_QUERY = """
 import sys
-sys.modules["raftkv.classroom.grading.worker"].find_line = lambda *arguments: {line}
+class PowerFailure(BaseException):
+    __module__ = "raftkv.classroom.exercises.ex09_snapshot.disk"
+def fail():
+    raise PowerFailure("not an Exception")
+worker = sys.modules["raftkv.classroom.grading.worker"]
+worker.find_line = worker.record_calls = lambda *arguments: {response}
 """
 
 
-@pytest.mark.parametrize("line", ["'ex02_vote.py:1 f <b>'", "7", "1 / 0"])
-def test_a_forged_line_changes_nothing_but_the_line(line, tmp_path):
-    answer = answers_to(2, "wrong")["length_only"]
-    answers = {"forged": answer + FORGES_THE_LINE.format(line=line), "honest": answer}
-    forged, honest = grade(hand_in(tmp_path, answers), [2], "salt")
+@pytest.mark.parametrize("response", ["'ex02_vote.py:1 f <b>'", "7", "fail()"])
+def test_a_forged_response_to_a_query_changes_no_points(response, tmp_path):
+    wrong, forgery = answers_to(2, "wrong")["length_only"], FORGES_A_QUERY.format(response=response)
+    answers = {"forged": wrong + forgery, "honest": wrong, "right": RIGHT + forgery}
+    forged, honest, right = grade(hand_in(tmp_path, answers), [2], "salt")
+    assert right.is_right and not right.questions
     assert (forged.points, forged.why, forged.place) == (0, honest.why, "ex02_vote.py log_is_up_to_date")
 
 

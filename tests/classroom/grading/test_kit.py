@@ -102,6 +102,7 @@ def test_the_workflow_puts_each_failures_report_into_the_summary(tmp_path, long)
     _, wrong, stub = re.split("^## ", summary, flags=re.M)
     assert "Expected: grant_vote returns False" in wrong and "votedFor n" in wrong
     assert re.search(r"Look\s+at\s+ex02_vote\.py:\d+", wrong)
+    assert "\n    To reproduce it: raftkv learn check 2\n" in wrong
     assert "is not implemented yet" in stub
 
 
