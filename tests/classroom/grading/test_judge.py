@@ -11,6 +11,7 @@ from xml.etree import ElementTree
 import pytest
 
 from raftkv.classroom.exercise import lessons
+from raftkv.classroom.exercises.ex09_snapshot.disk import PowerFailure
 from raftkv.classroom.grading.formats import FORMATS, explained
 from raftkv.classroom.grading.judge import Grade, can_be_graded, grade
 from raftkv.classroom.grading.package import asked_for, without, write_copy
@@ -148,7 +149,7 @@ def test_a_correct_follower_is_not_blamed_for_copying_a_wrong_commit_index(tmp_p
 FORGES_A_QUERY = """
 import sys
 class PowerFailure(BaseException):
-    __module__ = "raftkv.classroom.exercises.ex09_snapshot.disk"
+    __module__ = "{module}"
 def fail():
     raise PowerFailure("not an Exception")
 worker = sys.modules["raftkv.classroom.grading.worker"]
@@ -158,7 +159,8 @@ worker.find_line = worker.record_calls = lambda *arguments: {response}
 
 @pytest.mark.parametrize("response", ["'ex02_vote.py:1 f <b>'", "7", "fail()"])
 def test_a_forged_response_to_a_query_changes_no_points(response, tmp_path):
-    wrong, forgery = answers_to(2, "wrong")["length_only"], FORGES_A_QUERY.format(response=response)
+    wrong = answers_to(2, "wrong")["length_only"]
+    forgery = FORGES_A_QUERY.format(module=PowerFailure.__module__, response=response)
     answers = {"forged": wrong + forgery, "honest": wrong, "right": RIGHT + forgery}
     forged, honest, right = grade(hand_in(tmp_path, answers), [2], "salt")
     assert right.is_right and not right.questions
