@@ -89,9 +89,11 @@ async def discover_ids(config: Config, tls: Tls = None) -> JoinIds:
     """
     others = {name: urls for name, urls in config.initial_cluster.items() if name != config.name}
     urls = [url for peer_urls in others.values() for url in peer_urls]
-    responses = [
-        response for response in await _query_peers(urls, tls) if response.members and response.cluster_id
-    ]
+    responses = {
+        url: response
+        for url, response in zip(urls, await _query_peers(urls, tls), strict=True)
+        if response.members and response.cluster_id
+    }
     if not responses:
         where = ", ".join(urls) or "none, --initial-cluster names no other member"
         raise ConfigError(
@@ -99,14 +101,20 @@ async def discover_ids(config: Config, tls: Tls = None) -> JoinIds:
             f"Start this member while the cluster runs, and give --initial-cluster the peer URLs that raftkv "
             f"member list shows. Only the founders of a new cluster use --initial-cluster-state new"
         )
-    level = max(response.level for response in responses)
+    if len({response.cluster_id for response in responses.values()}) > 1:
+        found = ", ".join(f"{url} to {response.cluster_id:x}" for url, response in responses.items())
+        raise ConfigError(
+            f"--initial-cluster-state existing: the other members belong to different clusters: {found}. "
+            f"Stop those that were wiped or are left from an earlier cluster, and start this member again"
+        )
+    level = max(response.level for response in responses.values())
     if level > SUPPORTED_LEVEL:
         raise ConfigError(
             f"the cluster is at level {level}, "
             f"and this version of raftkv understands levels up to {SUPPORTED_LEVEL}: "
             f"start this member with the version of the others"
         )
-    ids = [_ids_in(response, config) for response in responses]
+    ids = [_ids_in(response, config) for response in responses.values()]
     if len(set(ids)) > 1:
         raise ConfigError(
             "--initial-cluster-state existing: the members do not agree on this member's id; if it was "

@@ -86,6 +86,15 @@ async def test_disagreeing_members_are_an_error(peers: tuple[Peer, Peer]) -> Non
         await discover_ids(config(*peers))
 
 
+async def test_members_of_different_clusters_are_named(peers):
+    """A wiped founder of a restored cluster lists only the founders, which says nothing about the flags."""
+    peers[1].cluster, peers[1].members = "def", peers[1].members[:2]
+    with pytest.raises(
+        ConfigError, match=f"different clusters: {peers[0].url} to abc, {peers[1].url} to def"
+    ):
+        await discover_ids(config(*peers))
+
+
 async def test_different_member_count_or_urls_are_rejected(peers: tuple[Peer, Peer]) -> None:
     with pytest.raises(ConfigError, match="names 2 members, and the cluster has 3"):
         await discover_ids(config(peers[0]))
