@@ -16,11 +16,13 @@ from pathlib import Path
 from raftkv.errors import DataDirMismatch
 from raftkv.server.datadir.bootstrap import NewCluster
 from raftkv.server.datadir.layout import (
+    BESIDE_ETCD,
     IMPORT_RECORD,
     IMPORTED,
     MEMBER,
     OLD_MEMBER_PREFIX,
     DataDir,
+    etcd_segments,
     has_segments,
 )
 from raftkv.server.datadir.ownership import ImportRecord, WalIdentity, read_record
@@ -39,8 +41,9 @@ class EtcdFiles:
         self.imported = DataDir(f"{path}/{IMPORTED}")
         self._database = Path(path, MEMBER, "snap", "db")
         self._wal = Path(path, MEMBER, "wal")
-        if not _has_etcd_segments(self._wal):  # without the flag, the link to raftkv's WAL leads to etcd's
-            self._wal = Path(wal_dir) if wal_dir else Path(self.imported.wal).resolve().parent
+        self._wal_dir = Path(wal_dir) if wal_dir else self._linked_wal_dir()
+        if not _has_etcd_segments(self._wal):
+            self._wal = self._wal_dir
 
     @property
     def record_paths(self) -> tuple[str, str]:
@@ -103,6 +106,11 @@ class EtcdFiles:
             )
         return None if found == of_import else found
 
+    def _linked_wal_dir(self) -> Path:
+        """Return the ``--wal-dir`` of an earlier start, to which the link to raftkv's WAL leads."""
+        own = Path(self.imported.wal).resolve()
+        return own.parent if own.name == BESIDE_ETCD else own
+
     def _is_rewritten(self, beside_database: ImportRecord | None, found: ImportRecord) -> bool:
         """Return whether the database was written again, and not just copied along with its record."""
         if beside_database is None:
@@ -125,10 +133,11 @@ class EtcdFiles:
     @property
     def _keep_import(self) -> str:
         """The advice for keeping the import. It must name only etcd's files."""
-        if not _has_etcd_segments(self._wal):  # --wal-dir may then hold raftkv's own WAL
-            return f"To keep raftkv's data, delete {self._database.parent}"
-        wal = self._wal if self._wal == Path(self.path, MEMBER, "wal") else f"{self._wal}/*.wal"
-        return f"To keep raftkv's data, delete {wal} and {self._database.parent}"
+        inside = Path(self.path, MEMBER, "wal")
+        paths = [str(inside)] if _has_etcd_segments(inside) else []
+        if self._wal_dir.resolve() != inside.resolve():
+            paths += etcd_segments(self._wal_dir)
+        return f"To keep raftkv's data, delete {' and '.join([*paths, str(self._database.parent)])}"
 
     def _load(self) -> Machine:
         name = str(self._database)

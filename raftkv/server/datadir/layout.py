@@ -181,12 +181,7 @@ class DataDir:
     @staticmethod
     def holds_etcd(path: str, wal: str = "") -> bool:
         """Return whether etcd wrote the data directory ``path``, or the WAL's directory ``wal``."""
-        segments = _names(wal or f"{path}/{MEMBER}/wal")
-        return "db" in _names(f"{path}/{MEMBER}/snap") or any(map(_ETCD_SEGMENT.fullmatch, segments))
-
-    def etcd_segments(self) -> list[str]:
-        """Return the paths of etcd's segments in ``member/wal``."""
-        return [f"{self.wal}/{name}" for name in _names(self.wal) if _ETCD_SEGMENT.fullmatch(name)]
+        return "db" in _names(f"{path}/{MEMBER}/snap") or bool(etcd_segments(wal or f"{path}/{MEMBER}/wal"))
 
     def check_not_restored_over(self) -> None:
         """Raise DataDirMismatch if etcdutl's files were copied over this member. A start would ignore them.
@@ -195,7 +190,7 @@ class DataDir:
         """
         paths = [f"{self.snap}/{name}" for name in _names(self.snap) if name.endswith(SUFFIX)]
         if "db" in _names(self.snap) and (snapshots := list(filter(_is_etcd_snapshot, paths))):
-            etcds_files = " ".join([f"{self.snap}/db", *snapshots, *self.etcd_segments()])
+            etcds_files = " ".join([f"{self.snap}/db", *snapshots, *etcd_segments(self.wal)])
             raise DataDirMismatch(
                 f"{self.path} holds a raftkv member, and also files that etcdutl has restored. Nothing was "
                 f"changed. To serve the restore, put it into an empty data directory. To keep raftkv's data, "
@@ -206,7 +201,7 @@ class DataDir:
         """Raise DataDirMismatch if etcd wrote the directory."""
         if self.holds_etcd(self.path):
             if_restored = (
-                "" if self.etcd_segments() else ". If etcdutl restored it with --wal-dir, give that too"
+                "" if etcd_segments(self.wal) else ". If etcdutl restored it with --wal-dir, give that too"
             )
             raise DataDirMismatch(
                 f"{self.path} holds etcd's data, which raftkv cannot open; it was left untouched. Back it up "
@@ -278,6 +273,11 @@ def foreign_wal_entry(wal: str) -> str:
 def has_segments(wal: str | Path) -> bool:
     """Return whether a directory holds a WAL."""
     return any(parse_segment_name(name) is not None for name in _names(str(wal)))
+
+
+def etcd_segments(wal: str | Path) -> list[str]:
+    """Return the paths of etcd's segments in a directory, which may also hold raftkv's."""
+    return [f"{wal}/{name}" for name in _names(str(wal)) if _ETCD_SEGMENT.fullmatch(name)]
 
 
 def _names(directory: str) -> list[str]:

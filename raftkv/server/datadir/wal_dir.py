@@ -42,6 +42,8 @@ def wal_dir_of_import(path: str, wal_dir: str) -> str:
     """Return the directory for the WAL of an import, or "" for the usual one. ``wal_dir`` may have etcd's."""
     if not wal_dir or Path(wal_dir).resolve() == Path(path, MEMBER, "wal").resolve():
         return ""
+    if resolved(wal_dir) == resolved(f"{path}/{IMPORTED}/{MEMBER}/wal"):  # whatever was copied into it since
+        return wal_dir
     beside = Path(wal_dir, BESIDE_ETCD)
     return str(beside) if beside.is_dir() or DataDir.holds_etcd(wal_dir, wal_dir) else wal_dir
 
