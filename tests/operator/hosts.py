@@ -9,7 +9,9 @@ import sys
 import time
 from concurrent.futures import Future
 from contextlib import suppress
+from functools import partial
 from importlib import import_module
+from itertools import count
 
 import aiohttp
 
@@ -22,6 +24,13 @@ SEGMENT_BYTES = 32 << 10
 HEARTBEAT_SECONDS, ELECTION_SECONDS = 0.5, 2.5
 """Long, because the cost of a simulated second is its heartbeats."""
 
+MOVES = {
+    "mv": shutil.move,
+    "cp-r": partial(shutil.copytree, symlinks=True, copy_function=shutil.copy),
+    "cp-rL": partial(shutil.copytree, copy_function=shutil.copy),
+}
+"""Commands that take a stopped member's files to another place. Copies get new modification times."""
+
 
 class Version:
     """The modules of one version of raftkv, by their paths below the package."""
@@ -29,7 +38,7 @@ class Version:
     def __init__(self, package):
         self.package = package
         self.has_wal_dir = package != "raftkv_0_2_0"
-        """Whether it has ``--wal-dir`` and imports. The operator makes mistakes only with such a version."""
+        """Whether it has ``--wal-dir`` and imports."""
 
     def __call__(self, module):
         return import_module(f"{self.package}.{module}")
@@ -91,8 +100,8 @@ def new_loop(patch, versions):
 class Host:
     """One machine, whose files are below ``home``.
 
-    ``refusal`` is the message with which its last process stopped by itself, or "". ``was_excluded`` means
-    that the cluster refused or removed that process.
+    ``refusal`` is the message with which its last process stopped by itself, or "". ``exclusion`` is
+    "refused" or "removed" if the cluster has ended that process, and otherwise "".
     """
 
     def __init__(self, name, loop, root, version):
@@ -100,9 +109,9 @@ class Host:
         self.path, self.wal_dir = self.home / "data", None
         self.version = version
         self.flags = {}
-        self.refusal, self.was_excluded = "", False
+        self.refusal = self.exclusion = ""
         self.log = io.StringIO()
-        self._loop = loop
+        self._loop, self._moves = loop, count(1)
         self._process = self._task = self._server = None
 
     def __repr__(self):
@@ -114,7 +123,7 @@ class Host:
 
     @property
     def has_exited_by_itself(self):
-        return not self.is_running and bool(self.refusal or self.was_excluded)
+        return not self.is_running and bool(self.refusal or self.exclusion)
 
     @property
     def member_directory(self):
@@ -124,7 +133,14 @@ class Host:
 
     @property
     def wal(self):
-        return (self.member_directory / "wal").resolve()
+        """The directory with the segments. After ``move_files``, the link to it is out of date."""
+        if not self.wal_dir or not self.wal_dir.exists():
+            return self.member_directory / "wal"
+        return self.wal_dir / "raftkv" if (self.wal_dir / "raftkv").exists() else self.wal_dir
+
+    @property
+    def snapshots(self):
+        return {path.name for path in self.member_directory.glob("snap/*.snap")}
 
     @property
     def node(self):
@@ -152,7 +168,7 @@ class Host:
     def start(self, **flags):
         """Start the process, and return once it has a node or was refused."""
         self.refusal, self._server, self._process = "", None, Incarnation(self.name)
-        self.was_excluded = False
+        self.exclusion = ""
         built = self._loop.create_future()
         self._task = self._loop.spawn(self._process, self._serve(self.config(**flags), built), self.name)
         self._loop.run_until_complete(built)
@@ -166,9 +182,9 @@ class Host:
                 built.set_result(None)
             await self._server.run()
         except* errors.MemberRemoved:
-            self.was_excluded = True
+            self.exclusion = "removed"
         except* errors.RaftKvError as group:
-            self.was_excluded = group.subgroup(errors.MemberRefused) is not None
+            self.exclusion = "refused" if group.subgroup(errors.MemberRefused) else ""
             self.refusal = "; ".join(map(str, main.leaves(group)))
 
     def check_for_bugs(self):
@@ -190,19 +206,29 @@ class Host:
             self.stop()
             shutil.rmtree(self.home)
             copy.rename(self.home)
-            self.refusal, self.was_excluded = "", False
+            self.refusal = self.exclusion = ""
 
     def erase(self):
         shutil.rmtree(self.home, ignore_errors=True)
-        self.was_excluded = False
+        self.exclusion = ""
 
     def bring_wal_home(self):
         """Move the WAL back into the data directory by hand, and drop ``--wal-dir``."""
         link = self.member_directory / "wal"
         if link.is_symlink():
             link.unlink()
+            self.wal.rename(link)
+            shutil.rmtree(self.wal_dir, ignore_errors=True)
+        elif self.wal_dir and self.wal_dir.exists() and not link.exists():  # etcd's, before its import
             self.wal_dir.rename(link)
         self.wal_dir = None
+
+    def move_files(self, command):
+        """Take all files to a new place with one of ``MOVES``, delete the old ones, and correct the flags."""
+        old, self.home = self.home, self.home.with_name(f"{self.name}-{next(self._moves)}")
+        MOVES[command](old, self.home)
+        shutil.rmtree(old, ignore_errors=True)
+        self.path, self.wal_dir = self.home / "data", self.wal_dir and self.home / "wal"
 
     def call(self, request, seconds):
         """Await ``request(node)`` in the process. Return its result; None after an error or a timeout."""
@@ -247,10 +273,30 @@ class Host:
         shutil.rmtree(copy)
 
     def restore(self, path, tool):
-        """Run ``TOOL snapshot restore`` with this host's flags."""
-        if tool == "etcdutl":
-            etcdutl.restore_backup(path, self.config(), self.path / "member")
+        """Run ``TOOL snapshot restore`` with this host's flags. "etcdutl-wal-dir" also gets ``--wal-dir``."""
+        if tool != "raftkv":
+            self.put_restore(path, tool, replaces=True)
             return
         backup = self.version("server.backup")
         machine, described = backup.open_backup(path)
         self._loop.run_until_complete(backup.restore(machine, self.config(), described.digest))
+
+    def put_restore(self, path, tool, *, replaces):
+        """Copy etcdutl's output into the directories, and return True.
+
+        With ``replaces``, etcd's earlier files are deleted first. Return False, and do nothing, if files of
+        raftkv would be deleted or overwritten: no program can undo that.
+        """
+        output, member = self.home.with_suffix(".restored"), self.path / "member"
+        etcdutl.restore_backup(path, self.config(), output)
+        has_own_wal_dir = tool == "etcdutl-wal-dir" and self.wal_dir
+        targets = {"snap": member / "snap", "wal": self.wal_dir if has_own_wal_dir else member / "wal"}
+        is_in_use = self.member_directory == member and member.exists()
+        is_in_the_way = any((member / "snap" / one.name).exists() for one in (output / "snap").iterdir())
+        is_harmless = not (is_in_use and (replaces or is_in_the_way))
+        for name, target in targets.items() if is_harmless else ():
+            if replaces:
+                shutil.rmtree(member / name, ignore_errors=True)
+            shutil.copytree(output / name, target, dirs_exist_ok=True, copy_function=shutil.copy)
+        shutil.rmtree(output)
+        return is_harmless

@@ -45,7 +45,7 @@ class Cluster:
 class Directory:
     """A data directory. One that ``is_mistake`` founds ``cluster`` a second time.
 
-    It ``is_excluded`` once a process on it has stopped because the cluster refused or removed it.
+    ``exclusion`` is that of the first process on it that the cluster refused or removed; see ``Host``.
     """
 
     cluster: Cluster
@@ -54,7 +54,7 @@ class Directory:
     is_lost: bool = False
     is_named: bool = False
     has_top_level: bool = False
-    is_excluded: bool = False
+    exclusion: str = ""
 
 
 def is_majority(part, whole):
@@ -96,9 +96,9 @@ class Operator:
             return
         self._observe(name)
         host.start()
-        if name in self._directories and self._directories[name].is_excluded:
+        if name in self._directories and self._directories[name].exclusion:
             assert host.read(serializable=True) is None, (
-                f"{name} serves again after it was refused or removed"
+                f"{name} serves again after it was {self._directories[name].exclusion}"
             )
         if name not in self._directories and host.last_node is not None:
             cluster = self._meant_for[name]
@@ -150,6 +150,9 @@ class Operator:
         self._loop.on_delivery = lambda: None
         self.kill(name)
 
+    def take_snapshot(self, name):
+        self.hosts[name].call(lambda node: node.snapshot_now(), HEARTBEAT_SECONDS)
+
     def upgrade(self, name):
         was_running = self.hosts[name].is_running
         self.stop(name)
@@ -169,12 +172,12 @@ class Operator:
             name for name in self.members() if name not in self._directories and name not in self._emptied
         ]
 
-    def add(self, name, *, learner=False):
+    def add(self, name, role="voter"):
         """Add a member, and prepare its host without starting it."""
         if name in self.members() or not self._serving():
             return False
         self.wipe(name)
-        self._change("add", peerURLs=[self.hosts[name].url], isLearner=learner)
+        self._change("add", peerURLs=[self.hosts[name].url], isLearner=role == "learner")
         if name not in self.members():
             return False
         self._emptied.discard(name)
@@ -217,32 +220,36 @@ class Operator:
         for host in self._serving()[:1]:
             path = self._root / f"backup-{len(self.backups)}"
             host.save_backup(path)
-            self.backups.append((path, host.read()))
+            self.backups.append((path, host.read(), host.version))
 
     def restore(self, backup, founders, names, tool="raftkv"):
-        """Restore a backup on the hosts ``names``, as members of ``founders``. Others keep running."""
-        path, keys = self.backups[backup]
+        """Restore a backup on the hosts ``names``, as members of ``founders``. Others keep running.
+
+        They get the version that saved the backup, unless that is too old to import.
+        """
+        path, keys, version = self.backups[backup]
         for name in names:
-            if tool == "etcdutl":
-                self._restore_over_an_import(name, path, keys)
+            if tool != "raftkv":
+                self._restore_over_an_import(name, path, keys, tool)
             self.wipe(name)
         cluster = self._restores.get((backup, founders, tool))
         if not any(directory.cluster is cluster for directory in self._directories.values()):
             cluster = self._restores[backup, founders, tool] = Cluster({key: set() for key in keys})
         self._found(cluster, founders, names)
         for name in names:
-            self.hosts[name].version = self._newest
+            self.hosts[name].version = version if version.has_wal_dir else self._newest
             self.hosts[name].restore(path, tool)
             self._add_founder(name, cluster, is_right=True)
         self.seen[f"restore with {tool}"] += 1
 
-    def _restore_over_an_import(self, name, path, keys):
+    def _restore_over_an_import(self, name, path, keys, tool):
         """Replace only ``member/snap`` and ``member/wal``. The member must serve the backup, or refuse."""
         host = self.hosts[name]
-        if host.member_directory == host.path / "member" or self._directories[name].is_excluded:
+        is_imported = host.member_directory != host.path / "member"
+        if not is_imported or not self._guards_files(host.version) or self._directories[name].exclusion:
             return
         self.kill(name)
-        host.restore(path, "etcdutl")
+        host.restore(path, tool)
         host.start()
         self._wait(4 * HEARTBEAT_SECONDS)
         if host.last_node is None:
@@ -347,8 +354,8 @@ class Operator:
     def _observe(self, name):
         """Note what a directory holds, from its latest node."""
         host, directory = self.hosts[name], self._directories.get(name)
-        if directory is not None and host.version.has_wal_dir:
-            directory.is_excluded |= host.was_excluded
+        if directory is not None and self._guards_files(host.version):
+            directory.exclusion = directory.exclusion or host.exclusion
         if directory is None or directory.is_mistake or (node := host.node) is None:
             return
         cluster = directory.cluster
@@ -363,6 +370,10 @@ class Operator:
         members = [self._directories.get(_host_of(member)) for member in node.members()]
         if all(one and one.cluster is cluster and one.is_named and one.has_top_level for one in members):
             cluster.is_protected |= bool(members)
+
+    def _guards_files(self, version):
+        """Return whether a version must survive mistakes with its files. Only the one under test must."""
+        return version is self._newest and version.has_wal_dir
 
     def _running(self, cluster):
         return [
@@ -407,6 +418,10 @@ class Operator:
         self.check()
         self._readmit(wanted)
         for name in self.members():
+            if "belong to different clusters" in self.hosts[name].refusal:
+                self._stop_mistakes()
+                self.start(name)
+                self.check()
             is_new = name in self.newcomers() and name not in self.cluster.founders
             if is_new or "that raftkv member list shows" in self.hosts[name].refusal:
                 self._prepare_to_join(name)
@@ -434,12 +449,17 @@ class Operator:
         for name, member in self.members().items():  # there can be only one learner at a time
             assert not member.is_learner or self.promote(name), f"{name} cannot be promoted"
         for name in missing:
-            assert self.add(name, learner=True), f"{name} cannot be added"
+            assert self.add(name, "learner"), f"{name} cannot be added"
             self.start(name)
             assert self.promote(name), f"{name} cannot be promoted"
             self.check()
         assert sorted(host.name for host in self._serving()) == sorted(self.members())
         self.seen[f"recovered with {way_out}" if missing else "healthy without repair"] += 1
+
+    def _stop_mistakes(self):
+        for name, directory in self._directories.items():
+            if directory.is_mistake:
+                self.stop(name)
 
     def _readmit(self, names):
         """Follow the advice for right directories that members of an earlier cluster have refused."""
@@ -448,7 +468,7 @@ class Operator:
             advice = re.search(r"If the refusal was a mistake, .* delete (.+)", host.refusal)
             if advice and directory is not None and not directory.is_mistake:
                 Path(advice[1]).unlink()
-                directory.is_excluded = host.was_excluded = False
+                directory.exclusion = host.exclusion = ""
                 self.seen["readmitted"] += 1
         self.run_only(names)
         self.check()

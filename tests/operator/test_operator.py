@@ -9,25 +9,14 @@ import subprocess
 from contextlib import closing
 
 import pytest
-from hypothesis import HealthCheck, event, seed, settings
-from hypothesis import strategies as st
-from hypothesis.stateful import (
-    RuleBasedStateMachine,
-    initialize,
-    rule,
-    run_state_machine_as_test,
-)
 
 from raftkv.server.api.ops.health import HealthEndpoints
-from tests.operator.hosts import CURRENT, Version
+from tests.operator.generated import generate, perform
+from tests.operator.hosts import CURRENT, MOVES, Version
 from tests.operator.mistakes import MISTAKES, CarelessOperator
-from tests.operator.model import NAMES
 from tests.release import RELEASES
 
 pytestmark = pytest.mark.slow
-
-INDEX = st.integers(0, 11)
-"""Selects one of the hosts that an action makes sense for."""
 
 
 def unpack(version, directory):
@@ -48,167 +37,43 @@ def third_release(tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def newest(released, third_release):
-    return {"": CURRENT, "0.2.0": released, "0.3.0": third_release}[os.environ.get("OPERATE", "")]
+def versions(released, third_release):
+    """The versions up to the one under test."""
+    known = {"0.2.0": released, "0.3.0": third_release, "": CURRENT}
+    return list(known.values())[: list(known).index(os.environ.get("OPERATE", "")) + 1]
 
 
-class Generated(RuleBasedStateMachine):
-    """Each rule is one or two actions. A failure lists them."""
-
-    def __init__(self, released, newest):
-        super().__init__()
-        self.released, self.newest, self.operator = released, newest, None
-        self.script, self.has_failed = [], False
-
-    @initialize(
-        founders=st.sampled_from(["abc", "a", "ab", "abc"]), old=st.sampled_from([False, False, False, True])
-    )
-    def found(self, founders, old):
-        self.operator = CarelessOperator(self.released if old else self.newest, self.newest, founders)
-        self.do("run_only", founders)
-
-    def do(self, action, *arguments, check=True, **options):
-        self.script.append((action, *arguments, *options.items()))
-        try:
-            getattr(self.operator, action)(*arguments, **options)
-            if check:
-                self.operator.check()
-        except BaseException as error:
-            self.has_failed = True
-            error.add_note(f"actions: {self.script}")
-            raise
-
-    def pick(self, index, names=()):
-        """Prefer ``names``, then the members. The newest member comes first: it is the least protected."""
-        names = list(names) or [name for name, host in self.operator.hosts.items() if host.flags]
-        added = [step[1] for step in self.script if step[0] in ("add", "replace") and step[1] in names]
-        return [*added[-1:] * 2, *names][index % (len(names) + 2 * bool(added))]
-
-    def teardown(self):
-        if self.operator is not None:
-            with closing(self.operator):
-                if not self.has_failed:
-                    self.do("recover", check=False)
-            for name in self.operator.seen:
-                event(name)
-
-    def run_all_but(self, *indexes, then_lose=None):
-        """With ``then_lose``, one disk is lost next, and the others that ran stop as the rest return."""
-        configured = [name for name, host in self.operator.hosts.items() if host.flags]
-        down = {configured[index % len(configured)] for index in indexes}
-        running = [name for name in configured if name not in down]
-        self.do("run_only", "".join(running))
-        if then_lose is not None and running:
-            self.do("wipe", wiped := self.pick(then_lose, running), check=False)
-            self.do("run_only", "".join(sorted(down)) + wiped)
-
-    @rule(index=INDEX, action=st.sampled_from(["start", "stop", "kill", "upgrade", "remove", "promote"]))
-    def one_member(self, index, action):
-        self.do(action, self.pick(index))
-
-    @rule(index=INDEX, other=INDEX, mistake=st.sampled_from(MISTAKES), with_wal_dir=st.booleans())
-    def wrong_flag(self, index, other, mistake, with_wal_dir):
-        name = self.pick(index)
-        if with_wal_dir:
-            self.do("move_wal", name, check=False)
-        others = [one for one, host in self.operator.hosts.items() if host.flags and one != name] or ["e"]
-        self.do("start_wrongly", name, mistake, others[other % len(others)])
-
-    @rule(index=INDEX, how=st.sampled_from(["move", "replace", "delete"]))
-    def files_taken_away(self, index, how):
-        self.do("take_files_away", self.pick(index), how)
-
-    @rule()
-    def supervisor(self):
-        self.do("supervise")
-
-    @rule(down=st.lists(INDEX, max_size=2), then_lose=st.none() | INDEX)
-    def outage(self, down, then_lose):
-        self.run_all_but(*down, then_lose=then_lose)
-
-    @rule(index=INDEX, down=st.none() | INDEX)
-    def lose_a_disk(self, index, down):
-        self.do("wipe", self.pick(index), check=False)
-        self.run_all_but(*[down] * (down is not None))
-
-    @rule(
-        how=st.sampled_from(["voter", "replace", "replace", "learner"]),
-        first_start=st.sampled_from(
-            ["works", "in an outage", "in two outages", "dies", "dies and is wiped", "later"]
-        ),
-        index=INDEX,
-        number=INDEX,
-    )
-    def add(self, how, first_start, index, number):
-        free = [name for name in NAMES if name not in self.operator.members()]
-        if how == "replace" or not free:
-            self.do("replace", name := self.pick(index))
-        else:
-            self.do("add", name := free[index % len(free)], learner=how == "learner")
-        if first_start == "works":
-            self.do("start", name)
-        elif "outage" in first_start:
-            self.run_all_but(number, then_lose=index if "two" in first_start else None)
-        elif first_start != "later" and name in self.operator.newcomers():
-            self.do("die_in_first_start", name, number**2 // 4, check=first_start == "dies")
-            if first_start != "dies":
-                self.do("wipe", name)
-
-    @rule(
-        backup=st.sampled_from(["new", "force", "old", "only save"]),
-        index=INDEX,
-        founders=st.sampled_from(["a", "abc", "bcd", "e"]),
-        left_out=st.sampled_from(["", "", "", "a", "bc", "c"]),
-        others_stop=st.booleans(),
-        tool=st.sampled_from(["raftkv", "etcdutl"]),
-        grows=st.integers(0, 2),
-    )
-    def start_over(self, *, backup, index, founders, left_out, others_stop, tool, grows):
-        """Restore a backup on some or all hosts, or force a new cluster; then add members to it."""
-        before, names = self.operator.cluster, "".join(name for name in founders if name not in left_out)
-        if backup == "force":
-            self.do("force", names := self.pick(index), check=False)
-        elif backup != "old":
-            self.do("back_up", check=False)
-        if backup in ("new", "old") and names and (saved := len(self.operator.backups)):
-            number = index % saved if backup == "old" else saved - 1
-            tool = tool if self.newest.has_wal_dir else "raftkv"
-            self.do("restore", number, founders, names, tool, check=False)
-        if others_stop and self.operator.cluster is not before:
-            self.do("run_only", names)
-        else:
-            self.run_all_but()
-        for _ in range(grows):
-            self.add("voter", "works", 0, 0)
-
-
-def generate(released, newest, examples, number):
-    options = settings(
-        max_examples=examples,
-        stateful_step_count=8,
-        deadline=None,
-        database=None,
-        suppress_health_check=list(HealthCheck),
-    )
-    run_state_machine_as_test(seed(number)(lambda: Generated(released, newest)), settings=options)
-
-
-def test_a_generated_operator(released, newest):
-    generate(released, newest, 15, 0)
+def test_a_generated_operator(versions):
+    generate(versions, 15, 0)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("number", range(1, 5))
-def test_a_generated_operator_for_longer(released, newest, number):
-    generate(released, newest, 500, number)
+def test_a_generated_operator_for_longer(versions, number):
+    generate(versions, 500, number)
+
+
+RARE_FAULTS = {
+    "a wrong WAL deletes a snapshot": r"(foreign|other)-wal, the right start .*\.snap: .* is missing",
+    "a refused member serves again": "serves again after it was refused",
+    "a second restore is ignored": "ignores a second restore",
+}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("fault", RARE_FAULTS)
+def test_the_generated_operator_finds_a_fault_of_the_third_release(fault, released, third_release):
+    """With ``-rP``, pytest shows the shrunk sequence."""
+    with pytest.raises(AssertionError, match=RARE_FAULTS[fault]) as caught:
+        generate([released, third_release], 1500, 0, wanted=RARE_FAULTS[fault])
+    print(caught.value.__notes__[-1])  # noqa: T201
 
 
 def play(operator, script):
     """Run lines of the form ``action argument ...``, each followed by the checks, and then the recovery."""
     with closing(operator):
         for line in script.split(", "):
-            action, *words = line.split()
-            getattr(operator, action)(*(int(word) if word.isdigit() else word for word in words))
+            perform(operator, line)
             operator.check()
         operator.recover()
 
@@ -273,6 +138,27 @@ FOUND_IN_THE_THIRD_RELEASE = {
         "run_only a, back_up, restore 0 a a etcdutl, start a, restore 0 a a etcdutl",
         "a ignores a second restore",
     ),
+    "a member's working directory is replaced": (
+        "a",
+        "run_only a, take_files_away a replace relative",
+        "a still runs",
+    ),
+    "a restore is copied over a member that was never imported": (
+        "ab",
+        "run_only ab, back_up, restore_by_mistake a copy",
+        "a ignores a restore over its files",
+    ),
+    "etcd's WAL is copied into the WAL directory of an import": (
+        "a",
+        "run_only a, back_up, restore 0 a a etcdutl, start a, move_wal a, "
+        "restore_by_mistake a copy etcdutl-wal-dir, start_wrongly a empty-wal e mv",
+        "the right start of a fails",
+    ),
+    "a wiped founder of a restored cluster misleads a newcomer": (
+        "ab",
+        "run_only ab, back_up, restore 0 ab ab, run_only ab, add d learner, wipe b, run_only b",
+        "d said: --initial-cluster names 3 members, and the cluster has 2",
+    ),
     "a start that is refused forces a new cluster": (
         "abc",
         "run_only abc, start_wrongly a forced-on-a-busy-port b",
@@ -298,6 +184,14 @@ def test_every_mistake_is_harmless(prepare, third_release):
     operator = CarelessOperator(third_release, CURRENT, "abc")
     play(operator, f"run_only abc, {prepare}, {upgrade}, {mistakes}")
     assert sum(count for name, count in operator.seen.items() if name.endswith(": refused")) >= 8
+
+
+@pytest.mark.parametrize("move", MOVES)
+def test_a_mistake_at_the_first_start_after_an_upgrade_and_a_move_is_harmless(move, third_release):
+    operator = CarelessOperator(third_release, CURRENT, "ab")
+    prepare = "run_only ab, move_wal a, move_wal b, take_snapshot b"
+    play(operator, f"{prepare}, start_wrongly a other-data b upgrade {move}")
+    assert operator.seen["other-data: refused"] == 1
 
 
 def test_an_upgraded_cluster_is_protected(released):

@@ -18,6 +18,7 @@ from raftkv.server.datadir import monitor
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.membership import MemberInfo
 from tests.operator import etcdutl
+from tests.operator.advice import follow_advice
 from tests.server.datadir.members import plan, run_cluster, running, without
 from tests.waiting import until
 
@@ -386,16 +387,6 @@ async def test_a_second_restore_is_refused(imported, tmp_path, replaced, is_upgr
     assert await keys_at(imported) == [b"second"]
 
 
-def delete_as_advised(message):
-    for word in message.partition("To keep raftkv's data, delete ")[2].split():
-        path = Path(word)
-        for found in [] if word == "and" else path.parent.glob(path.name):
-            if found.is_dir():
-                shutil.rmtree(found)
-            else:
-                found.unlink()
-
-
 def restore_with_wal_dir(key, flags, wal_dir):
     """Restore as ``etcdutl snapshot restore --wal-dir`` does."""
     member = Path(flags["data_dir"], "member")
@@ -409,7 +400,7 @@ async def test_the_advice_for_keeping_an_import_spares_its_own_wal(imported, tmp
     flags = imported | {"wal_dir": str(tmp_path / "wal")}
     await keys_at(flags)
     restore_with_wal_dir(b"second", flags, tmp_path / "elsewhere")
-    delete_as_advised(await refusal(flags if has_flag else imported))
+    assert follow_advice(await refusal(flags if has_flag else imported))
     assert await keys_at(flags) == [b"first", b"later"]
 
 
@@ -448,7 +439,7 @@ async def test_a_restore_copied_over_a_member_that_was_not_imported_is_refused(t
         await member.node.snapshot_now()
     etcdutl.restore(machine_with(b"restored"), Config.from_flags(flags), tmp_path / "scratch")
     shutil.copytree(tmp_path / "scratch", tmp_path / "n1/member", dirs_exist_ok=True)
-    delete_as_advised(await refusal(flags))
+    assert follow_advice(await refusal(flags))
     assert await keys_at(flags, wal_dir=str(tmp_path / "wal")) == [b"k"]
 
 
