@@ -4,17 +4,14 @@ import re
 import shutil
 from pathlib import Path
 
-DELETE = re.compile(r"To keep raftkv's data, delete (.+?)(?:\. |$)")
-MOVE_AWAY = re.compile(r"has all writes: move (\S+) away")
+from raftkv.platform import console
 
 
 def follow_advice(refusal):
-    """Return whether the refusal has such advice. Its paths must have no spaces."""
-    match = DELETE.search(refusal) or MOVE_AWAY.search(refusal)
-    paths = [Path(word) for word in match[1].split() if word != "and"] if match else []
-    for path in paths:
-        if path.is_dir():
-            shutil.rmtree(path)
-        else:
-            path.unlink()
-    return bool(paths)
+    """Return whether the refusal has such advice."""
+    if match := re.search(r"To keep raftkv's data, delete (.+)", refusal):
+        for path in console.split(match[1]):
+            Path(path).unlink()
+    elif match := re.search(r"has all writes: move (.+) away", refusal):
+        shutil.rmtree(match[1])
+    return match is not None

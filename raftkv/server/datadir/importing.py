@@ -16,12 +16,12 @@ from pathlib import Path
 from raftkv.errors import DataDirMismatch
 from raftkv.server.datadir.bootstrap import NewCluster
 from raftkv.server.datadir.layout import (
-    BESIDE_ETCD,
     IMPORT_RECORD,
     IMPORTED,
     MEMBER,
     OLD_MEMBER_PREFIX,
     DataDir,
+    advice_to_keep,
     etcd_segments,
     has_segments,
 )
@@ -41,9 +41,8 @@ class EtcdFiles:
         self.imported = DataDir(f"{path}/{IMPORTED}")
         self._database = Path(path, MEMBER, "snap", "db")
         self._wal = Path(path, MEMBER, "wal")
-        self._wal_dir = Path(wal_dir) if wal_dir else self._linked_wal_dir()
-        if not _has_etcd_segments(self._wal):
-            self._wal = self._wal_dir
+        if not _has_etcd_segments(self._wal):  # without the flag, the link to raftkv's WAL leads to etcd's
+            self._wal = Path(wal_dir) if wal_dir else Path(self.imported.wal).resolve().parent
 
     @property
     def record_paths(self) -> tuple[str, str]:
@@ -74,12 +73,14 @@ class EtcdFiles:
         ``own_wal`` is the directory of that member's WAL.
         Returns the record to write, or None if the stored ones are up to date.
         """
+        # Segments of etcd elsewhere are not in the way, and may belong to an etcd that is still needed.
+        keep_import = advice_to_keep(str(self._database.parent), f"{self.path}/{MEMBER}/wal", own_wal)
         restored = read_restored(self._wal)
         if restored is None and _has_etcd_segments(self._wal):
             raise DataDirMismatch(
                 f"etcd has run in {self.path} since raftkv imported its data into {self.imported.path}, so "
                 f"each may have writes that the other lacks. To keep etcd's data, save a backup with etcdctl "
-                f"and restore it into a new directory. {self._keep_import}"
+                f"and restore it into a new directory. {keep_import}"
             )
         if not self._database.exists():
             return None
@@ -93,8 +94,8 @@ class EtcdFiles:
             raise DataDirMismatch(
                 f"either etcdutl has restored into {self.path} again from the same backup, or "
                 f"{self._database} was touched or copied. {self.imported.path} holds {identity}, with all "
-                f"writes since the import. Nothing was changed. {self._keep_import}. To serve the new "
-                f"restore, move {self._import_directories(own_wal)} out of the data directory"
+                f"writes since the import. Nothing was changed. To serve the new restore, move "
+                f"{self._import_directories(own_wal)} out of the data directory. {keep_import}"
             )
         if not is_same:
             source = "another restore" if of_import is None else f"the database {of_import.sha256[:16]}"
@@ -102,14 +103,9 @@ class EtcdFiles:
                 f"etcdutl has restored into {self.path} again (database {found.sha256[:16]}), but "
                 f"{self.imported.path} still holds {identity}, which was imported from {source}. Nothing was "
                 f"changed. To serve the new restore, move {self._import_directories(own_wal)} out of the "
-                f"data directory. {self._keep_import}"
+                f"data directory. {keep_import}"
             )
         return None if found == of_import else found
-
-    def _linked_wal_dir(self) -> Path:
-        """Return the ``--wal-dir`` of an earlier start, to which the link to raftkv's WAL leads."""
-        own = Path(self.imported.wal).resolve()
-        return own.parent if own.name == BESIDE_ETCD else own
 
     def _is_rewritten(self, beside_database: ImportRecord | None, found: ImportRecord) -> bool:
         """Return whether the database was written again, and not just copied along with its record."""
@@ -128,16 +124,10 @@ class EtcdFiles:
     def _import_directories(self, own_wal: str) -> str:
         if Path(own_wal).resolve().is_relative_to(Path(self.imported.path).resolve()):
             return self.imported.path
+        if segments := etcd_segments(own_wal):
+            names = " and ".join(Path(segment).name for segment in segments)
+            return f"everything but {names} out of {self.imported.shown(own_wal)}, and {self.imported.path}"
         return f"{self.imported.shown(own_wal)} away and {self.imported.path}"
-
-    @property
-    def _keep_import(self) -> str:
-        """The advice for keeping the import. It must name only etcd's files."""
-        inside = Path(self.path, MEMBER, "wal")
-        paths = [str(inside)] if _has_etcd_segments(inside) else []
-        if self._wal_dir.resolve() != inside.resolve():
-            paths += etcd_segments(self._wal_dir)
-        return f"To keep raftkv's data, delete {' and '.join([*paths, str(self._database.parent)])}"
 
     def _load(self) -> Machine:
         name = str(self._database)

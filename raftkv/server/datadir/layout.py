@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Self
 
 from raftkv.errors import ConfigError, DataDirInUse, DataDirMismatch, StorageError
-from raftkv.platform import files
+from raftkv.platform import console, files
 from raftkv.server.datadir.ownership import IdentityRecord, read_record
 from raftkv.server.storage.segments import DRAFT_SUFFIX, parse_segment_name
 from raftkv.server.storage.snapshots import SUFFIX
@@ -106,6 +106,11 @@ class DataDir:
         """Return whether the directory holds a member, possibly as a complete draft."""
         return has_segments(self.wal) or has_segments(f"{self.draft}/wal")
 
+    def knows_its_member(self) -> bool:
+        """Return whether the directory has a member, or shows that it has one whose WAL is elsewhere."""
+        has_record = Path(self.identity).name in _names(self.snap)
+        return self.has_member() or has_record or has_segments(self.moving_wal)
+
     def has_only_a_draft(self) -> bool:
         """Return whether the member is a complete draft that was not renamed yet; see ``drafts.py``."""
         return self.has_member() and not has_segments(self.wal)
@@ -188,18 +193,16 @@ class DataDir:
 
         A database without etcd's snapshot does not count: release 0.3.0 has run on such directories.
         """
-        paths = [f"{self.snap}/{name}" for name in _names(self.snap) if name.endswith(SUFFIX)]
-        if "db" in _names(self.snap) and (snapshots := list(filter(_is_etcd_snapshot, paths))):
-            etcds_files = " ".join([f"{self.snap}/db", *snapshots, *etcd_segments(self.wal)])
+        if self.knows_its_member() and "db" in _names(self.snap) and _etcd_snapshots(self.snap):
             raise DataDirMismatch(
                 f"{self.path} holds a raftkv member, and also files that etcdutl has restored. Nothing was "
-                f"changed. To serve the restore, put it into an empty data directory. To keep raftkv's data, "
-                f"delete {etcds_files}"
+                f"changed. To serve the restore, put it into an empty data directory. "
+                f"{advice_to_keep(self.snap, self.wal)}"
             )
 
     def check_not_etcd(self) -> None:
-        """Raise DataDirMismatch if etcd wrote the directory."""
-        if self.holds_etcd(self.path):
+        """Raise DataDirMismatch if etcd wrote the directory, and has not just left files beside a member."""
+        if self.holds_etcd(self.path) and not self.knows_its_member():
             if_restored = (
                 "" if etcd_segments(self.wal) else ". If etcdutl restored it with --wal-dir, give that too"
             )
@@ -278,6 +281,21 @@ def has_segments(wal: str | Path) -> bool:
 def etcd_segments(wal: str | Path) -> list[str]:
     """Return the paths of etcd's segments in a directory, which may also hold raftkv's."""
     return [f"{wal}/{name}" for name in _names(str(wal)) if _ETCD_SEGMENT.fullmatch(name)]
+
+
+def advice_to_keep(snap: str, *wals: str) -> str:
+    """Return the advice to delete etcd's files from these directories.
+
+    It names each file, because a WAL of raftkv can be in any of the directories, or below them.
+    """
+    database = [f"{snap}/db"] if "db" in _names(snap) else []
+    paths = [*database, *_etcd_snapshots(snap), *(path for wal in wals for path in etcd_segments(wal))]
+    return f"To keep raftkv's data, delete {console.join(paths)}"
+
+
+def _etcd_snapshots(snap: str) -> list[str]:
+    paths = [f"{snap}/{name}" for name in _names(snap) if name.endswith(SUFFIX)]
+    return [path for path in paths if _is_etcd_snapshot(path)]
 
 
 def _names(directory: str) -> list[str]:

@@ -113,13 +113,13 @@ async def plan_start(config: Config, tls: Tls) -> Plan:
         wal_dir = config.wal_dir if directory.path == path else wal_dir_of_import(path, config.wal_dir)
         current = directory.with_draft_installed()
         await keep_writers_out(disk, current.wal, locks)
+        current.check_not_restored_over()
         location = await find_wal(disk, current, wal_dir)
         if not location.source:
             directory.check_fit_for_new_member()
             return Plan(directory, await _plan_first_start(config, tls), location.new_link)
         if location.source != current.wal:
             await keep_writers_out(disk, location.source, locks)
-        current.check_not_restored_over()
         stored = await read_member(disk, current, location.source)
         check_not_shared(current, location.source)
         import_record = None if etcd is None else etcd.check_unchanged(stored.identity, location.source)
@@ -130,7 +130,7 @@ async def plan_start(config: Config, tls: Tls) -> Plan:
 def _etcd_files(config: Config) -> "EtcdFiles | None":
     """Return etcd's files in the data directory, unless it has none or they are just left beside a member."""
     path = config.data_folder
-    if not DataDir.holds_etcd(path) or (DataDir(path).path == path and DataDir(path).has_member()):
+    if not DataDir.holds_etcd(path) or (DataDir(path).path == path and DataDir(path).knows_its_member()):
         return None
     from raftkv.server.datadir.importing import EtcdFiles
 

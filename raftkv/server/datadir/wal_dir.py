@@ -42,9 +42,9 @@ def wal_dir_of_import(path: str, wal_dir: str) -> str:
     """Return the directory for the WAL of an import, or "" for the usual one. ``wal_dir`` may have etcd's."""
     if not wal_dir or Path(wal_dir).resolve() == Path(path, MEMBER, "wal").resolve():
         return ""
-    if resolved(wal_dir) == resolved(f"{path}/{IMPORTED}/{MEMBER}/wal"):  # whatever was copied into it since
-        return wal_dir
     beside = Path(wal_dir, BESIDE_ETCD)
+    if DataDir(f"{path}/{IMPORTED}").is_begun() and has_segments(wal_dir) and not has_segments(beside):
+        return wal_dir  # even if etcd's segments were copied into it since
     return str(beside) if beside.is_dir() or DataDir.holds_etcd(wal_dir, wal_dir) else wal_dir
 
 
@@ -81,8 +81,7 @@ async def check_new_wal_dir(disk: ReadableDisk, directory: DataDir, target: Path
 
 async def _source_for(disk: ReadableDisk, directory: DataDir, own: str, target: Path) -> str:
     """Return the WAL to use when ``member/wal`` does not lead to ``target`` yet."""
-    if not own:  # beside a member, etcd's database is only a leftover
-        directory.check_not_etcd()
+    directory.check_not_etcd()
     if not directory.is_begun() and has_segments(target / BESIDE_ETCD):  # the WAL of an import
         raise await _belongs_elsewhere(disk, directory, target / BESIDE_ETCD)
     _check_target(directory, target)
@@ -105,7 +104,7 @@ async def _source_for(disk: ReadableDisk, directory: DataDir, own: str, target: 
 
 
 def _check_target(directory: DataDir, target: Path) -> None:
-    if DataDir.holds_etcd(str(target), str(target)):
+    if DataDir.holds_etcd(str(target), str(target)) and not has_segments(target):
         raise DataDirMismatch(
             f"--wal-dir {target} holds etcd's WAL, which raftkv cannot open; it was left untouched. Give a "
             f"new or empty directory"

@@ -105,7 +105,8 @@ async def discover_ids(config: Config, tls: Tls = None) -> JoinIds:
         found = ", ".join(f"{url} to {response.cluster_id:x}" for url, response in responses.items())
         raise ConfigError(
             f"--initial-cluster-state existing: the other members belong to different clusters: {found}. "
-            f"Stop those that were wiped or are left from an earlier cluster, and start this member again"
+            f"Check these URLs in --initial-cluster. If they are right, stop the members that were wiped or "
+            f"are left from an earlier cluster"
         )
     level = max(response.level for response in responses.values())
     if level > SUPPORTED_LEVEL:

@@ -15,6 +15,7 @@ from raftkv.schema.kv import PutRequest
 from raftkv.server.backup import restore
 from raftkv.server.config import Config
 from raftkv.server.datadir import monitor
+from raftkv.server.datadir.layout import etcd_segments
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.membership import MemberInfo
 from tests.operator import etcdutl
@@ -404,6 +405,26 @@ async def test_the_advice_for_keeping_an_import_spares_its_own_wal(imported, tmp
     assert await keys_at(flags) == [b"first", b"later"]
 
 
+@pytest.mark.parametrize("place", ["n1/member/wal/raftkv", "n1/member/snap/w", "a disk/raftkv"])
+async def test_the_advice_for_keeping_an_import_names_only_the_files_in_its_way(imported, tmp_path, place):
+    await keys_at(imported, wal_dir=str(tmp_path / place))
+    etcdutl.restore(machine_with(b"second"), Config.from_flags(imported), tmp_path / "scratch")
+    shutil.copytree(tmp_path / "scratch", tmp_path / "n1/member", dirs_exist_ok=True)
+    shutil.copytree(tmp_path / "scratch/wal", tmp_path / "a disk", dirs_exist_ok=True)  # another etcd's
+    assert follow_advice(await refusal(imported))
+    assert await keys_at(imported) == [b"first", b"later"]
+    assert etcd_segments(tmp_path / "a disk")
+
+
+@pytest.mark.parametrize("new_place", ["moved", "wal/raftkv"])
+async def test_the_wal_of_an_import_can_be_moved_with_a_stray_segment_of_etcd(imported, tmp_path, new_place):
+    await keys_at(imported, wal_dir=str(tmp_path / "wal"))
+    shutil.copytree(tmp_path / "n1/member/wal", tmp_path / "wal", dirs_exist_ok=True)
+    os.renames((tmp_path / "wal").rename(tmp_path / "aside"), tmp_path / new_place)
+    wal_dir = tmp_path / new_place.removesuffix("/raftkv")
+    assert await keys_at(imported, wal_dir=str(wal_dir)) == [b"first", b"later"]
+
+
 @pytest.fixture
 async def imported_with_wal_dir(tmp_path):
     flags = alone(tmp_path)
@@ -431,6 +452,7 @@ async def test_the_wal_of_an_import_names_its_data_directory(imported_with_wal_d
 @pytest.mark.parametrize("was_restored", [False, True])
 async def test_a_restore_copied_over_a_member_that_was_not_imported_is_refused(tmp_path, was_restored):
     """After raftkv's own restore, etcd's snapshot overwrites the member's first one, which has its name."""
+    (tmp_path := tmp_path / "with a space").mkdir()
     (flags,) = plan(tmp_path, 1)
     if was_restored:
         await restore(Machine(), Config.from_flags(flags), b"digest")
@@ -452,6 +474,24 @@ async def test_a_leftover_database_does_not_refuse_a_member(tmp_path):
     shutil.copy(snapshot, snapshot.with_stem(f"{1:016x}-{1:016x}"))  # as if a crash had left it
     snapshot.with_name("db").touch()
     assert await keys_at(flags, wal_dir=str(tmp_path / "wal")) == [b"k"]
+
+
+async def test_a_leftover_database_does_not_hide_a_member_whose_wal_is_elsewhere(own, tmp_path):
+    restored = own | {"data_dir": str(tmp_path / "restored")}
+    restore_with_wal_dir(b"stale", restored, tmp_path / "etcd's WAL")
+    shutil.copy(tmp_path / "restored/member/snap/db", Path(own["data_dir"], "member/snap"))
+    moved = Path(own["wal_dir"]).rename(tmp_path / "moved")
+    assert "mount that disk" in await refusal(own)
+    assert "holds etcd's WAL" in await refusal(own, wal_dir=str(tmp_path / "etcd's WAL"))
+    assert await keys_at(own, wal_dir=str(moved)) == KEYS
+
+
+async def test_a_leftover_database_does_not_stop_an_interrupted_move(tmp_path):
+    flags = alone(tmp_path)
+    await run_cluster([without(flags, "wal_dir")])
+    (tmp_path / "n1/member/snap/db").touch()
+    (tmp_path / "n1/member/wal").rename(tmp_path / "n1/member/wal.moving")
+    assert await keys_at(flags) == [b"k"]
 
 
 async def test_the_same_backup_copied_over_an_import_is_refused(imported, tmp_path):
