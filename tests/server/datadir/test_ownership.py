@@ -425,6 +425,18 @@ async def test_the_wal_of_an_import_can_be_moved_with_a_stray_segment_of_etcd(im
     assert await keys_at(imported, wal_dir=str(wal_dir)) == [b"first", b"later"]
 
 
+async def test_the_advice_for_serving_a_restore_spares_its_segment(imported, tmp_path):
+    flags = imported | {"wal_dir": str(tmp_path / "wal")}
+    await keys_at(flags)
+    restore_with_wal_dir(b"second", flags, flags["wal_dir"])
+    (segment,) = map(Path, etcd_segments(flags["wal_dir"]))
+    assert f"move everything but {segment.name} out of" in await refusal(flags)
+    for path in set(segment.parent.iterdir()) - {segment}:
+        path.unlink()
+    shutil.rmtree(tmp_path / "n1/member/raftkv")
+    assert await keys_at(flags) == [b"second"]
+
+
 @pytest.fixture
 async def imported_with_wal_dir(tmp_path):
     flags = alone(tmp_path)
