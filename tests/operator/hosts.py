@@ -107,7 +107,7 @@ class Host:
     def __init__(self, name, loop, root, version):
         self.name, self.url, self.home = name, f"http://{name}:2380", root / name
         self.path, self.wal_dir = self.home / "data", None
-        self.version = version
+        self.version = self.last_version = version  # the one that is installed, and that of the last process
         self.flags = {}
         self.refusal = self.exclusion = ""
         self.log = io.StringIO()
@@ -168,7 +168,7 @@ class Host:
     def start(self, **flags):
         """Start the process, and return once it has a node or was refused."""
         self.refusal, self._server, self._process = "", None, Incarnation(self.name)
-        self.exclusion = ""
+        self.exclusion, self.last_version = "", self.version
         built = self._loop.create_future()
         self._task = self._loop.spawn(self._process, self._serve(self.config(**flags), built), self.name)
         self._loop.run_until_complete(built)

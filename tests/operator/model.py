@@ -354,7 +354,7 @@ class Operator:
     def _observe(self, name):
         """Note what a directory holds, from its latest node."""
         host, directory = self.hosts[name], self._directories.get(name)
-        if directory is not None and self._guards_files(host.version):
+        if directory is not None and self._guards_files(host.last_version):
             directory.exclusion = directory.exclusion or host.exclusion
         if directory is None or directory.is_mistake or (node := host.node) is None:
             return
