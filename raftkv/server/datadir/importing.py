@@ -41,7 +41,7 @@ class EtcdFiles:
         self.imported = DataDir(f"{path}/{IMPORTED}")
         self._database = Path(path, MEMBER, "snap", "db")
         self._wal = Path(path, MEMBER, "wal")
-        if not _has_etcd_segments(self._wal):  # without the flag, the link to raftkv's WAL leads to etcd's
+        if not _is_etcd_wal(self._wal):  # without the flag, the link to raftkv's WAL leads to etcd's
             self._wal = Path(wal_dir) if wal_dir else Path(self.imported.wal).resolve().parent
 
     @property
@@ -73,14 +73,12 @@ class EtcdFiles:
         ``own_wal`` is the directory of that member's WAL.
         Returns the record to write, or None if the stored ones are up to date.
         """
-        # Segments of etcd elsewhere are not in the way, and may belong to an etcd that is still needed.
-        keep_import = advice_to_keep(str(self._database.parent), f"{self.path}/{MEMBER}/wal", own_wal)
         restored = read_restored(self._wal)
-        if restored is None and _has_etcd_segments(self._wal):
+        if restored is None and _is_etcd_wal(self._wal):
             raise DataDirMismatch(
                 f"etcd has run in {self.path} since raftkv imported its data into {self.imported.path}, so "
                 f"each may have writes that the other lacks. To keep etcd's data, save a backup with etcdctl "
-                f"and restore it into a new directory. {keep_import}"
+                f"and restore it into a new directory. {self._advice_to_keep(own_wal)}"
             )
         if not self._database.exists():
             return None
@@ -95,7 +93,8 @@ class EtcdFiles:
                 f"either etcdutl has restored into {self.path} again from the same backup, or "
                 f"{self._database} was touched or copied. {self.imported.path} holds {identity}, with all "
                 f"writes since the import. Nothing was changed. To serve the new restore, move "
-                f"{self._import_directories(own_wal)} out of the data directory. {keep_import}"
+                f"{self._import_directories(own_wal)} out of the data directory. "
+                f"{self._advice_to_keep(own_wal)}"
             )
         if not is_same:
             source = "another restore" if of_import is None else f"the database {of_import.sha256[:16]}"
@@ -103,7 +102,7 @@ class EtcdFiles:
                 f"etcdutl has restored into {self.path} again (database {found.sha256[:16]}), but "
                 f"{self.imported.path} still holds {identity}, which was imported from {source}. Nothing was "
                 f"changed. To serve the new restore, move {self._import_directories(own_wal)} out of the "
-                f"data directory. {keep_import}"
+                f"data directory. {self._advice_to_keep(own_wal)}"
             )
         return None if found == of_import else found
 
@@ -129,6 +128,10 @@ class EtcdFiles:
             return f"everything but {names} out of {self.imported.shown(own_wal)}, and {self.imported.path}"
         return f"{self.imported.shown(own_wal)} away and {self.imported.path}"
 
+    def _advice_to_keep(self, own_wal: str) -> str:
+        """List only the files that are in the way. Segments elsewhere may belong to another etcd."""
+        return advice_to_keep(str(self._database.parent), f"{self.path}/{MEMBER}/wal", own_wal)
+
     def _load(self) -> Machine:
         name = str(self._database)
         with self._database.open("rb") as file:
@@ -141,5 +144,6 @@ def _cluster_id(machine: Machine, restored: RestoredCluster) -> int:
     return int.from_bytes(sha256(origin).digest()[:8], "big")
 
 
-def _has_etcd_segments(wal: Path) -> bool:
-    return any(wal.glob("[!.]*.wal")) and not has_segments(wal)
+def _is_etcd_wal(wal: Path) -> bool:
+    """Return whether a directory has segments of etcd, and none of raftkv."""
+    return bool(etcd_segments(wal)) and not has_segments(wal)
