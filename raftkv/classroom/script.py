@@ -99,6 +99,13 @@ class Failure(NamedTuple):
     field: str = ""
 
 
+class StatePosition(NamedTuple):
+    """The index of a specification in its check, and the index of a state in that specification."""
+
+    spec: int
+    state: int
+
+
 class Found(NamedTuple):
     """A failure and the seed that reproduces it. The seed is None if every check reproduces it."""
 
@@ -106,8 +113,8 @@ class Found(NamedTuple):
     seed: int | None = None
     stage: str = ""
     """The stage that failed, in an exercise that has stages."""
-    state: tuple[int, int] | None = None
-    """The positions of the specification and of its state, if the failure was found in a state."""
+    position: StatePosition | None = None
+    """The state that failed; None if a script failed."""
 
 
 class CodeLine(str):

@@ -43,6 +43,9 @@ MAX_EXAMPLE_STEPS = 20
 SEED_FACTOR = 2
 """Grading runs this many times as many random schedules as ``raftkv learn check``."""
 
+PLACE = re.compile(r"(?P<file>\w+\.py)(?::(?P<line>\d{1,6}))? (?P<method>.{1,100})")
+"""Matches ``file.py:12 method`` and ``file.py method``."""
+
 T = TypeVar("T")
 
 
@@ -206,25 +209,27 @@ def _place_of(lesson: Lesson, check_name: str, task: Task, package: Path, found:
     if found.failure.claim.section == CONTRACT:
         return ""
 
-    def ask() -> str:
+    def ask() -> re.Match[str] | None:
         with Sandbox(package) as sandbox:
             sandbox.begin(lesson.name, check_name, Task(task.file, task.source, (), (), only_queries=True))
             sandbox.seconds = RUN_SECONDS
-            place: str = sandbox.question(found)
-        match = re.fullmatch(rf"{re.escape(task.file)}(?::\d{{1,6}})? (.{{1,100}})", place)
-        return place if match and match[1].isidentifier() else ""
+            return PLACE.fullmatch(sandbox.question(found))
 
-    place = _optional(ask) or ""
-    method = _blamed_method(checks_of(lesson)[check_name], found)
-    return f"{task.file} {method}" if method and ":" not in place else place
+    place = _optional(ask)
+    if place and (place["file"] != task.file or not place["method"].isidentifier()):
+        place = None  # the submission has forged it
+    if place and place["line"]:
+        return place.group()
+    if method := _blamed_method(checks_of(lesson)[check_name], found):
+        return f"{task.file} {method}"
+    return place.group() if place else ""
 
 
 def _blamed_method(check: ScriptCheck, found: Found) -> str:
     """Return the method that a failure is about; "" if the check names none."""
-    if found.state is None:
+    if found.position is None:
         return check.blames.get(found.failure.claim.name, "")
-    spec_number, _ = found.state
-    spec = check.specs[spec_number]
+    spec = check.specs[found.position.spec]
     return spec.blames.get(found.failure.claim.name, spec.method)
 
 

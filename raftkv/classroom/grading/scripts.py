@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.grading.remote import Channel, RemoteCoreFactory, RemoteObject
-from raftkv.classroom.script import Broken, Failure, Found, OnCommand, Stage, play
+from raftkv.classroom.script import Broken, Failure, Found, OnCommand, Stage, StatePosition, play
 from raftkv.classroom.script_check import Case, ScriptCheck
 from raftkv.classroom.spec_check import failure_in, judge, states_of
 from raftkv.errors import RaftKvError
@@ -61,13 +61,13 @@ def _first_mismatch(
     for number, spec in enumerate(check.specs):
         if spec.stage != stage:
             continue
-        for position, state in enumerate(states_of(spec)):
+        for state_number, state in enumerate(states_of(spec)):
             try:
                 seen = channel.ask("observe", 0, number, state)
             except (Broken, RaftKvError) as error:
                 return Found(failure_in(spec, state, error, path), stage=stage)
             if judges and (failure := judge(spec, state, seen, check.properties)) is not None:
-                return Found(failure, stage=stage, state=(number, position))
+                return Found(failure, stage=stage, position=StatePosition(number, state_number))
     return None
 
 

@@ -13,15 +13,14 @@ from raftkv.classroom.spec_check import observe, states_of
 def find_line(check: ScriptCheck, answer: Answer, found: Found) -> str:
     """Repeat the failing case, and return its place, which is ``file.py:12 method`` if a line decided."""
     code = check.code_of(answer)
-    if found.state is None:
+    if found.position is None:
         stage = partial(check.stage, code)  # the sandbox has no reference solution to compare with
         again = play(stage, found.failure.script, answer.path)
         if again is not None and again.place:  # the traceback of an exception did not cross the pipe
             return again.place
         return card_of(found.failure, stage, stage, answer.path, origin="").place
-    spec_number, state_number = found.state
-    spec = check.specs[spec_number]
-    state = states_of(spec)[state_number]
+    spec = check.specs[found.position.spec]
+    state = states_of(spec)[found.position.state]
     with Blame(answer.path, found.failure.field, spec.method, state.node) as blame:
         observe(spec, code, state)
     return blame.place

@@ -263,7 +263,7 @@ CAUSES = {
     "match-survives-election": ["only in an earlier term"],
     "stale-reply-counts": ["answers a request of term"],
     "backs-up-too-far": ["fell below the first index"],
-    "long-lease": ["only requests that it sent over", "append_entries_res"],
+    "long-lease": ["only requests that it sent more than", "append_entries_res"],
     "late-vote-elects-again": ["the remaining votes for n1 arrive", "n4, n5 -> n1: request_vote_res"],
 }
 """Words that a bug's report must have besides the rule."""

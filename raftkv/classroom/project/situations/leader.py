@@ -43,7 +43,7 @@ async def _heartbeats(peers: Peers) -> None:
 
 @situation(SITUATIONS, Rule.HEARTBEATS)
 async def _late_refusals(peers: Peers) -> None:
-    """n1 is elected by a bare majority. Then the other peers' refusals of their votes arrive."""
+    """n1 is elected by a bare majority. Then the other peers refuse their votes."""
     term = await peers.elect()
     peers.send_late_ballots(term, ok=False)
     await peers.settle()
@@ -114,8 +114,8 @@ async def _read_when_cut_off(peers: Peers) -> None:
         await peers.settle()
     if call.is_served:
         text = (
-            f"{peers.name} answered a read, but the peers had answered only requests that it sent over "
-            f"{timeout:.1f} s before that read; another leader could be elected by now"
+            f"{peers.name} answered a read, but the peers had answered only requests that it sent more "
+            f"than {timeout:.1f} s before that read; another leader could be elected by now"
         )
         raise Broken(Rule.FRESH_READ, text, [*old, *replies, *call.messages])
 
