@@ -59,15 +59,18 @@ class Generated(RuleBasedStateMachine):
             self.do("run_only", founders)
 
     def do(self, action, *arguments, check=True):
-        steps = [(action, *arguments), ("check",)] if check else [(action, *arguments)]
-        for step in steps:
-            self.script.append(step)
-            try:
-                getattr(self.operator, step[0])(*step[1:])
-            except Exception as error:
-                self.has_failed = True
-                if re.search(self.wanted, str(error)):
-                    raise
+        self.run_step(action, *arguments)
+        if check:
+            self.run_step("check")
+
+    def run_step(self, action, *arguments):
+        self.script.append((action, *arguments))
+        try:
+            getattr(self.operator, action)(*arguments)
+        except Exception as error:
+            self.has_failed = True
+            if re.search(self.wanted, str(error)):
+                raise
 
     def pick(self, index, names=()):
         """Prefer ``names``, then the members. The newest member comes first: it is the least protected."""
@@ -107,19 +110,22 @@ class Generated(RuleBasedStateMachine):
         other=INDEX,
         mistakes=st.permutations(MISTAKES),
         snapshots=st.booleans(),
+        leaves_database=st.booleans(),
         move=st.none() | st.sampled_from(list(MOVES)),
     )
-    def wrong_flags(self, *, index, other, mistakes, snapshots, move):
+    def wrong_flags(self, *, index, other, mistakes, snapshots, leaves_database, move):
         """Make every mistake in turn. That costs less than reaching this state again for each."""
         name = self.pick(index, self.with_a_leader())
         others = [one for one, host in self.operator.hosts.items() if host.flags and one != name] or ["e"]
         other = others[other % len(others)]
         if snapshots:
             self.do("take_snapshot", name, check=False)
+        if leaves_database:
+            self.do("leave_database", name, check=False)
         maintenance = ["upgrade", move] if move else ["upgrade"]
         for mistake in mistakes:
             self.do("start_wrongly", name, mistake, other, *maintenance, check=False)
-        self.do("check", check=False)
+        self.run_step("check")
 
     @rule(index=INDEX)
     def wal_dir(self, index):
@@ -213,7 +219,7 @@ class Generated(RuleBasedStateMachine):
 def generate(versions, examples, number, wanted=""):
     """Run the last of ``versions`` on hosts that begin with any of them. ``number`` seeds the search.
 
-    A failure gets a note with its shortest sequence of actions.
+    A failure gets a note with its shrunk sequence of actions.
     """
     latest = None
 

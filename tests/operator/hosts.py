@@ -12,6 +12,8 @@ from contextlib import suppress
 from functools import partial
 from importlib import import_module
 from itertools import count
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import aiohttp
 
@@ -282,21 +284,22 @@ class Host:
         self._loop.run_until_complete(backup.restore(machine, self.config(), described.digest))
 
     def put_restore(self, path, tool, *, replaces):
-        """Copy etcdutl's output into the directories, and return True.
+        """Copy etcdutl's output into this host's directories. Return whether that was done.
 
-        With ``replaces``, etcd's earlier files are deleted first. Return False, and do nothing, if files of
-        raftkv would be deleted or overwritten: no program can undo that.
+        With ``replaces``, ``member/snap`` and ``member/wal`` are deleted first. Nothing is done if files of
+        raftkv would be deleted or overwritten, because no program can undo that.
         """
-        output, member = self.home.with_suffix(".restored"), self.path / "member"
-        etcdutl.restore_backup(path, self.config(), output)
-        has_own_wal_dir = tool == "etcdutl-wal-dir" and self.wal_dir
-        targets = {"snap": member / "snap", "wal": self.wal_dir if has_own_wal_dir else member / "wal"}
-        is_in_use = self.member_directory == member and member.exists()
-        is_in_the_way = any((member / "snap" / one.name).exists() for one in (output / "snap").iterdir())
-        is_harmless = not (is_in_use and (replaces or is_in_the_way))
-        for name, target in targets.items() if is_harmless else ():
-            if replaces:
-                shutil.rmtree(member / name, ignore_errors=True)
-            shutil.copytree(output / name, target, dirs_exist_ok=True, copy_function=shutil.copy)
-        shutil.rmtree(output)
-        return is_harmless
+        member = self.path / "member"
+        with TemporaryDirectory() as directory:
+            output = Path(directory)
+            etcdutl.restore_backup(path, self.config(), output)
+            holds_raftkv_files = self.member_directory == member and member.exists()
+            overwrites = any((member / "snap" / file.name).exists() for file in (output / "snap").iterdir())
+            if holds_raftkv_files and (replaces or overwrites):
+                return False
+            wal = self.wal_dir if tool == "etcdutl-wal-dir" and self.wal_dir else member / "wal"
+            for name, target in (("snap", member / "snap"), ("wal", wal)):
+                if replaces:
+                    shutil.rmtree(member / name, ignore_errors=True)
+                shutil.copytree(output / name, target, dirs_exist_ok=True, copy_function=shutil.copy)
+        return True

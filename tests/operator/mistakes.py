@@ -102,6 +102,16 @@ class CarelessOperator(Operator):
             self.seen[f"restore by mistake: {how}"] += 1
         self._start_again(name, had, "a restore over its files", may_advise=True)
 
+    def leave_database(self, name):
+        """Leave a file with the name of etcd's database among a member's snapshots. It must change nothing.
+
+        A directory without a record is spared: there the file hides a member whose WAL has moved.
+        """
+        snap = self.hosts[name].member_directory / "snap"
+        if (snap / "identity.json").exists():
+            (snap / "db").touch()
+            self.seen["leftover database"] += 1
+
     def take_files_away(self, name, how, path="absolute"):
         """Delete a running member's files, move them away and back, or replace them with a copy.
 
