@@ -56,6 +56,7 @@ KNOWN = {
     "0.2.0": Release(4, "raftkv.server.node.snapshots.retention", "needs a later version"),
     "0.3.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
     "0.4.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
+    "0.5.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
 }
 *_, LATEST = RELEASES
 

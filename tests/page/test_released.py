@@ -17,6 +17,7 @@ from tests.release.harness import run
 
 WITH_A_SITE = [one for one in RELEASES if one not in ("0.1.0", "0.2.0")]
 WITH_CHAPTERS = [one for one in WITH_A_SITE if one != "0.3.0"]
+WITH_PROGRAMS = [one for one in WITH_CHAPTERS if one != "0.4.0"]
 
 pytestmark = pytest.mark.e2e
 
@@ -80,12 +81,13 @@ def test_downloaded_archive_can_be_uploaded(page, kept, version):
 @pytest.mark.parametrize("version", WITH_CHAPTERS)
 def test_the_address_of_each_chapter_opens_a_chapter_of_its_own(page, kept):
     titles = set()
-    for name in kept["chapters"].keys() - {"own"}:
+    released = kept["chapters"].keys() - {"own", "own-programs"}
+    for name in released:
         visit(page, "")
         visit(page, f"learn/{name}")
         expect(page.locator("#screen-title")).to_be_visible()
         titles.add(page.locator("#chapter-title").text_content())
-    assert len(titles) == len(kept["chapters"]) - 1
+    assert len(titles) == len(released)
 
 
 @pytest.mark.parametrize("version", WITH_CHAPTERS)
@@ -95,6 +97,17 @@ def test_saved_progress_shows_the_finished_chapters_and_leads_to_the_current_one
     expect(page.locator("#path .done")).to_have_count(len(kept["progress"]["done"]))
     page.get_by_role("link", name=re.compile("^Continue")).click()
     expect(page).to_have_url(re.compile(f"#learn/{kept['progress']['current']}/"))
+
+
+@pytest.mark.parametrize("version", WITH_PROGRAMS)
+def test_saved_moves_and_repairs_are_still_there(page, kept):
+    page.evaluate("(items) => { Object.assign(localStorage, items); }", kept["storage"])
+    for address in kept["challenges"]["moved"]:
+        visit(page, f"learn/{address}")
+        expect(page.get_by_role("button", name="Undo", exact=True)).to_be_enabled(timeout=START_MILLISECONDS)
+    visit(page, f"learn/{kept['challenges']['repaired']}")
+    click(page, "Edit the program")
+    expect(page.locator("#repair-editor .cm-content")).to_contain_text("# Zoë's")
 
 
 @pytest.mark.parametrize("version", WITH_CHAPTERS)
@@ -110,8 +123,9 @@ def test_a_teachers_chapters_build_a_site_with_all_their_screens(browser, kept, 
             page.goto(f"http://127.0.0.1:{server.server_port}/")
             page.wait_for_selector("#path a")
             for name, titles in kept["chapters"].items():
-                for number, title in enumerate(titles, 1):
-                    visit(page, f"learn/{name}/{number}")
+                # Release 0.4.0 had no named screens, so its fixture has a list.
+                for address, title in titles.items() if isinstance(titles, dict) else enumerate(titles, 1):
+                    visit(page, f"learn/{name}/{address}")
                     expect(page.locator("#screen-title")).to_have_text(title, timeout=START_MILLISECONDS)
             assert errors == []
         finally:

@@ -14,7 +14,13 @@ import zipfile
 from io import BytesIO
 from pathlib import Path
 
-RELEASES = {"0.1.0": "45bb8c9", "0.2.0": "4b7b06b7", "0.3.0": "f5c9f3db", "0.4.0": "003865b8"}
+RELEASES = {
+    "0.1.0": "45bb8c9",
+    "0.2.0": "4b7b06b7",
+    "0.3.0": "f5c9f3db",
+    "0.4.0": "003865b8",
+    "0.5.0": "9c7fe0cc",
+}
 """The commit of each released version."""
 
 FIXTURES = Path(__file__).parent / "fixtures"

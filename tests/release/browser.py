@@ -14,9 +14,13 @@ from playwright.sync_api import expect, sync_playwright
 
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.site.builder import site_server, write_site
-from tests.page.course import SITE_PATH, START_MILLISECONDS, click, visit
+from tests.page.course import SITE_PATH, START_MILLISECONDS, click, make_move, visit
 from tests.programs import require
 from tests.release.harness import run
+
+PICTURE = (
+    '<svg xmlns="http://www.w3.org/2000/svg" width="40" height="20"><rect width="40" height="20"/></svg>'
+)
 
 DESCRIBE_RUN = """() => {
     const all = (selector) => [...document.querySelectorAll(`#play-view ${selector}`)];
@@ -79,16 +83,35 @@ def record_work(page, archive):
 
 
 def record_chapters(directory, archive):
-    """Copy the chapters and add one, as a teacher does. Return the screens' titles by chapter."""
+    """Copy the chapters and add two, as a teacher does. Return each chapter's titles by address."""
     from raftkv.classroom.site.chapter import read_chapters
 
     build = ("learn", "site", "teacher's site", "--chapters", "chapters")
     run(directory, *build)
     shutil.copy(Path(__file__).with_name("own_chapter.md"), directory / "chapters" / "20-own.md")
+    shutil.copy(Path(__file__).with_name("own_programs.md"), directory / "chapters" / "21-own-programs.md")
+    (directory / "chapters" / "plan.svg").write_text(PICTURE, encoding="utf-8")
     run(directory, *build)
     shutil.make_archive(archive.with_suffix(""), "zip", directory / "chapters")
     chapters = read_chapters(directory / "chapters")
-    return {chapter.name: [screen.title for screen in chapter.screens] for chapter in chapters}
+    return {
+        chapter.name: {screen.address: screen.title for screen in chapter.screens} for chapter in chapters
+    }
+
+
+def record_challenges(page):
+    """Make a move in a challenge of each part, and begin a repair. Return their addresses."""
+    moved, repaired = ["elections/3", "etcd/2"], "watches/4"
+    visit(page, f"learn/{moved[0]}")
+    make_move(page, "n1", "Time out: start an election")
+    visit(page, f"learn/{moved[1]}")
+    make_move(page, "", "Step Ann")
+    visit(page, f"learn/{repaired}")
+    click(page, "Edit the program")
+    page.locator("#repair-editor .cm-content").click()
+    page.keyboard.press("Control+End")
+    page.keyboard.insert_text("  # Zoë's")
+    return {"moved": moved, "repaired": repaired}
 
 
 def record_progress(page):
@@ -114,6 +137,7 @@ def record(scratch, fixtures):
         kept = {
             "links": record_links(page),
             "answers": record_work(page, fixtures / "browser-download.zip"),
+            "challenges": record_challenges(page),
             "progress": record_progress(page),
             "chapters": record_chapters(scratch, fixtures / "browser-chapters.zip"),
             "storage": page.evaluate("({ ...localStorage })"),

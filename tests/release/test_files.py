@@ -19,6 +19,10 @@ UNCHANGED = {
         *("backup", "chaos-run", "core-records", "course", "etcd-backup", "export"),
         *("forced-directory", "restored-directory", "schedules"),
     ),
+    "0.5.0": (
+        *("backup", "core-records", "course", "data-directory", "etcd-backup", "export"),
+        *("local-cluster", "restored-directory", "schedules", "separate-wal"),
+    ),
 }
 """Kinds of files that have the format of the release before. Only ``--long`` reads both."""
 
