@@ -2,13 +2,13 @@
 
 import http.client
 import json
-import socket
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from raftkv.client import SyncClient, WrongAnswer
 from raftkv.client.endpoint import Endpoint
 from raftkv.errors import ConfigError
+from raftkv.platform.network import set_keepalive_times, unix_socket
 from raftkv.platform.signals import interruptible
 from raftkv.text.urls import UNIX_HOST, unix_path, uses_tls
 
@@ -68,14 +68,13 @@ class Connection(http.client.HTTPConnection):
     def connect(self) -> None:
         """Connect, and complete the TLS handshake. Raises OSError."""
         if self._path:
-            from raftkv.platform.network import unix_socket  # imports asyncio, which is slow
-
             self.sock = unix_socket()
             self.sock.settimeout(self.timeout)
             self.sock.connect(self._path)
         else:
             super().connect()
-            _set_keepalive(self.sock, self._options)
+            timeout = self._options.keepalive_timeout  # the client enables keepalive while it waits for long
+            set_keepalive_times(self.sock, self._options.keepalive_time, timeout, probes=1 if timeout else 0)
         if self._tls is not None:
             self.sock = self._tls.wrap_socket(self.sock, server_hostname=self.host)
         interruptible(self.sock)
@@ -94,20 +93,6 @@ class Connection(http.client.HTTPConnection):
                 f"{self._url}: the response has {size} bytes, more than --max-recv-bytes {limit}"
             )
         return response
-
-
-def _set_keepalive(connected: socket.socket, options: ConnectionOptions) -> None:
-    """Set the times of TCP keepalive, which the client enables while it waits without a timeout."""
-    idle = "TCP_KEEPIDLE" if hasattr(socket, "TCP_KEEPIDLE") else "TCP_KEEPALIVE"  # macOS
-    timeout = options.keepalive_timeout
-    for name, value in (
-        (idle, options.keepalive_time),
-        ("TCP_KEEPINTVL", timeout),
-        ("TCP_KEEPCNT", bool(timeout)),
-    ):
-        if value and hasattr(socket, name):
-            whole = min(max(round(value), 1), 32_767)  # Linux's range
-            connected.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), whole)
 
 
 class CommandClient(SyncClient):

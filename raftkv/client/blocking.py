@@ -15,7 +15,7 @@ from contextlib import ExitStack, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, Self, TypeVar, Unpack
 
-from raftkv.client.arguments import LeaseRef, duration, url_list
+from raftkv.client.arguments import LeaseRef, url_list
 from raftkv.client.client import Client
 from raftkv.client.cluster import Cluster
 from raftkv.client.election import Election, Leadership
@@ -288,7 +288,6 @@ class BlockingSubscription(Generic[T]):
         self._session = session
         self._subscription = subscription
         self._close = close
-        self._reading = asyncio.Lock()
         # A connection must be closed on its loop, not on the thread that drops the last reference.
         weakref.finalize(self, session.thread.submit_if_open, close).atexit = False
         session.run(subscription.__aenter__)
@@ -307,23 +306,13 @@ class BlockingSubscription(Generic[T]):
 
     def next(self, timeout: float | None = None) -> T:
         """Return the next item. Raises TimeoutError after ``timeout`` seconds, StopIteration at the end."""
-        seconds = None if timeout is None else duration("timeout", timeout)
-
-        async def read() -> T:
-            async with asyncio.timeout(seconds) as scope:
-                await self._reading.acquire()
-            try:
-                deadline, now = scope.when(), asyncio.get_running_loop().time()
-                return await self._subscription.next(None if deadline is None else max(deadline - now, 0))
-            finally:
-                self._reading.release()
 
         async def unread(item: T) -> None:
             self._subscription.unread(item)
 
         try:
             with suppress(StopAsyncIteration):
-                return self._session.run(read, undo=unread)
+                return self._session.run(lambda: self._subscription.next(timeout), undo=unread)
         except RuntimeError:
             if self._session.thread.is_open or self._session.thread.is_forked:
                 raise

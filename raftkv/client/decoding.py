@@ -1,12 +1,10 @@
 """Decoding of response bodies and stream lines into schema messages. Does no I/O."""
 
-import json
-from collections.abc import Iterator
 from typing import Any, TypeVar
 
 from raftkv.client.endpoint import Endpoint
 from raftkv.client.errors import WrongAnswer
-from raftkv.client.responses import MAX_REPLY_BYTES, OK, json_object, refusal
+from raftkv.client.responses import OK, json_object, refusal
 from raftkv.errors import InvalidRequest
 from raftkv.schema import json_decode
 from raftkv.schema.json_decode import decoder_of
@@ -49,34 +47,3 @@ def only_result(endpoint: Endpoint, status: int, raw: bytes, cls: type[M]) -> M:
     if status != OK:
         raise refusal(status, json_object(endpoint, status, raw))
     return result_of(endpoint, raw.partition(b"\n")[0], cls)
-
-
-class Lines:
-    """Splits a byte stream into lines, and buffers an incomplete last line."""
-
-    def __init__(self, endpoint: Endpoint) -> None:
-        self._endpoint = endpoint
-        self._parts: list[bytes] = []
-        self._size = 0
-
-    def feed(self, data: bytes) -> Iterator[bytes]:
-        """Yield the lines that ``data`` completes. Raises WrongAnswer for an oversized line."""
-        *whole, rest = data.split(b"\n")
-        for end in whole:
-            line = b"".join([*self._parts, end])
-            self._parts, self._size = [], 0
-            if line.strip():
-                yield line
-        self._parts.append(rest)
-        self._size += len(rest)
-        if self._size > MAX_REPLY_BYTES:
-            raise WrongAnswer(f"{self._endpoint.url}: a line of more than {MAX_REPLY_BYTES} bytes", OK)
-
-    def end(self) -> Iterator[bytes]:
-        """Yield the unterminated last line if it is complete JSON. etcd sends errors without a newline."""
-        rest, self._parts = b"".join(self._parts), []
-        try:
-            json.loads(rest)
-        except (ValueError, RecursionError):
-            return
-        yield rest

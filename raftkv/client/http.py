@@ -6,41 +6,27 @@ import json
 import math
 import socket
 from collections import deque
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from functools import partial
 from ssl import SSLContext
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
-from weakref import WeakSet
 
 import aiohttp
 
 from raftkv.client import timers
 from raftkv.client.classification import Reaction, classify
 from raftkv.client.credentials import STALLED_LOGIN_SECONDS, Credentials, current_context, headers_for
-from raftkv.client.decoding import Lines, message, only_result, result_of
+from raftkv.client.decoding import message, only_result, result_of
 from raftkv.client.endpoint import Endpoint, Endpoints
 from raftkv.client.errors import LeaseLost, NoAnswer, Refused, Unreachable
-from raftkv.client.liveness import HEARTBEAT_SECONDS, OVERDUE_SECONDS, Monitor, Turn, Wait, stopped_serving
-from raftkv.client.responses import (
-    AUTHENTICATE,
-    MAX_REPLY_BYTES,
-    OK,
-    json_object,
-    refusal,
-    too_large,
-)
-from raftkv.client.retry import (
-    ATTEMPT_SECONDS,
-    CHECK_SECONDS,
-    CONNECT_SECONDS,
-    LOGIN_HEDGES,
-    Call,
-    settles_a_hedge,
-)
+from raftkv.client.liveness import CHECK_SECONDS, HEARTBEAT_SECONDS, Monitor, Subject, Turn, Wait
+from raftkv.client.responses import AUTHENTICATE, MAX_REPLY_BYTES, OK, Lines, json_object, refusal, too_large
+from raftkv.client.retry import ATTEMPT_SECONDS, CONNECT_SECONDS, LOGIN_HEDGES, Call, settles_a_hedge
 from raftkv.errors import RaftKvError
 from raftkv.platform import clock
+from raftkv.platform.network import set_keepalive_times
 from raftkv.schema import json_encode
-from raftkv.schema.kv import RangeRequest, RangeResponse
+from raftkv.schema.kv import RangeResponse
 from raftkv.text.headers import HEARTBEAT_HEADER
 from raftkv.tls.trust import Tls, handshake_failure
 
@@ -53,9 +39,6 @@ Read = Callable[[Endpoint, int, bytes], M]
 """Decodes a response from its member, HTTP status and body. Raises Refused and WrongAnswer."""
 
 CLOSED = "the client is closed"
-
-_KEEPALIVE = {"TCP_KEEPIDLE": 30, "TCP_KEEPALIVE": 30, "TCP_KEEPINTVL": 10, "TCP_KEEPCNT": 3}
-"""TCP keepalive options, in seconds and probes. macOS calls the idle time TCP_KEEPALIVE."""
 
 MAX_LOGIN_SECONDS = 30.0
 """Longest timeout of a login. Other calls wait for it, so even a call without a timeout needs one."""
@@ -82,7 +65,6 @@ class Http:
         self._session: aiohttp.ClientSession | None = None
         self._connections: Pool | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._streams: WeakSet[Stream[Any]] = WeakSet()
         self._monitors: dict[Endpoint, Monitor] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
         self._last_requests: set[asyncio.Task[Any]] = set()
@@ -126,12 +108,11 @@ class Http:
         finally:
             session, self._session, self.closed = self._session, None, True
             self.endpoints.suspicions.discard(self._retire_connections)
+            self._monitors.clear()
             for task in self._tasks:
                 task.cancel()
             if session is not None:
                 await session.close()
-            for stream in tuple(self._streams):
-                stream.close()  # or its reader would wait forever
             await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def spawn(self, work: Coroutine[Any, Any, T], *, finish: bool = False) -> asyncio.Task[T]:
@@ -166,8 +147,8 @@ class Http:
         while True:
             try:
                 seconds = call.attempt_timeout(clock.now())
-                attempt = partial(self._post, call.endpoint, path, body, seconds, read)
-                response = await self._hedged(attempt, call.hedges(seconds))
+                attempt = partial(self._post, call.endpoint, path, body, seconds, read, call=call)
+                response = await self._hedged(attempt, call.hedges(seconds), lambda: call.heard_at)
             except RaftKvError as error:
                 if classify(error).is_outage:
                     self._retire_connections()  # a probe tells no one else
@@ -201,105 +182,60 @@ class Http:
         """
         body = json_encode.encode(request)
         call = self.begin(path, repeatable=False)
-        turn = Turn(request.name, request.lease)
         while True:
+            answer = self.spawn(self._post(call.endpoint, path, body, math.inf, _reader(reply)))
+            loss = self.spawn(lost.wait())
             try:
-                return await self._post_and_wait(call.endpoint, path, body, _reader(reply), lost, turn=turn)
+                async with self.monitored(call.endpoint, Turn(request.name, request.lease)):
+                    await asyncio.wait({answer, loss}, return_when="FIRST_COMPLETED")
+                if loss.done() or answer.cancelled():
+                    raise LeaseLost("the lease ended during the wait")
+                return answer.result()
             except RaftKvError as error:
                 await timers.sleep(call.after_wait(error, clock.now()))
+            finally:
+                answer.cancel()
+                loss.cancel()
 
-    async def _post_and_wait(
-        self, endpoint: Endpoint, path: str, body: bytes, read: Read[M], lost: asyncio.Event, *, turn: Turn
-    ) -> M:
-        failure: asyncio.Future[RaftKvError] = asyncio.get_running_loop().create_future()
-        wait = Wait(lambda error: None if failure.done() else failure.set_result(error))
-        unmonitor = self.monitor(endpoint, wait)
-        answer, loss = self.spawn(self._post(endpoint, path, body, math.inf, read)), self.spawn(lost.wait())
-        try:
-            outcomes: set[asyncio.Future[Any]] = {answer, loss, failure}
-            with self.expecting(endpoint, turn, wait.end):
-                await asyncio.wait(outcomes, return_when="FIRST_COMPLETED")
-            if loss.done() or answer.cancelled():
-                raise LeaseLost("the lease ended during the wait")
-            if not answer.done():
-                raise failure.result()
-            return answer.result()
-        finally:
-            unmonitor()
-            answer.cancel()
-            loss.cancel()
-
-    @contextlib.contextmanager
-    def expecting(
-        self, endpoint: Endpoint, turn: Turn | None, end: Callable[[RaftKvError], object]
-    ) -> Iterator[None]:
-        """Call ``end`` if the block still waits for a response after its ``turn`` has come."""
-
-        async def read(request: RangeRequest) -> RangeResponse:
-            call = self.begin("/v3/kv/range", repeatable=True, seconds=CHECK_SECONDS)
-            return await self.send(call, "/v3/kv/range", request, RangeResponse)
-
-        async def watch_queue(turn: Turn) -> None:
-            while True:
-                await timers.sleep(CHECK_SECONDS)
-                with contextlib.suppress(RaftKvError):
-                    if turn.is_due([await read(request) for request in turn.reads()]):
-                        break
-            await timers.sleep(OVERDUE_SECONDS)
-            end(stopped_serving(endpoint))
-
-        watching = None if turn is None else self.spawn(watch_queue(turn))
-        try:
-            yield
-        finally:
-            if watching is not None:
-                watching.cancel()
-
-    def monitor(self, endpoint: Endpoint, wait: Wait) -> Callable[[], None]:
-        """End a wait if its member stops serving, until the returned function is called."""
+    @contextlib.asynccontextmanager
+    async def monitored(self, endpoint: Endpoint, subject: Subject) -> AsyncIterator[Wait]:
+        """Interrupt the block with NoAnswer if a probe shows that its connection is useless."""
         self._pool()
         if (monitor := self._monitors.get(endpoint)) is None:
-            suspected = asyncio.Event()
-            monitor = self._monitors[endpoint] = Monitor(
-                self.endpoints, endpoint, self.timeout, suspected.set
-            )
-            probing = self.spawn(self._probe(endpoint, monitor, suspected))
-            probing.add_done_callback(lambda _: self._forget(endpoint, monitor))
-        monitor.waits.add(wait)
-        return lambda: monitor.waits.discard(wait)
+            monitor = self._monitors[endpoint] = Monitor(self.endpoints.only(endpoint))
+            self.spawn(self._run_checks(endpoint, monitor))
+        block = timers.Timeout(math.inf)
+        monitor.waits.add(wait := Wait(subject, block.expire))
+        try:
+            async with block:
+                yield wait
+        except TimeoutError as error:
+            raise wait.reason or error from None
+        finally:
+            monitor.waits.discard(wait)
 
-    async def _probe(self, endpoint: Endpoint, monitor: Monitor, suspected: asyncio.Event) -> None:
-        while True:
-            with contextlib.suppress(TimeoutError):
-                async with timers.Timeout(CHECK_SECONDS):
-                    await suspected.wait()
-            if not monitor.waits:
-                self._forget(endpoint, monitor)
-                return
-            await self._check(monitor)
-            suspected.clear()
-
-    async def _check(self, monitor: Monitor) -> None:
-        assert self._connections is not None, "a monitor opens the pool"
-        monitor.begin(clock.now())
-        with self._connections.searching():
-            while (call := monitor.probe(clock.now())) is not None:
-                if monitor.probes > 1:
-                    self._retire_connections()
-                read = RangeRequest(key=monitor.key, count_only=True)
+    async def _run_checks(self, endpoint: Endpoint, monitor: Monitor) -> None:
+        while monitor.waits:
+            await timers.sleep(CHECK_SECONDS)
+            for probe in monitor.check():
                 try:
-                    reply = await self.send(call, "/v3/kv/range", read, RangeResponse)
+                    reply = await self.send(probe, "/v3/kv/range", probe.request, RangeResponse)
+                    monitor.answered(probe, reply)
                 except RaftKvError as error:
-                    monitor.failed(error)
-                else:
-                    monitor.answered(reply.header.member_id if reply.header else 0)
+                    monitor.failed(probe, error)
+        del self._monitors[endpoint]
 
     def _retire_connections(self, _suspect: Endpoint | None = None) -> None:
         if self._connections is not None:
             self._connections.retire()
 
-    async def _hedged(self, attempt: Callable[[], Coroutine[Any, Any, T]], pauses: Iterator[float]) -> T:
-        """Make an attempt, and while it is unanswered, start a copy on a new connection after each pause."""
+    async def _hedged(
+        self,
+        attempt: Callable[[], Coroutine[Any, Any, T]],
+        pauses: Iterator[float],
+        heard_at: Callable[[], float] = lambda: -math.inf,
+    ) -> T:
+        """Make an attempt, and start a copy on a new connection whenever nothing has arrived for a pause."""
         if (pause := next(pauses, None)) is None:
             return await attempt()
         copies: list[asyncio.Task[T]] = []
@@ -307,19 +243,21 @@ class Http:
         first = timers.Timeout(math.inf)
         timer: timers.Timer
 
-        def start_copy() -> None:
+        def after_pause(pause: float) -> None:
             nonlocal timer
-            self._retire_connections()
-            copies.append(self.spawn(attempt()))
-            copies[-1].add_done_callback(on_end)
-            timer = timers.Timer(next(pauses, math.inf), start_copy)
+            if (left := heard_at() + pause - clock.now()) <= 0:
+                self._retire_connections()
+                copies.append(self.spawn(attempt()))
+                copies[-1].add_done_callback(on_end)
+                left = pause = next(pauses, math.inf)
+            timer = timers.Timer(left, partial(after_pause, pause), timers.SILENCE_STEPS)
 
         def on_end(copy: asyncio.Task[T]) -> None:
             if not copy.cancelled() and settles_a_hedge(copy.exception()):
                 answered.append(copy)
                 first.expire()
 
-        timer = timers.Timer(pause, start_copy)
+        timer = timers.Timer(pause, partial(after_pause, pause), timers.SILENCE_STEPS)
         try:
             async with first:
                 return await attempt()
@@ -332,12 +270,16 @@ class Http:
             for copy in copies:
                 copy.cancel()
 
-    def _forget(self, endpoint: Endpoint, monitor: Monitor) -> None:
-        monitor.close()
-        if self._monitors.get(endpoint) is monitor:
-            del self._monitors[endpoint]
-
-    async def _post(self, endpoint: Endpoint, path: str, body: bytes, seconds: float, read: Read[M]) -> M:
+    async def _post(
+        self,
+        endpoint: Endpoint,
+        path: str,
+        body: bytes,
+        seconds: float,
+        read: Read[M],
+        *,
+        call: Call | None = None,
+    ) -> M:
         """Make one attempt, and repeat it at once if the member asks for a login.
 
         Raises Unreachable, NoAnswer, Refused and WrongAnswer.
@@ -346,7 +288,7 @@ class Http:
         async def attempt() -> M:
             token = await self._token(endpoint, seconds)
             with self._credentials.presenting(token):
-                return read(endpoint, *await self._exchange(endpoint, path, body, seconds, token))
+                return read(endpoint, *await self._exchange(endpoint, path, body, seconds, token, call=call))
 
         try:
             return await attempt()
@@ -390,16 +332,30 @@ class Http:
             self._credentials.token = str(answer.get("token", ""))
 
     async def _exchange(
-        self, endpoint: Endpoint, path: str, body: bytes, seconds: float, token: str
+        self,
+        endpoint: Endpoint,
+        path: str,
+        body: bytes,
+        seconds: float,
+        token: str,
+        *,
+        call: Call | None = None,
     ) -> tuple[int, bytes]:
-        """Send one request, and return the status and body of its response."""
+        """Send one request, and return the status and body of its response.
+
+        The exchange may take ``seconds``. For a ``call``, they count from the last byte, up to its deadline.
+        """
+
+        def on_part() -> None:
+            if call is not None:
+                silence.restart(min(seconds, call.heard(clock.now())))
+
         with _as_outcome(endpoint):
-            headers = headers_for(token)
             async with (
-                timers.Timeout(seconds),
-                self._request(endpoint, path, body, seconds, headers) as response,
+                timers.silence(seconds) as silence,
+                self._request(endpoint, path, body, seconds, headers_for(token)) as response,
             ):
-                return response.status, await _content(endpoint, response)
+                return response.status, await _content(endpoint, response, on_part)
 
     async def stream(
         self, endpoint: Endpoint, path: str, request: Any, reply: type[M], seconds: float
@@ -408,13 +364,11 @@ class Http:
         token = await self._token(endpoint, seconds)
         body, headers = json_encode.encode(request), headers_for(token, is_stream=True)
         with self._credentials.presenting(token), _as_outcome(endpoint):
-            async with timers.Timeout(seconds):
+            async with timers.silence(seconds):
                 response = await self._request(endpoint, path, body, seconds, headers)
                 if response.status == OK:
                     _keep_alive(response)
-                    stream = Stream(endpoint, response, reply, self._credentials, token)
-                    self._streams.add(stream)
-                    return stream
+                    return Stream(endpoint, response, reply, self._credentials, token)
                 async with response:
                     raw = await _content(endpoint, response)
             raise refusal(response.status, json_object(endpoint, response.status, raw))
@@ -453,8 +407,8 @@ class Stream(Generic[M]):
         self._ready: deque[bytes] = deque()
         self.has_heartbeats = HEARTBEAT_HEADER in response.headers
 
-    async def next(self, seconds: float) -> M:
-        """Return the next response. Cancelling the call loses no data.
+    async def next(self, seconds: float, wait: Wait | None = None) -> M:
+        """Return the next response, and record in ``wait`` when its parts arrive.
 
         Raises NoAnswer after ``seconds`` without data and at the end of the stream, Refused and WrongAnswer.
         """
@@ -462,8 +416,10 @@ class Stream(Generic[M]):
             seconds = min(seconds, HEARTBEAT_SECONDS)
         while not self._ready:
             with _as_outcome(self._endpoint):
-                async with timers.Timeout(seconds):
+                async with timers.silence(seconds):
                     data = await self._response.content.readany()
+            if wait is not None:
+                wait.silent_since = clock.now()
             self._ready.extend(self._lines.feed(data) if data else self._lines.end())
             if not data and not self._ready:
                 raise NoAnswer(f"{self._endpoint.url}: the stream ended")
@@ -485,22 +441,24 @@ def _reader(reply: type[M], *, streamed: bool = False) -> Read[M]:
 
 
 def _keep_alive(response: aiohttp.ClientResponse) -> None:
-    """Enable TCP keepalive on a connection that may be idle for a long time."""
+    """Enable TCP keepalive on a stream, so that firewalls do not drop it while it is idle."""
     transport = response.connection.transport if response.connection is not None else None
     found = transport.get_extra_info("socket") if transport is not None else None
-    if found is None:
-        return
-    found.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    for name, value in _KEEPALIVE.items():
-        with contextlib.suppress(AttributeError, OSError):  # Python or the kernel lacks the option
-            found.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+    if found is not None:
+        found.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        set_keepalive_times(found, idle=30, interval=10, probes=3)
 
 
-async def _content(endpoint: Endpoint, response: aiohttp.ClientResponse) -> bytes:
+async def _content(
+    endpoint: Endpoint, response: aiohttp.ClientResponse, on_part: Callable[[], None] = lambda: None
+) -> bytes:
+    """Read a response's body. ``on_part`` is called whenever a part has arrived and more is to come."""
     parts, size = [], 0
-    async for part in response.content.iter_any():
-        parts.append(part)
-        size += len(part)
+    while not response.content.at_eof():
+        if not response.content.is_eof():
+            on_part()
+        parts.append(await response.content.readany())
+        size += len(parts[-1])
         if size > MAX_REPLY_BYTES:
             raise too_large(endpoint, response.status, MAX_REPLY_BYTES)
     return b"".join(parts)

@@ -1,100 +1,126 @@
 """The rules for connections on which a client waits: a frozen member is as silent as an idle one.
 
-An address is not a member. Behind a load balancer, each connection may lead to another one, so a response on
-one connection says little about the others. A wait ends unless there is evidence for its own connection:
+A wait ends only on evidence of a fault, and there are two kinds:
 
-- A stream from raftkv carries heartbeats.
-- etcd sends none. Its stream names its member, and that very member has to answer a probe; see ``Monitor``.
-- A request that waits in a queue has received nothing yet. The client reads the queue; see ``Turn``.
+- **Silence.** A stream from raftkv carries heartbeats, so it is lost once no byte has arrived for a while.
+- **A probe.** Nothing arrives on an idle stream from etcd, or for a request that waits in a queue. So the
+  client reads what they wait for. The evidence is that their address does not answer, or that the read finds
+  something that should have arrived.
+
+Which member answers a probe is no evidence of a fault: behind a load balancer, that can be any member.
 
 This module does no I/O.
 """
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from raftkv.client import retry
 from raftkv.client.classification import classify
-from raftkv.client.endpoint import Endpoint, Endpoints
+from raftkv.client.endpoint import Endpoints
 from raftkv.client.errors import NoAnswer, Unreachable
 from raftkv.client.keys import prefix_of
+from raftkv.client.retry import Call
 from raftkv.errors import RaftKvError
+from raftkv.platform import clock
 
 if TYPE_CHECKING:
-    from raftkv.schema.kv import RangeRequest, RangeResponse
-
-MIN_PROBE_SECONDS = 1.0
-
-MAX_PROBES = 20
-"""Probes in one check. If none reaches a stream's member, the stream resumes on a new connection."""
+    from raftkv.schema.kv import KeyValue, RangeRequest, RangeResponse
 
 HEARTBEAT_SECONDS = 8.0
 """A stream that was promised heartbeats is lost after this much silence. They come every three seconds."""
 
-OVERDUE_SECONDS = 1.0
-"""Seconds that a response gets to arrive, after a read has shown that it is due."""
+CHECK_SECONDS = 5.0
+"""Seconds between the checks of an address at which something waits."""
 
-ANY_KEY = b"\0"
+PROBE_SECONDS = 5.0
+"""An address that gives a probe no response for this long has stopped serving."""
+
+MAX_QUEUES = 10
+"""Queues that one check reads. If a client waits in more, they take turns."""
+
+Found = dict[bytes, "KeyValue"]
+"""The pairs that a probe has read, by key and in the order of its response."""
 
 
-class Turn:
-    """A place in the queue ``name`` of a lock or election. Without a ``lease``, it is that of an observer."""
+class Subject:
+    """What a wait is waiting for. Subclasses know how to read it; this class only tests the address."""
 
-    def __init__(self, name: bytes, lease: int = 0) -> None:
-        self._queue = name + b"/"
-        self._key = b"%s%x" % (self._queue, lease) if lease else b""
+    queue = b""
+    """The prefix of a lock's or an election's keys. Waits with the same one share a probe."""
+    started = True
+    """Whether silence is normal. Until a member has confirmed a stream, it has a timeout instead."""
+    member = 0
+    """The id of the member that serves a stream, once a response has named it."""
 
-    def reads(self) -> "list[RangeRequest]":
-        """Return the reads of the queue's oldest key, and of the client's own key if it has one.
+    def probe(self) -> "RangeRequest":
+        """Return a linearizable read.
 
-        They are not one transaction, because the client cancels them when the wait ends, and a cancelled
-        read-only transaction can crash etcd 3.5.1 (its issue 14110).
+        It is no transaction, because a cancelled read-only one can crash etcd 3.5.1 (its issue 14110).
         """
         from raftkv.schema.kv import RangeRequest  # slow to import for a command
 
-        own = [RangeRequest(key=self._key, keys_only=True)] if self._key else []
-        return [oldest_key(self._queue), *own]
+        return RangeRequest(key=b"\0", count_only=True)
 
-    def is_due(self, replies: "list[RangeResponse]") -> bool:
-        """Return whether the responses to ``reads`` show that waiting any longer is pointless.
-
-        Then the request has reached the front of the queue, or is not in it. An observer has a leader to see.
-        """
-        oldest = [pair.key for pair in replies[0].kvs]
-        if not self._key:
-            return bool(oldest)
-        is_queued = bool(replies[1].kvs)
-        return oldest == [self._key] or not is_queued
+    def is_due(self, found: Found) -> bool:
+        """Return whether the result of a probe shows that a response should have arrived."""
+        return False
 
 
-def oldest_key(queue: bytes) -> "RangeRequest":
-    """Return the read of the oldest key with the prefix ``queue``, which is that of the holder."""
+class Turn(Subject):
+    """The turn of a ``lease`` in the queue ``name`` of a lock or election."""
+
+    def __init__(self, name: bytes, lease: int) -> None:
+        self.queue = name + b"/"
+        self._key = b"%s%x" % (self.queue, lease)
+        self._joined_at = 0  # the revision, once a probe has found the key
+        self._was_missing = False
+
+    def probe(self) -> "RangeRequest":
+        """Return the read of the whole queue until the key has been found, and then of the oldest key."""
+        return oldest_keys(self.queue, limit=1 if self._joined_at else 0)
+
+    def is_due(self, found: Found) -> bool:
+        """Return whether nobody is ahead in the queue, or the request has still not reached it."""
+        if self._key in found:
+            self._joined_at = found[self._key].create_revision
+        if not self._joined_at:
+            was_missing, self._was_missing = self._was_missing, True  # it may only just have been sent
+            return was_missing
+        holder = next(iter(found.values()), None)
+        return holder is None or holder.create_revision >= self._joined_at
+
+
+def oldest_keys(queue: bytes, limit: int = 1) -> "RangeRequest":
+    """Return the read of the oldest keys with the prefix ``queue``. The first is that of the holder."""
     from raftkv.schema.kv import RangeRequest, SortOrder, SortTarget
 
     start, end = prefix_of(queue)
     return RangeRequest(
-        key=start, range_end=end, limit=1, sort_order=SortOrder.ASCEND, sort_target=SortTarget.CREATE
+        start, end, limit=limit, sort_order=SortOrder.ASCEND, sort_target=SortTarget.CREATE, keys_only=True
     )
 
 
 class Wait:
-    """A stream or a blocked request. ``end`` breaks it with an error.
+    """A stream or a blocked request. ``interrupt`` stops it, after which it raises ``reason``."""
 
-    ``key`` is one that its user may read. ``member`` is the id of the member that has to answer probes,
-    or 0 if any will do.
-    """
+    def __init__(self, subject: Subject | None, interrupt: Callable[[], object] = lambda: None) -> None:
+        self.interrupt = interrupt
+        self.reason: RaftKvError | None = None
+        self.subject = subject or Subject()
+        self.silent_since = clock.now()
+        """When the last byte arrived, or infinity while a response waits for its reader."""
+        self.has_heartbeats = False
+        """Then its silence is evidence enough, and it needs no probes."""
+        self.due_since = math.inf
+        """When a probe first showed that a response is due."""
+        self.probed_at = self.silent_since
 
-    def __init__(self, end: Callable[[RaftKvError], object], key: bytes = b"") -> None:
-        self.end = end
-        self.key = key or ANY_KEY
-        self.member = 0
-
-
-def stopped_serving(endpoint: Endpoint) -> NoAnswer:
-    """Return the error that ends a wait."""
-    return NoAnswer(f"{endpoint.url}: the member stopped serving")
+    def end(self, reason: RaftKvError) -> None:
+        """Make the wait fail."""
+        self.reason = self.reason or reason
+        self.interrupt()
 
 
 def _shows_an_outage(failure: BaseException | None) -> bool:
@@ -109,10 +135,23 @@ def _shows_an_outage(failure: BaseException | None) -> bool:
     return isinstance(failure, TimeoutError)
 
 
-class _Probe(retry.Call):
-    """A call to one address that retries only failures which would show an outage."""
+class Probe(Call):
+    """The ``request`` that some ``waits`` share, and its retry state. It retries through an election."""
+
+    def __init__(self, address: Endpoints, waits: list[Wait]) -> None:
+        self.began_at = clock.now()
+        super().__init__(address, self.began_at + PROBE_SECONDS, repeatable=True)
+        self.waits = waits
+        # A limit of 0 reads the whole queue, which serves all waits.
+        self.request = min((wait.subject.probe() for wait in waits), key=lambda read: read.limit)
+
+    def heard(self, now: float) -> float:
+        """Let a response that is arriving take as long as it needs."""
+        super().heard(now)
+        return math.inf
 
     def after(self, failure: RaftKvError, now: float) -> float:
+        """Retry only failures that would show an outage."""
         with suppress(RaftKvError):
             if _shows_an_outage(failure):
                 return super().after(failure, now)
@@ -120,64 +159,49 @@ class _Probe(retry.Call):
 
 
 class Monitor:
-    """The health of the members behind one address, as far as ``waits`` depend on them.
+    """The checks of the ``waits`` at one address, which the client makes every ``CHECK_SECONDS``."""
 
-    While there are any, the client checks every ``CHECK_SECONDS``, and when ``wake`` reports that another
-    request has failed there. A check sends linearizable reads of ``key``, each on another connection, until
-    the member of each wait has answered one. ``timeout`` is the client's.
-    """
-
-    def __init__(
-        self, endpoints: Endpoints, endpoint: Endpoint, timeout: float, wake: Callable[[], object]
-    ) -> None:
+    def __init__(self, address: Endpoints) -> None:
         self.waits: set[Wait] = set()
-        self._endpoints = endpoints
-        self._endpoint = endpoint
-        self._seconds = min(max(timeout / 2, MIN_PROBE_SECONDS), retry.CHECK_SECONDS)
-        self._wake = wake
-        self._unconfirmed: set[Wait] = set()
-        self._deadline = -math.inf
-        self.probes = 0
-        """The number of probes in this check."""
-        endpoints.suspicions.add(self._suspect)
+        self._address = address
 
-    @property
-    def key(self) -> bytes:
-        """The key for the next probe. A refusal would not name its member."""
-        return next((wait.key for wait in self._unconfirmed if wait.member), ANY_KEY)
+    def check(self) -> Iterator[Probe]:
+        """Yield the probes of one check: one for each queue, and one for all streams, which take turns."""
+        queues: dict[bytes, list[Wait]] = {}
+        for wait in sorted(self.waits.copy(), key=lambda wait: (wait.due_since, wait.probed_at)):
+            if wait.subject.started and not wait.has_heartbeats:
+                queues.setdefault(wait.subject.queue, []).append(wait)
+        streams = queues.pop(b"", [])
+        for waits in [streams[:1], *list(queues.values())[:MAX_QUEUES]]:
+            if not self.waits.isdisjoint(waits):
+                yield Probe(self._address, waits)
 
-    def begin(self, now: float) -> None:
-        """Begin a check of the present waits."""
-        self._unconfirmed, self._deadline, self.probes = set(self.waits), now + self._seconds, 0
+    def answered(self, probe: Probe, reply: "RangeResponse") -> None:
+        """End the waits that have received nothing, although two probes in a row found a response due."""
+        found, now = {pair.key: pair for pair in reply.kvs}, clock.now()
+        member = reply.header.member_id if reply.header else 0
+        for wait in probe.waits:
+            has_received = wait.silent_since > min(wait.due_since, probe.began_at)
+            is_alive = has_received or (member != 0 and member == wait.subject.member)
+            if not wait.subject.is_due(found) or is_alive:
+                wait.due_since = math.inf
+            elif wait.due_since == math.inf:
+                wait.due_since = now
+            else:
+                # The other streams of its member need not wait for their own probes.
+                frozen = wait.subject.member
+                others = {other for other in self.waits.copy() if frozen and other.subject.member == frozen}
+                self._end({wait, *others}, silent_since=wait.due_since)
+            wait.probed_at = now
 
-    def probe(self, now: float) -> retry.Call | None:
-        """Return the retry state for a probe, or None after the check. It retries through an election."""
-        if self.probes == MAX_PROBES or now >= self._deadline:
-            self._end_unconfirmed()
-        if not self._unconfirmed:
-            return None
-        self.probes += 1
-        return _Probe(self._endpoints.only(self._endpoint), self._deadline, repeatable=True)
-
-    def answered(self, member: int) -> None:
-        """Record the id in a probe's response, which is 0 if a proxy has removed it."""
-        self._unconfirmed = {wait for wait in self._unconfirmed if member and wait.member not in (0, member)}
-
-    def failed(self, error: RaftKvError) -> None:
-        """End the check after a failed probe. If that shows an outage, end the unconfirmed waits too."""
+    def failed(self, probe: Probe, error: RaftKvError) -> None:
+        """End all silent waits if a failed probe shows an outage."""
+        for wait in probe.waits:
+            wait.probed_at, wait.due_since = clock.now(), math.inf
         if _shows_an_outage(error):
-            self._end_unconfirmed()
-        self._unconfirmed = set()
+            self._end(self.waits.copy(), silent_since=probe.began_at)
 
-    def close(self) -> None:
-        """Stop listening for failures."""
-        self._endpoints.suspicions.discard(self._suspect)
-
-    def _end_unconfirmed(self) -> None:
-        ended, self._unconfirmed = self._unconfirmed & self.waits, set()
-        for wait in ended:
-            wait.end(stopped_serving(self._endpoint))
-
-    def _suspect(self, endpoint: Endpoint) -> None:
-        if endpoint == self._endpoint:
-            self._wake()
+    def _end(self, waits: set[Wait], *, silent_since: float) -> None:
+        for wait in waits & self.waits:
+            if wait.silent_since <= silent_since and not wait.has_heartbeats:
+                wait.end(NoAnswer(f"{self._address.all[0].url}: the member stopped serving"))

@@ -1,14 +1,12 @@
 """The asyncio client's pool of connections."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Any
 from weakref import WeakKeyDictionary
 
 import aiohttp
 from aiohttp.connector import Connection
 
-from raftkv.client.timers import Timeout
+from raftkv.client.timers import silence
 
 _NO_TIMEOUT = aiohttp.ClientTimeout()
 
@@ -20,22 +18,10 @@ class Pool(aiohttp.TCPConnector):
         super().__init__(limit=0)  # each stream and each waiting lock holds a connection
         self._generation = 0
         self._generations: WeakKeyDictionary[object, int] = WeakKeyDictionary()
-        self._retired: list[Connection] = []
-        self._searches = 0
 
     def retire(self) -> None:
         """Make later requests use new connections. Requests in flight go on."""
         self._generation += 1
-
-    @contextmanager
-    def searching(self) -> Iterator[None]:
-        """Keep retired connections open, so that a balancer that counts them picks other members."""
-        self._searches += 1
-        try:
-            yield
-        finally:
-            self._searches -= 1
-            self._close_retired()
 
     async def connect(
         self,
@@ -45,14 +31,9 @@ class Pool(aiohttp.TCPConnector):
     ) -> Connection:
         """Return a connection that is not retired. The timeout is ours, for the reasons in ``timers``."""
         assert timeout.connect is not None, "each request sets it"
-        async with Timeout(timeout.connect):
+        async with silence(timeout.connect):
             while True:
                 connection = await super().connect(req, traces, _NO_TIMEOUT)
                 if self._generations.setdefault(connection.protocol, self._generation) == self._generation:
                     return connection
-                self._retired.append(connection)
-                self._close_retired()
-
-    def _close_retired(self) -> None:
-        while self._retired and not self._searches:
-            self._retired.pop().close()
+                connection.close()

@@ -4,8 +4,9 @@ This module does no I/O. ``subscription`` applies it with asyncio, and ``sync_st
 """
 
 import math
+from abc import ABC, abstractmethod
 from dataclasses import dataclass
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Generic, TypeVar
 
 from raftkv.client.classification import PERMISSION_DENIED, Reaction, classify, text_of
 from raftkv.client.endpoint import Endpoint, Endpoints
@@ -19,13 +20,13 @@ from raftkv.client.errors import (
     WrongAnswer,
 )
 from raftkv.client.keys import shown
-from raftkv.client.liveness import Turn
+from raftkv.client.liveness import Found, Subject, oldest_keys
 from raftkv.client.retry import ATTEMPT_SECONDS, MAX_BACKOFF_SECONDS, Call
 from raftkv.errors import RaftKvError
 from raftkv.schema import watch as wire
 from raftkv.schema.election import LeaderRequest, LeaderResponse
 from raftkv.schema.kv import KeyValue, RangeRequest, RangeResponse, ResponseHeader
-from raftkv.schema.watch import EventType, WatchCreateRequest, WatchRequest, WatchResponse
+from raftkv.schema.watch import EventType, FilterType, WatchCreateRequest, WatchRequest, WatchResponse
 
 M = TypeVar("M")
 T = TypeVar("T")
@@ -40,31 +41,33 @@ Members send progress notifications every 10 to 11 minutes by default. A stream 
 would never get one, and a watch of idle keys would fall behind compaction.
 """
 
+MAX_PROBED_KEYS = 100
+"""The probe of a watch reads only this many keys, at the start of its range."""
 
-class Source(Protocol[M, T]):
+
+class Source(Subject, ABC, Generic[M, T]):
     """The request and position of a stream at ``path``, whose responses are of the type ``reply``.
 
-    ``name`` describes it in the log. ``started`` means that the member has confirmed the current stream, so
-    that silence means no events. ``key`` is one that its user may read. ``turn`` shows when a first response
-    is due, if that does not come at once.
+    ``name`` describes it in the log.
     """
 
     name: str
-    key: bytes
-    turn: Turn | None
     path: str
     reply: type[M]
-    started: bool
 
+    @abstractmethod
     def check(self) -> RangeRequest | None:
         """Return a read that must precede the next stream, or None if no more is needed."""
 
+    @abstractmethod
     def verify(self, outcome: RangeResponse | Refused) -> None:
         """Record the outcome of that read. Raises a client error if the stream cannot be opened."""
 
+    @abstractmethod
     def request(self) -> Any:
         """Return the request that opens a stream where the last one ended."""
 
+    @abstractmethod
     def take(self, reply: M) -> list[T]:
         """Return the items in a response. Raises a client error if the response ends the stream."""
 
@@ -107,7 +110,7 @@ class Resumption(Generic[M, T]):
         return Call(self._endpoints.only(self.endpoint), now + self.timeout(now), repeatable=True, rounds=1)
 
     def silence(self, now: float) -> float:
-        """Return the seconds that the member has for the next response on the stream."""
+        """Return the seconds for which the stream may be silent before its next response."""
         return SILENCE_SECONDS if self.source.started else self.timeout(now)
 
     def request(self, now: float) -> Any:
@@ -120,6 +123,8 @@ class Resumption(Generic[M, T]):
     def take(self, reply: M, now: float) -> list[T]:
         """Return the items in a response. Raises a client error if the response ends the stream."""
         items = self.source.take(reply)
+        if (header := getattr(reply, "header", None)) is not None:
+            self.source.member = header.member_id or self.source.member
         self._has_logged_in_again = False
         self._note_start(now)
         return items
@@ -127,6 +132,7 @@ class Resumption(Generic[M, T]):
     def after(self, error: RaftKvError, now: float) -> float:
         """Return the seconds to wait before the next connection, or raise the error if it is final."""
         had_started, self.source.started = self.source.started, False
+        self.source.member = 0
         if had_started and now - self._opened_at >= MAX_BACKOFF_SECONDS:
             self._call.reset(math.inf)  # a stream that ends right after it starts gets the backoff
             self._has_logged_in_again = False
@@ -178,7 +184,7 @@ class Event:
         return self.type is EventType.DELETE
 
 
-class Position:
+class Position(Source[WatchResponse, Event]):
     """The ``Source`` of a watch: its position in the store's history, updated from its responses.
 
     A stream is resumed only at a revision boundary. etcd splits a revision only across fragments, and those
@@ -199,9 +205,9 @@ class Position:
         self._store_revision = 0  # the highest that a member has reported
         self._last: Event | None = None
         self._is_checked = False
+        self._probed_end = request.range_end
+        self._was_due_at = self._was_overdue_at = -1  # values of next_revision
         self.name = f"the watch of {shown(request.key)}"
-        self.key = request.key
-        self.turn: Turn | None = None
         self.started = False
         self.next_revision = max(request.start_revision, 0)
         """All events before this revision were delivered; 0 means that the watch starts at the present."""
@@ -236,6 +242,7 @@ class Position:
         """Return the request that opens a stream where the last one ended."""
         self._fragments = []
         self.started = self._is_checked = False
+        self._was_overdue_at = self._was_due_at
         original = self._request
         create = WatchCreateRequest(
             key=original.key,
@@ -270,6 +277,27 @@ class Position:
             self._note_progress(reply.header.revision)
         self.started = True
         return events
+
+    def probe(self) -> RangeRequest:
+        """Return a read of the watched keys."""
+        key = self._request.key or b"\0"
+        return RangeRequest(key, self._probed_end, limit=MAX_PROBED_KEYS, keys_only=True)
+
+    def is_due(self, found: Found) -> bool:
+        """Return whether a key has been put since the last response. A read cannot show a deletion.
+
+        A stream that was reopened for this reason is left alone until it has delivered: its member may need
+        long to catch up, and would have to begin again each time.
+        """
+        if len(found) == MAX_PROBED_KEYS:
+            self._probed_end = max(found)  # a member counts all keys of a range, whatever the limit
+        if self.next_revision == self._was_overdue_at or FilterType.NOPUT in self._request.filters:
+            return False
+        known = max(self._store_revision, self.next_revision - 1)
+        if any(pair.mod_revision > known for pair in found.values()):
+            self._was_due_at = self.next_revision
+            return True
+        return False
 
     def _check_cluster(self, header: ResponseHeader) -> None:
         cluster = header.cluster_id
@@ -306,7 +334,7 @@ def _end_of(reply: WatchResponse) -> Exception:
     return WatchCanceled(reply.cancel_reason or "the server ended the watch")
 
 
-class LeaderPosition:
+class LeaderPosition(Source[LeaderResponse, KeyValue]):
     """The ``Source`` of an election's observation. It drops repeats of the same leader and value.
 
     The stream is silent while nobody leads, so a read confirms that the member serves.
@@ -317,8 +345,7 @@ class LeaderPosition:
 
     def __init__(self, election: bytes) -> None:
         self.name = f"the observation of {shown(election)}"
-        self.key = election + b"/"
-        self.turn: Turn | None = Turn(election)
+        self.queue = election + b"/"
         self.started = False
         self._election = election
         self._is_checked = False
@@ -326,7 +353,7 @@ class LeaderPosition:
 
     def check(self) -> RangeRequest | None:
         """Return a read that must precede the next stream."""
-        return None if self._is_checked else RangeRequest(key=self.key, count_only=True)
+        return None if self._is_checked else RangeRequest(key=self.queue, count_only=True)
 
     def verify(self, outcome: RangeResponse | Refused) -> None:
         """Record the outcome of that read."""
@@ -344,3 +371,12 @@ class LeaderPosition:
         leader = reply.kv or KeyValue()
         seen, self._last = self._last, (leader.key, leader.mod_revision)
         return [] if seen == self._last else [leader]
+
+    def probe(self) -> RangeRequest:
+        """Return a read of the leader's key."""
+        return oldest_keys(self.queue)
+
+    def is_due(self, found: Found) -> bool:
+        """Return whether there is a leader or a value that has not been delivered."""
+        leader = next(iter(found.values()), None)
+        return leader is not None and (leader.key, leader.mod_revision) != self._last

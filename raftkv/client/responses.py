@@ -1,6 +1,7 @@
 """Responses as plain JSON objects, and their errors. Avoids the schema, which is slow to import."""
 
 import json
+from collections.abc import Iterator
 from typing import Any
 
 from raftkv.client.endpoint import Endpoint
@@ -42,3 +43,34 @@ def refusal(status: int, answer: dict[str, Any]) -> Refused:
     else:
         code = answer.get("code", 2)
     return refused(status, code if isinstance(code, int) else 2, str(answer.get("message", answer)))
+
+
+class Lines:
+    """Splits a byte stream into lines, and buffers an incomplete last line."""
+
+    def __init__(self, endpoint: Endpoint) -> None:
+        self._endpoint = endpoint
+        self._parts: list[bytes] = []
+        self._size = 0
+
+    def feed(self, data: bytes) -> Iterator[bytes]:
+        """Yield the lines that ``data`` completes. Raises WrongAnswer for an oversized line."""
+        *whole, rest = data.split(b"\n")
+        for end in whole:
+            line = b"".join([*self._parts, end])
+            self._parts, self._size = [], 0
+            if line.strip():
+                yield line
+        self._parts.append(rest)
+        self._size += len(rest)
+        if self._size > MAX_REPLY_BYTES:
+            raise WrongAnswer(f"{self._endpoint.url}: a line of more than {MAX_REPLY_BYTES} bytes", OK)
+
+    def end(self) -> Iterator[bytes]:
+        """Yield the unterminated last line if it is complete JSON. etcd sends errors without a newline."""
+        rest, self._parts = b"".join(self._parts), []
+        try:
+            json.loads(rest)
+        except (ValueError, RecursionError):
+            return
+        yield rest

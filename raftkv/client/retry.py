@@ -32,9 +32,6 @@ CONNECT_SECONDS = 2.0
 ATTEMPT_SECONDS = 10.0
 """Timeout of an attempt of a call without a deadline. Each round of silent members adds this much."""
 
-CHECK_SECONDS = 5.0
-"""Seconds between the probes of a member on which something waits, and the longest timeout of each."""
-
 MIN_HEDGE_SECONDS = 0.1
 MAX_HEDGE_SECONDS = (5.0, 5.0, 10.0, 20.0, 40.0)
 """Limits on the pause before each copy of an attempt, which is otherwise half of the remaining time."""
@@ -103,7 +100,7 @@ class Call:
     ``repeatable`` means that the request is idempotent, as reads are. ``deadline`` is in seconds, on the same
     clock as the methods' ``now``. If it is infinite, an attempt gets ``attempt_seconds``, and the call logs
     under the name ``what`` that it waits. ``rounds`` limits the attempts per endpoint. ``sent_at`` is the
-    time at which the last attempt began.
+    time at which the last attempt began, and ``heard_at`` that at which a part of a response last arrived.
     """
 
     def __init__(
@@ -117,6 +114,8 @@ class Call:
         attempt_seconds: float = ATTEMPT_SECONDS,
     ) -> None:
         self.sent_at = 0.0
+        self.heard_at = -math.inf
+        self.min_attempt_seconds = 0.0
         self._endpoints = endpoints
         self._repeatable = repeatable
         self._attempt_seconds = attempt_seconds
@@ -139,20 +138,26 @@ class Call:
         self._rounds = self._silent_rounds = 0
 
     def attempt_timeout(self, now: float) -> float:
-        """Begin an attempt, and return its timeout in seconds.
+        """Begin an attempt, and return the seconds for which it may be silent.
 
         An idempotent request gets half of the remaining time, so that a silent member leaves time for the
-        others. A write gets all of it, since it could not be retried anyway.
+        others, but no less than ``min_attempt_seconds``. A write gets all, since it could not be retried.
         """
         self.sent_at = now
         if self._deadline == math.inf:
             return self._attempt_seconds * (1 + self._silent_rounds)
         left = max(self._deadline - now, 0.0)
         alone = len(self._endpoints.all) == 1
-        return left / 2 if self._repeatable and not alone else left
+        share = left / 2 if self._repeatable and not alone else left
+        return max(share, min(left, self.min_attempt_seconds))
+
+    def heard(self, now: float) -> float:
+        """Record that a part of a response has arrived, and return the seconds that the rest may take."""
+        self.heard_at = now
+        return self._deadline - now
 
     def hedges(self, seconds: float) -> Iterator[float]:
-        """Yield the pauses after which an unanswered attempt of ``seconds`` is also sent on a new connection.
+        """Yield the silences after which an attempt of ``seconds`` is also sent on a new connection.
 
         A single address may lead to several members, of which one is frozen, or to one that is only slow. So
         an idempotent attempt goes on while its copies use other connections, and the first response counts.

@@ -1,15 +1,15 @@
 """Streams that survive a lost connection by resuming on another member."""
 
 import asyncio
+import math
 from collections import deque
-from collections.abc import Callable
+from contextlib import closing
 from typing import Generic, Self, TypeVar
 
 from raftkv.client import timers
 from raftkv.client.arguments import duration
-from raftkv.client.errors import NoAnswer, Refused
-from raftkv.client.http import Http, Stream
-from raftkv.client.liveness import Wait
+from raftkv.client.errors import Refused
+from raftkv.client.http import Http
 from raftkv.client.position import Resumption, Source
 from raftkv.errors import RaftKvError
 from raftkv.platform import clock
@@ -18,72 +18,72 @@ from raftkv.schema.kv import RangeResponse
 M = TypeVar("M")
 T = TypeVar("T")
 
+MAX_UNREAD_RESPONSES = 8
+"""Responses that a stream receives ahead of its reader. Later ones wait in the socket."""
 
-class _Connection(Generic[M, T]):
-    """One stream from one member, opened after ``pause`` seconds.
 
-    It opens in the background, so that a reader that is often cancelled cannot prevent a reconnect.
+class _Receiver(Generic[M, T]):
+    """A task that opens, reads and resumes a stream, whenever and however often its items are read.
+
+    ``unread`` has the items of each response. ``progress`` is set when there are more of them, when the
+    stream is established, and when the task ends.
     """
 
-    def __init__(self, http: Http, resumption: Resumption[M, T], pause: float) -> None:
+    def __init__(self, http: Http, source: Source[M, T], unread: deque[list[T]]) -> None:
+        self.resumption = Resumption(source, http.endpoints, clock.now() + http.timeout)
+        self.progress = asyncio.Event()
+        self.was_read = asyncio.Event()
         self._http = http
-        self._resumption = resumption
-        self._wait = Wait(self.close, resumption.source.key)
-        self._stream: Stream[M] | None = None
-        self._end: RaftKvError | None = None
-        self._unmonitor: Callable[[], None] = lambda: None
-        self.requested = asyncio.Event()
-        """Set once the request for the stream is about to be sent, or never will be."""
-        self._opening = http.spawn(self._open(pause))
-        self._opening.add_done_callback(lambda _: self.requested.set())
+        self._unread = unread
+        self.task = http.spawn(self._follow())
+        self.task.add_done_callback(lambda _: self.progress.set())
 
-    async def _open(self, pause: float) -> Stream[M]:
-        await timers.sleep(pause)
-        http, resumption, now = self._http, self._resumption, clock.now
+    async def _follow(self) -> None:
+        while True:
+            try:
+                await self._receive()
+            except RaftKvError as error:
+                await timers.sleep(self.resumption.after(error, clock.now()))
+
+    async def _receive(self) -> None:
+        """Receive on one connection until it fails."""
+        http, resumption, now = self._http, self.resumption, clock.now
         endpoint, source = resumption.endpoint, resumption.source
-        self._unmonitor = http.monitor(endpoint, self._wait)
+        async with http.monitored(endpoint, source) as wait:
+            await self._verify_before_opening()
+            request = resumption.request(now())
+            self.progress.set()
+            stream = await http.stream(
+                endpoint, source.path, request, source.reply, resumption.silence(now())
+            )
+            wait.has_heartbeats = stream.has_heartbeats
+            with closing(stream):
+                while True:
+                    reply = await stream.next(resumption.silence(now()), wait)
+                    if items := resumption.take(reply, now()):
+                        self._unread.append(items)
+                    self.progress.set()
+                    while len(self._unread) >= MAX_UNREAD_RESPONSES:
+                        wait.silent_since = math.inf
+                        self.was_read.clear()
+                        await self.was_read.wait()
+                        wait.silent_since = now()
+
+    async def _verify_before_opening(self) -> None:
+        """Run the reads that must precede a stream, such as the one that detects a restored store."""
+        source = self.resumption.source
         while (read := source.check()) is not None:
+            call = self.resumption.checking(clock.now())
             outcome: RangeResponse | Refused
             try:
-                outcome = await http.send(resumption.checking(now()), "/v3/kv/range", read, RangeResponse)
+                outcome = await self._http.send(call, "/v3/kv/range", read, RangeResponse)
             except Refused as refused:
                 outcome = refused
             source.verify(outcome)
-        request = resumption.request(now())
-        self.requested.set()
-        with http.expecting(endpoint, source.turn, self.close):
-            self._stream = await http.stream(
-                endpoint, source.path, request, source.reply, resumption.silence(now())
-            )
-        return self._stream
-
-    async def next(self) -> list[T]:
-        """Return the items of the next response. Cancelling the call loses none."""
-        if not self._opening.done():
-            await asyncio.wait({self._opening})
-        if self._end is not None or self._opening.cancelled():
-            raise self._end or NoAnswer("the client was closed")
-        stream = self._opening.result()
-        try:
-            reply = await stream.next(self._resumption.silence(clock.now()))
-        except NoAnswer as error:
-            raise self._end or error from None
-        if not stream.has_heartbeats and (header := getattr(reply, "header", None)) is not None:
-            self._wait.member = header.member_id or self._wait.member
-        return self._resumption.take(reply, clock.now())
-
-    def close(self, error: RaftKvError) -> None:
-        """Close the connection, and make its reader raise ``error``."""
-        self._end = error
-        self._unmonitor()
-        if not self._opening.get_loop().is_closed():
-            self._opening.cancel()
-        if self._stream is not None:
-            self._stream.close()
 
 
 class Subscription(Generic[M, T]):
-    """An asynchronous iterator over the items of a stream, for one task.
+    """An asynchronous iterator over the items of a stream.
 
     With ``async with``, the stream is established before the block starts and closed when it ends. Otherwise
     it opens on the first read, and ends with ``close``, with the client, or on garbage collection.
@@ -95,23 +95,17 @@ class Subscription(Generic[M, T]):
     def __init__(self, http: Http, source: Source[M, T]) -> None:
         self._http = http
         self._source = source
-        self._resumption: Resumption[M, T] | None = None
-        self._connection: _Connection[M, T] | None = None
-        self._items: deque[T] = deque()
+        self._receiver: _Receiver[M, T] | None = None
+        self._items: deque[T] = deque()  # the rest of the response that is being read
+        self._unread: deque[list[T]] = deque()  # the later responses
         self._closed = False
-        self._filling: asyncio.Task[None] | None = None
 
     async def __aenter__(self) -> Self:
         try:
-            while not self._closed:
-                resumption, connection = self._connect()
-                await connection.requested.wait()
-                if not resumption.established:
-                    await self._advance()
-                if resumption.established:
-                    break
+            while not self._closed and not (receiver := self._receiving()).resumption.established:
+                await self._await_progress(receiver)
         except BaseException:
-            self._drop()
+            self._stop()
             raise
         return self
 
@@ -119,73 +113,53 @@ class Subscription(Generic[M, T]):
         self.close()
 
     def __del__(self) -> None:
-        self._drop()  # after a break from the loop; aiohttp would warn about the open connection
+        self._stop()  # after a break from the loop
 
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> T:
-        if (filling := self._filling) is not None:
-            await asyncio.wait({filling})
-            self._filling = None
-            filling.result()
-        await self._fill()
-        if not self._items:
-            raise StopAsyncIteration
+        while not self._items:
+            if self._closed or self._http.closed:
+                raise StopAsyncIteration
+            receiver = self._receiving()
+            if self._unread:
+                self._items.extend(self._unread.popleft())
+                receiver.was_read.set()
+            else:
+                await self._await_progress(receiver)
         return self._items.popleft()
 
     async def next(self, timeout: float | None = None) -> T:  # noqa: ASYNC109 - as in the blocking client
-        """Return the next item, or raise TimeoutError after ``timeout`` seconds.
-
-        The read continues in the background, so that polling with a short timeout cannot prevent a reconnect.
-        """
-        seconds = None if timeout is None else duration("timeout", timeout)
-        if seconds is not None and not self._items:
-            if self._filling is None:
-                self._filling = asyncio.create_task(self._fill())
-                # Mark an error as retrieved: the next read raises it, but there may be none.
-                self._filling.add_done_callback(lambda task: task.cancelled() or task.exception())
-            filling = self._filling
-            await timers.wait({filling}, seconds)
-            if not filling.done():
-                raise TimeoutError("nothing arrived in time")
-        return await anext(self)
+        """Return the next item, or raise TimeoutError after ``timeout`` seconds."""
+        try:
+            async with timers.Timeout(math.inf if timeout is None else duration("timeout", timeout)):
+                return await anext(self)
+        except TimeoutError:
+            raise TimeoutError("nothing arrived in time") from None
 
     def unread(self, item: T) -> None:
         """Put an item back, so that it is returned next."""
         self._items.appendleft(item)
 
     def close(self) -> None:
-        """End the stream. Items that were already received can still be read."""
+        """End the stream. The rest of the response that is being read is still returned."""
         self._closed = True
-        self._drop()
+        self._stop()
 
-    async def _fill(self) -> None:
-        """Read until there is an item or the stream has ended."""
-        while not self._items and not self._closed and not self._http.closed:
-            await self._advance()
+    def _receiving(self) -> _Receiver[M, T]:
+        if self._receiver is None or self._receiver.task.cancelled():  # the client may have been reopened
+            self._receiver = _Receiver(self._http, self._source, self._unread)
+        return self._receiver
 
-    def _connect(self, pause: float = 0.0) -> tuple[Resumption[M, T], _Connection[M, T]]:
-        if self._resumption is None:
-            deadline = clock.now() + self._http.timeout
-            self._resumption = Resumption(self._source, self._http.endpoints, deadline)
-        if self._connection is None:
-            self._connection = _Connection(self._http, self._resumption, pause)
-        return self._resumption, self._connection
+    async def _await_progress(self, receiver: _Receiver[M, T]) -> None:
+        """Wait for the receiver's next step, or raise the permanent error that has ended it."""
+        if receiver.task.done():
+            self._closed = True
+            receiver.task.result()
+        receiver.progress.clear()
+        await receiver.progress.wait()
 
-    async def _advance(self) -> None:
-        """Process one response, or begin to reconnect. Raises permanent errors."""
-        resumption, connection = self._connect()
-        try:
-            self._items.extend(await connection.next())
-        except RaftKvError as error:
-            self._drop()
-            if not self._closed and not self._http.closed:
-                self._closed = True  # if the error is final
-                self._connect(resumption.after(error, clock.now()))
-                self._closed = False
-
-    def _drop(self) -> None:
-        if self._connection is not None:
-            self._connection.close(NoAnswer("the stream was closed"))
-        self._connection = None
+    def _stop(self) -> None:
+        if self._receiver is not None and not self._receiver.task.get_loop().is_closed():
+            self._receiver.task.cancel()

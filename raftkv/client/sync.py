@@ -8,6 +8,7 @@ import base64
 import http.client
 import json
 import math
+import os
 import socket
 import sys
 import threading
@@ -17,6 +18,7 @@ from contextlib import closing, contextmanager, nullcontext, suppress
 from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any, TypeVar
+from weakref import WeakValueDictionary
 
 from raftkv.client.arguments import wrong_type
 from raftkv.client.classification import Reaction, classify
@@ -24,16 +26,17 @@ from raftkv.client.credentials import STALLED_LOGIN_SECONDS, Credentials, curren
 from raftkv.client.endpoint import Endpoint, Endpoints
 from raftkv.client.errors import NoAnswer, Refused, Unreachable, WrongAnswer
 from raftkv.client.keys import Text
-from raftkv.client.liveness import HEARTBEAT_SECONDS, OVERDUE_SECONDS, Monitor, Turn, Wait, stopped_serving
+from raftkv.client.liveness import CHECK_SECONDS, HEARTBEAT_SECONDS, Monitor, Probe, Subject, Turn, Wait
 from raftkv.client.responses import (
     AUTHENTICATE,
     MAX_REPLY_BYTES,
     WITH_PASSWORD,
+    Lines,
     json_object,
     refusal,
     too_large,
 )
-from raftkv.client.retry import CHECK_SECONDS, MIN_BACKOFF_SECONDS, Call, settles_a_hedge
+from raftkv.client.retry import MIN_BACKOFF_SECONDS, Call, settles_a_hedge
 from raftkv.errors import RaftKvError
 from raftkv.platform import signals
 from raftkv.platform.clock import now
@@ -43,7 +46,14 @@ from raftkv.tls.trust import Tls, handshake_failure
 if TYPE_CHECKING:
     from ssl import SSLContext
 
+    from raftkv.schema.kv import RangeResponse
+
 T = TypeVar("T")
+
+READ_BYTES = 256 * 1024
+
+_monitors: "WeakValueDictionary[tuple[int, int, Endpoint], _Monitor]" = WeakValueDictionary()
+"""By process, client and address. They are kept here because a fork or a pickle copies no thread."""
 
 
 def _no_clock() -> float:
@@ -70,20 +80,31 @@ class _LoginLock:
                 self._lock.release()
 
 
-class _Wait(Wait):
-    """A wait of one thread, which another ends by breaking its socket. ``turn`` is None after a response."""
+class _Monitor(Monitor):
+    """A monitor whose probes a thread sends while there are waits."""
 
-    def __init__(self, key: bytes = b"", turn: Turn | None = None) -> None:
-        super().__init__(self._break, key)
-        self.turn = turn
-        self.connected: socket.socket | None = None
-        self.reasons: list[RaftKvError] = []
+    def __init__(self, address: Endpoints) -> None:
+        super().__init__(address)
+        self._starting_or_ending = threading.Lock()
+        self._is_running = False
 
-    def _break(self, error: RaftKvError) -> None:
-        self.reasons.append(error)
-        if self.connected is not None:
-            with suppress(OSError):
-                socket.socket.shutdown(self.connected, socket.SHUT_RDWR)  # below TLS, which the reader uses
+    def add(self, wait: Wait, send: Callable[[Probe], "RangeResponse"]) -> None:
+        with self._starting_or_ending:
+            self.waits.add(wait)
+            self._is_running = self._is_running or _start_thread(partial(self._run, send))
+
+    def _run(self, send: Callable[[Probe], "RangeResponse"]) -> None:
+        while True:
+            time.sleep(CHECK_SECONDS)
+            with self._starting_or_ending:
+                if not self.waits:
+                    self._is_running = False
+                    return
+            for probe in self.check():
+                try:
+                    self.answered(probe, send(probe))
+                except RaftKvError as error:
+                    self.failed(probe, error)
 
 
 class SyncClient:
@@ -139,8 +160,8 @@ class SyncClient:
         while True:
             try:
                 seconds = max(call.attempt_timeout(now()), MIN_BACKOFF_SECONDS)
-                post = self._only_message if streamed else self._post
-                answer = hedged(partial(post, call.endpoint, path, body, seconds), call.hedges(seconds))
+                post = self._only_message if streamed else partial(self._post, call=call)
+                answer = hedged(partial(post, call.endpoint, path, body, seconds), call, call.hedges(seconds))
             except RaftKvError as error:
                 time.sleep(call.after(error, now()))
             else:
@@ -206,25 +227,30 @@ class SyncClient:
                     raise
 
     def stream_from(
-        self, endpoint: Endpoint, path: str, body: dict[str, Any], seconds: float, silence: float = math.inf
+        self,
+        endpoint: Endpoint,
+        path: str,
+        body: dict[str, Any],
+        seconds: float,
+        silence: float = math.inf,
+        *,
+        subject: Subject | None = None,
     ) -> Generator[dict[str, Any], None, None]:
         """Yield the messages of a stream from one member, as long as that member serves.
 
         The stream has ``seconds`` to start, and may then be silent for ``silence`` seconds at a time.
         """
         token = self._token(endpoint, seconds)
-        raw, wait = json.dumps(body).encode(), _wait_for(path, body)
+        raw, wait = json.dumps(body).encode(), Wait(subject)
         exchange = self._exchange(endpoint, path, raw, token, seconds=seconds, silence=silence, wait=wait)
         with self._credentials.presenting(token), exchange as reply:
-            while line := _read(endpoint, lambda: reply.readline(MAX_REPLY_BYTES)):
-                if line.isspace():  # a heartbeat
-                    continue
+            if reply.status != http.client.OK:
+                raise refusal(reply.status, json_object(endpoint, reply.status, _content(endpoint, reply)))
+            for line in _lines(endpoint, reply, wait):
                 answer = json_object(endpoint, reply.status, line)
-                if reply.status != http.client.OK or "error" in answer:
+                if "error" in answer:
                     raise refusal(reply.status, answer)
                 result = answer.get("result") or {}
-                if HEARTBEAT_HEADER not in reply.headers:
-                    wait.member = _member_of(result) or wait.member
                 if isinstance(result, dict) and (reason := result.get("cancel_reason")):
                     self._credentials.note_cancellation(str(reason), token)
                 yield result
@@ -245,7 +271,7 @@ class SyncClient:
 
     def health(self) -> tuple[bool, str]:
         """Return whether the first endpoint is healthy and, if not, the reason."""
-        status, body = self._request(self._first, "/health", None, token="")
+        status, body = self._get("/health", token="")
         answer = json_object(self._first, status, body)
         return answer.get("health") == "true", str(answer.get("reason", ""))
 
@@ -254,7 +280,7 @@ class SyncClient:
 
         def attempt() -> dict[str, Any]:
             token = self._token(self._first)
-            status, body = self._request(self._first, path, None, token)
+            status, body = self._get(path, token)
             answer = json_object(self._first, status, body)
             if status != http.client.OK and classify(refusal(status, answer)).reaction is Reaction.LOG_IN:
                 self._credentials.discard(token)
@@ -265,7 +291,7 @@ class SyncClient:
 
     def get_text(self, path: str) -> str:
         """GET text, such as metrics, from the first endpoint. Raises WrongAnswer unless the status is 200."""
-        status, body = self._request(self._first, path, None, self._credentials.token or "")
+        status, body = self._get(path, self._credentials.token or "")
         if status != http.client.OK:
             raise WrongAnswer(f"{self._first.url}{path}: HTTP {status}", status)
         return body.decode("utf-8", "replace")
@@ -340,25 +366,39 @@ class SyncClient:
             seconds = call.attempt_timeout(self._clock())
             try:
                 pauses = islice(call.hedges(seconds), 1)  # only one copy, since the response may be huge
-                return hedged(partial(self._post, call.endpoint, path, body, seconds), pauses)
+                return hedged(partial(self._post, call.endpoint, path, body, seconds, call), call, pauses)
             except RaftKvError as error:
                 call.after(error, self._clock())
 
     def _post(
-        self, endpoint: Endpoint, path: str, body: dict[str, Any], seconds: float | None = None
+        self,
+        endpoint: Endpoint,
+        path: str,
+        body: dict[str, Any],
+        seconds: float | None = None,
+        call: Call | None = None,
     ) -> dict[str, Any]:
         def attempt() -> dict[str, Any]:
             token = self._token(endpoint, seconds)
             with self._credentials.presenting(token):
-                return self._post_once(endpoint, path, body, token, seconds)
+                return self._post_once(endpoint, path, body, token, seconds, call=call)
 
         return _repeated_after_login(attempt)
 
     def _post_once(
-        self, endpoint: Endpoint, path: str, body: dict[str, Any], token: str, seconds: float | None
+        self,
+        endpoint: Endpoint,
+        path: str,
+        body: dict[str, Any],
+        token: str,
+        seconds: float | None,
+        *,
+        call: Call | None = None,
     ) -> dict[str, Any]:
-        wait = _wait_for(path, body) if seconds == math.inf else None
-        status, raw = self._request(endpoint, path, json.dumps(body).encode(), token, seconds, wait=wait)
+        wait = Wait(_turn_of(body)) if seconds == math.inf else None
+        raw = json.dumps(body).encode()
+        with self._exchange(endpoint, path, raw, token, seconds=seconds, wait=wait) as reply:
+            status, raw = reply.status, _content(endpoint, reply, call)
         answer = json_object(endpoint, status, raw)
         if status != http.client.OK:
             raise refusal(status, answer)
@@ -374,21 +414,9 @@ class SyncClient:
                     self._credentials.token = str(answer.get("token", ""))
         return token
 
-    def _request(
-        self,
-        endpoint: Endpoint,
-        path: str,
-        body: bytes | None,
-        token: str,
-        seconds: float | None = None,
-        *,
-        wait: _Wait | None = None,
-    ) -> tuple[int, bytes]:
-        with self._exchange(endpoint, path, body, token, seconds=seconds, wait=wait) as reply:
-            raw = _read(endpoint, lambda: reply.read(MAX_REPLY_BYTES + 1))
-        if len(raw) > MAX_REPLY_BYTES:
-            raise too_large(endpoint, 0, MAX_REPLY_BYTES)
-        return reply.status, raw
+    def _get(self, path: str, token: str) -> tuple[int, bytes]:
+        with self._exchange(self._first, path, None, token) as reply:
+            return reply.status, _content(self._first, reply)
 
     @contextmanager
     def _exchange(
@@ -400,7 +428,7 @@ class SyncClient:
         *,
         seconds: float | None = None,
         silence: float | None = None,
-        wait: _Wait | None = None,
+        wait: Wait | None = None,
     ) -> Iterator[http.client.HTTPResponse]:
         """Send a request and yield its response; close the connection afterwards.
 
@@ -426,72 +454,41 @@ class SyncClient:
             _set_timeout(connected, self._response_timeout if seconds is None else seconds)
             monitored = nullcontext() if wait is None else self._monitored(endpoint, connected, wait)
             with monitored, closing(_read(endpoint, ask)) as reply:
-                if wait is not None:
-                    wait.turn = None
-                if silence is not None:
-                    has_heartbeats = HEARTBEAT_HEADER in reply.headers
-                    _set_timeout(connected, min(silence, HEARTBEAT_SECONDS) if has_heartbeats else silence)
+                if silence is not None and wait is not None:
+                    wait.has_heartbeats = HEARTBEAT_HEADER in reply.headers
+                    _set_timeout(
+                        connected, min(silence, HEARTBEAT_SECONDS) if wait.has_heartbeats else silence
+                    )
                 yield reply
 
     @contextmanager
-    def _monitored(self, endpoint: Endpoint, connected: socket.socket, wait: _Wait) -> Iterator[None]:
+    def _monitored(self, endpoint: Endpoint, connected: socket.socket, wait: Wait) -> Iterator[None]:
         """Break a connection if its member stops serving, or at ``end_waits``, and raise the reason."""
-        suspected = threading.Event()
-        monitor = Monitor(self._endpoints, endpoint, self._response_timeout, suspected.set)
 
-        def probe() -> None:
-            while not wait.reasons:
-                suspected.wait(CHECK_SECONDS)
-                if not monitor.waits:
-                    return
-                self._check(monitor)
-                if wait.turn is not None and self._is_due(wait.turn):
-                    time.sleep(OVERDUE_SECONDS)
-                    if wait.turn is not None:
-                        wait.end(stopped_serving(endpoint))
-                if monitor.waits:
-                    suspected.clear()
+        def shut_down() -> None:
+            with suppress(OSError):
+                socket.socket.shutdown(connected, socket.SHUT_RDWR)  # below TLS, which the reader uses
 
-        wait.connected = connected
-        monitor.waits.add(wait)
+        new = _Monitor(self._endpoints.only(endpoint))
+        monitor = _monitors.setdefault((os.getpid(), id(self), endpoint), new)
+        wait.interrupt = shut_down
+        monitor.add(wait, self._probe)
         self._waits.add(wait)
         try:
-            threading.Thread(target=probe, name="raftkv monitor", daemon=True).start()
             yield
         except RaftKvError as error:
-            raise (wait.reasons[0] if wait.reasons else error) from error.__cause__
+            raise (wait.reason or error) from error.__cause__
         finally:
             self._waits.discard(wait)
-            monitor.waits.clear()
-            monitor.close()
-            suspected.set()
+            monitor.waits.discard(wait)
 
-    def _check(self, monitor: Monitor) -> None:
-        monitor.begin(now())
-        while (call := monitor.probe(now())) is not None:
-            try:
-                answer = self.send(
-                    call, "/v3/kv/range", {"key": _base64("key", monitor.key), "count_only": True}
-                )
-            except RaftKvError as error:
-                monitor.failed(error)
-            else:
-                monitor.answered(_member_of(answer))
-
-    def _is_due(self, turn: Turn) -> bool:
+    def _probe(self, probe: Probe) -> "RangeResponse":
         from raftkv.client.decoding import decoded  # slow to import, and most commands never wait
         from raftkv.schema import json_encode
         from raftkv.schema.kv import RangeResponse
 
-        replies = []
-        try:
-            for request in turn.reads():
-                call = Call(self._endpoints, now() + CHECK_SECONDS, repeatable=True)
-                answer = self.send(call, "/v3/kv/range", json.loads(json_encode.encode(request)))
-                replies.append(decoded(call.endpoint, answer, RangeResponse))
-        except RaftKvError:
-            return False
-        return turn.is_due(replies)
+        answer = self.send(probe, "/v3/kv/range", json.loads(json_encode.encode(probe.request)))
+        return decoded(probe.endpoint, answer, RangeResponse)
 
     def _ssl_context(self) -> "SSLContext | None":
         return self._context() if self._context else None
@@ -505,29 +502,44 @@ class SyncClient:
         )
 
 
-def _wait_for(path: str, body: dict[str, Any]) -> _Wait:
-    """Return the wait for a request in etcd's JSON."""
+def _turn_of(body: dict[str, Any]) -> Turn | None:
+    """Return the turn of a request in etcd's JSON, if it joins a queue."""
     with suppress(KeyError, TypeError, ValueError):  # the member judges the request
-        if path == "/v3/watch":
-            return _Wait(base64.b64decode(body["create_request"]["key"]))
-        name = base64.b64decode(body["name"])
-        if path == "/v3/election/observe":
-            return _Wait(name + b"/", Turn(name))
         if lease := int(body["lease"]):
-            return _Wait(turn=Turn(name, lease))
-    return _Wait()
+            return Turn(base64.b64decode(body["name"]), lease)
+    return None
 
 
-def _member_of(answer: Any) -> int:
-    """Return the id of the member that has sent a response, or 0."""
-    try:
-        return int(answer["header"]["member_id"])
-    except (KeyError, TypeError, ValueError):
-        return 0
+def _parts(endpoint: Endpoint, reply: http.client.HTTPResponse) -> Iterator[bytes]:
+    """Yield the parts of a response's body as they arrive."""
+    while part := _read(endpoint, lambda: reply.read1(READ_BYTES)):
+        yield part
 
 
-def hedged(attempt: Callable[[], T], pauses: Iterator[float]) -> T:
-    """Make an attempt, and while it is unanswered, start a copy after each pause. The rest time out."""
+def _content(endpoint: Endpoint, reply: http.client.HTTPResponse, call: Call | None = None) -> bytes:
+    """Read a response's body, and tell ``call`` that it is arriving."""
+    content = bytearray()
+    for part in _parts(endpoint, reply):
+        content += part
+        if len(content) > MAX_REPLY_BYTES:
+            raise too_large(endpoint, 0, MAX_REPLY_BYTES)
+        if call is not None:
+            call.heard(now())
+    return bytes(content)
+
+
+def _lines(endpoint: Endpoint, reply: http.client.HTTPResponse, wait: Wait) -> Iterator[bytes]:
+    """Yield the lines of a stream without its heartbeats, and record since when it has been silent."""
+    lines = Lines(endpoint)
+    for part in _parts(endpoint, reply):
+        wait.silent_since = math.inf
+        yield from lines.feed(part)
+        wait.silent_since = now()
+    yield from lines.end()
+
+
+def hedged(attempt: Callable[[], T], call: Call, pauses: Iterator[float]) -> T:
+    """Make an attempt, and start a copy whenever nothing has arrived for a pause. The rest time out."""
     if (pause := next(pauses, None)) is None:
         return attempt()
     outcomes: list[tuple[T] | BaseException] = []
@@ -544,9 +556,11 @@ def hedged(attempt: Callable[[], T], pauses: Iterator[float]) -> T:
 
     if not _start_thread(partial(run, is_copy=False)):
         return attempt()
-    while not signals.wait(has_outcome.wait, pause):
-        _start_thread(partial(run, is_copy=True))
-        pause = next(pauses, None)
+    left = pause
+    while not signals.wait(has_outcome.wait, left):
+        if (left := call.heard_at + pause - now()) <= 0:
+            _start_thread(partial(run, is_copy=True))
+            left = pause = next(pauses, threading.TIMEOUT_MAX)
     if isinstance(outcome := outcomes[0], BaseException):
         raise outcome
     return outcome[0]

@@ -83,11 +83,11 @@ def _open(
     body, seconds = as_json(resumption.request(now())), resumption.silence(now())
 
     def attempt() -> tuple[list[Message], Generator[Message, None, None]]:
-        stream = client.stream_from(endpoint, source.path, body, seconds, SILENCE_SECONDS)
+        stream = client.stream_from(endpoint, source.path, body, seconds, SILENCE_SECONDS, subject=source)
         return list(islice(stream, 1)), stream
 
-    copies = 0 if source.started else 1
-    return hedged(attempt, islice(_once_each(client).hedges(seconds), copies))
+    call, copies = _once_each(client), 0 if source.started else 1
+    return hedged(attempt, call, islice(call.hedges(seconds), copies))
 
 
 def _verify_before_opening(client: SyncClient, resumption: Resumption[Any, Any]) -> None:

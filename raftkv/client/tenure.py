@@ -14,7 +14,7 @@ import math
 from raftkv.client.classification import is_transient
 from raftkv.client.endpoint import Endpoints
 from raftkv.client.errors import LeaseLost, LeaseNotFound, OutcomeUnknown, Refused, StoreReplaced
-from raftkv.client.liveness import oldest_key
+from raftkv.client.liveness import oldest_keys
 from raftkv.client.position import Position
 from raftkv.client.retry import MIN_BACKOFF_SECONDS, RENEWALS_PER_TTL, Call, Outage, backoff
 from raftkv.errors import RaftKvError
@@ -66,13 +66,13 @@ class Tenure:
     def note_wall_clock(self, offset: float, now: float) -> None:
         """Count a forward jump of the wall clock as time that has passed, and make a renewal due.
 
-        The host of a virtual machine may have slept. Or the clock was only set, perhaps by a test, so the
-        renewal always gets ``CONFIRM_SECONDS`` to show that the lease lives.
+        The host of a virtual machine may have slept. Or the clock was only set, so the renewal always gets
+        ``CONFIRM_SECONDS`` to show that the lease lives.
         """
         jump, self._wall_offset = offset - self._wall_offset, offset
         if jump > SUSPEND_CHECK_SECONDS:
             self.deadline = min(self.deadline, max(self.deadline - jump, now + CONFIRM_SECONDS))
-            self._due = min(self._due, now + MIN_BACKOFF_SECONDS)
+            self._due = min(self._due, now)
             self._failure = f" (the wall clock jumped ahead by {jump:.0f} s)"
             if self._jumped_at == -math.inf:
                 self._jumped_at = now
@@ -87,7 +87,10 @@ class Tenure:
 
     def renewal(self, endpoints: Endpoints) -> Call:
         """Return the retry state for the next renewal."""
-        return Call(endpoints, self.deadline, repeatable=True)
+        call = Call(endpoints, self.deadline, repeatable=True)
+        if self._jumped_at != -math.inf:
+            call.min_attempt_seconds = CONFIRM_SECONDS
+        return call
 
     def renewed(self, ttl: int, sent_at: float, now: float) -> None:
         """Record the response to a renewal. A ``ttl`` of 0 means that the lease is gone."""
@@ -111,7 +114,7 @@ class Claim:
     """
 
     def __init__(self, key: bytes, revision: int) -> None:
-        self.read = oldest_key(key.rpartition(b"/")[0] + b"/")
+        self.read = oldest_keys(key.rpartition(b"/")[0] + b"/")
         self._key = key
         self._revision = revision
         self._failures = 0

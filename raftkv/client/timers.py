@@ -17,17 +17,24 @@ from typing import Any, Self
 from raftkv.client.tenure import SUSPEND_CHECK_SECONDS
 from raftkv.platform import clock
 
+SILENCE_STEPS = 8
+"""The ``steps`` of a timer that waits for bytes. A request on a new connection needs about as many."""
+
 
 class Timer:
-    """Calls ``callback`` on the running loop after ``seconds``, which may be infinite."""
+    """Calls ``callback`` on the running loop after ``seconds``, which may be infinite.
 
-    def __init__(self, seconds: float, callback: Callable[[], object]) -> None:
+    With ``steps``, the second half of the time runs in that many steps, each from the end of the last. So a
+    blocked loop cannot use up the timer: between the steps it reads what waits in its sockets.
+    """
+
+    def __init__(self, seconds: float, callback: Callable[[], object], steps: int = 0) -> None:
         self._loop = asyncio.get_running_loop()
         self._callback: Callable[[], object] | None = callback
-        self._due = clock.monotonic() + seconds
+        self._later_steps = [seconds / 2 / steps] * steps if steps else []
         self._pending: asyncio.TimerHandle | threading.Timer | None = None
         if seconds != math.inf:
-            self._start(seconds)
+            self._start(seconds / 2 if steps else seconds)
 
     def cancel(self) -> None:
         """Prevent the call, unless it has been made."""
@@ -40,6 +47,7 @@ class Timer:
         return clock.is_patched() and type(self._loop).time is asyncio.BaseEventLoop.time
 
     def _start(self, seconds: float) -> None:
+        self._due = clock.monotonic() + seconds
         if self._is_loop_frozen():
             self._pending = threading.Timer(min(seconds, threading.TIMEOUT_MAX), self._wake_loop)
             self._pending.daemon = True
@@ -56,14 +64,17 @@ class Timer:
             return
         if self._is_loop_frozen() and (left := self._due - clock.monotonic()) > 0:
             self._start(left)  # the loop's clock has jumped to the frozen date
+        elif self._later_steps:
+            self._start(self._later_steps.pop())
         else:
             self._callback()
 
 
 class Timeout:
-    """Like ``asyncio.timeout``. ``seconds`` may be infinite."""
+    """Like ``asyncio.timeout``. ``seconds`` may be infinite, and ``steps`` is as for ``Timer``."""
 
-    def __init__(self, seconds: float) -> None:
+    def __init__(self, seconds: float, steps: int = 0) -> None:
+        self._steps = steps
         self.has_expired = False
         self._seconds = seconds
         self._task: asyncio.Task[Any] | None = None
@@ -72,7 +83,7 @@ class Timeout:
         self._task = asyncio.current_task()
         assert self._task is not None, "a timeout needs a task"
         self._earlier_cancellations = self._task.cancelling()
-        self._timer = Timer(self._seconds, self.expire)
+        self._timer = Timer(self._seconds, self.expire, self._steps)
         return self
 
     async def __aexit__(
@@ -85,11 +96,21 @@ class Timeout:
         if is_only_cause and isinstance(error, asyncio.CancelledError):
             raise TimeoutError from error
 
+    def restart(self, seconds: float) -> None:
+        """Give the block ``seconds`` from now."""
+        self._timer.cancel()
+        self._timer = Timer(seconds, self.expire, self._steps)
+
     def expire(self) -> None:
         """Interrupt the block now, unless it has ended. Only a callback or another task may call this."""
         if self._task is not None and not self.has_expired:
             self.has_expired = True
             self._task.cancel()
+
+
+def silence(seconds: float) -> Timeout:
+    """Return the timeout for a block that waits for bytes from the network."""
+    return Timeout(seconds, SILENCE_STEPS)
 
 
 async def sleep(seconds: float) -> None:

@@ -22,4 +22,5 @@ class Watch(Subscription[WatchResponse, Event]):
         In the middle of a transaction's events it is that transaction's revision, so the events already read
         would repeat.
         """
-        return self._items[0].revision if self._items else self._position.next_revision
+        unread = self._items or (self._unread[0] if self._unread else None)
+        return unread[0].revision if unread else self._position.next_revision

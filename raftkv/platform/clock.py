@@ -41,11 +41,11 @@ def wall() -> float:
 
 
 def wall_offset() -> float:
-    """Return the seconds by which the program's wall clock is ahead of ``now``.
+    """Return the seconds by which ``wall`` is ahead of ``now``.
 
     In a virtual machine, no monotonic clock counts the sleep of the host. Only this offset grows afterwards.
     """
-    return float(shared_time.time()) - now()  # noqa: TID251
+    return wall() - now()
 
 
 def is_patched() -> bool:

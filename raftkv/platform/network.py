@@ -6,6 +6,7 @@ import selectors
 import socket
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -31,6 +32,16 @@ def loop_factory(*, subprocesses: bool = False) -> Callable[[], "asyncio.Abstrac
         return asyncio.SelectorEventLoop
     factory: Callable[[], asyncio.AbstractEventLoop] = uvloop.new_event_loop
     return factory
+
+
+def set_keepalive_times(connected: socket.socket, idle: float, interval: float, probes: int) -> None:
+    """Set the times of TCP keepalive, in seconds, as far as the system can. 0 keeps the system's value."""
+    idle_option = "TCP_KEEPIDLE" if hasattr(socket, "TCP_KEEPIDLE") else "TCP_KEEPALIVE"  # macOS
+    for name, value in ((idle_option, idle), ("TCP_KEEPINTVL", interval), ("TCP_KEEPCNT", probes)):
+        if value:
+            whole = min(max(round(value), 1), 32_767)  # Linux's range
+            with suppress(AttributeError, OSError):
+                connected.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), whole)
 
 
 def fork_safe_selector() -> selectors.BaseSelector:

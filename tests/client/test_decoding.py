@@ -5,8 +5,8 @@ import json
 import pytest
 
 from raftkv.client import Endpoint, Refused, WrongAnswer
-from raftkv.client.decoding import Lines, message, result_of
-from raftkv.client.responses import refusal
+from raftkv.client.decoding import message, result_of
+from raftkv.client.responses import Lines, refusal
 from raftkv.schema.kv import PutResponse, RangeResponse
 
 HERE = Endpoint("127.0.0.1", 1)

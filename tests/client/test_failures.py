@@ -380,6 +380,7 @@ async def test_lock_wait_leaves_a_member_that_stops_serving(
     connect, start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(http, "CHECK_SECONDS", 0.01)
+    monkeypatch.setattr("raftkv.client.liveness.PROBE_SECONDS", 1)
     checks: list[str] = []
     first, second = Leases(), Leases()
     first.lock, first.ttl, second.ttl = is_silent, 30, 30

@@ -128,6 +128,17 @@ async def test_try_lock_and_lock_exclude_each_other_with_growing_tokens(client, 
     assert (await client.get_prefix(name)).count == 0
 
 
+async def test_locks_whose_names_begin_alike_do_not_exclude_each_other(client, name):
+    for key in ("job", "job.", "job0", "jobs"):
+        await client.put(name + key)
+    async with client.lock(f"{name}job2"), client.lock(f"{name}job-1"):
+        for timeout in (0, 60):
+            async with client.lock(f"{name}job", timeout=timeout) as held:
+                assert (await client.election(f"{name}job").leader()).key == held.key
+            async with client.election(f"{name}job").campaign("v", timeout=timeout):
+                pass
+
+
 async def test_exactly_one_of_concurrent_try_locks_succeeds(client, name):
     results = await asyncio.gather(*(client.try_lock(name).acquire() for _ in range(8)))
     [held] = [one for one in results if one is not None]

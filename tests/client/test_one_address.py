@@ -5,6 +5,7 @@ import base64
 import signal
 import threading
 from contextlib import AsyncExitStack, suppress
+from functools import partial
 from itertools import chain, cycle, repeat
 from random import Random
 from unittest import mock
@@ -12,6 +13,7 @@ from unittest import mock
 import pytest
 
 from raftkv.client import Client, OutcomeUnknown, SyncClient, compare, http, liveness, ops, sync, sync_streams
+from raftkv.client.retry import Call
 from raftkv.errors import RaftKvError
 from raftkv.lab.cluster import free_ports
 from raftkv.lab.cluster.launcher import (
@@ -22,9 +24,10 @@ from raftkv.lab.cluster.launcher import (
     is_healthy,
     raftkv_program,
 )
-from raftkv.schema.kv import KeyValue, RangeResponse
+from raftkv.schema.kv import KeyValue
 from raftkv.server import EmbeddedMember
 from raftkv.server.api.http import heartbeats
+from tests.client.fake import Member
 from tests.client.relays import SECONDS, Balancer, Relay, stop, until
 from tests.programs import require
 
@@ -217,7 +220,6 @@ async def site(monkeypatch):
     for module in (http, sync):
         monkeypatch.setattr(module, "HEARTBEAT_SECONDS", 1)
         monkeypatch.setattr(module, "CHECK_SECONDS", 0.2)
-        monkeypatch.setattr(module, "OVERDUE_SECONDS", 0.2)
     monkeypatch.setattr("raftkv.client.retry.MAX_HEDGE_SECONDS", (0.1, 5, 5))
     async with (
         EmbeddedMember() as member,
@@ -261,40 +263,22 @@ async def test_waiters_leave_a_dead_connection_when_their_turn_comes(site, monke
             await waiting
 
 
-@pytest.mark.medium
-async def test_a_waiter_sends_no_transaction_whose_cancellation_could_crash_etcd(site, monkeypatch):
-    operator, url, _ = site
-    paths, send = [], http.Http.send
-
-    def record(self, call, path, *arguments, **options):
-        paths.append(path)
-        return send(self, call, path, *arguments, **options)
-
-    async with Client(url) as client, operator.lock("a"):
-        monkeypatch.setattr(http.Http, "send", record)
-        turn = asyncio.create_task(take_turn(client, "a"))
-        with mock.patch.object(liveness.Turn, "is_due", return_value=False) as is_due:
-            await until(lambda: is_due.called, "the waiter does not read the queue")
-        await stop(turn)
-    assert "/v3/kv/range" in paths
-    assert "/v3/kv/txn" not in paths
-
-
 @pytest.mark.parametrize(
-    ("lease", "found", "is_due"),
+    ("probes", "are_due"),
     [
-        (0xB, [[b"q/b"], [b"q/b"]], True),  # at the front
-        (0xB, [[b"q/a"], [b"q/b"]], False),  # behind the holder
-        (0xB, [[b"q/a"], []], True),  # not in the queue
-        (0xB, [[], [b"q/b"]], False),  # it joined between the two reads
-        (0, [[b"q/a"]], True),  # an observer has a leader to see
-        (0, [[]], False),
+        ([{b"q/b": 2}], [True]),  # at the front
+        ([{b"q/a": 1, b"q/b": 2}, {b"q/a": 1}, {b"q/b": 2}], [False, False, True]),  # behind the holder
+        ([{b"q/a": 1}, {b"q/a": 1}], [False, True]),  # it never arrives
+        ([{b"q/a": 1}, {b"q/a": 1, b"q/b": 2}], [False, False]),  # it arrives late
+        ([{b"q/a": 1, b"q/b": 2}, {b"q/c": 3}], [False, True]),  # its key was deleted
+        ([{b"q/a": 1, b"q/b": 2}, {}], [False, True]),
     ],
 )
-def test_the_reads_of_a_queue_show_whether_a_response_is_due(lease, found, is_due):
-    turn = liveness.Turn(b"q", lease)
-    assert len(turn.reads()) == len(found)
-    assert turn.is_due([RangeResponse(kvs=[KeyValue(key=key) for key in keys]) for keys in found]) == is_due
+def test_the_probes_of_a_queue_show_whether_a_response_is_due(probes, are_due):
+    turn = liveness.Turn(b"q", 0xB)
+    found = [{key: KeyValue(key, create_revision=created) for key, created in one.items()} for one in probes]
+    assert [turn.is_due(one) for one in found] == are_due
+    assert turn.probe().limit == any(b"q/b" in one for one in probes)
 
 
 @pytest.mark.medium
@@ -333,14 +317,40 @@ async def test_a_watch_of_the_command_line_opens_although_its_attempt_reaches_a_
             replies.close()
 
 
-@pytest.mark.parametrize(("answers", "is_ended"), [([2, 3, 1], False), ([0], False), ([2, 3] * 50, True)])
-def test_a_stream_without_heartbeats_needs_an_answer_from_its_own_member(answers, is_ended):
-    endpoints, ended = Client("http://a:1")._http.endpoints, []
-    monitor = liveness.Monitor(endpoints, endpoints.all[0], 10, lambda: None)
-    named, other = liveness.Wait(ended.append, b"own"), liveness.Wait(pytest.fail)
-    named.member, monitor.waits = 1, {named, other}
-    monitor.begin(0)
-    while monitor.probe(0) is not None:
-        assert monitor.key == b"own"
-        monitor.answered(answers[monitor.probes - 1])
-    assert (len(ended), monitor.probes) == (is_ended, min(len(answers), liveness.MAX_PROBES))
+@pytest.mark.medium
+async def test_the_threads_of_a_sync_client_share_their_probes(site):
+    operator, url, _ = site
+    command = SyncClient(url)
+    async with operator.lock("a", ttl=600):
+        for _ in range(5):
+            request = {"name": "YQ==", "lease": (await operator.lease(600)).id}
+            in_thread(partial(command.wait, "/v3/lock/lock", request))
+        await until(lambda: len(command._waits) == 5, "they do not all wait")
+        with mock.patch.object(liveness.Monitor, "answered", autospec=True) as answered:
+            await until(lambda: answered.call_count >= 2, "nobody probes")
+        assert len(answered.call_args.args[1].waits) == 5
+        command.end_waits(RaftKvError("the test is over"))
+
+
+async def test_sync_client_does_not_copy_a_response_that_is_arriving(monkeypatch):
+    """The clock stands still, so each pause before a copy ends just after a part of the response."""
+    has_part, may_end = threading.Event(), asyncio.Event()
+
+    async def trickles(_, reply):
+        await reply.begin_stream()
+        await reply.chunk(b"{")
+        await may_end.wait()
+        await reply.chunk(b"}")
+        await reply.end_stream()
+
+    heard = Call.heard
+    monkeypatch.setattr(Call, "heard", lambda call, now: (heard(call, now), has_part.set()))
+    monkeypatch.setattr(sync, "now", lambda: 0.0)
+    pause = mock.Mock(side_effect=lambda has_outcome, _: has_part.wait(SECONDS) and has_outcome(0.01))
+    monkeypatch.setattr(sync, "signals", mock.Mock(wait=pause))
+    async with Member(trickles).serving() as member:
+        reading = asyncio.create_task(asyncio.to_thread(SyncClient(member.url, SECONDS).get, "k"))
+        await until(lambda: pause.call_count > 5, "the pause does not end")
+        may_end.set()
+        assert await reading is None
+        assert len(member.received) == 1

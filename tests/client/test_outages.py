@@ -147,7 +147,7 @@ class Site:
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 6))])
 async def test_recipes_recover_from_every_fault(system, seed, tmp_path, monkeypatch, caplog):
     monkeypatch.setattr(http, "CHECK_SECONDS", 0.5)
-    monkeypatch.setattr("raftkv.client.retry.CHECK_SECONDS", 1)
+    monkeypatch.setattr("raftkv.client.liveness.PROBE_SECONDS", 1)
     caplog.set_level("WARNING", "raftkv.client")
     faults = Random(seed).sample(FAULTS * 2, 2 * len(FAULTS)) if seed else FAULTS
     store = Store(system, tmp_path)

@@ -220,14 +220,14 @@ def caused(error: RaftKvError, cause: Exception) -> RaftKvError:
     ],
 )
 def test_probe_ends_waits_on_a_member_that_is_out_but_not_on_a_full_one(failure, ends_waits) -> None:
-    endpoints, ended = Endpoints(URLS), []
-    monitor = Monitor(endpoints, endpoints.all[0], 10, lambda: None)
-    monitor.waits.add(Wait(ended.append))
-    monitor.begin(0)
+    endpoints, wait = Endpoints(URLS), Wait(None)
+    monitor = Monitor(endpoints.only(endpoints.all[0]))
+    monitor.waits.add(wait)
+    (probe,) = monitor.check()
     with pytest.raises(RaftKvError) as raised:
-        monitor.probe(0).after(failure, 5 if ends_waits else 0)
-    monitor.failed(raised.value)
-    assert bool(ended) == ends_waits
+        probe.after(failure, probe.began_at + (5 if ends_waits else 0))
+    monitor.failed(probe, raised.value)
+    assert bool(wait.reason) == ends_waits
 
 
 @pytest.mark.parametrize(

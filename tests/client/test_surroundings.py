@@ -4,7 +4,6 @@ import asyncio
 import socket
 import subprocess
 import sys
-import time
 from contextlib import contextmanager
 from types import SimpleNamespace
 from unittest.mock import patch
@@ -101,11 +100,11 @@ with EmbeddedMember() as member, member.client() as client, client.watch("brief"
     subprocess.run([sys.executable, "-c", TIME_LIMIT + program], check=True)
 
 
-def test_only_the_wall_offset_follows_a_frozen_clock():
-    with frozen():
+def test_no_clock_follows_a_frozen_one_or_uses_up_a_mock():
+    with frozen(), patch("time.time", side_effect=AssertionError):
         assert clock.is_patched()
         assert 2e9 not in (clock.monotonic(), clock.now(), clock.wall())
-        assert clock.wall_offset() + clock.now() == pytest.approx(time.time())
+        assert clock.wall_offset() + clock.now() == pytest.approx(clock.wall())
     assert not clock.is_patched()
 
 

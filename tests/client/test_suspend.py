@@ -1,7 +1,6 @@
 """A holder whose machine is suspended: its timers stop, while its lease runs out on the server."""
 
 import asyncio
-import time
 from importlib.util import module_from_spec
 from types import SimpleNamespace
 
@@ -57,8 +56,8 @@ async def test_the_same_holds_for_the_command_line(member, suspend):
 @pytest.fixture
 def travel(monkeypatch):
     """A function that sets the wall clock ahead, as after the sleep of a virtual machine's host."""
-    jumps, real = [], time.time
-    monkeypatch.setattr(time, "time", lambda: real() + sum(jumps))
+    jumps, real = [], clock.wall
+    monkeypatch.setattr(clock, "wall", lambda: real() + sum(jumps))
     return jumps.append
 
 

@@ -163,7 +163,7 @@ def test_idle_stream_has_no_timeout_and_reports_a_lost_connection(streamer: Any)
 
 def test_watch_leaves_a_frozen_member(streamer: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftkv.client.sync.CHECK_SECONDS", 0.01)
-    monkeypatch.setattr("raftkv.client.retry.CHECK_SECONDS", 0.5)
+    monkeypatch.setattr("raftkv.client.liveness.PROBE_SECONDS", 0.5)
     frozen, healthy = streamer([created(5)]), streamer([created(9), events(6)])
     frozen.freezes = True
     assert revisions(watch(SyncClient([frozen.url, healthy.url]), {"key": "aw=="}, Pauses()), 1) == [6]
