@@ -94,6 +94,21 @@ async def test_the_holding_lease_reacquires_immediately(services: Services) -> N
     assert await services.keys(b"L/") == [b"L/1"]
 
 
+async def test_names_that_begin_alike_are_separate_locks(services: Services) -> None:
+    """The neighbours of ``job/`` sort on both sides of it, and directly at both ends of its range."""
+    await services.grant(1, 2, 3)
+    for key in (b"job", b"job.", b"job0", b"jobs"):
+        await services.kv.put(PutRequest(key))
+    async with asyncio.timeout(10):
+        for name in (b"job2", b"job-1", b"jo"):
+            await services.lock.lock(LockRequest(name, 1))
+        first = await services.lock.lock(LockRequest(b"job", 2))
+        second = await waiting(services.lock.lock(LockRequest(b"job", 3)))
+        assert (await services.election.leader(LeaderRequest(b"job"))).kv.key == first.key
+        await services.lock.unlock(UnlockRequest(first.key))
+        assert (await second).key == b"job/3"
+
+
 async def test_waiters_acquire_in_order(services: Services) -> None:
     await services.grant(3, 2, 1)
     await services.lock.lock(LockRequest(b"L", 3))
