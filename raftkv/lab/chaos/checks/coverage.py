@@ -42,6 +42,9 @@ KILL_ALL_FROM_SECONDS = 30.0
 DEPOSING_GROUPS = frozenset({"kill", "pause", "partition", "torn", "transfer"})
 """Fault groups that cause leader changes."""
 
+BETWEEN_NODES = frozenset({"partition", "links"})
+"""Fault groups that act only on the messages between nodes."""
+
 KILLS_ALL = "kill-all"
 """The fault kind that kills all nodes together."""
 
@@ -72,8 +75,9 @@ class Thresholds(NamedTuple):
     @classmethod
     def of(cls, facts: Mapping[str, Any], min_ops: int | None = None) -> Self:
         """Return the thresholds for a run's facts. ``min_ops`` overrides the run's own."""
+        idle = idle_groups(facts)
         return cls(
-            tuple((str(name), str(group)) for name, group in facts.get("kinds", ())),
+            tuple((str(name), str(group)) for name, group in facts.get("kinds", ()) if group not in idle),
             float(facts["time"]),
             min_ops or int(facts.get("min_ops", MIN_OPS)),
             # Older recordings lack this fact. Their clients stopped with the last fault.
@@ -81,6 +85,17 @@ class Thresholds(NamedTuple):
             leaders=speaks_etcd(facts),  # the terms of other systems are not known
             spaced=bool(facts.get("interval")),  # --nemesis-interval was given
         )
+
+
+def idle_groups(facts: Mapping[str, Any]) -> list[str]:
+    """Return the chosen fault groups that could have no effect, because no node sent a message to another.
+
+    A run need not cover them. The count of messages is known only with ``--node``.
+    """
+    if facts.get("nodes") != 1 and facts.get("messages", {}).get("between_nodes") != 0:
+        return []
+    named = {word.strip() for word in facts.get("faults", "").split(",")}
+    return sorted(BETWEEN_NODES & named.union(group for _, group in facts.get("kinds", ())))
 
 
 def speaks_etcd(facts: Mapping[str, Any]) -> bool:

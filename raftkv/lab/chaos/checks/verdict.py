@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from raftkv.lab.chaos.checks.coverage import Thresholds, measure, shortcomings
+from raftkv.lab.chaos.checks.coverage import BETWEEN_NODES, Thresholds, measure, shortcomings
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.checkers.history import NamedProcess, Operation
 from raftkv.lab.checkers.linearizability.custom import CUSTOM
@@ -12,7 +12,7 @@ from raftkv.lab.checkers.registry import MODELS
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.port import Finding
 
-_PROXIED = {"address": ("clients", {"client-links"}), "peer_address": ("nodes", {"partition", "links"})}
+_PROXIED = {"address": ("clients", {"client-links"}), "peer_address": ("nodes", BETWEEN_NODES)}
 """The proxies of a user's node: who should connect to each, and the fault groups that act there."""
 
 

@@ -141,11 +141,12 @@ GROUPS = tuple(dict.fromkeys(kind.group for kind in KINDS))
 def kinds_for(text: str, system: System) -> tuple[Kind, ...]:
     """Return the kinds for ``--faults TEXT``: ``none``, or a list of groups and ``all``.
 
-    Raises ``ConfigError`` for a group that is unknown, or that the system does not support.
+    Kinds that need more nodes than the system has are left out. Raises ``ConfigError`` for a group that is
+    unknown, or that the system does not support.
     """
     supported = [kind for kind in KINDS if kind.needs in system.capabilities]
     possible = [kind for kind in supported if kind.min_nodes <= len(system.nodes)]
-    choices = list(dict.fromkeys(kind.group for kind in possible))
+    choices = list(dict.fromkeys(kind.group for kind in supported))
     chosen: set[str] = set()
     words = [] if text == "none" else [word.strip() for word in text.split(",")]
     for word in words:
@@ -153,8 +154,6 @@ def kinds_for(text: str, system: System) -> tuple[Kind, ...]:
             chosen |= set(choices) - system.on_request
         elif word in choices:
             chosen.add(word)
-        elif sizes := [kind.min_nodes for kind in supported if kind.group == word]:
-            raise ConfigError(f"the fault group {word} needs at least {min(sizes)} nodes")
         else:
             if word in GROUPS:
                 problem = f"{system.name} does not support the fault group {word}"

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
-from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS
+from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS, idle_groups
 from raftkv.lab.chaos.interface import UNFINISHED, FaultRecord
 from raftkv.lab.chaos.options import workload_title
 from raftkv.lab.chaos.record import Record, RunVerdict
@@ -119,12 +119,14 @@ def notes(record: Record) -> Iterator[str]:
         levels = describe_levels(anomalies, record.facts.get("undecided") or ())
         yield from (f"the history {text}" for text in levels)
     yield from record.facts.get("notes", ())
+    if idle := idle_groups(record.facts):
+        yield f"{' and '.join(idle)} faults could have no effect: there was no message between nodes to cut"
     fired = record.figures.get("fired", {})
-    tried = {fault.kind for fault in record.faults}
+    tried = {fault.kind for fault in record.faults if fault.group not in idle}
     reported_elsewhere = {fault.kind for fault in record.faults if fault.leak or fault.error == UNFINISHED}
     if futile := sorted(tried - set(fired) - reported_elsewhere):
         yield f"these faults had no effect, and do not count: {', '.join(futile)}"
-    kinds = {kind for kind, _group in record.facts.get("kinds", ())}
+    kinds = {kind for kind, group in record.facts.get("kinds", ()) if group not in idle}
     untried = kinds - tried
     if record.verdict is RunVerdict.PASSED and untried:
         yield f"{len(untried)} of {len(kinds)} kinds of fault were not tried; raise --time to include them"

@@ -275,8 +275,7 @@ def test_small_clusters_get_only_the_faults_that_can_affect_them():
     system = NoNodes()
     system.nodes = ("n1",)
     assert not {"partition", "links"} & {kind.group for kind in kinds_for("all", system)}
-    with pytest.raises(ConfigError, match="partition needs at least 2 nodes"):
-        kinds_for("partition", system)
+    assert kinds_for("partition", system) == ()
 
 
 def test_an_interval_spaces_the_faults_and_begins_with_the_idle_leader(loop):

@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Any
 
 from raftkv.errors import ConfigError
+from raftkv.lab.chaos.checks.coverage import BETWEEN_NODES
 from raftkv.lab.chaos.clients.generators import LARGE_VALUE, MAELSTROM_GENERATORS, SMALL_VALUES, Mix
 from raftkv.lab.chaos.clients.keyed import Plan
 from raftkv.lab.chaos.errors import as_chaos_error
-from raftkv.lab.chaos.interface import Capability
 from raftkv.lab.chaos.options import TIMEOUT_SECONDS, RunOptions, run_facts, workload_title
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report.run_dir import DIAGRAM
@@ -38,8 +38,8 @@ def build(options: RunOptions) -> Components:
     nodes = options.node_names or options.nodes
     network = MessageNetwork(words, nodes, options.out, seed=options.seed, timeout=options.timeout)
     network.latency = Latency(options.latency / 1000, options.latency_dist)
-    if options.workload == ECHO:  # the nodes exchange no messages
-        network.capabilities = frozenset({Capability.PROCESSES})
+    if options.workload == ECHO:  # it needs no messages between the nodes
+        network.on_request |= BETWEEN_NODES
     plan = Plan.of(options, MAELSTROM_GENERATORS[options.workload], MIX)
     clients = NodeClients(network, options.workload, options.seed, plan)
     clients.min_ops = options.min_ops

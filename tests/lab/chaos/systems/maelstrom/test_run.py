@@ -45,6 +45,13 @@ def test_an_echo_node_is_valid_and_the_report_has_its_stderr(tmp_path, capsys):
     assert check_again(tmp_path).verdict.label == output.partition(":")[0]
 
 
+@pytest.mark.parametrize("nodes", ["1", "3"])
+def test_a_partition_without_messages_to_cut_is_run_and_named(nodes, tmp_path, capsys):
+    _, output = chaos(capsys, tmp_path, echo(), "--nodes", nodes, "--faults", "partition")
+    assert "partition faults could have no effect: there was no message between nodes" in output
+    assert [reason for reason in check_again(tmp_path).reasons if "fault" in reason] == []
+
+
 ANSWERS_WITH_A_SURROGATE = r"""
 import json, sys
 for message in map(json.loads, sys.stdin):
@@ -147,7 +154,6 @@ def test_no_node_or_child_outlives_a_killed_harness(number, tmp_path):
         (["--node", __file__], "is not executable"),
         (["--node", "cat", "--workload", "bank"], "choose from: register, append, rw-register, echo"),
         (["--node", "cat", "--faults", "disk"], "does not support the fault group disk"),
-        (["--node", "cat", "--faults", "partition", "--nodes", "1"], "at least 2 nodes"),
         (["--node", "cat", "--nodes", "26"], "at most 25 nodes"),
         (["--node", "cat", "--tls"], "--tls applies only to raftkv and etcd"),
         (["--nodes", "4"], "choose 3 or 5"),
