@@ -72,8 +72,18 @@ def source_of(data: bytes) -> str:
         return decode(data)
 
 
+def import_beside(path: Path) -> None:
+    """Let a user's file import the files beside it, also later, from inside its functions.
+
+    Its directory is searched last, so that a file there replaces no standard module and no library.
+    """
+    if (directory := str(path.resolve().parent)) not in sys.path:
+        sys.path.append(directory)
+
+
 def _run_file(path: Path) -> ModuleType:
     """Run a Python file as a module."""
+    import_beside(path)
     source = source_of(path.read_bytes())
     module = ModuleType(path.stem)
     module.__file__ = str(path)
