@@ -2,6 +2,7 @@
 
 import argparse
 import json
+import random
 import sys
 import time
 from collections.abc import Iterator, Sequence
@@ -47,13 +48,21 @@ REPORT_SECONDS = 10.0
 def run(action: str, arguments: argparse.Namespace) -> int:
     """Run a ``sim`` subcommand, with the ``--mutant`` installed if one is given. Return its exit code."""
     handlers = {"run": _run, "replay": _replay, "shrink": _shrink, "mutants": _mutants}
-    if getattr(arguments, "mutant", None):
-        from raftkv.lab.mutants.catalogue import mutant_named
-        from raftkv.lab.mutants.mutant import installed
+    with ExitStack() as stack:
+        if getattr(arguments, "mutant", None):
+            from raftkv.lab.mutants.catalogue import mutant_named
+            from raftkv.lab.mutants.mutant import installed
 
-        with installed(mutant_named(arguments.mutant)):
-            return handlers[action](arguments)
-    return handlers[action](arguments)
+            stack.enter_context(installed(mutant_named(arguments.mutant)))
+        if getattr(arguments, "core", None) and not getattr(arguments, "dask", None):  # Dask draws too
+            stack.callback(_warn_of_global_random, random.getstate())
+        return handlers[action](arguments)
+
+
+def _warn_of_global_random(state_before: object) -> None:
+    """Warn if a core in this process has drawn from the module ``random``, as the simulator never does."""
+    if random.getstate() != state_before:
+        print_stderr("the core uses the module `random`, so no run can be replayed; use its argument `rng`")
 
 
 def _mutants(arguments: argparse.Namespace) -> int:
@@ -79,13 +88,14 @@ def _run(arguments: argparse.Namespace) -> int:
     whole = None if is_endless else end - first + aimed
     try:
         with ExitStack() as resources:
-            executor, in_flight = _executor(arguments, whole, resources)
+            bar = Progress(sys.stderr, whole, seconds)
+            executor, in_flight = _executor(arguments, whole, bar, resources)
             if not arguments.json:
                 speedup: float = max(1, in_flight // 2) if arguments.dask else in_flight
                 if whole and aimed:
                     speedup = min(speedup, whole / aimed)  # each aimed seed waits for the one before
                 print_plan(job, whole, seconds, speedup)
-            bar = resources.enter_context(Progress(sys.stderr, whole, seconds))
+            resources.enter_context(bar)
             deadline = time.perf_counter() + (seconds or inf)
             results = run_seeds(
                 job,
@@ -134,12 +144,19 @@ def _print_totals(totals: Totals, job: Job, arguments: argparse.Namespace) -> No
         print_summary(totals, job, verbose=arguments.verbose)
 
 
-def _executor(arguments: argparse.Namespace, whole: int | None, resources: ExitStack) -> tuple[Executor, int]:
+def _executor(
+    arguments: argparse.Namespace, whole: int | None, bar: Progress, resources: ExitStack
+) -> tuple[Executor, int]:
     """Return the executor for a campaign of ``whole`` seeds, and the number of seeds to keep in flight."""
+
+    def warn(text: str) -> None:
+        bar.clear()
+        print_stderr(text)
+
     if arguments.dask:
         from raftkv.lab.sim.search.dask_cluster import cluster_executor
 
-        return resources.enter_context(cluster_executor(arguments.dask))
+        return resources.enter_context(cluster_executor(arguments.dask, warn))
     jobs = min(arguments.jobs, whole or arguments.jobs)
     return resources.enter_context(local_executor(jobs)), jobs
 

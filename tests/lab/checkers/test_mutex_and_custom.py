@@ -106,6 +106,8 @@ def test_custom_model_verdicts(last, expected):
         (lambda *_: [1], r"step returned \[1\]; a state must be immutable"),
         (lambda *_: 1 / 0, 'step failed on "pop": ZeroDivisionError'),
         (lambda *arguments: 1 if arguments[-1] else 2, "neither true nor false"),
+        (lambda *arguments: arguments[-1] < 3, "its result is UNKNOWN: compare it only with =="),
+        (lambda *arguments: arguments[-1].count(1), "its result is UNKNOWN: compare it only with =="),
         (lambda *arguments: arguments[-1], "returned UNKNOWN as the state"),
         (None, "a model needs"),
     ],

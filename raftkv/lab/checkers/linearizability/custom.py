@@ -11,6 +11,12 @@ CUSTOM = "custom"
 """The name of any user's model in files and reports."""
 
 
+ONLY_EQUALITY = (
+    "the operation is indeterminate, so its result is UNKNOWN: compare it only with ==, "
+    "or first test `result is UNKNOWN` (from raftkv.lab.chaos.custom)"
+)
+
+
 class _Unknown:
     """The result of an indeterminate operation, which equals every value."""
 
@@ -21,7 +27,7 @@ class _Unknown:
         return 0
 
     def __bool__(self) -> bool:
-        raise TypeError("the result of an indeterminate operation is neither true nor false; compare with ==")
+        raise TypeError("UNKNOWN is neither true nor false")
 
     def __repr__(self) -> str:
         return "UNKNOWN"
@@ -53,7 +59,9 @@ class CustomModel:
         try:
             after = self.user.step(state, f, _thawed(value), result)
         except Exception as error:
-            raise ConfigError(f"{self._label}: step failed on {show(f)}: {self._explain(error)}") from error
+            problem = f"{self._label}: step failed on {show(f)}: {self._explain(error)}"
+            misuses_unknown = result is UNKNOWN and isinstance(error, TypeError | AttributeError)
+            raise ConfigError(f"{problem}; {ONLY_EQUALITY}" if misuses_unknown else problem) from error
         if after is UNKNOWN:
             raise ConfigError(f"{self._label}: step returned UNKNOWN as the state after {show(f)}")
         return self._hashable(after, "step returned")

@@ -17,7 +17,7 @@ from raftkv.lab.sim.checks.health import Health
 from raftkv.lab.sim.scenario import Fault, member_name
 from raftkv.lab.sim.world.calls import ApiCall, ClientStream
 from raftkv.lab.sim.world.events import Listener
-from raftkv.lab.sim.world.members import NOT_HEALED, Member
+from raftkv.lab.sim.world.members import MAX_DRIFT, NOT_HEALED, Member
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import NO_NODE, Message, Part, Role, Status
 from raftkv.raft.messages import PreVoteReply, TimeoutNow
@@ -311,13 +311,26 @@ class Availability(Listener):
                     for number in quorum
                 ]
                 seconds = self._world.loop.now - start
-                self._world.fail(
-                    "liveness of elections",
-                    f"a healthy quorum has had no leader for {seconds:g} s: {'; '.join(roles)}",
-                    members=quorum,
-                )
+                detail = f"a healthy quorum has had no leader for {seconds:g} s: {'; '.join(roles)}"
+                rivals = self._fast_rivals(quorum, start, states)
+                for rival in rivals:
+                    detail += (
+                        f". {rival.name}, whose clock runs {rival.drift:g} times as fast, times out first "
+                        "and wins their votes, but faults keep it from leading. Each vote resets the voter's "
+                        "timer, so Raft itself cannot make progress while these faults last"
+                    )
+                members = (*quorum, *(rival.number for rival in rivals))
+                self._world.fail("liveness of elections", detail, members=members)
                 return True
         return False
+
+    def _fast_rivals(self, quorum: Collection[int], start: float, states: dict[int, Status]) -> list[Member]:
+        """Return the members with a fast clock that have a vote of the quorum, in a term since ``start``."""
+        votes = {states[one].vote for one in quorum if self._since(("term", one), states[one].term) > start}
+        members = self._world.members
+        return [
+            member for number, member in members.items() if number in votes and member.drift > 1 + MAX_DRIFT
+        ]
 
     def _check_not_deposed(self, states: dict[int, Status]) -> None:
         """Check that an established leader stays, unless an election was prepared before or requested."""

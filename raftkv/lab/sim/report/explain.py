@@ -57,6 +57,11 @@ SYMPTOM = "the members when the check failed"
 WRONG_ANSWER = "first wrong answer"
 EXCEPTION = "where it stopped"
 
+NOT_REPEATABLE = (
+    "a second run went differently, so this one cannot be replayed or shrunk: a core must take randomness "
+    "only from its argument `rng`, and must not read a clock"
+)
+
 
 class Cause(NamedTuple):
     """The evidence for a failure: a heading, its time, its lines, and the members and index involved."""
@@ -71,13 +76,13 @@ class Cause(NamedTuple):
 def explain(scenario: Scenario, result: Result, make: CoreFactory = make_core) -> list[str]:
     """Repeat a failed run, and return the lines that lead from its failure to the cause.
 
-    They follow ``headline`` and the failure's detail. There are none if the run does not fail the same way
-    again, as with a core that is not deterministic.
+    They follow ``headline`` and the failure's detail.
     """
     # Only a failure of the final checks needs the states to be compared with the log, at the usual stride.
     trace = FailureTrace(closely=range(0) if result.at_end else None)
-    if run_scenario(scenario, make, trace.follow).check != result.check:
-        return []
+    repeated = run_scenario(scenario, make, trace.follow)
+    if (repeated.check, repeated.digest) != (result.check, result.digest):
+        return [NOT_REPEATABLE]
     if result.at_end:
         with limits.applied(scenario.options):  # some limits are part of the state machine
             # A final check sees only a symptom. Look for an earlier wrong state or wrong error.
@@ -114,7 +119,9 @@ def explain_schedule(commands: Sequence[str], result: Result, make: CoreFactory 
                 raise
 
     repeated, _ = run_schedule(commands[0], play, make)
-    if repeated.check != result.check or not errors:
+    if repeated.check != result.check:
+        return [NOT_REPEATABLE]
+    if not errors:
         return []
     error, steps, members = errors[0], history.steps, _members_of(result)
     if isinstance(error, RuleViolated):

@@ -9,6 +9,7 @@ import importlib.util
 import site
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Executor, Future
 from contextlib import contextmanager, suppress
@@ -22,11 +23,14 @@ import raftkv
 from raftkv.errors import ConfigError
 from raftkv.lab.cores.loader import core_named
 from raftkv.lab.sim.search.campaign import Job, WorkerRefused
-from raftkv.lab.user_classes import LIBRARIES, source_of
+from raftkv.lab.user_classes import LIBRARIES, import_beside, source_of
 from raftkv.platform.console import pip_install
 
 DASK_CONNECT_SECONDS = 10
 """Timeout for connecting to a Dask scheduler."""
+
+POLL_SECONDS = 2.0
+"""Interval at which a campaign asks the scheduler whether it still has workers."""
 
 CORE_DIRECTORY = "--core"
 """Where a core that is given as a file is put. No import can name it."""
@@ -43,10 +47,11 @@ class UserCode(NamedTuple):
 
 
 @contextmanager
-def cluster_executor(address: str) -> Iterator[tuple[Executor, int]]:
+def cluster_executor(address: str, warn: Callable[[str], None] = print) -> Iterator[tuple[Executor, int]]:
     """Yield an executor of jobs for the Dask scheduler at ``address``, and the seeds to keep in flight.
 
-    Raises ConfigError if Dask is not installed, the scheduler is unreachable, or a worker has another raftkv.
+    ``warn`` is called, in another thread, whenever the last worker has gone. Raises ConfigError if Dask is
+    not installed, the scheduler is unreachable, or a worker has another raftkv.
     """
     try:
         from distributed import Client
@@ -63,8 +68,21 @@ def cluster_executor(address: str) -> Iterator[tuple[Executor, int]]:
         for worker, found in client.run(own_raftkv, on_error="return").items():
             version = found if isinstance(found, str) else f"no raftkv that can be used ({found})"
             _require_same(f"the worker {worker}", version, own_raftkv())
+        threading.Thread(target=_watch_workers, args=(client, warn), daemon=True).start()
         with client.get_executor(pure=False) as executor:
             yield _WithUserCode(executor), 2 * threads  # so that each thread has its next seed waiting
+
+
+def _watch_workers(client: Any, warn: Callable[[str], None]) -> None:
+    """Say why a campaign stands still. It does not end, because a cluster may replace its workers."""
+    had_workers = True
+    with suppress(Exception):  # the client was closed, which Dask reports in many ways
+        while client.status == "running":
+            has_workers = bool(client.nthreads())
+            if had_workers and not has_workers:
+                warn("--dask: the last worker has gone; waiting for a new one (Ctrl-C ends the campaign)")
+            had_workers = has_workers
+            time.sleep(POLL_SECONDS)
 
 
 class _WithUserCode(Executor):
@@ -107,6 +125,7 @@ def _files_of(core: str) -> dict[str, bytes]:
     if not place:
         return {}
     if place.endswith(".py"):
+        import_beside(Path(place))
         data = Path(place).read_bytes()
         imported = _modules_reached(list(_imports(data, package="")), own_package="")
         return {f"{CORE_DIRECTORY}/{Path(place).name}": data, **imported}
@@ -200,7 +219,7 @@ def _importing_from(directory: str, sent: set[str]) -> Iterator[None]:
     user code that was not sent (``strays``), as ``import_module`` with a computed name can.
     """
     hidden = {name: sys.modules.pop(name) for name in list(sys.modules) if _top_level(name) in sent}
-    before = set(sys.modules)
+    before, own_path = set(sys.modules), list(sys.path)
     sys.path.insert(0, directory)
     try:
         yield
@@ -211,8 +230,9 @@ def _importing_from(directory: str, sent: set[str]) -> Iterator[None]:
         for name in (*from_sent, *strays):
             del sys.modules[name]
         sys.modules.update(hidden)
-        sys.path.remove(directory)
-        sys.path_importer_cache.pop(directory, None)
+        for entry in set(sys.path).difference(own_path):  # loading a core adds its directory too
+            sys.path_importer_cache.pop(entry, None)
+        sys.path[:] = own_path
         core_named.cache_clear()
     if strays:
         raise WorkerRefused(

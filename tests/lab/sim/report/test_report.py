@@ -5,11 +5,12 @@ from dataclasses import replace
 
 import pytest
 
+from raftkv.cli.main import main
 from raftkv.errors import FutureRevision, NoLeader
 from raftkv.lab.mutants.catalogue import BY_ID
 from raftkv.lab.mutants.mutant import installed
 from raftkv.lab.sim.failure import Facts
-from raftkv.lab.sim.report.explain import explain, explain_schedule
+from raftkv.lab.sim.report.explain import NOT_REPEATABLE, explain, explain_schedule
 from raftkv.lab.sim.report.headline import SENTENCES, headline
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import parse_scenario
@@ -140,9 +141,30 @@ def test_core_only_failure_names_the_step():
     assert "RequestVote" in lines[2]
 
 
-def test_run_that_does_not_fail_again_is_not_explained():
+def test_an_election_that_faults_make_impossible_is_blamed_on_them():
+    faults = "at 2 drift n5 3; at 2 hold *->n5 vote-reply; at 2 isolate leader both"
+    text = f"# raftkv scenario 1; seed 1; nodes 5; {faults}; heal at 36"
+    scenario = parse_scenario(text.replace("; ", "\n"))
+    result = run_scenario(scenario)
+    assert "n5, whose clock runs 3 times as fast" in result.detail
+    assert "Raft itself cannot make progress" in result.detail
+    assert "fault: hold *->n5 vote-reply" in "\n".join(explain(scenario, result))
+
+
+def test_a_core_that_uses_the_module_random_is_told_so(tmp_path, capsys):
+    (tmp_path / "core.py").write_text(
+        "import random\nfrom raftkv.raft.figure2 import Figure2\nclass Core(Figure2):\n"
+        "    def __init__(self, *disk, rng, **options): super().__init__(*disk, rng=random, **options)\n"
+    )
+    (tmp_path / "calm.txt").write_text("# raftkv scenario 1\nheal at 0.5")
+    for core, is_told in ((f"{tmp_path / 'core.py'}:Core", True), ("raftkv.raft.figure2:Figure2", False)):
+        main(["sim", "replay", str(tmp_path / "calm.txt"), "--core", core])
+        assert ("uses the module `random`" in capsys.readouterr().err) is is_told
+
+
+def test_run_that_does_not_fail_again_is_called_not_repeatable():
     scenario = parse_scenario("# raftkv scenario 1\nheal at 0.5 with n1 n2 n3")
-    assert explain(scenario, Result(0, "disruption")) == []
+    assert explain(scenario, Result(0, "disruption")) == [NOT_REPEATABLE]
 
 
 def test_failure_has_its_member_client_request_and_revision(monkeypatch):

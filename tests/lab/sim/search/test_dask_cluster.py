@@ -2,6 +2,7 @@
 
 import os
 import sys
+from queue import SimpleQueue
 
 import pytest
 from distributed import Client, LocalCluster
@@ -75,7 +76,7 @@ def address(tmp_path_factory):
 @pytest.fixture
 def home(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(sys, "path", list(sys.path))
     yield tmp_path
     core_named.cache_clear()
     for name in [one for one in sys.modules if one.startswith("my_")]:
@@ -92,6 +93,8 @@ def checks(address, place):
 def test_the_users_files_are_tested_as_they_are_now(address, home, layout):
     place, files = LAYOUTS[layout]
     write(home, files, is_faulty=True)
+    if not place.endswith(".py"):  # a module must be importable, as with PYTHONPATH
+        sys.path.append(str(home))
     [check] = checks(address, place)
     assert check.startswith("rule "), check
     write(home, files, is_faulty=False)
@@ -130,6 +133,19 @@ def test_dask_gives_the_same_digests(address):
         assert in_flight == 4
         results = run_seeds(FAST, iter(range(4)), executor, in_flight, keep_going=True)
         assert {one.seed: one.digest for one in results} == here
+
+
+def test_a_campaign_says_that_its_last_worker_has_gone(monkeypatch):
+    monkeypatch.setattr(dask_cluster, "POLL_SECONDS", 0.05)
+    warnings = SimpleQueue()
+    options = {"host": "127.0.0.1", "dashboard_address": "127.0.0.1:0", "protocol": "tcp"}
+    with (
+        LocalCluster(n_workers=1, processes=False, **options) as cluster,
+        cluster_executor(cluster.scheduler_address, warnings.put),
+    ):
+        assert warnings.empty()
+        cluster.scale(0)
+        assert "the last worker has gone" in warnings.get(timeout=60)
 
 
 def test_unreachable_dask_scheduler_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
