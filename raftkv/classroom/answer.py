@@ -137,6 +137,8 @@ def place_of(error: BaseException | None, path: Path) -> str:
     frames = [frame for frame in traceback.extract_tb(error.__traceback__) if frame.filename == str(path)]
     if isinstance(error, Endless):
         return line_of(frames, path)
+    while len(frames) > 1 and frames[-1].name.startswith("<"):  # a comprehension or a lambda has no name
+        frames.pop()
     return _location(frames[-1], path) if frames else ""
 
 

@@ -49,13 +49,15 @@ class Blame:
 
     ``place`` is the last line that changed it, as ``file.py:12 method``, or "" if none did. For a value
     in ``RETURNED`` it is the line at which ``method`` returned. With ``node_id``, changes on the other
-    servers of a cluster do not count.
+    servers of a cluster do not count. If ``method`` counts votes, a change in ``become_leader`` is blamed on
+    the line that decided to call it.
     """
 
     def __init__(self, path: Path, field: str, method: str = "", node_id: int | None = None) -> None:
         self._node_id = node_id
         # The method whose return statement is to blame, if the field is a result.
         self._returns = method if field in RETURNED else ""
+        self._skipped = "become_leader" if method == "on_vote_reply" else ""
         self._file = str(path)
         self._name = path.name
         self._field = field
@@ -78,7 +80,7 @@ class Blame:
         if code is act.__code__:  # the call under test begins, so earlier changes do not count
             self.place = ""
         is_lambda_or_comprehension = code.co_name.startswith("<")
-        if code.co_filename != self._file or is_lambda_or_comprehension:
+        if code.co_filename != self._file or is_lambda_or_comprehension or code.co_name == self._skipped:
             return None
         if not self._frames:  # the subject is the ``self`` of the outermost call
             self._subject = frame.f_locals.get(code.co_varnames[0]) if code.co_argcount else None

@@ -21,7 +21,8 @@ ASSERTED = {
     ("core", "follow"): CLAIMS["one_leader_a_term"],
     ("core", "truncate_from"): CLAIMS["committed_stays"],
     ("core", "applied"): CLAIMS["applied_in_order"],
-    ("log", "truncate_from"): CLAIMS["log_is_ordered"],
+    ("engine", "truncate_from"): CLAIMS["committed_stays"],
+    ("cluster", "store"): CLAIMS["writes_fit"],
     ("log", "append"): CLAIMS["log_is_ordered"],
 }
 """The invariant that each assertion in the core enforces, by module and function.

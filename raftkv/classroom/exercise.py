@@ -20,15 +20,21 @@ class NotWritten(NotImplementedError):
     """Raised by a base class method that the student has to implement."""
 
 
+def _ignore(text: str) -> None:
+    """Show no progress."""
+
+
 class Effort(NamedTuple):
-    """How to search for a failure: the first ``seed``, and whether to run ``long`` (about a minute).
+    """How to search for a failure: the first ``seed``, and whether to run ``long`` (up to a few minutes).
 
     Without ``explain``, a check neither counts the states that pass nor searches for the harm in a cluster.
+    ``show_progress`` is told often how far the check has come. It must be picklable.
     """
 
     seed: int = 0
     long: bool = False
     explain: bool = True
+    show_progress: Callable[[str], None] = _ignore
 
 
 class Submission(NamedTuple):

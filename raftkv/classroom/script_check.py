@@ -236,6 +236,13 @@ class ScriptCheck(ABC):
         count = self.seeds * LONG_FACTOR if effort.long else self.seeds
         return range(effort.seed, effort.seed + count)
 
+    def _announced_seeds(self, effort: Effort) -> Iterator[int]:
+        """Yield the seeds of the random scripts, and show the progress before each."""
+        seeds = self._seeds(effort)
+        for done, seed in enumerate(seeds):
+            effort.show_progress(f"{done:,} of {len(seeds):,} random runs passed")
+            yield seed
+
     def _check_specs(
         self, stage: str, code: type, path: Path, effort: Effort, passed: Counter[str]
     ) -> Card | None:
@@ -323,7 +330,7 @@ class ScriptCheck(ABC):
                 break
         if first_failure is not None:
             return self._shrunk(first_failure, code, path, "found among all short runs")
-        for seed in self._seeds(effort):
+        for seed in self._announced_seeds(effort):
             if (card := self._check_seed(seed, code, path)) is not None:
                 return card
             passed[name] += 1
@@ -387,7 +394,9 @@ class ScriptCheck(ABC):
         reference = functools.partial(self.stage, self.own) if self.compares else yours
         card = card_of(failure, yours, reference, path, origin)
         method = self.blames.get(card.claim.name)
-        return card._replace(place=f"{path.name} {method}") if method and card.line is None else card
+        if method is None or card.line is not None:
+            return card
+        return card._replace(place=f"{path.name} {method}" if hasattr(code, method) else path.name)
 
 
 class Parts:

@@ -112,7 +112,8 @@ def card_for(outcome: Outcome, code: type, path: Path) -> Card:
     """Build the report for a failing state, with the line to blame and what the student printed."""
     spec, state, failure = outcome.spec, outcome.state, outcome.failure
     assert state is not None and failure is not None, "the outcome is a failure"
-    blame = Blame(path, failure.field, spec.method, state.node)
+    method = spec.blames.get(failure.claim.name, spec.method)
+    blame = Blame(path, failure.field, method, state.node)
     printed = StringIO()
     if failure.claim not in (RETURNS, PURE):  # repeat the call to trace it, unless it could block
         with redirect_stdout(printed), no_endless_call(path), no_breakpoint():
@@ -124,7 +125,6 @@ def card_for(outcome: Outcome, code: type, path: Path) -> Card:
             except BaseException:  # noqa: BLE001, S110 (the failure already describes it)
                 pass
     prints = [f"printed: {line}" for line in printed.getvalue().splitlines()[-MAX_PRINTED_LINES:]]
-    method = spec.blames.get(failure.claim.name, spec.method)
     without_line = f"{path.name} {method}" if hasattr(code, method) else path.name
     place = failure.place or blame.place or without_line
     return Card(

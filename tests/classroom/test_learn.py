@@ -413,3 +413,16 @@ def test_learn_step_draws_the_logs_at_the_failure(
     monkeypatch.setattr("builtins.input", lambda prompt: "")
     assert main(["learn", "step", "4"]) == 0
     assert "n2 follower, term 2  1   2 | 2\n" in capsys.readouterr().out
+
+
+@pytest.mark.slow
+def test_a_long_check_shows_its_progress(workspace):
+    (workspace / "ex02_vote.py").write_text(lessons()[2].answer, encoding="utf-8")
+    code = (
+        "import sys; from raftkv.classroom import script_check; from raftkv.cli.course import learn; "
+        "from raftkv.cli.main import main; script_check.LONG_FACTOR = 1; learn.REPORT_SECONDS = 0; "
+        "sys.exit(main(['learn', 'check', '2', '--long']))"
+    )
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert done.stdout.startswith("RIGHT")
+    assert "\n1 of " in done.stderr and done.stderr.endswith(" random runs passed\n")

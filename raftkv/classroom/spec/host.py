@@ -7,12 +7,12 @@ an ``Event``. The other servers are instances of the same class, and exist only 
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from raftkv.classroom.claims import PROGRESS, VALID_VALUES
+from raftkv.classroom.claims import CLAIMS, PROGRESS, VALID_VALUES
 from raftkv.classroom.script import Broken
 from raftkv.classroom.spec.methods import ELECTION_TICKS, act, look
 from raftkv.classroom.spec.states import CURRENT, EARLIER, LATER, State, entries_of
 from raftkv.lab.rafttest.cluster import MAX_READY, LongestTimeouts, SimulatedDisk
-from raftkv.raft import HardState, Message, Part, Role
+from raftkv.raft import EntryKind, HardState, Message, Part, Role, Write
 from raftkv.raft.messages import (
     AppendEntries,
     AppendEntriesReply,
@@ -80,7 +80,7 @@ class Host:
         self._code, self._state = code, state
         self._election_ticks: int = state.facts.get(ELECTION_TICKS, 10)
         entries = entries_of(state.log, state.configurations)
-        self._disk = SimulatedDisk(HardState(state.term, state.vote, commit=1), entries)
+        self.disk = SimulatedDisk(HardState(state.term, state.vote, commit=1), entries)
         self._peers: dict[int, Host] = {}  # created when a message is first delivered to them
         self._delivered = 0  # the number of sent messages that ``replicate`` has handled
         self._earlier_term = state.term - 1  # what an input with the term EARLIER gets
@@ -103,7 +103,7 @@ class Host:
 
     def restart(self) -> None:
         """Start the core from its disk."""
-        disk = self._state.node, tuple(self._disk.entries), self._disk.hard_state
+        disk = self._state.node, tuple(self.disk.entries), self.disk.hard_state
         self.core = self._code(*disk, rng=_RNG, election_ticks=self._election_ticks, emit=discard)
         self._drain()
 
@@ -175,7 +175,7 @@ class Host:
         return {node: peer._state_on_disk() for node, peer in self._peers.items()}  # noqa: SLF001
 
     def _state_on_disk(self) -> tuple[tuple[int, ...], int]:
-        return tuple(entry.term for entry in self._disk.entries), self.core.status().commit_index
+        return tuple(entry.term for entry in self.disk.entries), self.core.status().commit_index
 
     def _exchange(self, message: Message, limit: int) -> None:
         """Deliver a message to a peer, without entries beyond ``limit``, and feed back its replies."""
@@ -194,18 +194,40 @@ class Host:
             self.feed(reply)
 
     def _drain(self) -> None:
-        """Do all that the core has ready: collect its messages, apply its entries, store its writes."""
+        """Do all that the core has ready: collect its messages, store its writes, apply its entries.
+
+        As in a real member, ``ready`` is called again before the entries are applied.
+        """
+        to_apply = 0  # the index of the last committed entry that is not applied yet
         for _ in range(MAX_READY):
             if (ready := self.core.ready()) is None:
-                return
+                if not to_apply:
+                    return
+                self._apply(to_apply)
+                to_apply = 0
+                continue
             self.sent += ready.messages
             if ready.committed:
-                self.core.applied(ready.committed[-1].index)
+                if (first := ready.committed[0].index) <= to_apply:
+                    detail = f"ready() returns entry {first} twice if applied() is not called in between"
+                    raise Broken(CLAIMS["applied_in_order"], detail)
+                to_apply = ready.committed[-1].index
             if ready.write is not None:
-                self._disk.store(ready.write)
-                self.core.persisted(ready.write.number)
-                self.sent += ready.write.after
+                self._store(ready.write)
         raise Broken(VALID_VALUES, "ready() never returns None")
+
+    def _apply(self, index: int) -> None:
+        self.core.applied(index)
+        if (reported := self.core.status().applied_index) < index:
+            raise Broken(VALID_VALUES, f"status().applied_index is {reported} after applied({index})")
+
+    def _store(self, write: Write) -> None:
+        for entry in write.entries:
+            if not entry.data and (entry.kind, entry.data) != (EntryKind.NOOP, b""):
+                raise Broken(VALID_VALUES, 'a no-op entry must have the kind EntryKind.NOOP and the data b""')
+        self.disk.store(write)
+        self.core.persisted(write.number)
+        self.sent += write.after
 
 
 def host_in(code: Any, state: State) -> Host:
@@ -226,12 +248,21 @@ def host_in(code: Any, state: State) -> Host:
     return host
 
 
+def _check_log(log: Any) -> None:
+    """Raise Broken if a core's own log breaks its contract, on which the checks and a real host rely."""
+    if len(log.slice(1, log.last_index)) != log.last_index:
+        raise Broken(VALID_VALUES, "status().log.slice(low, high) must include the entries at both ends")
+    if (log.term(0), log.term(log.last_index + 1)) != (0, None):
+        raise Broken(VALID_VALUES, "status().log.term must return 0 for index 0, and None beyond the end")
+
+
 def run_inputs(code: Any, state: State) -> dict[str, Any]:
     """Feed a core its inputs, and return its final state together with the messages that it has sent.
 
     The key "before" has its state before the last input, and "sent" the messages since then.
     """
     host = host_in(code, state)
+    _check_log(host.core.status().log)
     *earlier, last = state.inputs
     for item in earlier:
         host.feed(item)
@@ -246,4 +277,6 @@ def run_inputs(code: Any, state: State) -> dict[str, Any]:
         "asked for votes": any(isinstance(message, RequestVote | RequestPreVote) for message in host.sent),
         "acknowledged": tuple((message.source, message.index) for message in host.replies if message.success),
         "peers": host.peer_states(),
+        "the last index on disk": len(host.disk.entries),
+        "durable_index": host.core.status().durable_index,
     }

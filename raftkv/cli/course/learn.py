@@ -18,7 +18,8 @@ from raftkv.classroom.report import report
 from raftkv.classroom.script_check import all_passed, checks_of
 from raftkv.classroom.workspace import Workspace
 from raftkv.cli.exits import Exit
-from raftkv.cli.output import print_table, print_verdict
+from raftkv.cli.output import print_stderr, print_table, print_verdict
+from raftkv.cli.progress import StatusLine
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.invariants.rules import THESIS_SECTIONS
@@ -27,6 +28,9 @@ from raftkv.platform.console import has_display
 
 POLL_SECONDS = 0.1
 """Interval at which ``--watch`` checks whether the file has changed."""
+
+REPORT_SECONDS = 5.0
+"""Seconds between two progress lines of ``--long`` when stderr is not a terminal."""
 
 
 def run(action: str, arguments: argparse.Namespace) -> int:
@@ -95,7 +99,7 @@ def _check(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> in
     if arguments.watch:
         return _watch(file, arguments)
     effort = Effort(arguments.seed, arguments.long)
-    card = verdict(file, lesson, effort)
+    card = _long_verdict(file, lesson, effort) if effort.long else verdict(file, lesson, effort)
     desk.note(lesson, checks=desk.noted(lesson, "checks") + 1)
     if card is None:
         desk.note(lesson, passed=True)
@@ -113,6 +117,28 @@ def _check(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> in
         commands.append(command_hint(f"{step} --seed {seed}" if seed else step))
     print_verdict(f"{text(card)}  {' | '.join(commands)}")
     return Exit.FAILED
+
+
+class _ProgressLines:
+    """Progress for a file or a pipe: a line on stderr every ``REPORT_SECONDS``."""
+
+    def __init__(self) -> None:
+        self._due = 0.0
+
+    def __call__(self, text: str) -> None:
+        if text and time.monotonic() >= self._due:
+            self._due = time.monotonic() + REPORT_SECONDS
+            print_stderr(text)
+
+
+def _long_verdict(file: Path, lesson: Lesson, effort: Effort) -> Card | None:
+    """Check an answer, and show the progress on stderr."""
+    show = StatusLine() if sys.stderr.isatty() else _ProgressLines()
+    show("checking the fixed cases, and then many random runs")
+    try:
+        return verdict(file, lesson, effort._replace(show_progress=show))
+    finally:
+        show("")
 
 
 def _success_lines(lesson: Lesson, file: Path, effort: Effort) -> Iterator[str]:

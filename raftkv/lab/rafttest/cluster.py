@@ -156,7 +156,11 @@ class SimulatedDisk:
             assert write.truncate_from > self.base, f"{write} truncates into {self.snapshot}"
             del self.entries[write.truncate_from - self.base - 1 :]
         for entry in write.entries:
-            assert entry.index == self.base + len(self.entries) + 1, f"a gap before {entry}"
+            last = self.base + len(self.entries)
+            assert entry.index == last + 1, (
+                f"a Write with truncate_from {write.truncate_from} appends entry {entry.index}, "
+                f"but the disk ends at entry {last}"
+            )
             self.entries.append(entry)
 
     def publish(self, snapshot: Snapshot) -> None:

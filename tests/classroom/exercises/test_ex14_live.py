@@ -8,6 +8,7 @@ import pytest
 
 from raftkv.classroom.answer import Answer
 from raftkv.classroom.card import Card
+from raftkv.classroom.exercise import Effort
 from raftkv.classroom.exercises.ex14_cluster import LINEARIZABLE, live
 from raftkv.lab.chaos.checks.verdict import violation
 from raftkv.lab.chaos.options import RunOptions
@@ -25,7 +26,9 @@ def check(monkeypatch: pytest.MonkeyPatch, record: Record) -> tuple[RunOptions, 
         return record
 
     monkeypatch.setattr(live, "execute", carry_out)
-    card = live.check_live(Answer(Path("/home/ex14_cluster.py"), ModuleType("answer")), 7, LINEARIZABLE)
+    card = live.check_live(
+        Answer(Path("/home/ex14_cluster.py"), ModuleType("answer")), Effort(7), LINEARIZABLE
+    )
     return runs[0], card
 
 

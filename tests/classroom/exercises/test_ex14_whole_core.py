@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from raftkv.classroom.card import text
+from raftkv.classroom.exercise import lessons
 from raftkv.errors import ConfigError
 from raftkv.lab.cores.loader import core_named
 from raftkv.lab.sim.scenario import OFF
@@ -61,6 +62,63 @@ def test_the_figure_8_bug_fails_with_any_choices(choices, tmp_path):
 def test_counting_replicas_of_the_previous_term_fails_with_any_choices(choices, tmp_path):
     card = check(14, variant(tmp_path, choices, PREVIOUS_TERM), explain=False)
     assert card is not None and card.claim.name == "commit_own_term"
+
+
+def edited(file, old, new, directory):
+    source = file.read_text(encoding="utf-8")
+    assert source.count(old) == 1
+    (directory / "variant.py").write_text(source.replace(old, new), encoding="utf-8")
+    return check(14, directory / "variant.py", explain=False)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "rule", "method"),
+    [
+        ("Role.LEADER, self.node_id)", "Role.LEADER, None)", "takes_the_lead", "become_leader"),
+        ("self.take_role(Role.LEADER, self.node_id)", "pass", "takes_the_lead", "become_leader"),
+        ("self.log.last_index + 1)", "99)", "next_begins_in_log", "become_leader"),
+        ("> len(self.configuration.voters)", "> len(self.peers)", "leader_has_majority", "on_vote_reply"),
+        ("Role.FOLLOWER, leader)", "Role.FOLLOWER, self.leader)", "new_term_no_leader", "become_follower"),
+        ("theirs = ", "self.restart_timer(); theirs = ", "timer_keeps_running", "grant_vote"),
+        ("self.log.term(previous) or 0", "self.current_term", "sends_its_log", "send_append"),
+        ("entries, self.commit_index", "entries, self.log.last_index", "sends_its_commit", "send_append"),
+        ("entries, self.commit_index", "entries, 0", "sends_its_commit", "send_append"),
+        ("from(entry.index)", "from(entry.index - 1)", "committed_stays", "on_append_entries"),
+    ],
+)
+def test_a_report_names_the_rule_and_the_method_of_the_mistake(old, new, rule, method, tmp_path):
+    card = edited(lessons()[14].solution, old, new, tmp_path)
+    assert (card.claim.name, card.method) == (rule, method), text(card)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "rule", "method"),
+    [
+        ("HardState(self.term, self.vote)", "HardState(self.term, 0)", "sent_vote_is_durable", "ready"),
+        ("state, self.truncated, entries", "state, 0, entries", "writes_fit", "ready"),
+        ("self.handed_out + 1", "self.last_applied + 1", "applied_in_order", "ready"),
+        ("self.outbox or entries or", "self.outbox or", "writes_its_log", "ready"),
+        (
+            "False, self.written, self.written_index",
+            "False, self.written, 99",
+            "durable_claims_hold",
+            "persisted",
+        ),
+        ("self.last_applied = index", "pass", "valid_values", ""),
+        ("low - 1 : high]", "low - 1 : high - 1]", "valid_values", ""),
+        (".term if index else 0", ".term", "valid_values", ""),
+        ("EntryKind.NOOP", "EntryKind.COMMAND", "valid_values", ""),
+        ("2 * self.election_ticks", "self.election_ticks + 1", "time_outs_differ", ""),
+    ],
+)
+def test_a_report_on_a_core_from_an_empty_file_names_the_mistake(old, new, rule, method, tmp_path):
+    card = edited(FROM_EMPTY_FILE, old, new, tmp_path)
+    assert (card.claim.name, card.method) == (rule, method), text(card)
+
+
+def test_truncating_past_the_end_of_the_log_deletes_nothing(tmp_path):
+    card = edited(lessons()[14].solution, "term not in (None, entry.term)", "term != entry.term", tmp_path)
+    assert card is None, text(card)
 
 
 def test_a_copy_of_figure2_passes():

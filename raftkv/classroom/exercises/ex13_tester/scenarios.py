@@ -15,7 +15,6 @@ from raftkv.classroom.exercise import Effort
 from raftkv.classroom.exercises.ex13_tester.boxed import SECTION, place_of_rule
 from raftkv.classroom.explain import with_cause
 from raftkv.classroom.script import EXPECT, UNEXPECTED, Failure, Stage, play
-from raftkv.classroom.script_check import LONG_FACTOR
 from raftkv.lab.invariants.rules import Observer, Rule
 from raftkv.lab.rafttest import schedules
 from raftkv.lab.rafttest.cluster import CoreMaker, Impossible
@@ -230,16 +229,10 @@ class CorrectRuns(CoreRules):
     def _report(self, failure: Failure, code: Any, path: Path, origin: str) -> Card:
         return false_alarm_report(failure, code, path, origin)
 
-    def false_alarm(self, rules: Sequence[Rule], answer: Path, seeds: range) -> Card | None:
+    def false_alarm(self, rules: Sequence[Rule], answer: Path, effort: Effort) -> Card | None:
         """Return the report for the first false alarm, or None."""
-        cards = (self._check_seed(seed, rules, answer) for seed in seeds)
+        cards = (self._check_seed(seed, rules, answer) for seed in self._announced_seeds(effort))
         return next((card for card in cards if card is not None), None)
 
 
 CORRECT_RUNS = CorrectRuns()
-
-
-def random_false_alarm(rules: Sequence[Rule], answer: Path, effort: Effort) -> Card | None:
-    """Return a report if the invariants raise a false alarm on a random schedule."""
-    seeds = range(effort.seed, effort.seed + CORRECT_RUNS.seeds * (LONG_FACTOR if effort.long else 1))
-    return CORRECT_RUNS.false_alarm(rules, answer, seeds)

@@ -31,7 +31,7 @@ def check(core: WholeCore, answer: Answer, effort: Effort) -> Card | None:
         return card
     from raftkv.classroom.exercises.ex14_cluster.live import check_live
 
-    return check_live(answer, effort.seed, LINEARIZABLE)
+    return check_live(answer, effort, LINEARIZABLE)
 
 
 TWISTS = (weighted_votes, witness, terms_in_turn, backup_fields)

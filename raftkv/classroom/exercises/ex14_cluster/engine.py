@@ -195,7 +195,9 @@ class Server(AcceptsNone, Figure2):
         self._has_new_entries = True
 
     def truncate_from(self, index: int) -> None:
-        """Delete the entries from ``index`` on, and drop the queued AppendEntries replies."""
+        """Delete the entries from ``index`` on, if there are any, and drop the queued replies about them."""
+        if index > self.log.last_index:
+            return
         assert index > self.commit_index, f"entry {index} is committed"
         self.log.truncate_from(index)
         self._outbox = [one for one in self._outbox if not isinstance(one, AppendEntriesReply)]

@@ -8,6 +8,7 @@ from tempfile import mkdtemp
 from raftkv.classroom.answer import Answer
 from raftkv.classroom.card import Card
 from raftkv.classroom.claims import Claim
+from raftkv.classroom.exercise import Effort
 from raftkv.lab.chaos.execute import execute
 from raftkv.lab.chaos.options import RunOptions
 from raftkv.lab.chaos.record import Record, RunVerdict
@@ -24,7 +25,7 @@ MIN_OPERATIONS = 20
 """Number of operations that must succeed. With fewer, the run proves nothing and fails."""
 
 
-def check_live(answer: Answer, seed: int, claim: Claim) -> Card | None:
+def check_live(answer: Answer, effort: Effort, claim: Claim) -> Card | None:
     """Run a real cluster on the answer's core, and report any failure under ``claim``.
 
     Unlike the other checks, this one is not deterministic.
@@ -36,12 +37,16 @@ def check_live(answer: Answer, seed: int, claim: Claim) -> Card | None:
         workload="register",
         faults="kill,pause,partition",
         seconds=RUN_SECONDS,
-        seed=seed,
+        seed=effort.seed,
         out=directory / "run",
         clients=CLIENTS,
         core=f"{answer.path}:MyRaft",
     )
-    record = asyncio.run(execute(options, _ignore_progress))
+
+    def on_progress(state: Progress) -> None:
+        effort.show_progress(f"three real processes under faults: {state.time:.0f} of {RUN_SECONDS:.0f} s")
+
+    record = asyncio.run(execute(options, on_progress))
     if (
         record.verdict in (RunVerdict.PASSED, RunVerdict.INCONCLUSIVE)
         and _successes(record) >= MIN_OPERATIONS
@@ -49,10 +54,6 @@ def check_live(answer: Answer, seed: int, claim: Claim) -> Card | None:
         shutil.rmtree(directory)
         return None
     return Card(claim, _wrong(record), answer.path.name, origin=f"full report: {options.out / 'report.html'}")
-
-
-def _ignore_progress(state: Progress) -> None:
-    """Ignore a progress update."""
 
 
 def _successes(record: Record) -> int:

@@ -53,16 +53,21 @@ METHODS = {
 }
 """The stub's methods, by the first stage that needs them."""
 
-BLAMES: dict[str, dict[str, str]] = {
-    "elections": {
-        **dict.fromkeys(("leader_appends_no_op", "match_begins_at_zero"), "become_leader"),
-        **dict.fromkeys(("only_voter_wins", "one_try_a_timeout"), "campaign"),
-    },
-    "replication": {"replicates": "send_append"},
-    "commit": {},
-    "restart": {},
+_PROPERTIES_OF = {
+    "campaign": ("only_voter_wins", "time_outs_differ"),
+    "become_leader": ("takes_the_lead", "leader_appends_no_op", "match_begins_at_zero", "next_begins_in_log"),
+    "send_append": ("replicates", "sends_its_log", "sends_its_commit", "idle_leader_stays", "sends_again"),
+    "on_append_reply": ("commits_on_reply",),
+    # The base class does the rest, so these fail only in a core from an empty file.
+    "ready": (
+        *("sent_term_is_durable", "sent_vote_is_durable", "acknowledged_is_durable"),
+        *("writes_fit", "writes_its_log", "applied_in_order", "applied_is_durable"),
+    ),
+    "persisted": ("durable_index_grows",),
 }
-"""By stage, the properties that point to another method than the one whose specification finds them."""
+
+BLAMES = {name: method for method, names in _PROPERTIES_OF.items() for name in names}
+"""The method that a property is about, whichever specification or case finds it violated."""
 
 OWN_TERMS = "terms are taken in turn"
 
@@ -188,6 +193,20 @@ def judge_campaign(state: State, seen: Seen) -> None:
             raise Mismatch("asks_everybody", "", expected, f"it sends no RequestVote to n{request.target}")
 
 
+def judge_winner(state: State, seen: Seen) -> None:
+    """Require the outcome of an election, and what a new leader sets up besides its matchIndex."""
+    if len(seen["the log"]) > len(state.log) and seen["role"] is Role.CANDIDATE:  # it has appended its no-op
+        raise Mismatch("takes_the_lead", field="", expected="role is leader", got="role is candidate")
+    judge_election(state, seen)
+    if seen["role"] is Role.LEADER:
+        seen.expect("takes_the_lead", "leader", state.node)
+        end = len(seen["the log"]) + 1
+        for peer, index in seen["nextIndex"].items():
+            if not 1 <= index <= end:
+                expected = f"nextIndex of n{peer} is between 1 and {end}"
+                raise Mismatch("next_begins_in_log", "nextIndex", expected, f"it is {index}")
+
+
 def vote_requests() -> Iterator[State]:
     """Yield every small voter with every request of its own term, a later one and an earlier one."""
     for state, request in voter_states(3):
@@ -260,7 +279,7 @@ def judge_other_term(state: State, seen: Seen) -> None:
     seen.expect("steps_down", "currentTerm", before["currentTerm"] + 1)
     seen.expect(claim, "role", Role.FOLLOWER)
     seen.expect("new_term_new_vote", "votedFor", NO_NODE)
-    seen.expect(claim, "leader", NO_NODE)
+    seen.expect("new_term_no_leader", "leader", NO_NODE)
     _unchanged(seen, "committed_stays", "the log", "commitIndex")
 
 
@@ -268,35 +287,37 @@ REPEATS = 6
 """Waits of almost the minimum timeout that add up to more than any timeout."""
 
 RESETS: dict[str, dict[str, Any]] = {
-    "elections": {
+    "grant_vote": {
         "vote_restarts_timer": [_vote_request(2, LATER, last_index=2, last_term=2)],
+        "timer_keeps_running": [_vote_request(2, CURRENT, last_index=1, last_term=1)],
+    },
+    "become_follower": {
         "timer_keeps_running": [
-            _vote_request(2, LATER, last_index=1, last_term=1),
-            _vote_request(2, CURRENT, last_index=1, last_term=1),
             RequestVoteReply(2, 1, LATER, granted=False),
+            _vote_request(2, LATER, last_index=1, last_term=1),
         ],
     },
-    "replication": {
+    "on_append_entries": {
         "heartbeats_count": [_heartbeat(2, CURRENT, prev_index=index, prev_term=2) for index in (2, 3)],
         "timer_keeps_running": [_heartbeat(2, EARLIER, prev_index=2, prev_term=2)],
     },
 }
-"""By stage, the messages that reset a follower's timer and those that do not, under their property."""
+"""By method, the messages that reset a follower's timer and those that do not, under their property."""
 
 
-def timers(stage: str) -> Iterator[State]:
+def timers(method: str) -> Iterator[State]:
     """Yield followers that get the same message again and again, each time just before they may time out.
 
-    ``RESETS`` has the messages of each stage. The stage "elections" also has states without a message: a
-    follower and a candidate that wait one tick less than the shortest timeout.
+    ``RESETS`` has the messages for each method. ``campaign`` has states without a message instead: a follower
+    and a candidate that wait one tick less than the shortest timeout.
     """
     for timeout in (10, 5, 20):
         start = SMALL_SERVER._replace(facts={ELECTION_TICKS: timeout})
         wait = ticks(timeout - 1)
-        if stage == "elections":
+        if method == "campaign":
             yield start._replace(inputs=(wait,))
             yield start._replace(inputs=(TIMEOUT, wait))
-        for messages in RESETS[stage].values():
+        for messages in RESETS.get(method, {}).values():
             for message in messages:
                 repeated = (message, wait) * REPEATS
                 yield start._replace(inputs=(wait, *repeated))
@@ -365,7 +386,6 @@ def judge_append(state: State, seen: Seen) -> None:
         _unchanged(seen, "old_leader_refused", "role", "currentTerm", "leader", "the log")
         return
     seen.expect("candidate_steps_down" if request.term == CURRENT else "steps_down", "role", Role.FOLLOWER)
-    seen.expect("follows_the_leader", "leader", request.source)
     if seen["currentTerm"] == before["currentTerm"]:
         _unchanged(seen, "one_vote_a_term", "votedFor")
     _, matches = judge_previous(before["the log"], request.prev_index, request.prev_term)
@@ -379,6 +399,7 @@ def judge_append(state: State, seen: Seen) -> None:
         seen.expect(claim, "success", matches)
         accepted = len(request.entries) if matches else 0
         seen.expect(claim, "the reply's index", request.prev_index + accepted)
+    seen.expect("follows_the_leader", "leader", request.source)
     if not matches:  # the log is unchanged, or cut off before the conflicting entry
         seen.expect(
             "refusal_changes_nothing",
@@ -386,6 +407,27 @@ def judge_append(state: State, seen: Seen) -> None:
             before["the log"],
             before["the log"][: request.prev_index - 1],
         )
+
+
+def new_leaders() -> Iterator[State]:
+    """Yield new leaders that send entries and heartbeats, and get no reply."""
+    for log, inputs in product(logs(3, (2, 3)), ((), (PROPOSAL,), (ticks(1),), (PROPOSAL, ticks(1)))):
+        yield State(log, term=3, inputs=(ELECTED, *inputs))
+
+
+def judge_requests(state: State, seen: Seen) -> None:
+    """Require that each AppendEntries that the leader has sent is true of its own log and commitIndex."""
+    log = (0, *seen["the log"])  # the term at each index
+    for request in (message for message in seen["sent"] if isinstance(message, AppendEntries)):
+        got, previous = f"it sends {show(request)}", request.prev_index
+        if not 0 <= previous < len(log):
+            raise Mismatch("sends_its_log", "", f"prevLogIndex is between 0 and {len(log) - 1}", got)
+        if request.prev_term != log[previous]:
+            raise Mismatch("sends_its_log", "", f"prevLogTerm is {log[previous]}", got)
+        if request.entries and request.entries[0].index != previous + 1:
+            raise Mismatch("sends_its_log", "", f"the entries begin at index {previous + 1}", got)
+        if request.commit > max(1, seen["commitIndex"]):
+            raise Mismatch("sends_its_commit", "", f"leaderCommit is {seen['commitIndex']}", got)
 
 
 def repairs() -> Iterator[State]:
@@ -413,6 +455,7 @@ def judge_repair(state: State, seen: Seen) -> None:
     """
     log, follower_log = seen["before"]["the log"], state.facts[PEER_LOGS][2]
     _unchanged(seen, "leader_appends_only", "the log")
+    judge_requests(state, seen)
     # ``peers`` has each peer's log and commitIndex. It lacks n2 if n2 got no message.
     seen["the log of n2"], _commit = seen["peers"].get(2, (follower_log, 0))
     seen.expect("replicates" if follower_log == state.log else "repairs_logs", "the log of n2", log)
@@ -544,6 +587,9 @@ def judge_replicas(state: State, seen: Seen) -> None:
     log, got = seen["the log"], seen["commitIndex"]
     stored = {state.node: len(log)} | dict(sorted(seen["acknowledged"]))  # each peer's highest index
     claim, right = judge_commit(state._replace(log=log, term=seen["currentTerm"]), stored, max(1, got))
+    if max(1, got) < right:  # a core from an empty file may be waiting for its own disk
+        seen.expect("writes_its_log", "the last index on disk", len(log))
+        seen.expect("durable_index_grows", "durable_index", len(log))
     if right == 1:  # every server starts with entry 1, so a core need not count it as committed
         seen.expect(claim, "commitIndex", 1, 0)
     else:
@@ -552,9 +598,7 @@ def judge_replicas(state: State, seen: Seen) -> None:
         # A follower commits no further than the entries that it has received.
         wanted = min(right, stored.get(peer, 1))
         if max(1, commit) != wanted:
-            raise Mismatch(
-                "follows_leader_commit", "", f"commitIndex of n{peer} is {wanted}", f"it is {commit}"
-            )
+            raise Mismatch("sends_its_commit", "", f"commitIndex of n{peer} is {wanted}", f"it is {commit}")
 
 
 # ---------------------------------------------------------------- restart
@@ -623,23 +667,24 @@ def specs(twist: str = "") -> tuple[Spec, ...]:
     """Return the specifications of all stages, for standard Raft or for a twist."""
 
     def spec(stage: str, method: str, states: Callable[[], Iterator[State]], judge: Any) -> Spec:
-        return Spec(
-            method, partial(_twisted, states, twist), judge, run_inputs, stage=stage, blames=BLAMES[stage]
-        )
+        return Spec(method, partial(_twisted, states, twist), judge, run_inputs, stage=stage, blames=BLAMES)
 
     return (
         *_require_implemented("elections"),
         spec("elections", "campaign", campaigns, judge_campaign),
-        spec("elections", "on_vote_reply", partial(elections, rival=False), judge_election),
+        spec("elections", "on_vote_reply", partial(elections, rival=False), judge_winner),
         spec("elections", "become_follower", other_terms, judge_other_term),
         spec("elections", "grant_vote", vote_requests, judge_vote_request),
-        spec("elections", "become_follower", partial(timers, "elections"), judge_timer),
+        spec("elections", "campaign", partial(timers, "campaign"), judge_timer),
+        spec("elections", "grant_vote", partial(timers, "grant_vote"), judge_timer),
+        spec("elections", "become_follower", partial(timers, "become_follower"), judge_timer),
         *_require_implemented("replication"),
         spec("replication", "on_append_entries", appends, judge_append),
-        spec("replication", "on_append_entries", partial(timers, "replication"), judge_timer),
+        spec("replication", "on_append_entries", partial(timers, "on_append_entries"), judge_timer),
         spec("replication", "on_vote_reply", partial(elections, rival=True), judge_election),
         spec("replication", "campaign", later_campaigns, judge_campaign),
         spec("replication", "grant_vote", later_vote_requests, judge_vote_request),
+        spec("replication", "send_append", new_leaders, judge_requests),
         spec("replication", "on_append_reply", repairs, judge_repair),
         spec("replication", "on_append_reply", late_replies, judge_late_reply),
         spec("replication", "become_leader", second_terms, judge_second_term),

@@ -20,6 +20,7 @@ class MyRaft(RaftWithoutRules):
     The log starts at index 1, and each entry has an ``index`` and a ``term``::
 
         log.last_index, log.last_term    of the last entry
+        log.durable_index                the last index that is on this server's disk
         log.term(index)                  0 for index 0, and None if there is no such entry
         log.slice(low, high)             a list of the entries that exist, including both ends
 
@@ -32,7 +33,10 @@ class MyRaft(RaftWithoutRules):
     """
 
     def become_follower(self, term: int, leader: int) -> None:
-        """Convert to follower. Called when a message has a higher term, before that message is handled."""
+        """Convert to follower of ``leader``, which may be nobody.
+
+        Called when a message has a higher term, before that message is handled.
+        """
         raise NotImplementedError
 
     def campaign(self) -> None:
@@ -48,9 +52,10 @@ class MyRaft(RaftWithoutRules):
         raise NotImplementedError
 
     def become_leader(self) -> None:
-        """Convert to leader: initialize the dicts ``self.next_index`` and ``self.match_index`` for each peer.
+        """Convert to leader, with ``self.take_role(Role.LEADER, self.node_id)``. Your code calls this.
 
-        Also append a no-op entry, with ``self.append(EntryKind.NOOP, b"")``.
+        Initialize the dicts ``self.next_index`` and ``self.match_index`` for each peer. Also append a no-op
+        entry, with ``self.append(EntryKind.NOOP, b"")``.
         """
         raise NotImplementedError
 

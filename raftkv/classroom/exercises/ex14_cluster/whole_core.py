@@ -7,16 +7,21 @@ from typing import Any
 
 from raftkv.classroom.answer import Answer
 from raftkv.classroom.card import Card
-from raftkv.classroom.claims import LOADS
+from raftkv.classroom.claims import LOADS, PROGRESS
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.core_stage import CoreStage
 from raftkv.classroom.exercises.ex14_cluster.engine import Server
-from raftkv.classroom.exercises.ex14_cluster.spec import METHODS, STAGES, is_unwritten, specs
+from raftkv.classroom.exercises.ex14_cluster.spec import BLAMES, METHODS, STAGES, is_unwritten, specs
 from raftkv.classroom.exercises.ex14_cluster.stage import WholeCoreStage
+from raftkv.classroom.script import UNEXPECTED, Failure
+from raftkv.classroom.script_check import Case
 from raftkv.lab.cores.adapter import CONTRACT_PAGE, NEEDS_PARTS, accepted_options, missing_methods
 from raftkv.lab.rafttest import schedules
 from raftkv.lab.rafttest.shrink import Script
 from raftkv.raft import Part
+
+STALLS = {"never stop sending": "comes_to_rest", "flood": "comes_to_rest", "no leader": "time_outs_differ"}
+"""The property behind a lack of progress in a core that meets its specifications, by words of the report."""
 
 
 class WholeCore(CoreRules):
@@ -25,6 +30,7 @@ class WholeCore(CoreRules):
     declares_parts = True
     compares = False
     stages = STAGES
+    blames = BLAMES
 
     def __init__(self, twist: str = "") -> None:
         kinds = schedules.weighted(
@@ -79,6 +85,18 @@ class WholeCore(CoreRules):
         ]
         idle = dict.fromkeys(unwritten, lambda *arguments: None)  # so that the earlier stages can pass
         return type(code.__name__, (code,), {"__init__": init, "unwritten": unwritten, **idle})
+
+    def named(self, failure: Failure, case: Case) -> Failure:
+        """Name a case's failure after what went wrong. Only a failed ``expect`` is about the case's property.
+
+        Any method of a whole core may be wrong, so a case often fails for a reason that it does not test.
+        """
+        if failure.claim == UNEXPECTED:
+            return failure._replace(claim=case.claim)
+        for symptom, name in STALLS.items():
+            if failure.claim == PROGRESS and symptom in failure.detail:
+                return failure._replace(claim=self.properties[name])
+        return failure
 
     def simpler(self, command: str, script: Script) -> list[str]:
         """See ``ScriptCheck``. The seed is kept, because equal timeouts would split every vote."""

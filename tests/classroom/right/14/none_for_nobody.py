@@ -91,7 +91,7 @@ class MyRaft(RaftWithoutRules):
 
     def advance_commit(self):
         for n in range(self.log.last_index, self.commit_index, -1):
-            count = 1 + sum(i >= n for i in self.match_index.values())
+            count = sum(i >= n for i in (self.log.durable_index, *self.match_index.values()))
             if count > len(self.configuration.voters) // 2 and self.log.term(n) == self.current_term:
                 self.commit_index = n
                 break

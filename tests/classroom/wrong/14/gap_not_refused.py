@@ -1,4 +1,4 @@
-# breaks follows_the_leader
+# breaks previous_entry_checked
 """A previous index beyond the end of the log gets no refusal."""
 
 from raftkv.classroom.exercises.ex14_cluster import solution
