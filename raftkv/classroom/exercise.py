@@ -28,7 +28,7 @@ class Effort(NamedTuple):
     """How to search for a failure: the first ``seed``, and whether to run ``long`` (up to a few minutes).
 
     Without ``explain``, a check neither counts the states that pass nor searches for the harm in a cluster.
-    ``show_progress`` is told often how far the check has come. It must be picklable.
+    ``show_progress`` is called often, with how far the check has come. It must be picklable.
     """
 
     seed: int = 0

@@ -81,7 +81,7 @@ def explain(scenario: Scenario, result: Result, make: CoreFactory = make_core) -
     # Only a failure of the final checks needs the states to be compared with the log, at the usual stride.
     trace = FailureTrace(closely=range(0) if result.at_end else None)
     repeated = run_scenario(scenario, make, trace.follow)
-    if (repeated.check, repeated.digest) != (result.check, result.digest):
+    if (repeated.check, repeated.failed_at) != (result.check, result.failed_at):
         return [NOT_REPEATABLE]
     if result.at_end:
         with limits.applied(scenario.options):  # some limits are part of the state machine

@@ -204,6 +204,10 @@ def _run_or_blame_simulator(job: Job, seed: int) -> Result:
 
 
 def _result_of(future: "Future[Result]", seed: int) -> Result:
+    if future.cancelled():
+        raise WorkersLost(
+            f"the workers dropped seed {seed}; with --dask, check that the scheduler still runs"
+        )
     error = future.exception()
     if error is None:
         return future.result()

@@ -74,7 +74,7 @@ def cluster_executor(address: str, warn: Callable[[str], None] = print) -> Itera
 
 
 def _watch_workers(client: Any, warn: Callable[[str], None]) -> None:
-    """Say why a campaign stands still. It does not end, because a cluster may replace its workers."""
+    """Say why a campaign makes no progress. It does not end, because a cluster may replace its workers."""
     had_workers = True
     with suppress(Exception):  # the client was closed, which Dask reports in many ways
         while client.status == "running":

@@ -119,6 +119,17 @@ def test_dead_workers_end_the_campaign() -> None:
         next(run_seeds(FAST, count(), Lost(), 1))
 
 
+def test_a_lost_scheduler_ends_the_campaign() -> None:
+    class Cancelling(Executor):
+        def submit(self, fn, /, *args, **kwargs):
+            future = Future()
+            future.cancel()
+            return future
+
+    with pytest.raises(WorkersLost, match="check that the scheduler still runs"):
+        next(run_seeds(FAST, count(), Cancelling(), 1))
+
+
 @pytest.mark.parametrize("job", [FAST, pytest.param(Job(), marks=pytest.mark.long)], ids=["short", "whole"])
 def test_worker_processes_give_the_same_digests(job: Job) -> None:
     """Each process has its own hash seed."""
