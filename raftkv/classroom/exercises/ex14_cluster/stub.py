@@ -40,7 +40,10 @@ class MyRaft(RaftWithoutRules):
         raise NotImplementedError
 
     def campaign(self) -> None:
-        """Start an election by sending ``RequestVote`` to all peers. Called on an election timeout."""
+        """Start an election by sending ``RequestVote`` to all peers. Called on an election timeout.
+
+        A server without peers gets no reply, and wins at once.
+        """
         raise NotImplementedError
 
     def grant_vote(self, message: RequestVote) -> bool:
