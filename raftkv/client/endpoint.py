@@ -75,7 +75,7 @@ class Endpoints:
     def only(self, endpoint: Endpoint) -> "Endpoints":
         """Return the addresses for a call that must not fail over."""
         alone = copy(self)
-        alone.all, alone.first, alone.suspicions = (endpoint,), 0, set()
+        alone.all, alone.first = (endpoint,), 0
         return alone
 
     def skip(self, index: int) -> None:

@@ -65,7 +65,7 @@ class Http:
         self._session: aiohttp.ClientSession | None = None
         self._connections: Pool | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._monitors: dict[Endpoint, Monitor] = {}
+        self._monitors: dict[Endpoint, tuple[Monitor, asyncio.Task[None]]] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
         self._last_requests: set[asyncio.Task[Any]] = set()
         self.closed = False
@@ -108,7 +108,6 @@ class Http:
         finally:
             session, self._session, self.closed = self._session, None, True
             self.endpoints.suspicions.discard(self._retire_connections)
-            self._monitors.clear()
             for task in self._tasks:
                 task.cancel()
             if session is not None:
@@ -150,8 +149,6 @@ class Http:
                 attempt = partial(self._post, call.endpoint, path, body, seconds, read, call=call)
                 response = await self._hedged(attempt, call.hedges(seconds), lambda: call.heard_at)
             except RaftKvError as error:
-                if classify(error).is_outage:
-                    self._retire_connections()  # a probe tells no one else
                 pause = call.after(error, clock.now())
                 if self.closed:
                     raise
@@ -201,9 +198,9 @@ class Http:
     async def monitored(self, endpoint: Endpoint, subject: Subject) -> AsyncIterator[Wait]:
         """Interrupt the block with NoAnswer if a probe shows that its connection is useless."""
         self._pool()
-        if (monitor := self._monitors.get(endpoint)) is None:
-            monitor = self._monitors[endpoint] = Monitor(self.endpoints.only(endpoint))
-            self.spawn(self._run_checks(endpoint, monitor))
+        monitor, checking = self._monitors.get(endpoint, (Monitor(self.endpoints.only(endpoint)), None))
+        if checking is None or checking.done():
+            self._monitors[endpoint] = monitor, self.spawn(self._run_checks(monitor))
         block = timers.Timeout(math.inf)
         monitor.waits.add(wait := Wait(subject, block.expire))
         try:
@@ -214,7 +211,7 @@ class Http:
         finally:
             monitor.waits.discard(wait)
 
-    async def _run_checks(self, endpoint: Endpoint, monitor: Monitor) -> None:
+    async def _run_checks(self, monitor: Monitor) -> None:
         while monitor.waits:
             await timers.sleep(CHECK_SECONDS)
             for probe in monitor.check():
@@ -223,7 +220,6 @@ class Http:
                     monitor.answered(probe, reply)
                 except RaftKvError as error:
                     monitor.failed(probe, error)
-        del self._monitors[endpoint]
 
     def _retire_connections(self, _suspect: Endpoint | None = None) -> None:
         if self._connections is not None:

@@ -289,15 +289,14 @@ class Position(Source[WatchResponse, Event]):
         A stream that was reopened for this reason is left alone until it has delivered: its member may need
         long to catch up, and would have to begin again each time.
         """
-        if len(found) == MAX_PROBED_KEYS:
-            self._probed_end = max(found)  # a member counts all keys of a range, whatever the limit
+        # A member counts all keys of a range, whatever the limit, so the next probe ends where this one did.
+        self._probed_end = max(found) + b"\0" if len(found) == MAX_PROBED_KEYS else self._request.range_end
         if self.next_revision == self._was_overdue_at or FilterType.NOPUT in self._request.filters:
             return False
         known = max(self._store_revision, self.next_revision - 1)
-        if any(pair.mod_revision > known for pair in found.values()):
+        if is_due := any(pair.mod_revision > known for pair in found.values()):
             self._was_due_at = self.next_revision
-            return True
-        return False
+        return is_due
 
     def _check_cluster(self, header: ResponseHeader) -> None:
         cluster = header.cluster_id

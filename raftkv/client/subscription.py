@@ -18,8 +18,8 @@ from raftkv.schema.kv import RangeResponse
 M = TypeVar("M")
 T = TypeVar("T")
 
-MAX_UNREAD_RESPONSES = 8
-"""Responses that a stream receives ahead of its reader. Later ones wait in the socket."""
+MAX_UNREAD_ITEMS = 16
+"""Once a stream has received this many items ahead of its reader, later responses wait in the socket."""
 
 
 class _Receiver(Generic[M, T]):
@@ -63,7 +63,7 @@ class _Receiver(Generic[M, T]):
                     if items := resumption.take(reply, now()):
                         self._unread.append(items)
                     self.progress.set()
-                    while len(self._unread) >= MAX_UNREAD_RESPONSES:
+                    while sum(map(len, self._unread)) >= MAX_UNREAD_ITEMS:
                         wait.silent_since = math.inf
                         self.was_read.clear()
                         await self.was_read.wait()

@@ -169,12 +169,10 @@ class SyncClient:
                 return answer
 
     def _only_message(
-        self, endpoint: Endpoint, path: str, body: dict[str, Any], seconds: float | None
+        self, endpoint: Endpoint, path: str, body: dict[str, Any], seconds: float
     ) -> dict[str, Any]:
-        limit = seconds or self._response_timeout
-
         def attempt() -> dict[str, Any]:
-            with closing(self.stream_from(endpoint, path, body, limit, limit)) as stream:
+            with closing(self.stream_from(endpoint, path, body, seconds, seconds)) as stream:
                 for answer in stream:
                     return answer
             raise NoAnswer(f"{endpoint.url}: the stream ended")

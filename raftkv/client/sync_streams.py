@@ -121,7 +121,7 @@ class Session:
         self.ended = threading.Event()
         self._client = client
         self._tenure = Tenure(int(granted["TTL"]), call.sent_at, offset)
-        self._updating = threading.Lock()
+        self._updating = threading.Condition()
 
     def __enter__(self) -> Self:
         for work in (self._renew, self._await_deadline):
@@ -164,9 +164,10 @@ class Session:
     def _renew(self) -> None:
         tenure = self._tenure
         while not self.loss and not self.ended.is_set():
-            if pause := tenure.pause(now()):
-                self._wait(pause)
-                continue
+            with self._updating:
+                if pause := tenure.pause(now()):
+                    self._updating.wait(min(pause, SUSPEND_CHECK_SECONDS))
+                    continue
             call = tenure.renewal(self._client.endpoints)
             try:
                 reply = self._client.send(call, "/v3/lease/keepalive", {"ID": self.lease}, streamed=True)
@@ -178,16 +179,13 @@ class Session:
         self._lose(self.loss)
 
     def _await_deadline(self) -> None:
-        """Report a loss on time, even while a renewal is stuck."""
+        """Report a loss on time, even while a renewal is stuck. Waits are brief: none counts a suspend."""
         while not self.loss and not self.ended.is_set():
             with self._updating:
                 self._tenure.note_wall_clock(wall_offset(), now())
-            self._wait(self._tenure.deadline - now())
+                self._updating.notify()  # a renewal may be due now
+            self.ended.wait(min(self._tenure.deadline - now(), SUSPEND_CHECK_SECONDS))
         self._lose(self.loss)
-
-    def _wait(self, seconds: float) -> None:
-        """Wait for at most ``seconds``, and only briefly, because the wait would not count a suspend."""
-        self.ended.wait(min(seconds, SUSPEND_CHECK_SECONDS))
 
     def _lose(self, reason: str) -> None:
         if not self.ended.is_set():

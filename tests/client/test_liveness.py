@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from raftkv.client import Client, liveness, position
+from raftkv.client import Client, liveness, ops, position
 from raftkv.client.tenure import CONFIRM_SECONDS
 from raftkv.platform import clock
 from raftkv.schema.kv import KeyValue, ResponseHeader
@@ -247,6 +247,14 @@ async def test_a_reader_that_falls_behind_keeps_its_stream_and_its_position():
         assert front.requests["/v3/watch"] == 1
 
 
+async def test_a_watch_receives_only_one_large_response_ahead_of_its_reader():
+    async with network() as front, Client(front.url) as client, client.watch("key/", prefix=True) as watch:
+        for _ in range(3):
+            await client.txn().then(*(ops.put(f"key/{number}") for number in range(20))).commit()
+            await asyncio.sleep(1)
+        assert len(watch._unread) == 1
+
+
 async def test_a_stream_that_takes_long_to_catch_up_is_reopened_only_once():
     watch = position.Position(WatchCreateRequest(b"key", start_revision=2))
 
@@ -274,4 +282,20 @@ async def test_the_probe_of_a_large_range_reads_only_its_beginning(monkeypatch):
             await client.put(f"key/{number}")
         await asyncio.sleep(2 * liveness.CHECK_SECONDS)
         probe = watch._position.probe()
-        assert (probe.key, probe.range_end, probe.limit) == (b"key/", b"key/2", 3)
+        assert (probe.key, probe.range_end, probe.limit) == (b"key/", b"key/2\0", 3)
+        await client.delete_prefix("key/")
+        await asyncio.sleep(liveness.CHECK_SECONDS)
+        assert watch._position.probe().range_end == b"key0"
+
+
+async def test_a_holder_learns_of_its_deleted_key_although_its_etcd_is_frozen():
+    async with (
+        network(sends_heartbeats=False, mode="http") as front,
+        Client(front.store_url) as operator,
+        Client(front.url) as client,
+        client.lock("job", ttl=TTL) as held,
+    ):
+        await asyncio.sleep(1)
+        front.frozen = front.last_member["/v3/watch"]
+        await operator.delete(held.key)
+        await asyncio.wait_for(held.lost.wait(), 11)
