@@ -120,7 +120,9 @@ def record_progress(page):
     for name in done:
         visit(page, f"learn/{name}/99")
         expect(page.locator("#screen-title")).to_have_text("What you found out")
-    visit(page, f"learn/{current}/2")
+    visit(page, f"learn/{current}/1")
+    while page.url.endswith("/1"):
+        page.keyboard.press("PageDown")
     return {"done": done, "current": current}
 
 
