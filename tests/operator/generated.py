@@ -126,6 +126,7 @@ class Generated(RuleBasedStateMachine):
         maintenance = ["upgrade", move] if move else ["upgrade"]
         for mistake in mistakes:
             self.do("start_wrongly", name, mistake, other, *maintenance, check=False)
+        self.do("found_one_level_off", name, check=False)
         self.run_step("check")
 
     @rule(index=INDEX)

@@ -4,6 +4,7 @@
 - After a mistaken start, the right start serves everything that the member had. If the operator has left
   files in its way, it may be refused once, and then the refusal's advice must work.
 - A restore over a member's files is never ignored.
+- Data one level away from ``--data-dir`` is never passed over in silence.
 - A member whose files are taken away stops within seconds.
 - A supervisor cannot bring back a member that was removed, or refused after a wipe.
   ``Operator.start`` checks that.
@@ -13,7 +14,7 @@ import shutil
 from contextlib import chdir, nullcontext
 
 from tests.operator.advice import follow_advice
-from tests.operator.hosts import HEARTBEAT_SECONDS, Host
+from tests.operator.hosts import CURRENT, HEARTBEAT_SECONDS, Host
 from tests.operator.model import Operator
 from tests.refused_start import assert_unchanged, describe_files
 
@@ -86,6 +87,29 @@ class CarelessOperator(Operator):
             self._start_again(one, keys, event, may_advise="cp-rL" in maintenance)
         assert_unchanged(before, after)
         shutil.rmtree(host.home / "typo", ignore_errors=True)
+
+    def found_one_level_off(self, name):
+        """Found a cluster of one, with each ``--data-dir`` that is a level away from a member's files."""
+        host = self.hosts[name]
+        if host.version is not CURRENT or (had := self._keys_of(name)) is None:
+            return
+        self.stop(name)
+        member, scratch = host.path / "member", self._root / "one level off"
+        copies = {scratch / "a": "member/member", scratch / "b": "member.bak"}
+        places = {one: shutil.copytree(member, one / below) for one, below in copies.items()}
+        for data_dir, place in {member: None, host.home: member, **places}.items():
+            founder = Host("founder", self._loop, scratch, CURRENT)
+            before = describe_files(host.path)
+            flags = {"data_dir": str(data_dir), "initial_cluster": {founder.name: (founder.url,)}}
+            has_started = self._run_briefly(founder, **flags)
+            assert has_started == bool(place), f"a start in {data_dir}: {founder.refusal or 'not refused'}"
+            warnings = [line for line in founder.log.getvalue().splitlines() if " warning " in line]
+            assert not place or str(place) in "".join(warnings), f"{place} is passed over in silence"
+            assert_unchanged(before, describe_files(host.path))
+        shutil.rmtree(scratch)
+        shutil.rmtree(host.home / "member")
+        self.seen["one level off"] += 1
+        self._start_again(name, had, "clusters were founded a level away")
 
     def restore_by_mistake(self, name, how, tool="etcdutl"):
         """Put an earlier backup's restore into a member's directories, and then keep the member after all.

@@ -226,6 +226,13 @@ def test_a_harmless_routine_needs_no_manual_step(name, release_0_4):
     play(OrdinaryOperator(CURRENT, CURRENT, founders), script)
 
 
+@pytest.mark.parametrize("history", ["move_wal a", "back_up, restore 0 a a etcdutl, start a"])
+def test_data_one_level_away_is_not_passed_over_in_silence(history):
+    operator = OrdinaryOperator(CURRENT, CURRENT, "a")
+    play(operator, f"run_only a, {history}, found_one_level_off a")
+    assert operator.seen["one level off"] == 1
+
+
 def test_a_restored_member_starts_despite_the_refusal_that_a_release_stored(release_0_4):
     with closing(OrdinaryOperator(release_0_4, CURRENT, "abc")) as operator:
         for line in ("run_only abc", "back_up", "restore 0 abc a", "start a"):

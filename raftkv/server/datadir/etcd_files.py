@@ -143,12 +143,13 @@ class EtcdFiles:
             f"etcd no longer runs, restore {self.database} with --skip-hash-check"
         )
 
-    def copied_over_member(self) -> DataDirMismatch:
-        """Return the refusal for ``State.MEMBER_AND_RESTORE``."""
+    def copied_over_member(self, *, is_overwritten: bool) -> DataDirMismatch:
+        """Return the refusal for ``State.MEMBER_AND_RESTORE``. Only an intact member can be kept."""
+        lost = "The member's snapshot is overwritten or damaged, so its data cannot be kept"
         return DataDirMismatch(
             f"{self._directory.path} holds a raftkv member, and also a database of etcd that has data or "
             f"cannot be read. To serve the new restore, if it is one, restore its backup into an empty data "
-            f"directory. {self._advice_to_keep()}"
+            f"directory. {lost if is_overwritten else self._advice_to_keep()}"
         )
 
     def _restored_again(self, own_wal: str) -> DataDirMismatch:

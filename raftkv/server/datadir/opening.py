@@ -6,7 +6,7 @@ crash at any point leaves a directory that the next start accepts.
 
 from contextlib import AsyncExitStack, suppress
 
-from raftkv.errors import MemberRefused, MemberRemoved, StorageError
+from raftkv.errors import MemberRemoved, MemberReplaced, StorageError
 from raftkv.platform import files
 from raftkv.server.config import Config
 from raftkv.server.datadir import drafts, importing
@@ -37,6 +37,8 @@ NEW_RECORD_SUFFIX = ".new"
 async def arrange_files(config: Config, plan: Plan, disk: Disk, emit: Emit) -> DataDir:
     """Write and move what the plan asks for, and return where the member then is. Keep it locked."""
     directory, data_dir = plan.directory, DataDir(config.data_folder)
+    if plan.warning:
+        emit(FlagMismatch(plan.warning))
     await drafts.settle_draft(disk, directory)
     match plan.action:
         case Import(cluster):
@@ -105,10 +107,11 @@ async def open_member(
 
 
 async def record_exclusion(
-    disk: Disk, directory: DataDir, storage_id: int, error: MemberRefused | MemberRemoved
+    disk: Disk, directory: DataDir, storage_id: int, error: MemberReplaced | MemberRemoved
 ) -> None:
     """Store that this member must not serve again. Raises StorageError."""
-    record = ExclusionRecord(f"{storage_id:x}", isinstance(error, MemberRemoved), str(error))
+    was_removed = isinstance(error, MemberRemoved)
+    record = ExclusionRecord(f"{storage_id:x}", was_removed, str(error), was_replaced=not was_removed)
     await write_record(disk, directory.exclusion, record)
 
 

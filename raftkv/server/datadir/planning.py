@@ -11,7 +11,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-from raftkv.errors import ConfigError, DataDirMismatch, MemberRefused, MemberRemoved
+from raftkv.errors import (
+    ConfigError,
+    DataDirMismatch,
+    MemberRefused,
+    MemberRemoved,
+    RaftKvError,
+    SnapshotDamaged,
+)
 from raftkv.raft import Entry, HardState, bootstrap_entry
 from raftkv.server.config import Config, cluster_id, member_id
 from raftkv.server.datadir.bootstrap import NewCluster, began_empty, bootstrap_members
@@ -23,6 +30,7 @@ from raftkv.server.datadir.identity import (
     recorded_members,
 )
 from raftkv.server.datadir.layout import DataDir, exists, is_link
+from raftkv.server.datadir.nearby import check_nearby_data
 from raftkv.server.datadir.records import ExclusionRecord, IdentityRecord, read_record
 from raftkv.server.datadir.stored import (
     StoredMember,
@@ -41,7 +49,6 @@ from raftkv.server.datadir.wal_dir import (
 )
 from raftkv.server.node.transport import REJOIN
 from raftkv.server.peer.bootstrap import Tls, discover_ids, started_before
-from raftkv.server.peer.handshake import OTHER_CLUSTER
 from raftkv.server.state.membership import MemberInfo, encode_bootstrap
 from raftkv.server.storage.disk import ReadOnlyDisk
 from raftkv.server.storage.records import Metadata
@@ -73,13 +80,14 @@ class Plan:
     """The steps that a start has to take in ``directory``, which for an import is ``member/raftkv``.
 
     A ``StoredMember`` as the ``action`` is simply continued; None means that the action is done. ``new_link``
-    is the directory that ``member/wal`` must be made to link to.
+    is the directory that ``member/wal`` must be made to link to. ``warning`` is for the log.
     """
 
     directory: DataDir
     action: StoredMember | Create | Import | Force | None
     new_link: Path | None
     finishes_import: bool = False
+    warning: str = ""
 
 
 def check_flags(config: Config) -> None:
@@ -118,12 +126,22 @@ async def plan_start(config: Config, tls: Tls) -> Plan:
             case State.ETCD:
                 raise etcd.cannot_open()
             case State.MEMBER_AND_RESTORE:
-                raise etcd.copied_over_member()
+                raise etcd.copied_over_member(is_overwritten=await _has_lost_its_snapshots(disk, found))
 
 
 def advice_to_readmit(directory: DataDir) -> str:
     """Return the advice for a member that has stored a refusal by mistake."""
     return f"If the refusal was a mistake, remove its cause and delete {directory.exclusion}"
+
+
+async def _has_lost_its_snapshots(disk: ReadOnlyDisk, found: Survey) -> bool:
+    """Return whether the member needs a snapshot, and has no intact one. etcd's files have the same names."""
+    try:
+        location = await find_wal(disk, found.current, found.wal_dir)
+        await read_member(disk, found.current, location.source)
+    except RaftKvError as error:  # a later start reports any other problem
+        return isinstance(error, SnapshotDamaged)
+    return False
 
 
 async def _plan_import(config: Config, disk: ReadOnlyDisk, found: Survey, cluster: NewCluster) -> Plan:
@@ -138,7 +156,8 @@ async def _plan_import(config: Config, disk: ReadOnlyDisk, found: Survey, cluste
 async def _plan_first_start(config: Config, tls: Tls, disk: ReadOnlyDisk, found: Survey) -> Plan:
     check_not_etcds(found.wal_dir)
     new_link = await link_for_new_wal(disk, found.current, found.wal_dir)
-    return Plan(found.current, await _new_member(config, tls), new_link)
+    warning = check_nearby_data(found.current.path) if config.initial_cluster_state == "new" else ""
+    return Plan(found.current, await _new_member(config, tls), new_link, warning=warning)
 
 
 async def _new_member(config: Config, tls: Tls) -> Create:
@@ -229,10 +248,8 @@ def _check_not_excluded(config: Config, directory: DataDir, stored: StoredMember
             f"{record.reason}. To add it again, use raftkv member add, then start with an empty data "
             f"directory and --initial-cluster-state existing"
         )
-    # Release 0.4.0 also stored refusals after which a member may try again.
-    was_by_other_cluster = OTHER_CLUSTER in record.reason
     has_snapshot = bool(stored.log.replay.snapshots)
-    if began_empty(config, stored.log.metadata, has_snapshot=has_snapshot) and not was_by_other_cluster:
+    if record.was_replaced and began_empty(config, stored.log.metadata, has_snapshot=has_snapshot):
         raise MemberRefused(
             f"this member was refused before: {record.reason}. {advice_to_readmit(directory)}"
         )

@@ -237,6 +237,14 @@ async def test_a_restore_copied_over_a_member_is_refused(imported, tmp_path, key
     assert await keys_at(imported) == KEYS
 
 
+async def test_a_refusal_does_not_offer_to_keep_a_member_whose_snapshot_is_overwritten(imported, tmp_path):
+    copy_restore_over(b"second", imported, tmp_path / "scratch")
+    for snapshot in (member_of(imported) / "snap").glob("*.snap"):
+        snapshot.write_bytes(etcdutl.SNAPSHOT)
+    message = await refusal(imported)
+    assert message.endswith("its data cannot be kept") and not follow_advice(message)
+
+
 async def test_a_database_copied_into_a_member_is_refused(imported):
     shutil.copy(member_of(imported) / "snap.etcd/db", member_of(imported) / "snap")
     assert follow_advice(await refusal(imported))
