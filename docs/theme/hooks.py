@@ -1,6 +1,6 @@
 """mkdocs hooks for this site; see ``hooks`` in mkdocs.yml.
 
-- The site gets the Markdown files of the repository's root, Mermaid, and the course in a browser.
+- The site gets the Markdown files of the repository's root, Mermaid, and the course with raftkv's wheel.
 - A pattern in the navigation expands to the matching pages, sorted by name.
 - The pages are written for a checkout, so links and pipes in tables are adapted here.
 """
@@ -41,8 +41,11 @@ MERMAID_SETTINGS = {
 COURSE = "learn"
 """The site's directory for the course."""
 
-COURSE_TITLE = ' "The course in a browser"'
-"""A link with this title opens the course on the site. In a checkout, it leads to its own target."""
+COURSE_TITLES = {' "The course in a browser"': "", ' "Install from the site"': "#install"}
+"""A link with such a title opens that place of the course. In a checkout, it leads to its own target."""
+
+CHAPTER_LINKS = {"](#install)": f"](../{COURSE}/index.html#install)", "](#drills)": "](../drills.md)"}
+"""Links that the course's page resolves, and what they become in the manual's copy of a chapter."""
 
 LINK = re.compile(r'\[(?P<text>[^][]+)\]\((?P<path>[\w./-]+)(?P<rest>#[\w-]+| "[^"]+"|)\)')
 
@@ -72,7 +75,7 @@ def on_files(files: Files, config: Any) -> Files:
     try:
         fetch([MERMAID], cache_directory())
         course = site_files(
-            list(lessons().values()), read_chapters(), solutions=False, manual="../index.html"
+            list(lessons().values()), read_chapters(), solutions=False, manual="../index.html", wheel=True
         )
     except ConfigError as error:
         raise PluginError(str(error)) from error
@@ -93,6 +96,9 @@ def on_page_markdown(markdown: str, page: Any, **_: Any) -> str:
     if source.startswith(("decisions/", "guide/")):
         page.meta["search"] = {"boost": 0.3}  # whoever searches usually wants to know how, not why
     markdown = LINK.sub(lambda link: relink(link, source), markdown)
+    if source.startswith("chapters/"):
+        for link, target in CHAPTER_LINKS.items():
+            markdown = markdown.replace(link, target)
     if "```mermaid" in markdown:
         markdown = markdown.replace("```mermaid", f"```mermaid\n%%{{init: {json.dumps(MERMAID_SETTINGS)}}}%%")
         # Without this script, Material fetches Mermaid from another host.
@@ -111,8 +117,8 @@ def relink(link: re.Match[str], source: str) -> str:
     target = posixpath.normpath(posixpath.join(directory, link["path"]))
     if not (ROOT / target).exists():
         return link[0]  # mkdocs reports it
-    if link["rest"] == COURSE_TITLE:
-        target = f"docs/{COURSE}/index.html"
+    if (place := COURSE_TITLES.get(link["rest"])) is not None:
+        return f"[{link['text']}]({relative(f'{COURSE}/index.html', source)}{place}{link['rest']})"
     if target.startswith("docs/") or target in ROOT_PAGES:
         return f"[{link['text']}]({relative(target.removeprefix('docs/'), source)}{link['rest']})"
     return link["text"]

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 import raftkv
+from raftkv.classroom.grading.wheel import WHEEL_NAME, build_wheel
 from tests.cli.command import ROOT
 from tests.e2e.members import Place, running, wait_healthy
 from tests.e2e.package import NAME, Built, run
@@ -28,6 +29,9 @@ CALLED = {"markdown_it": "markdown-it-py", "jwt": "pyjwt", "yaml": "pyyaml"}
 
 BROUGHT_BY = {"multidict": "aiohttp", "yarl": "aiohttp"}
 """Module -> the dependency that exposes its types, and therefore always installs it."""
+
+NOT_COPIED = {"RECORD", "WHEEL", "top_level.txt", "raftkv.1"}
+"""The files in which raftkv's archive of itself differs from the wheel that setuptools builds."""
 
 
 def files_of_the_package() -> set[str]:
@@ -63,18 +67,34 @@ def test_distributions_contain_every_file(built: Built, long: bool) -> None:
 def test_the_wheel_serves_from_an_environment_of_its_own(built: Built, tmp_path: Path) -> None:
     """Dependencies are borrowed from this environment, so no package index is needed."""
     home = tmp_path / "venv"
-    venv.create(home, symlinks=True)
-    python = home / "bin" / "python"
-    pip = (sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", python)
-    run(*pip, "install", "--no-index", "--no-deps", built.wheel)
-    own = Path(run(python, "-c", "import sysconfig; print(sysconfig.get_path('purelib'))").strip())
-    borrowed = [path for path in sys.path if path.endswith(("site-packages", "dist-packages"))]
-    (own / "borrowed.pth").write_text("\n".join(borrowed), encoding="utf-8")
-    assert run(python, "-c", "import raftkv; print(raftkv.__file__)", cwd=tmp_path).startswith(str(own))
+    python = install(built.wheel, home)
     command = home / "bin" / "raftkv"
     assert run(command, "--version") == f"raftkv {raftkv.__version__}\n"
     assert (home / "share" / "man" / "man1" / "raftkv.1").is_file()
     check_serving(command, tmp_path)
+
+    # An installed raftkv archives itself, for a site or a kit.
+    own = tmp_path / WHEEL_NAME
+    write = f"from {build_wheel.__module__} import *; open(WHEEL_NAME, 'wb').write(build_wheel())"
+    run(python, "-c", write, cwd=tmp_path)
+    with zipfile.ZipFile(own) as copy, zipfile.ZipFile(built.wheel) as original:
+        same = {name for name in copy.namelist() if copy.read(name) == original.read(name)}
+        assert {Path(name).name for name in set(original.namelist()) - same} == NOT_COPIED
+    install(own, tmp_path / "second")
+    assert run(tmp_path / "second/bin/raftkv", "--version") == f"raftkv {raftkv.__version__}\n"
+
+
+def install(wheel: Path, home: Path) -> Path:
+    """Install a wheel into a new environment, and return its Python."""
+    venv.create(home, symlinks=True)
+    python = home / "bin" / "python"
+    pip = (sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", python)
+    run(*pip, "install", "--no-index", "--no-deps", "--no-compile", wheel)
+    own = Path(run(python, "-c", "import sysconfig; print(sysconfig.get_path('purelib'))").strip())
+    borrowed = [path for path in sys.path if path.endswith(("site-packages", "dist-packages"))]
+    (own / "borrowed.pth").write_text("\n".join(borrowed), encoding="utf-8")
+    assert run(python, "-c", "import raftkv; print(raftkv.__file__)", cwd=home).startswith(str(own))
+    return python
 
 
 def check_serving(command: Path, directory: Path) -> None:

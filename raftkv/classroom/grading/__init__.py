@@ -34,6 +34,7 @@ An exercise without cases (the quiz, or invariants to write) sends explicit quer
 ``gradebooks``    writes import files for Canvas and Moodle
 ``formats``       writes grades for Gradescope, GitHub Classroom, JUnit, CSV and HTML (``class_page``)
 ``kit``           writes an autograder for Gradescope or GitHub Classroom, which runs ``autograder``
+``wheel``         archives raftkv itself, for a kit and for the site
 ``review``        writes the follow-up questions and the similar answers as text
 ================  =======================================================================================
 

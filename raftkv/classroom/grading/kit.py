@@ -1,21 +1,18 @@
 """Writes everything that Gradescope or GitHub Actions needs to grade an assignment.
 
-A kit carries a copy of this raftkv, so that the verdicts do not change during a course. The service installs
-only its dependencies, and runs ``raftkv.classroom.grading.autograder``.
+A kit carries a wheel of this raftkv, so that the verdicts do not change during a course. The service installs
+that, and runs ``raftkv.classroom.grading.autograder``.
 """
 
 import json
-from collections.abc import Mapping
-from importlib.metadata import requires
-from io import BytesIO
+import shlex
+import textwrap
 from pathlib import Path
-from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.autograder import SALT_VARIABLE, Settings
+from raftkv.classroom.grading.wheel import WHEEL_NAME, build_wheel, zip_archive
 from raftkv.errors import ConfigError
-
-PACKAGE = Path(__file__).parents[2]
 
 TOOLS = {"go": "golang-go", "javac": "default-jdk", "java": "default-jdk", "cargo": "cargo", "node": "nodejs"}
 """Ubuntu's packages for the programs that a project's commands may name. GitHub's runners have them all."""
@@ -33,7 +30,7 @@ if ! python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))'; then
 fi
 "$python" -c 'import ensurepip' || install "$python-venv"
 "$python" -m venv venv
-venv/bin/python -m pip install -r requirements.txt
+venv/bin/python -m pip install {wheel}
 {tools}"""
 
 RUN = """\
@@ -41,7 +38,7 @@ RUN = """\
 set -euo pipefail
 cd "${AUTOGRADER:-/autograder}"
 mkdir -p results
-PYTHONPATH="$PWD/source" source/venv/bin/python -P -m raftkv.classroom.grading.autograder \\
+source/venv/bin/python -P -m raftkv.classroom.grading.autograder \\
     source/settings.json submission > results/results.json
 """
 
@@ -60,16 +57,31 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.12"
-      - name: Unpack raftkv
-        run: python -P -m zipfile -e .github/autograder.zip "$RUNNER_TEMP/autograder"
-      - name: Install its dependencies
-        run: python -P -m pip install -r "$RUNNER_TEMP/autograder/requirements.txt"
+      - name: Install raftkv
+        run: python -P -m pip install .github/{wheel}
       - name: Grade
         env:
           {salt}: ${{{{ secrets.{salt} }}}}
         run: >-
-          PYTHONPATH="$RUNNER_TEMP/autograder" python -P -m raftkv.classroom.grading.autograder
-          "$RUNNER_TEMP/autograder/settings.json" . >> "$GITHUB_STEP_SUMMARY"
+          python -P -m raftkv.classroom.grading.autograder .github/settings.json .
+          >> "$GITHUB_STEP_SUMMARY"
+"""
+
+README = """\
+# Raft assignment
+
+You need Python 3.11 or newer. Clone this repository, and install raftkv from it:
+
+    python3 -m venv ../raftkv-env
+    source ../raftkv-env/bin/activate
+    pip install .github/{wheel}
+
+In each new terminal, repeat the second line. On Windows, the first two lines are `py -m venv ..\\raftkv-env`
+and `..\\raftkv-env\\Scripts\\activate`. With uv, `uv tool install .github/{wheel}` replaces all three.
+
+{tasks}
+
+Commit and push your work. Each push is graded; the points are under *Actions*, in the run's summary.
 """
 
 NEXT_STEP = {
@@ -84,6 +96,8 @@ NEXT_STEP = {
 def write_kit(settings: Settings, directory: Path) -> list[Path]:
     """Write a kit into a directory and return its files. Raises ConfigError if one of them exists."""
     contents = _gradescope(settings) if settings.service == "gradescope" else _workflow(settings)
+    if (directory / "README.md").exists():  # the teacher's own
+        contents.pop("README.md", None)
     files = {directory / name: content for name, content in contents.items()}
     if existing := [file for file in files if file.exists()]:
         raise ConfigError(f"{existing[0]} already exists; remove it, or name another directory")
@@ -102,37 +116,33 @@ def _gradescope(settings: Settings) -> dict[str, bytes]:
     tools = "".join(
         f"command -v {word} || install {package}\n" for word, package in TOOLS.items() if word in words
     )
-    scripts = {"setup.sh": SETUP.format(tools=tools), "run_autograder": RUN}
-    return {"autograder.zip": _archive(settings, scripts)}
+    scripts = {"setup.sh": SETUP.format(tools=tools, wheel=WHEEL_NAME), "run_autograder": RUN}
+    files = {name: text.encode() for name, text in scripts.items()} | _grader(settings)
+    return {"autograder.zip": zip_archive(files, executables=scripts)}
 
 
 def _workflow(settings: Settings) -> dict[str, bytes]:
     files = {
-        ".github/workflows/classroom.yml": WORKFLOW.format(salt=SALT_VARIABLE).encode(),
-        ".github/autograder.zip": _archive(settings, {}),
+        ".github/workflows/classroom.yml": WORKFLOW.format(salt=SALT_VARIABLE, wheel=WHEEL_NAME).encode(),
+        **{f".github/{name}": content for name, content in _grader(settings).items()},
     }
+    tasks = []
     for lesson in (lessons()[number] for number in settings.exercises):
         files |= {f"{lesson.name}.py": lesson.stub.read_bytes(), f"{lesson.name}.md": lesson.text.encode()}
-    return files
+        tasks.append(
+            f"- Read [the task]({lesson.name}.md), fill in `{lesson.name}.py`, and run "
+            f"`raftkv learn check {lesson.number}`."
+        )
+    text = "\n".join(tasks) or _project_task(settings)
+    return files | {"README.md": README.format(wheel=WHEEL_NAME, tasks=text).encode()}
 
 
-def _archive(settings: Settings, scripts: Mapping[str, str]) -> bytes:
-    """Return a zip archive of raftkv, the settings and executable scripts. It has no dates."""
-    needed = [one for one in requires("raftkv") or () if "extra ==" not in one]
-    texts = {
-        **scripts,
-        "settings.json": json.dumps(settings._asdict()),
-        "requirements.txt": "\n".join(needed),
-    }
-    files = {name: text.encode() for name, text in texts.items()}
-    for file in sorted(PACKAGE.rglob("*")):
-        if file.is_file() and "__pycache__" not in file.parts:
-            files[file.relative_to(PACKAGE.parent).as_posix()] = file.read_bytes()
-    data = BytesIO()
-    with ZipFile(data, "w") as archive:
-        for name, content in files.items():
-            member = ZipInfo(name)
-            member.create_system = 3  # Unix, so that the mode counts
-            member.external_attr = (0o100755 if name in scripts else 0o100644) << 16
-            archive.writestr(member, content, ZIP_DEFLATED)
-    return data.getvalue()
+def _project_task(settings: Settings) -> str:
+    stages = [f"--stage={one}" for one in settings.stages]
+    check = shlex.join(["raftkv", "learn", "project", "--node", settings.node, *stages])
+    commands = textwrap.indent(f"{settings.build}\n{check}".strip(), "    ")
+    return f"`raftkv learn project` prints the task. Check your node with:\n\n{commands}"
+
+
+def _grader(settings: Settings) -> dict[str, bytes]:
+    return {WHEEL_NAME: build_wheel(), "settings.json": json.dumps(settings._asdict()).encode()}

@@ -4,6 +4,7 @@ import gzip
 import hashlib
 import json
 import logging
+import posixpath
 import re
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
@@ -17,6 +18,7 @@ from urllib.parse import unquote, urlsplit
 import raftkv
 from raftkv import viewer
 from raftkv.classroom.exercise import Lesson
+from raftkv.classroom.grading.wheel import WHEEL_NAME, build_wheel
 from raftkv.classroom.lecture import LECTURES, record_lecture
 from raftkv.classroom.site.chapter import CHAPTERS_DIRECTORY, Chapter, read_chapters
 from raftkv.classroom.site.cores import CORES
@@ -49,7 +51,12 @@ _markdown = MARKDOWN.render
 
 
 def write_site(
-    directory: Path, lessons: Sequence[Lesson], *, solutions: bool, chapters: Path = CHAPTERS_DIRECTORY
+    directory: Path,
+    lessons: Sequence[Lesson],
+    *,
+    solutions: bool,
+    chapters: Path = CHAPTERS_DIRECTORY,
+    wheel: bool = False,
 ) -> int:
     """Write the site with these exercises and a directory's chapters. Return its size in bytes.
 
@@ -62,7 +69,9 @@ def write_site(
             raise ConfigError(f"{directory} is not a directory")
         if index.exists() and ASSETS.encode() not in index.read_bytes():
             raise ConfigError(f"{index} exists and is not raftkv's; choose another directory")
-        files = site_files(lessons, read_chapters(chapters), solutions=solutions, pictures=chapters)
+        files = site_files(
+            lessons, read_chapters(chapters), solutions=solutions, pictures=chapters, wheel=wheel
+        )
         if assets.exists():
             shutil.rmtree(assets)  # an earlier build may have had the solutions
         for name, data in files.items():
@@ -80,10 +89,12 @@ def site_files(
     solutions: bool,
     manual: str = "",
     pictures: Path = CHAPTERS_DIRECTORY,
+    wheel: bool = False,
 ) -> dict[str, bytes]:
     """Return the site's files by path. If ``manual`` is a URL, the page links to it.
 
-    ``pictures`` is the directory to which the addresses of the chapters' pictures are relative.
+    ``pictures`` is the directory to which the addresses of the chapters' pictures are relative. With
+    ``wheel``, the site offers raftkv itself for installation, which has all solutions.
     """
     course = _course(lessons, chapters, solutions=solutions)
     packages = pinned()
@@ -105,6 +116,11 @@ def site_files(
         path, compressed = _download(name, data)
         assets[path] = compressed
         course["downloads"][name] = {"path": path, "size": len(compressed)}
+
+    if wheel:
+        assets[WHEEL_NAME] = build_wheel()
+    course["wheel"] = WHEEL_NAME if wheel else ""
+    course["drills"] = posixpath.join(posixpath.dirname(manual), "drills.html") if manual else ""
 
     assets["course.bin"] = gzip.compress(json.dumps(course, separators=(",", ":")).encode(), mtime=0)
     assets |= {file.name: file.read_bytes() for file in PAGE_DIRECTORY.iterdir() if file.name != "index.html"}

@@ -81,6 +81,8 @@ def _add_site(learn: Any) -> None:
     text = "use the chapters in this directory; if it does not exist, copy raftkv's there first, to edit them"
     add("--chapters", metavar="DIR", help=text)
     add("--solutions", action="store_true", help="let students see the reference solutions")
+    text = "let students install raftkv from the site; the package has all solutions"
+    add("--wheel", action="store_true", help=text)
     add("--serve", action="store_true", help="then serve the site on this machine, until Ctrl-C")
     add("--port", type=int, default=8000, metavar="PORT", help="the port for --serve (default: 8000)")
 

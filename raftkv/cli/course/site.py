@@ -22,10 +22,14 @@ def run(arguments: argparse.Namespace) -> int:
         raise ConfigError(f"there is no exercise {unknown[0]}: see {command_hint('learn list')}")
     chapters = _own_chapters(Path(arguments.chapters)) if arguments.chapters else CHAPTERS_DIRECTORY
     offered = [lessons()[number] for number in numbers]
-    size = write_site(directory, offered, solutions=arguments.solutions, chapters=chapters)
+    size = write_site(
+        directory, offered, solutions=arguments.solutions, chapters=chapters, wheel=arguments.wheel
+    )
     exercises = counted(len(numbers), "exercise")
     solutions = "with" if arguments.solutions else "without"
     print(f"wrote {directory / 'index.html'}: {exercises} {solutions} solutions, {size / 1e6:.1f} MB")
+    if arguments.wheel:
+        print("The site offers raftkv for installation. That package has all solutions.")
     if not arguments.serve:
         print("Copy the directory to any web server, or add --serve to try it here.")
         return Exit.OK

@@ -16,6 +16,7 @@ from markdown_it import MarkdownIt
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading import autograder
 from raftkv.classroom.grading.autograder import job_summary
+from raftkv.classroom.grading.wheel import WHEEL_NAME
 from raftkv.classroom.project import starter
 from raftkv.cli.main import main
 from tests.classroom.answers import HERE
@@ -25,10 +26,12 @@ pytestmark = pytest.mark.slow
 WRONG = HERE / "wrong" / "02" / "votes_for_all.py"
 
 
-def python_in(directory):
-    """Put a ``python`` with raftkv's dependencies into a directory."""
+def python_in(directory, wheel):
+    """Put a ``python`` with the wheel's raftkv and this environment's dependencies into a directory."""
     directory.mkdir(parents=True)
-    (directory / "python").write_text(f'#!/bin/sh\nexec "{sys.executable}" "$@"\n', encoding="utf-8")
+    shutil.unpack_archive(wheel, directory / "unpacked", "zip")
+    script = f'#!/bin/sh\nPYTHONPATH="{directory}/unpacked" exec "{sys.executable}" "$@"\n'
+    (directory / "python").write_text(script, encoding="utf-8")
     (directory / "python").chmod(0o755)
 
 
@@ -44,7 +47,7 @@ def gradescope(tmp_path, flags, files, *, install=False):
     environment = os.environ | {"AUTOGRADER": str(root)}
     subprocess.run(["bash", *["-n"] * (not install), root / "setup.sh"], env=environment, check=True)
     if not install:
-        python_in(root / "source" / "venv" / "bin")
+        python_in(root / "source" / "venv" / "bin", root / "source" / WHEEL_NAME)
     (root / "submission").mkdir()
     (root / "submission_metadata.json").write_text('{"users": [{"id": 7}]}', encoding="utf-8")
     for name, text in files.items():
@@ -66,7 +69,7 @@ def classroom(tmp_path, flags, files, *, install=False):
     if install:
         subprocess.run([sys.executable, "-m", "venv", tools.parent], check=True)
     else:
-        python_in(tools)
+        python_in(tools, repository / ".github" / WHEEL_NAME)
     environment = os.environ | {"RUNNER_TEMP": str(tmp_path), "GITHUB_STEP_SUMMARY": str(output)}
     environment["PATH"] = f"{tools}{os.pathsep}{environment['PATH']}"
     *preparations, grading = [one["run"] for one in steps if "run" in one]
@@ -165,6 +168,25 @@ def test_a_failed_build_gets_no_points_out_of_the_same_maximum(tmp_path):
 def test_a_kit_that_makes_no_sense_is_refused(flags, message, tmp_path, capsys):
     assert main(["grade", str(tmp_path / "kit"), *flags]) == 2
     assert message in capsys.readouterr().err and not (tmp_path / "kit").exists()
+
+
+@pytest.mark.parametrize(
+    ("flags", "command"),
+    [
+        (["--exercise", "2"], "raftkv learn check 2"),
+        (["--project", "python3 node.py"], "raftkv learn project --node 'python3 node.py' --stage=1-15\n"),
+    ],
+)
+def test_the_templates_readme_starts_from_nothing(flags, command, tmp_path):
+    assert main(["grade", str(tmp_path), "--kit", "classroom", *flags]) == 0
+    readme = (tmp_path / "README.md").read_text(encoding="utf-8")
+    assert (tmp_path / re.search(r"pip install (\S+)", readme)[1]).is_file() and command in readme
+
+
+def test_a_teachers_readme_is_kept(tmp_path):
+    (tmp_path / "README.md").write_text("mine", encoding="utf-8")
+    assert main(["grade", str(tmp_path), "--kit", "classroom", "--exercise", "2"]) == 0
+    assert (tmp_path / "README.md").read_text(encoding="utf-8") == "mine"
 
 
 def test_a_kit_overwrites_nothing(tmp_path, capsys):
