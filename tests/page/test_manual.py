@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect
 
+from raftkv.classroom.grading.wheel import WHEEL_NAME
 from raftkv.classroom.site.builder import site_server
 from raftkv.classroom.site.chapter import read_chapters
 from tests.docs.flows import drawn
@@ -139,3 +140,22 @@ def test_manual_and_course_link_to_each_other(page, url):
     assert_on_first_screen(page, "#bar nav a:last-child")
     page.get_by_role("link", name="Manual").click()
     expect(page).to_have_url(f"{url}index.html")
+
+
+def test_site_shows_the_install_command_with_its_own_address(page, url, site):
+    requested = []
+    page.on("request", lambda request: requested.append(request.url))
+    page.goto(f"{url}quick-start.html")
+    page.get_by_role("link", name="the install command").click()
+    wheel = f"learn/raftkv-site/{WHEEL_NAME}"
+    for installer in ("uv tool", "pipx", "pip"):
+        expect(page.get_by_role("dialog")).to_contain_text(f"{installer} install {url}{wheel}")
+    assert (site / wheel).is_file() and url + wheel not in requested
+    page.get_by_role("button", name="Close").click()
+    page.get_by_role("link", name="Install it").click()
+    page.get_by_role("link", name="the drills").click()
+    page.wait_for_url(f"{url}drills.html")
+    page.goto(f"{url}learn/index.html")
+    page.wait_for_selector("#path a")
+    page.evaluate("location.hash = '#drills'")
+    page.wait_for_url(f"{url}drills.html")

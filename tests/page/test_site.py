@@ -14,6 +14,7 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 
 from raftkv.classroom.exercise import lessons
+from raftkv.classroom.grading.wheel import WHEEL_NAME
 from raftkv.lab.invariants.rules import RULES
 from tests.classroom.answers import COUNTS_OLD_TERMS
 from tests.page.course import START_MILLISECONDS, assert_servers_apart, click, visit
@@ -65,6 +66,14 @@ def test_front_page_has_the_path_and_a_cluster_that_runs(page):
     click(page, "Run")  # it starts paused for a user who asks for reduced motion
     expect(page.locator("#front-view .is-off")).to_have_count(1)
     click(page, "Pause")
+
+
+def test_a_teachers_site_has_no_wheel_unless_asked(page, course_url):
+    assert page.request.get(f"{course_url}raftkv-site/{WHEEL_NAME}").status == 404
+    visit(page, "drills")
+    expect(page.get_by_text("does not offer raftkv")).to_be_visible()
+    page.get_by_role("button", name="Close").click()
+    expect(page.get_by_role("link", name="Install it")).to_be_hidden()
 
 
 def test_link_with_a_member_opens_its_menu_with_its_state_and_the_run_goes_on(page):

@@ -3,7 +3,20 @@ import { Film, prefersStill } from "./film.js";
 import { progress } from "./progress.js";
 import { link, markup } from "./widgets.js";
 
-export function frontView({ chapters, demonstration }) {
+// The addresses that open the sheet on installing. Chapters link to them.
+const SHEET = ["#install", "#drills"];
+
+// Fill in the sheet on installing. Only the browser knows the site's address.
+function writeInstall(wheel, drills) {
+  const { origin, pathname } = new URL(wheel, import.meta.url);
+  const path = pathname.replace(/[^\w./%~-]/g, (special) => `%${special.charCodeAt(0).toString(16)}`); // for a shell
+  for (const place of at("install").querySelectorAll(".wheel")) place.textContent = origin + path;
+  at("install-link").hidden = at("with-wheel").hidden = !wheel;
+  at("without-wheel").hidden = Boolean(wheel);
+  if (drills) at("drills").href = drills;
+}
+
+export function frontView({ chapters, demonstration, wheel, drills }) {
   const film = new Film(at("front-cluster"));
   let isOpen = false;
   let isPaused = prefersStill();
@@ -52,12 +65,18 @@ export function frontView({ chapters, demonstration }) {
     isPaused = !isPaused;
     run();
   });
+  writeInstall(wheel, drills);
+  at("install").addEventListener("close", () => {
+    if (SHEET.includes(location.hash) && !at("install").open) history.replaceState(null, "", "#");
+  });
   film.load(demonstration.film, demonstration.unknown, isPaused ? demonstration.film.frames.length - 1 : 0);
   return {
     open() {
       isOpen = true;
       writePath();
       run();
+      if (location.hash === "#drills" && drills) location.replace(drills);
+      else if (SHEET.includes(location.hash)) at("install").showModal();
     },
     close() {
       isOpen = false;
