@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable, Collection, Iterable
 from functools import cache
 from importlib import import_module
-from itertools import islice
+from itertools import islice, takewhile
 from typing import Any, NoReturn
 
 from raftkv.cli.exits import Exit
@@ -18,6 +18,14 @@ OUTPUT_FORMATS = ("simple", "json", "table", "fields")
 
 MAX_DURATION_SECONDS = 1e9
 """A longer duration is refused."""
+
+_SYNONYMS = {
+    "set": ("put",),
+    "start": ("up", "restart NAME"),
+    "ls": ("list", 'get --prefix "" --keys-only', "ps"),
+    "rm": ("del", "remove"),
+}
+"""Subcommands of other programs, and raftkv's command lines for what they can mean."""
 
 
 class LazyHandler:
@@ -76,7 +84,7 @@ def _terminal_width() -> int:
 
 
 class Parser(argparse.ArgumentParser):
-    """Argument parser that follows etcdctl's conventions and suggests corrections for mistyped subcommands.
+    """Argument parser that follows etcdctl's conventions and suggests corrections for mistyped words.
 
     With ``intermixed``, options may come before, between and after the positional arguments. With
     ``takes_program``, the words after ``--`` are a command to run, stored as ``program``. ``overview``
@@ -100,6 +108,7 @@ class Parser(argparse.ArgumentParser):
         self._takes_program = takes_program
         self._single_dash = single_dash
         self._overview = overview
+        self._words: list[str] = []
 
     def subcommands(self) -> dict[str, "Parser"]:
         """Return the parsers of the direct subcommands, by name."""
@@ -122,17 +131,46 @@ class Parser(argparse.ArgumentParser):
     def reject_subcommand(self, name: str) -> NoReturn:
         """Report an unknown subcommand as a usage error, and suggest the closest known one."""
         names = self.subcommands()
-        if closest := _closest(name, names):
-            hint = f"did you mean {closest!r}?"
+        meant = [line for line in _SYNONYMS.get(name.lower(), ()) if line.split()[0] in names]
+        if meant := meant or _closest(name, names):
+            hint = f"did you mean {' or '.join(map(repr, meant))}?"
         elif self._overview:
             hint = f"`{self.prog} help` lists them all"
         else:
             hint = f"choose from {', '.join(names)}" if names else f"{self.prog} has none"
-        self.error(f"unknown subcommand {name!r}; {hint}")
+        # The value of a mistyped flag looks like a subcommand.
+        earlier = takewhile(lambda word: word != name, self._words)
+        self.fail(self._unknown_flag(earlier) or f"unknown subcommand {name!r}; {hint}")
+
+    def error(self, message: str) -> NoReturn:
+        """Report a usage error. If a flag is mistyped, report that instead, because it causes the others."""
+        self.fail(self._unknown_flag(self._words) or message)
+
+    def fail(self, message: str) -> NoReturn:
+        """Print the usage and the message, and exit with ``Exit.USAGE``."""
+        super().error(message)
+
+    def _unknown_flag(self, words: Iterable[str]) -> str:
+        """Return the error for the first long flag that this parser lacks, or ""."""
+        known = self._option_string_actions
+        ends = {"--", *self.subcommands()}  # later flags are not this parser's
+        for word in takewhile(lambda word: word not in ends, words):
+            flag = word.partition("=")[0]
+            if flag.startswith("--") and " " not in flag and not {word, flag} & known.keys():
+                closest = _closest(flag[2:], [name[2:] for name in known if name.startswith("--")])
+                hint = f"; did you mean '--{closest[0]}'?" if closest else ""
+                return f"unrecognized arguments: {flag}{hint}"
+        return ""
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
-        """Parse like argparse, after applying ``overrides``, ``takes_program`` and ``intermixed``."""
+        """Parse like argparse, after applying ``overrides``, ``takes_program`` and ``intermixed``.
+
+        Unknown words are an error here already, so that it comes with the subcommand's own usage.
+        """
         words = list(sys.argv[1:] if args is None else args)
+        if not words and self.subcommands() and not self.get_default("run"):
+            self.print_help()
+            self.exit(Exit.USAGE)
         if words and words[0] in self.overrides:
             return self.overrides[words[0]].parse_known_args(words[1:], namespace)
         if self._takes_program:
@@ -142,11 +180,14 @@ class Parser(argparse.ArgumentParser):
         if self._single_dash:
             known = self._option_string_actions
             words = [f"-{word}" if f"-{word.partition('=')[0]}" in known else word for word in words]
+        self._words = words
         ordered = self._options_first(words) if self._intermixed else words
         namespace, unknown = super().parse_known_args(ordered, namespace)
         # In `history chek FILE` the typo is a valid key, so only the leftover words reveal it.
         if unknown and self.overrides and _closest(words[0], self.overrides):
             self.reject_subcommand(words[0])
+        if unknown:
+            self.error(f"unrecognized arguments: {' '.join(unknown)}")
         return namespace, unknown
 
     def _check_value(self, action: argparse.Action, value: Any) -> None:
@@ -173,21 +214,20 @@ class Parser(argparse.ArgumentParser):
         return [*options, "--", *positionals] if positionals else options
 
 
-def _closest(word: str, names: Collection[str]) -> str:
-    """Return the name that is most similar to a mistyped word, or "" if none is close."""
+def _closest(word: str, names: Collection[str]) -> list[str]:
+    """Return a list of the name that is most similar to a mistyped word. It is empty if none is close."""
     from difflib import get_close_matches  # a correct command line never needs it
 
     word = word.lower()
     # A longer or shorter form of a name is the likelier mistake: delete means del, not elect.
     same_start = [name for name in names if name.startswith(word) or word.startswith(name)]
-    matches = get_close_matches(word, same_start, n=1) or get_close_matches(word, names, n=1)
-    return matches[0] if matches else ""
+    return get_close_matches(word, same_start, n=1) or get_close_matches(word, names, n=1)
 
 
 class JsonParser(Parser):
     """Parser that prints usage errors as JSON, for command lines that request JSON output."""
 
-    def error(self, message: str) -> NoReturn:
+    def fail(self, message: str) -> NoReturn:
         """Print the error as a JSON object on stdout, and exit with ``Exit.USAGE``."""
         import json
 
@@ -200,7 +240,7 @@ class JsonParser(Parser):
 class LineParser(Parser):
     """Parser for a line that ``txn`` or ``watch -i`` reads from stdin."""
 
-    def error(self, message: str) -> NoReturn:
+    def fail(self, message: str) -> NoReturn:
         """Raise ConfigError instead of exiting."""
         raise ConfigError(message)
 
@@ -266,6 +306,11 @@ def non_negative(text: str) -> int:
     if not text.isdecimal():
         raise argparse.ArgumentTypeError(f"{text!r} is not a whole number, 0 or more")
     return int(text)
+
+
+def local_member(text: str) -> str:
+    """Accept any name. This argument type only tells the completion to offer the local cluster's members."""
+    return text
 
 
 def whole_seconds(text: str) -> int:
@@ -411,4 +456,6 @@ JSON, DATA, USER, PASSWORD = (
     parent(name, default=argparse.SUPPRESS, **_CLIENT_OPTIONS[name])
     for name in ("--json", "--data", "--user", "--password")
 )
-MEMBER_NAME = parent("name", metavar="NAME", help="a member of the local cluster: n1, n2, ...")
+MEMBER_NAME = parent(
+    "name", type=local_member, metavar="NAME", help="a member of the local cluster: n1, n2, ..."
+)

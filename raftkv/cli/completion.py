@@ -58,6 +58,9 @@ function __raftkv_place
     test "$place" = "$argv"
 end"""
 
+_MEMBERS = "raftkv ps 2>/dev/null | awk 'NR > 1 { print $1 }'"
+"""The command that lists the local cluster's members, in each of the shells."""
+
 
 def run(arguments: argparse.Namespace) -> int:
     """Print the completion script for a shell."""
@@ -68,10 +71,19 @@ def run(arguments: argparse.Namespace) -> int:
 def subcommand_at(parser: Parser, words: Sequence[str]) -> Subcommand:
     """Return the innermost subcommand that a partial command line names."""
     path: tuple[str, ...] = ()
+    if words and words[0] == "help":
+        parser, path, words = _help_topics(parser), ("help",), words[1:]
     for word in words:
         if child := parser.subcommands().get(word):
             parser, path = child, (*path, word)
     return Subcommand(path, parser)
+
+
+def _help_topics(parser: Parser) -> Parser:
+    """Return the tree of subcommands without their arguments, which is what can follow ``help``."""
+    topics = Parser(description=parser.description)
+    topics.overrides = {name: _help_topics(child) for name, child in parser.subcommands().items()}
+    return topics
 
 
 def candidates(command: Subcommand, previous: str) -> list[str]:
@@ -91,7 +103,8 @@ def _listed(command: Subcommand) -> list[argparse.Action]:
 
 def script(shell: str, parser: Parser) -> str:
     """Return the completion script for ``bash``, ``zsh`` or ``fish``."""
-    commands = list(walk(parser))
+    commands = [command for command in walk(parser) if command.path != ("help",)]
+    commands += walk(_help_topics(parser), ("help",))
     paths = [quote(_command_line(command)) for command in commands if command.path]
     if shell == "fish":
         return "\n".join([_FISH.format(paths=" ".join(paths)), *_fish_lines(commands)])
@@ -120,14 +133,16 @@ def _choices(shell: str, commands: list[Subcommand]) -> Iterator[str]:
 def _bash_places(commands: list[Subcommand]) -> Iterator[str]:
     for command in commands:
         words = " ".join(candidates(command, ""))
-        yield f"            {quote(_command_line(command))}) found={quote(words)} ;;"
+        members = f'" $({_MEMBERS})"' if command.takes_member else ""
+        yield f"            {quote(_command_line(command))}) found={quote(words)}{members} ;;"
 
 
 def _zsh_places(commands: list[Subcommand]) -> Iterator[str]:
     for command in commands:
         texts = _help_texts(command)
         words = (quote(f"{name}:{texts.get(name, '')}".rstrip(":")) for name in candidates(command, ""))
-        yield f"            {quote(_command_line(command))}) found=({' '.join(words)}) ;;"
+        members = f" $({_MEMBERS})" if command.takes_member else ""
+        yield f"            {quote(_command_line(command))}) found=({' '.join(words)}{members}) ;;"
 
 
 def _help_texts(command: Subcommand) -> dict[str, str]:
@@ -143,6 +158,8 @@ def _fish_lines(commands: list[Subcommand]) -> Iterator[str]:
         begin = f"complete -c raftkv -n {quote(f'__raftkv_place {_command_line(command)}')}"
         for name, child in command.parser.subcommands().items():
             yield f"{begin} -f -a {name} -d {quote(child.description or '')}"
+        if command.takes_member:
+            yield f"{begin} -f -a {quote(f'({_MEMBERS})')}"
         for word in command.positionals:
             for choice in word.choices or ():
                 yield f"{begin} -f -a {choice}"

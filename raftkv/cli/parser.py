@@ -16,6 +16,7 @@ from raftkv.cli.args import (
     Parser,
     add_client_options,
     client_subcommand,
+    local_member,
     subcommand,
 )
 from raftkv.cli.exits import Exit
@@ -192,6 +193,11 @@ class Subcommand(NamedTuple):
     def positionals(self) -> list[argparse.Action]:
         """The positional arguments."""
         return [argument for argument in self.parser.arguments() if not argument.option_strings]
+
+    @property
+    def takes_member(self) -> bool:
+        """Whether a positional argument names a member of the local cluster."""
+        return any(argument.type is local_member for argument in self.positionals)
 
     @property
     def is_client(self) -> bool:

@@ -94,7 +94,7 @@ def _prompt_lines(arguments: argparse.Namespace, parser: Parser) -> Iterator[str
 
 
 class Completer:
-    """Tab completion for subcommands, options, their choices and the cluster's keys."""
+    """Tab completion for subcommands, options, their choices, and the cluster's members and keys."""
 
     def __init__(self, arguments: argparse.Namespace, parser: Parser) -> None:
         self._arguments = arguments
@@ -118,7 +118,17 @@ class Completer:
             found = [word for word in found if not word.startswith("-")]
             if command.path[:1] and command.path[0] in _WITH_KEYS and len(words) == 1:
                 found += self._keys(text)
+            if command.takes_member and len(words) == len(command.path):
+                found += self._members()
         return [f"{word} " for word in found if word.startswith(text)]
+
+    def _members(self) -> list[str]:
+        from raftkv.cli.cluster.lifecycle import open_cluster  # most sessions do not need the lab
+
+        try:
+            return [member.name for member in open_cluster(self._arguments).layout.members]
+        except (RaftKvError, OSError):
+            return []
 
     def _keys(self, text: str) -> list[str]:
         start, end = prefix_of(os.fsencode(text))

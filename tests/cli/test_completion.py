@@ -8,6 +8,7 @@ import pytest
 from raftkv.cli.completion import script
 from raftkv.cli.parser import build_parser, walk
 from raftkv.cli.shell import Completer
+from raftkv.lab.cluster import layout
 
 
 def test_bash_completes_subcommands_options_and_choices() -> None:
@@ -19,9 +20,17 @@ def test_bash_completes_subcommands_options_and_choices() -> None:
     try raftkv get --order D
     try raftkv history ch
     try raftkv completion z
+    try raftkv help leas
+    try raftkv help lease gr
+    try raftkv help get --pre
+    raftkv() {{ printf 'NAME  STATE\\nn1  running\\nn4  not running\\n'; }}
+    try raftkv kill n
     """
     done = subprocess.run(["bash", "-c", program], capture_output=True, text=True, check=True)
-    assert done.stdout.splitlines() == ["lease", "grant", "--prefix", "DESCEND", "check", "zsh"]
+    assert done.stdout.splitlines() == [
+        *("lease", "grant", "--prefix", "DESCEND", "check", "zsh"),
+        *("lease", "grant", "", "n1 n4"),
+    ]
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
@@ -45,3 +54,11 @@ def test_interactive_shell_completes_subcommands_options_and_choices() -> None:
     assert completer.offers("get k ", "--lim") == ["--limit "]
     assert completer.offers("get k -w ", "") == [f"{name} " for name in ("simple", "json", "table", "fields")]
     assert completer.offers("get ", "k") == []
+    assert completer.offers("help lease ", "gr") == ["grant "]
+
+
+def test_interactive_shell_completes_the_members_of_the_local_cluster(tmp_path) -> None:
+    completer = Completer(build_parser().parse_args(["shell", "--data", str(tmp_path)]), build_parser())
+    assert completer.offers("kill ", "") == []
+    layout.save(layout.plan(tmp_path, 2))
+    assert completer.offers("kill ", "") == ["n1 ", "n2 "]

@@ -96,6 +96,11 @@ def test_every_subcommand_and_argument_has_a_help_text():
         ("history chek --model set file", "did you mean 'check'?"),
         ("help statsu", "did you mean 'status'?"),
         ("help lease grnat", "did you mean 'grant'?"),
+        ("set k v", "did you mean 'put'?"),
+        ("start", "did you mean 'up' or 'restart NAME'?"),
+        ("ls", """did you mean 'get --prefix "" --keys-only' or 'ps'?"""),
+        ("member ls", "did you mean 'list'?"),
+        ("statsu --watch", "did you mean 'status'?"),
         ("xyzzy", "unknown subcommand 'xyzzy'; `raftkv help` lists them all"),
         ("alarm xyzzy", "unknown subcommand 'xyzzy'; choose from list, disarm"),
         ("help put xyzzy", "unknown subcommand 'xyzzy'; raftkv put has none"),
@@ -105,6 +110,31 @@ def test_unknown_subcommand_gets_a_suggestion(cli, line, message):
     code, output, errors = cli(*line.split())
     assert (code, output) == (Exit.USAGE, "")
     assert errors.endswith(f"{message}\n")
+
+
+@pytest.mark.parametrize(
+    ("line", "command", "message"),
+    [
+        ("up --node 3", "raftkv up", "--node; did you mean '--nodes'?"),
+        ("get --prefx", "raftkv get", "--prefx; did you mean '--prefix'?"),
+        ("get k --limt=1", "raftkv get", "--limt; did you mean '--limit'?"),
+        ("member add n --peer-url u", "raftkv member add", "--peer-url; did you mean '--peer-urls'?"),
+        ("--usr root get k", "raftkv", "--usr; did you mean '--user'?"),
+        ("get k --xyzzy", "raftkv get", "--xyzzy"),
+        ("put k v -- --more", "raftkv put", "--more"),
+        ("-x get k --prefix", "raftkv", "-x"),
+    ],
+)
+def test_unknown_flag_gets_the_subcommands_usage_and_the_nearest_flag(cli, line, command, message):
+    code, output, errors = cli(*line.split())
+    assert (code, output) == (Exit.USAGE, "")
+    assert errors.startswith(f"usage: {command} ")
+    assert errors.endswith(f"\n{command}: error: unrecognized arguments: {message}\n")
+
+
+@pytest.mark.parametrize("words", [[], ["lease"]])
+def test_a_missing_subcommand_prints_the_help(cli, words):
+    assert cli(*words) == (Exit.USAGE, cli("help", *words)[1], "")
 
 
 def test_suggestion_is_printed_as_json_when_requested(cli):
