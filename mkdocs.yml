@@ -65,6 +65,7 @@ nav:
       - course/programs.md
   - Use a cluster:
       - local-cluster.md
+      - drills.md
       - live-page.md
       - cli.md
       - client.md

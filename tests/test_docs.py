@@ -6,6 +6,8 @@ and a prepared virtual environment.
 - The default ports in the text are replaced by free ones, which ``up`` gets through RAFTKV_PORTS.
 - Output is compared after normalising numbers, roles and whitespace, and ``...`` matches anything. The output
   of ``learn`` is deterministic, so it is not normalised.
+- ``raftkv`` is the checkout's, and ``etcdctl`` talks to its cluster. A command may fail if the page shows an
+  ``Error:``. A membership change that is refused for the moment is repeated, as the pages say.
 - An embedded member warns on stderr when the machine stalls. That warning is ignored.
 - A Python block gives its expected output in a comment after each ``print``. Without such comments, its
   output is not compared.
@@ -26,7 +28,10 @@ from typing import NamedTuple
 import pytest
 
 from raftkv.lab.cluster import LocalCluster, NoCluster, free_ports
+from raftkv.lab.cluster.launcher import bundled_etcd
 from raftkv.lab.cluster.layout import DEFAULT_PORTS
+from raftkv.lab.cluster.membership import RETRY_SECONDS, TEMPORARY_REFUSALS
+from raftkv.platform.processes import wait_until
 from tests.checkout import ROOT
 from tests.programs import require
 
@@ -80,7 +85,7 @@ def steps(page: Path) -> Iterator[Step]:
 
 def console_steps(content: str) -> Iterator[Step]:
     for part in re.split(r"^\$ ", content, flags=re.M)[1:]:
-        command, _, shown = part.partition("\n")
+        command, shown = re.split(r"(?<!\\)\n", part, maxsplit=1)
         yield Step(["/bin/sh", "-c", command], command, shown)
 
 
@@ -141,13 +146,31 @@ class Checkout(NamedTuple):
             check=False,
         )
 
+    def run_patiently(self, step: Step) -> subprocess.CompletedProcess[str]:
+        runs = []
+
+        def is_final() -> bool:
+            runs.append(self.run(step))
+            return not any(refusal in runs[-1].stdout for refusal in TEMPORARY_REFUSALS)
+
+        wait_until(is_final, RETRY_SECONDS, 0.5)
+        return runs[-1]
+
     def environment(self, step: Step) -> dict[str, str]:
-        environ = {name: value for name, value in os.environ.items() if not name.startswith("RAFTKV_")}
+        environ = {
+            name: value for name, value in os.environ.items() if not name.startswith(("RAFTKV_", "ETCD"))
+        }
+        if "etcdctl" in step.text and "--endpoints" not in step.text:  # it refuses to get both
+            environ["ETCDCTL_ENDPOINTS"] = f"http://127.0.0.1:{self.ports[0]}"
+        environ["PATH"] = os.pathsep.join([str(self.directory / ".venv" / "bin"), environ["PATH"]])
         # etcd3gw imports eventlet, which other tests need, wherever it is installed. That import warns.
         if "etcd3gw" in step.text:
             environ["PYTHONWARNINGS"] = "ignore"
         size = int(found[1]) if (found := re.search(r" up -n (\d)", step.text)) else 3
-        if step.text.startswith("./cluster.sh up") and not (self.directory / ".raftkv").exists():
+        if (
+            step.text.startswith(("./cluster.sh up", "raftkv up"))
+            and not (self.directory / ".raftkv").exists()
+        ):
             environ["RAFTKV_PORTS"] = ",".join(map(str, self.ports[: 2 * size]))
         return environ
 
@@ -168,6 +191,8 @@ def prepare_checkout(directory: Path) -> None:
     scripts = directory / ".venv" / "bin"
     scripts.mkdir(parents=True)
     (scripts / "python").symlink_to(sys.executable)
+    for tool in ("etcdctl", "etcdutl"):
+        (scripts / tool).symlink_to(Path(bundled_etcd()).with_name(tool))
     command = scripts / "raftkv"
     command.write_text(f'#!/bin/sh\nPYTHONPATH="{ROOT}" exec "{sys.executable}" -m raftkv "$@"\n')
     command.chmod(0o755)
@@ -187,8 +212,8 @@ def test_examples_run_as_documented(
     for step in steps(page):
         if step.text.startswith("curl "):
             require("curl")
-        done = checkout.run(step)
-        assert done.returncode == 0, f"{step.text}\n{done.stdout}"
+        done = checkout.run_patiently(step)
+        assert done.returncode == 0 or "Error: " in (step.shown or ""), f"{step.text}\n{done.stdout}"
         if step.shown is not None:
             shown = checkout.localise(step.shown)
             exactly = step.text.startswith(EXACT)

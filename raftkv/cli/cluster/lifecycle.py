@@ -8,6 +8,7 @@ import time
 from functools import partial
 from pathlib import Path
 
+from raftkv.cli.admin.flags import FLAGS
 from raftkv.cli.cluster.view import ClusterStatus, process_json
 from raftkv.cli.connection import credentials
 from raftkv.cli.exits import Exit
@@ -22,9 +23,14 @@ from raftkv.platform import console
 
 WATCH_SECONDS = 1.0
 
+RESTART_FLAGS = ("force-new-cluster", "initial-cluster-state", "initial-cluster", "quota-backend-bytes")
+"""The flags of ``serve`` that ``restart`` passes on."""
+
 
 def run(name: str, arguments: argparse.Namespace) -> int:
     """Run the subcommand ``name`` and return its exit code."""
+    if name in ("up", "restart"):
+        _warn_of_variables()
     if name == "up":
         return _up(cluster_directory(arguments), arguments)
     actions = {
@@ -39,6 +45,14 @@ def run(name: str, arguments: argparse.Namespace) -> int:
         "resume": _resume,
     }
     return actions[name](open_cluster(arguments), arguments)
+
+
+def _warn_of_variables() -> None:
+    """Name the variables of ``serve`` that are set. They would give every member the same value."""
+    for flag in FLAGS:
+        if os.environ.get(flag.variable):
+            hint = f"; give its flag to: {command_hint('restart NAME')}" if flag.name in RESTART_FLAGS else ""
+            print_stderr(f"raftkv: warning: the local cluster ignores {flag.variable}{hint}")
 
 
 def cluster_directory(arguments: argparse.Namespace) -> Path:
@@ -246,19 +260,20 @@ def _report_exit(cluster: LocalCluster, arguments: argparse.Namespace, pid: int 
 
 
 def _restart(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
-    healthy = cluster.restart(arguments.name)
+    values = {flag: getattr(arguments, flag.replace("-", "_")) for flag in RESTART_FLAGS}
+    flags = {flag: str(value) for flag, value in values.items() if value}
+    healthy = cluster.restart(arguments.name, flags=flags)
     name = cluster.layout.member(arguments.name).name
     pid = next(member.pid for member in cluster.processes() if member.name == name)
     text = f"{name} is running again (pid {pid})"
     if not healthy:
-        text += f", but there is no leader: {_why_no_leader(cluster)}"
+        text += f", but there is no leader: {_why_no_leader(cluster, name)}"
     report(arguments, text, member=name, pid=pid, healthy=healthy)
     return Exit.OK if healthy else Exit.NO_LEADER
 
 
-def _why_no_leader(cluster: LocalCluster) -> str:
-    running = sum(member.pid is not None and not member.paused for member in cluster.processes())
-    if running > len(cluster.layout.members) // 2:
+def _why_no_leader(cluster: LocalCluster, name: str) -> str:
+    if cluster.has_quorum(name):
         return f"the network is partitioned; undo with: {command_hint('heal')}"
     return "too few members are running"
 

@@ -5,7 +5,19 @@ import re
 from functools import partial
 from typing import Any
 
-from raftkv.cli.args import DATA, JSON, MEMBER_NAME, PASSWORD, USER, LazyHandler, nested, parent, subcommand
+from raftkv.cli.args import (
+    DATA,
+    JSON,
+    MEMBER_NAME,
+    PASSWORD,
+    USER,
+    LazyHandler,
+    local_member,
+    nested,
+    parent,
+    positive,
+    subcommand,
+)
 
 _CLUSTER = (DATA, JSON)
 _CLUSTER_WITH_LOGIN = (USER, PASSWORD, DATA, JSON)
@@ -45,7 +57,8 @@ def add_subcommands(subparsers: Any) -> None:
 def _add_up(subparsers: Any) -> None:
     text = "start the local cluster, creating it if necessary, and wait until it is healthy"
     add = subcommand(subparsers, "up", text, _lifecycle("up"), *_CLUSTER).add_argument
-    add("-n", dest="size", type=int, metavar="N", help="number of members of a new cluster (default: 3)")
+    text = "number of members of a new cluster (default: 3)"
+    add("-n", "--nodes", dest="size", type=int, metavar="N", help=text)
     add("--ports", metavar="C1,P1,...", help=_PORTS_HELP)
     add("--tmp", action="store_true", help="keep the data in a temporary directory, which `down` deletes")
     add("--tls", action="store_true", help="create the cluster with TLS, using certificates in its directory")
@@ -78,7 +91,8 @@ def _add_views(subparsers: Any) -> None:
     subcommand(subparsers, "top", text, LazyHandler("cluster.top.run"), USER, PASSWORD, DATA)
     text = "print the members' log messages"
     add = subcommand(subparsers, "logs", text, LazyHandler("cluster.logs.run"), DATA).add_argument
-    add("name", nargs="?", metavar="NAME", help="one member (default: all, merged by time)")
+    text = "one member (default: all, merged by time)"
+    add("name", nargs="?", type=local_member, metavar="NAME", help=text)
     add("-n", dest="lines", type=int, default=50, metavar="N", help="print the last N lines (default: 50)")
     add("-f", dest="follow", action="store_true", help="keep printing new lines until Ctrl-C")
     add("--grep", metavar="REGEX", help="print only the lines that match")
@@ -104,6 +118,15 @@ def _add_process_faults(subparsers: Any) -> None:
         ("resume", "resume a paused member"),
     ):
         subcommand(subparsers, name, text, _lifecycle(name), *_ONE_MEMBER)
+    restart = subparsers.choices["restart"]
+    add = restart.add_argument_group("flags of serve", "These apply to this start only.").add_argument
+    text = "after a loss of quorum, turn this member's data into a new one-member cluster"
+    add("--force-new-cluster", action="store_const", const="true", help=text)
+    text = "existing to join with an empty data directory, after `member add`"
+    add("--initial-cluster-state", choices=("new", "existing"), help=text)
+    text = "the members to join, as `member add` prints them (default: all of the local cluster)"
+    add("--initial-cluster", metavar="NAME=URL,...", help=text)
+    add("--quota-backend-bytes", type=positive, metavar="N", help="storage quota in bytes (default: 2 GiB)")
 
 
 def _add_network_faults(subparsers: Any) -> None:

@@ -2,7 +2,7 @@
 
 import os
 import shutil
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -29,7 +29,13 @@ from raftkv.lab.cluster.layout import API_SERVER, Layout, MemberPlace
 from raftkv.lab.cluster.lock import exclusive, is_locked
 from raftkv.lab.cluster.membership import Membership
 from raftkv.lab.cluster.ports import free_ports, is_free, owner
-from raftkv.lab.cluster.status import ClusterView, fetch_cluster_status, fetch_member_status, not_listening
+from raftkv.lab.cluster.status import (
+    ClusterView,
+    fetch_cluster_status,
+    fetch_member_status,
+    fetch_voters,
+    not_listening,
+)
 from raftkv.lab.faults.spec import TOKEN_VARIABLE
 from raftkv.platform.files import DESKTOP_FILES
 from raftkv.platform.processes import Process, start, wait_until
@@ -165,7 +171,7 @@ class LocalCluster:
                 self._say(f"started {_names(stopped)}, waiting for a leader")
                 is_partitioned = self._restore_partitions(started, seconds)
                 if not is_partitioned:
-                    self._wait(started, lambda: not_listening(started) or self.look().missing, seconds)
+                    self._wait(started, lambda: not_listening(started) or self._why_not_up(), seconds)
             except BaseException:
                 self._stop_members(started)
                 raise
@@ -248,21 +254,27 @@ class LocalCluster:
             self._stop_members([member])
             return None if process is None else process.pid
 
-    def restart(self, name: str, seconds: float = START_SECONDS) -> bool:
+    def restart(
+        self, name: str, seconds: float = START_SECONDS, flags: Mapping[str, str] | None = None
+    ) -> bool:
         """Stop a member if it is running, start it, and wait for it.
+
+        ``flags`` has values for flags of ``raftkv serve``, by name. They apply to this start only.
 
         Return True once it is healthy. Return False if it runs without a leader, because too few members are
         running or a partition isolates it.
         """
-        member = self.layout.member(name)
+        member, flags = self.layout.member(name), flags or {}
         with exclusive(self.layout.root):
-            self._check_data([member])
+            # A joining member asks the cluster, which admits it only if it was removed and added again.
+            if flags.get("initial-cluster-state") != "existing":
+                self._check_data([member])
             self._stop_members([member])
             _check_ports([member])
-            self._start(member)
-            running = sum(process.pid is not None and not process.paused for process in self.processes())
-            quorum = running > len(self.layout.members) // 2
+            self._start(member, [f"--{flag}={value}" for flag, value in flags.items()])
             try:
+                self._wait([member], lambda: _why_not_ready(member, quorum=False), seconds)
+                quorum = self.has_quorum(name)
                 # An injected partition may keep it from finding a leader, so then wait only briefly.
                 if self._restore_partitions([member], seconds):
                     return wait_until(
@@ -275,6 +287,13 @@ class LocalCluster:
                 self._stop_members([member])
                 raise
             return quorum
+
+    def has_quorum(self, name: str) -> bool:
+        """Return whether a majority of a member's voters is running. A forced cluster has fewer of them."""
+        voters = fetch_voters(self.layout.member(name), _STATUS_SECONDS)
+        voters = voters or [member.peer_url for member in self.layout.members]
+        running = [one for one in self.processes() if one.pid and not one.paused and one.peer_url in voters]
+        return len(running) > len(voters) // 2
 
     def transfer(self, name: str) -> str:
         """Transfer leadership to a member and return the previous leader's name.
@@ -461,7 +480,7 @@ class LocalCluster:
             paused=process is not None and process.is_stopped(),
         )
 
-    def _start(self, member: MemberPlace) -> None:
+    def _start(self, member: MemberPlace, flags: Sequence[str] = ()) -> None:
         """Start a member's process and record it, after rotating a large log. Does not wait for it."""
         directory = self.layout.folder(member)
         if directory.is_symlink():
@@ -472,7 +491,8 @@ class LocalCluster:
             log.replace(log.with_name("log.1"))
         if self.layout.tls:
             layouts.make_certificates(self.layout)
-        command, environment = member_command(self.layout, member), launcher.environment(os.environ)
+        command = [*member_command(self.layout, member), *flags]  # the last value of a flag counts
+        environment = launcher.environment(os.environ)
         if self.layout.chaos:
             self._pass_token(command, environment)
         with uninterrupted():
@@ -523,7 +543,8 @@ class LocalCluster:
                     f"the data of {gone} is missing from {layout.data(member)}, and an empty member with "
                     f"that name might vote twice. Start the others ({command_hint(f'restart {first}')}), "
                     f"remove it with {command_hint(f'remove {gone}')}, and add a new one with "
-                    f"{command_hint('add')}"
+                    f"{command_hint('add')}. If you have run `member remove` and `member add` yourself: "
+                    f"{command_hint(f'restart {gone} --initial-cluster-state existing')}"
                 )
 
     def _wait(self, started: Sequence[MemberPlace], missing: Callable[[], str], seconds: float) -> None:
@@ -565,6 +586,10 @@ class LocalCluster:
             self.check_stopped()
             with exclusive(self.layout.root):
                 self._save(wanted)
+
+    def _why_not_up(self) -> str:
+        view = self.look()
+        return "" if all(member.is_full for member in view.members) else view.missing
 
     def _why_not_healthy(self, seconds: float) -> str:
         view = self.look()
@@ -609,7 +634,7 @@ def _why_not_ready(member: MemberPlace, *, quorum: bool) -> str:
     """Return why a member is not ready, or "". Without a ``quorum`` it only has to respond."""
     view = fetch_member_status(member, _STATUS_SECONDS)
     responds = view.member_id != 0
-    if view.healthy or (responds and not quorum):
+    if view.healthy or view.is_full or (responds and not quorum):
         return ""
     return f"{member.name}: {view.reason}"
 

@@ -41,6 +41,11 @@ class MemberView(NamedTuple):
         return not self.reason
 
     @property
+    def is_full(self) -> bool:
+        """Whether the member has a leader and a NOSPACE alarm. It has to run for that alarm to be cleared."""
+        return bool(self.leader) and "alarm:NOSPACE" in self.reason
+
+    @property
     def role(self) -> str:
         """The member's role: "leader", "follower", or "-" if it knows no leader."""
         if not self.leader:
@@ -126,6 +131,15 @@ def fetch_member_status(member: MemberPlace, timeout: float) -> MemberView:
     except RaftKvError as error:
         return view._replace(reason=_reason(error, member))
     return view if healthy else view._replace(reason=reason or "not healthy")
+
+
+def fetch_voters(member: MemberPlace, timeout: float) -> list[str]:
+    """Return the voters' peer URLs as a member knows them; none if it does not tell."""
+    try:
+        members = SyncClient([member.client_url], timeout, tls=member.tls).members(serializable=True)
+    except RaftKvError:
+        return []
+    return [one["peerURLs"][0] for one in members if not one.get("isLearner")]
 
 
 def _status(client: SyncClient) -> dict[str, Any]:

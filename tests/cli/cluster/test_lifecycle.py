@@ -322,3 +322,8 @@ def test_cluster_with_auth_enabled_can_still_be_managed(command: Command, one_po
     assert "listing alarms needs authentication" in command("doctor").stdout
     command("down")
     assert command("up").returncode == Exit.OK
+
+
+def test_a_variable_of_serve_is_not_dropped_in_silence(tmp_path: Path) -> None:
+    done = Here(tmp_path)("restart", "n1", RAFTKV_FORCE_NEW_CLUSTER="true")
+    assert "ignores RAFTKV_FORCE_NEW_CLUSTER; give its flag to: raftkv restart NAME" in done.stderr

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from raftkv.errors import RaftKvError
 from raftkv.lab.cluster import LocalCluster, free_ports
 from raftkv.lab.cluster.errors import ClusterRunning, NotHealthy, NotOurs
 from raftkv.platform import files
@@ -109,3 +110,15 @@ def test_faults_work_on_a_disk_without_modes(cluster: LocalCluster, monkeypatch:
     cluster.up()
     assert "cannot keep" in said[0]
     cluster.faults().heal()
+
+
+def test_a_full_cluster_starts_so_that_its_alarm_can_be_cleared(cluster: LocalCluster) -> None:
+    cluster.up()
+    assert cluster.restart("n1", flags={"quota-backend-bytes": "1"})
+    client = cluster.clients.of(cluster.layout.members)
+    with pytest.raises(RaftKvError, match="database space exceeded"):
+        client.post_json("/v3/kv/put", {"key": "aw==", "value": "dg=="})
+    assert cluster.restart("n1")
+    cluster.down()
+    assert cluster.up() == ["n1"]
+    assert [alarm for _, alarm in client.alarms()] == ["NOSPACE"]
