@@ -136,12 +136,7 @@ class LocalCluster:
             layout = layout._replace(chaos=bool(chaos), temporary=link)
             layout = _with_core(layout, core, core_on)
             layout = _create(layout.with_tls() if tls else layout)
-        _check_matches(layout, size, ports, temporary=temporary)
-        if tls and not layout.tls:
-            raise WrongArguments(
-                f"the cluster in {layout.root} was created without TLS; to create another one, choose a "
-                f"directory with --data or remove this one: {command_hint('clean')}"
-            )
+        _check_matches(layout, size, ports, temporary=temporary, tls=tls)
         cluster = cls(layout, say, note)
         wanted = layout if chaos is None else layout._replace(chaos=chaos)
         cluster._change_options(_with_core(wanted, core, core_on))
@@ -671,26 +666,25 @@ def _check_ports(members: Sequence[MemberPlace]) -> None:
         raise PortsInUse("\n".join([*taken, "stop that process, or choose other ports with --ports"]))
 
 
-def _check_matches(layout: Layout, size: int | None, ports: Sequence[int], *, temporary: bool) -> None:
+def _check_matches(
+    layout: Layout, size: int | None, ports: Sequence[int], *, temporary: bool, tls: bool
+) -> None:
     """Raise ``WrongArguments`` if an existing cluster differs from what the arguments ask for."""
     found = tuple(port for member in layout.members for port in (member.client_port, member.peer_port))
     if size is not None and size != len(layout.members):
-        raise WrongArguments(
-            f"the cluster in {layout.root} has {len(layout.members)} members, not {size}; "
-            f"to create another one, choose a directory with --data or remove this one: "
-            f"{command_hint('clean')}"
-        )
-    if temporary and not layout.temporary:
-        raise WrongArguments(
-            f"the cluster in {layout.root} is not temporary; to create a temporary one, choose another "
-            f"directory with --data or remove this one: {command_hint('clean')}"
-        )
-    if ports and tuple(ports) != found:
-        raise WrongArguments(
-            f"the cluster in {layout.root} uses the ports {','.join(map(str, found))}; "
-            f"to create another one, choose a directory with --data or remove this one: "
-            f"{command_hint('clean')}"
-        )
+        difference = f"has {len(layout.members)} members, not {size}"
+    elif temporary and not layout.temporary:
+        difference = "is not temporary"
+    elif ports and tuple(ports) != found:
+        difference = f"uses the ports {','.join(map(str, found))}"
+    elif tls and not layout.tls:
+        difference = "was created without TLS"
+    else:
+        return
+    raise WrongArguments(
+        f"the cluster in {layout.root} {difference}; to create another one, choose a directory with --data "
+        f"or remove this one: {command_hint('clean')}"
+    )
 
 
 def _names(members: Sequence[MemberPlace]) -> str:
