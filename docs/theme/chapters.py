@@ -69,12 +69,14 @@ def page_blocks(number: int, chapter: Chapter, recording: dict[str, Any]) -> Ite
     yield f"# {number}. {chapter.title}"
     yield f"{chapter.summary} [Play this chapter]({course}#learn/{chapter.name}) on a live cluster."
     for screen, recorded in zip(chapter.screens, recording["screens"], strict=True):
-        yield f"## {screen.title}"
+        yield f"## {screen.title}{' (optional)' if screen.is_optional else ''}"
         yield screen.text.replace("](#learn/", f"]({course}#learn/")
         if screen.programs is not None:
             yield from program_blocks(screen.programs, recorded)
         elif screen.kind != "page":
             yield from challenge_blocks(recorded) if screen.task else step_blocks(recorded)
+        for note in recorded["notes"]:
+            yield folded(note["title"], note["text"].replace('href="#learn/', f'href="{course}#learn/'))
     if chapter.exercises:
         yield "## Exercises"
         titles = {one: lessons()[one].exercise.title for one in chapter.exercises}
@@ -143,7 +145,7 @@ def narrated(captions: list[str]) -> str:
 
 def folded(title: str, html: str) -> str:
     """Return HTML that a click on its title reveals."""
-    return f"<details><summary>{title}</summary><p>{html}</p></details>"
+    return f"<details><summary>{title}</summary><div>{html}</div></details>"
 
 
 def still(screen: dict[str, Any], film: dict[str, Any], position: int, mark: object = None) -> str:

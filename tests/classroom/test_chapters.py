@@ -334,6 +334,52 @@ def test_a_picture_is_copied_and_a_missing_one_is_reported(tmp_path, caplog):
     assert "gone.png is not copied" in caplog.text
 
 
+TWO_LAYERS = """# Layers
+
+## Main
+
+The idea.
+
+### Note: Some `detail`
+
+```text
+### Note: this is code
+```
+
+```script
+start: cluster 1; timeout n1
+step: write x=1 => One.
+```
+
+### note: Another
+
+A **word**.
+
+## Skipped
+
+```script
+optional: yes
+step: write x=2 => Two.
+```
+
+## Main again
+
+```script
+step: write x=3 => Three.
+```
+"""
+
+
+def test_notes_are_kept_apart_from_the_text_and_the_main_path_continues_past_an_optional_screen(tmp_path):
+    main, skipped, again = chapter_of(tmp_path, TWO_LAYERS)["screens"]
+    assert main["text"] == "<p>The idea.</p>\n"
+    assert [note["title"] for note in main["notes"]] == ["Some <code>detail</code>", "Another"]
+    assert "### Note: this is code" in main["notes"][0]["text"]
+    assert list(main["definitions"]) == ["word"]
+    assert [screen["isOptional"] for screen in (main, skipped, again)] == [False, True, False]
+    assert again["film"]["frames"][0]["data"] == {"n1": "x=1"}
+
+
 def test_html_in_a_chapter_stays_text(tmp_path):
     (tmp_path / "copies.md").write_text(COPIES.replace("The leader crashes.", "<img src=x>"))
     assert "&lt;img" in record_chapters(read_chapters(tmp_path))[0]["screens"][1]["steps"][0]["caption"]
@@ -357,6 +403,8 @@ def test_html_in_a_chapter_stays_text(tmp_path):
         ("```script\ncore: answers", "```scirpt\ncore: answers", "would see this challenge's solution"),
         ("name: finding-the-leader", "name: 3", "a name begins with a-z"),
         ("name: finding-the-leader", "layout: page", "a page has no cluster"),
+        ("name: finding-the-leader", "optional: true", "'true' is unknown; use yes, no"),
+        ("step: write =>", "optional: yes\nstep: write =>", ":19: a chapter's first screen cannot be"),
         ("step: crash n1", "step: isolate n7", "`isolate n7` is not possible"),
         ("start: cluster 3 chance 1; timeout n1; wait\n", "", "the first screen needs `start:"),
         ("start: cluster 3 chance 1;", "start:", "must begin with a command such as"),

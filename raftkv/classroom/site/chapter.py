@@ -36,7 +36,7 @@ CLUSTER_KEYS = (
     "test",
     *CHALLENGE_KEYS,
 )
-SCREEN_KEYS = (*CLUSTER_KEYS, *PROGRAM_KEYS, "name", "layout", "rule", "exercises")
+SCREEN_KEYS = (*CLUSTER_KEYS, *PROGRAM_KEYS, "name", "layout", "optional", "rule", "exercises")
 REPEATED_KEYS = ("right", "wrong", "step", "hint")
 
 TESTS = ("can_occur", "can_win", "safe_up_to")
@@ -47,6 +47,7 @@ ARROW = "=>"
 
 DEFINITION = re.compile(r"\*\*([^*]+)\*\*")
 _FIELD = re.compile(r"([a-z][a-z ]*):\s*(.*)")
+_NOTE = re.compile(r"###\s+note:\s*(.+)", re.IGNORECASE)
 _FENCE = re.compile(r"(`{3,}|~{3,})\s*([^`]*)")
 
 
@@ -78,6 +79,13 @@ class Choice(NamedTuple):
     is_right: bool
 
 
+class Note(NamedTuple):
+    """A text that the reader opens by a click on its title."""
+
+    title: str
+    text: str
+
+
 class Task(NamedTuple):
     """The part of a screen that makes it a challenge. ``check`` is a key of ``GOALS``."""
 
@@ -96,7 +104,7 @@ class Screen(NamedTuple):
 
     ``kind`` is "steps", "challenge", "page" or "programs". ``address`` is the screen's part of a link: its
     ``name``, or else its number among the screens without a name. ``exercises`` are those that link back to
-    it.
+    it. The main path skips a screen that ``is_optional``.
     """
 
     place: str
@@ -114,6 +122,8 @@ class Screen(NamedTuple):
     exercises: Sequence[int] = ()
     programs: Programs | None = None
     test: str = ""
+    notes: Sequence[Note] = ()
+    is_optional: bool = False
 
     @property
     def texts(self) -> list[str]:
@@ -125,7 +135,7 @@ class Screen(NamedTuple):
             texts += [self.task.goal, *self.task.hints, self.task.won, self.task.saved]
         if self.programs is not None:
             texts.append(self.programs.must)
-        return [*texts, self.rule]
+        return [*texts, self.rule, *(text for note in self.notes for text in note)]
 
     @property
     def definitions(self) -> dict[str, str]:
@@ -191,19 +201,31 @@ class _Field(NamedTuple):
 
 
 class _Section:
-    """A heading, the text below it, and the fields of its script."""
+    """A heading, the text and the notes below it, and the fields of its script."""
 
     def __init__(self, place: str, title: str, keys: Sequence[str]) -> None:
         self.place = place
         self.title = title
-        self.lines: list[str] = []
+        self._parts: list[tuple[str, list[str]]] = [("", [])]  # the text, and each note, with a title
         self.blocks: dict[str, Text] = {}  # the code of its programs, by role
         self._keys = keys
         self._fields: list[_Field] = []
 
     @property
     def text(self) -> str:
-        return "\n".join(self.lines).strip()
+        _, lines = self._parts[0]
+        return "\n".join(lines).strip()
+
+    @property
+    def notes(self) -> list[Note]:
+        return [Note(title, "\n".join(lines).strip()) for title, lines in self._parts[1:]]
+
+    def begin_note(self, title: str) -> None:
+        self._parts.append((title, []))
+
+    def add_text(self, *lines: str) -> None:
+        """Add lines to the last note, or to the text if there is no note yet."""
+        self._parts[-1][1].extend(lines)
 
     def add_script_line(self, place: str, line: str) -> None:
         """Add a ``key: value`` line as a field. An indented line continues the last field."""
@@ -277,7 +299,12 @@ def _read_chapter(file: Path) -> Chapter:
                 raise ConfigError(f"{block.place}: nothing runs this block; its screen needs `programs:`")
     screens: list[Screen] = []
     for section in sections:
-        with_cluster = [one for one in screens if one.start and not one.programs]
+        section["optional"].require(section["optional"].words(), ["yes", "no"])
+        is_optional = section["optional"].value == "yes"
+        if is_optional and not screens:
+            raise ConfigError(f"{section['optional'].place}: a chapter's first screen cannot be optional")
+        on_its_path = [one for one in screens if is_optional or not one.is_optional]
+        with_cluster = [one for one in on_its_path if one.start and not one.programs]
         previous = with_cluster[-1] if with_cluster else None
         screen = _page(section) if section.all("layout") else _screen(section, previous)
         screens.append(
@@ -285,6 +312,8 @@ def _read_chapter(file: Path) -> Chapter:
                 address=_address(section["name"], screens),
                 rule=section["rule"].value,
                 exercises=section["exercises"].numbers(),
+                notes=section.notes,
+                is_optional=is_optional,
             )
         )
     name = re.sub(r"\W+", "-", file.stem.lower().lstrip("0123456789")).strip("-") or file.stem
@@ -333,8 +362,10 @@ def _sections(file: Path) -> list[_Section]:
             _read_block(sections[-1], place, fence, lines)
         elif re.match(r"##\s", line):
             sections.append(_Section(place, line[3:].strip(), SCREEN_KEYS))
+        elif (note := _NOTE.fullmatch(line)) and len(sections) > 1:
+            sections[-1].begin_note(note[1])
         else:
-            sections[-1].lines.append(line)
+            sections[-1].add_text(line)
     return sections
 
 
@@ -368,7 +399,7 @@ def _read_block(
             f"or with {marks}text to show it"
         )
     opening_line, closing_line = fence[0], line
-    section.lines += [opening_line, *(text for _, text in block), closing_line]
+    section.add_text(opening_line, *(text for _, text in block), closing_line)
 
 
 def _page(section: _Section) -> Screen:

@@ -71,6 +71,8 @@ def _record_screen(screen: Screen, unknown: list[str]) -> dict[str, Any]:
         "rule": inline(screen.rule),
         "exercises": screen.exercises,
         "text": MARKDOWN.render(screen.text),
+        "notes": [{"title": inline(one.title), "text": MARKDOWN.render(one.text)} for one in screen.notes],
+        "isOptional": screen.is_optional,
         "unknown": unknown,
         "definitions": {word: inline(text) for word, text in screen.definitions.items()},
         "flaw": CORES[screen.core].title if CORES[screen.core].correct and not screen.test else "",

@@ -1,4 +1,5 @@
 // The chapters: one screen at a time, with its text beside a picture. The address is `#learn/CHAPTER/SCREEN`.
+// With `/notes` after it, the screen's notes are open. Next and Back keep to the main path: they skip optional screens.
 //
 // This file is the frame. An activity fills it for one kind of screen. It is made with `(screen, film, onChange)`,
 // writes into #learn-activity, #learn-caption and #learn-moves, and has:
@@ -40,6 +41,7 @@ export function learnView(course) {
   let chapter, number; // the screen's position counts from 1; the one after the last is the chapter's summary
   let activity = null; // while this view is open
   let arrivesBackwards = false;
+  let openPart; // the end of the address: "notes", or nothing
 
   const film = new Film(
     at("learn-cluster"),
@@ -90,6 +92,15 @@ export function learnView(course) {
   const neighbour = (offset) => chapters[chapters.indexOf(chapter) + offset];
   const isSummary = () => number > chapter.screens.length;
 
+  const linkTo = (screen) => link(`#learn/${screen.id}`, screen.title);
+
+  // Return the position of the main path's next screen (1) or its previous one (-1).
+  function onPath(direction) {
+    let position = number + direction;
+    while (chapter.screens[position - 1]?.isOptional) position += direction;
+    return position;
+  }
+
   function section(title, items) {
     return items.length
       ? [make("h3", "", title), make("ul", "", ...items.map((item) => make("li", "", item)))]
@@ -123,6 +134,16 @@ export function learnView(course) {
     ];
   }
 
+  // Write the second layer: the screen's notes, and links to the optional screens that Next skips.
+  function writeNotes({ notes = [] }, open) {
+    const folded = notes.map(({ title, text }) =>
+      Object.assign(make("details", "", markup("summary", "", title), markup("div", "", text)), { open }),
+    );
+    const skipped = chapter.screens.slice(number, onPath(1) - 1).map(linkTo);
+    const items = [...folded, ...skipped];
+    at("learn-notes").replaceChildren(...(items.length ? [make("h3", "", "If you want more"), ...items] : []));
+  }
+
   function writeWords() {
     const earlier = chapters.slice(0, chapters.indexOf(chapter)).flatMap((one) => one.screens);
     const screens = [...earlier, ...chapter.screens.slice(0, number)];
@@ -141,12 +162,12 @@ export function learnView(course) {
   }
 
   function writeDots() {
-    const titles = [...chapter.screens.map((screen) => screen.title), "Summary"];
     at("dots").replaceChildren(
-      ...titles.map((title, position) => {
+      ...[...chapter.screens, { title: "Summary" }].map(({ title, isOptional }, position) => {
         const dot = Object.assign(link(address(chapter, position + 1)), {
           title,
-          ariaLabel: `Screen ${position + 1}: ${title}`,
+          className: isOptional ? "optional" : "",
+          ariaLabel: `Screen ${position + 1}${isOptional ? ", optional" : ""}: ${title}`,
         });
         dot.addEventListener("click", () => notePlace(placeOf(chapter, position + 1)));
         if (position + 1 === number) dot.setAttribute("aria-current", "step");
@@ -173,7 +194,7 @@ export function learnView(course) {
   }
 
   function leave() {
-    if (!isSummary()) go(chapter, number + 1);
+    if (!isSummary()) go(chapter, onPath(1));
     else if (neighbour(1)) go(neighbour(1), 1);
     else location.hash = "#write";
   }
@@ -191,7 +212,7 @@ export function learnView(course) {
     if (!isSummary() && activity.backward()) return;
     const previous = neighbour(-1);
     arrivesBackwards = number > 1;
-    if (number > 1) go(chapter, number - 1);
+    if (number > 1) go(chapter, onPath(-1));
     else if (previous) go(previous, previous.screens.length + 1);
     else location.hash = "";
   }
@@ -208,7 +229,7 @@ export function learnView(course) {
     const filmOf = (screen) =>
       screen.task?.repetition.film ?? (screen.question && screen.steps?.length === 0 ? null : screen.film);
     const last = chapter.screens.findLast(
-      (screen) => (screen.task || !hasPrograms(screen)) && filmOf(screen),
+      (screen) => !screen.isOptional && (screen.task || !hasPrograms(screen)) && filmOf(screen),
     );
     const title = "What you found out";
     if (chapter.screens.some(hasPrograms) && !ACTIVITIES.programs) return { kind: "programs", title };
@@ -232,10 +253,11 @@ export function learnView(course) {
       notify(`The programs did not load (${error.message}). Check the connection, and reload the page.`);
       return;
     }
-    if (activity instanceof Loading) open(...placeOf(chapter, number).split("/"));
+    if (activity instanceof Loading) open(...placeOf(chapter, number).split("/"), openPart);
   }
 
-  function open(name = "", screenAddress) {
+  function open(name = "", screenAddress, part) {
+    openPart = part;
     chapter = chapters.find((one) => [one.name, encodeURIComponent(one.name)].includes(name));
     if (!chapter && name) {
       notify(`There is no chapter \u201c${clipped(name, 30)}\u201d on this site, so here is the first one.`);
@@ -253,11 +275,13 @@ export function learnView(course) {
     at("chapter-title").textContent =
       `Chapter ${chapters.indexOf(chapter) + 1} of ${chapters.length}: ${chapter.title}`;
     at("screen-title").textContent = screen.title;
+    at("screen-title").className = screen.isOptional ? "optional" : "";
     at("screen-text").hidden = false;
     at("screen-text").replaceChildren(...(isSummary() ? summary() : [markup("div", "", screen.text)]));
     for (const id of ["activity", "moves", "caption"]) at(`learn-${id}`).replaceChildren();
     at("learn-cluster").dataset.mood = "";
     at("flaw").textContent = screen.flaw ? `Flaw: ${screen.flaw}` : "";
+    writeNotes(screen, part === "notes");
     writeDots();
     activity = new Activity(screen, film, writeNext);
     activity.begin(arrivesBackwards || isSummary());

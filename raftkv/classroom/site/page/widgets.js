@@ -16,13 +16,16 @@ export const link = (address, ...children) => Object.assign(make("a", "", ...chi
 // Return an element with HTML in it. Only the build's own texts may be passed here.
 export const markup = (name, kind, html) => Object.assign(make(name, kind), { innerHTML: html });
 
-// Return a sentence with links to the chapters that `isWanted` accepts, or nothing if there is none. Each link opens
-// the first screen that `isWanted` accepts too, if there is one.
+// Return a sentence with links to the chapters that `isWanted` accepts, or nothing if there is none. If it accepts
+// screens of a chapter too, the links open those, with their notes.
 export function chapterLinks(chapters, isWanted) {
-  const links = chapters.filter(isWanted).map((chapter) => {
-    const screen = chapter.screens.find((one) => isWanted({ scenarios: [], ...one }));
+  const links = chapters.filter(isWanted).flatMap((chapter) => {
+    const [first, ...others] = chapter.screens.filter((one) => isWanted({ scenarios: [], ...one }));
     const text = `chapter ${chapters.indexOf(chapter) + 1}, ${chapter.title}`;
-    return link(`#learn/${screen?.id ?? chapter.name}`, text);
+    return [
+      link(first ? `#learn/${first.id}/notes` : `#learn/${chapter.name}`, text),
+      ...others.map((screen) => link(`#learn/${screen.id}/notes`, `\u201c${screen.title}\u201d`)),
+    ];
   });
   return links.flatMap((one, position) => [position === 0 ? "Explained in " : " and ", one]);
 }
