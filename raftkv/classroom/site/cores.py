@@ -1,19 +1,17 @@
 """The cores of the playground and the chapters: correct ones, and flawed ones that each lack one rule.
 
-A flawed core is a subclass of a correct one, changed by the edits of ``raftkv.lab.mutants``. The correct core
-stays as it is, so that both can run side by side.
+A flawed core is a subclass of a correct one, and overrides the method that has the rule.
 """
 
-import inspect
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple, cast
 
-from raftkv.lab.mutants.core import MUTANTS, NO_PRE_VOTE, NO_STICKINESS
-from raftkv.lab.mutants.mutant import Change, Patch, edit
 from raftkv.lab.rafttest.cluster import CoreMaker
-from raftkv.raft import Entry, EntryKind, Ready, make_core
+from raftkv.raft import NO_NODE, Change, Entry, EntryKind, Ready, Write, make_core
 from raftkv.raft.core import Raft
 from raftkv.raft.figure2 import Figure2
+from raftkv.raft.messages import AppendEntries, RequestVote
+from raftkv.raft.quorum import acknowledged_by_majority
 
 
 class Core(NamedTuple):
@@ -61,27 +59,6 @@ def state_text(state: dict[str, str]) -> str:
     return ", ".join(f"{key}={value}" if value else key for key, value in state.items())
 
 
-class _SubclassPatch(Patch):
-    """Makes a mutant's changes in one subclass, whichever core they were written for."""
-
-    def __init__(self, subclass: type) -> None:
-        super().__init__()
-        self._subclass = subclass
-
-    def get(self, owner: Any, name: str) -> Any:
-        return inspect.getattr_static(self._subclass, name)
-
-    def set(self, owner: Any, name: str, value: Any) -> None:
-        setattr(self._subclass, name, value)
-
-
-def _changed(core: Any, changes: Sequence[Change]) -> CoreMaker:
-    subclass = type(core.__name__, (core,), {})
-    for change in changes:
-        change(_SubclassPatch(subclass))
-    return cast("CoreMaker", subclass)
-
-
 def without_saved_commit(make: CoreMaker) -> CoreMaker:
     """Return a core that saves only what Figure 2 says. ``Figure2`` also saves its commit index, as a hint.
 
@@ -102,53 +79,119 @@ def without_saved_commit(make: CoreMaker) -> CoreMaker:
     return cast("CoreMaker", type(make.__name__, (make,), {"ready": ready}))
 
 
-def _mutant(name: str) -> Change:
-    return next(mutant.apply for mutant in MUTANTS if mutant.id == name)
+class _Flawed(Figure2):
+    """Base of the paper's flawed cores. ``Figure2`` stops rather than overwrite a committed entry."""
+
+    def merge_entries(self, entries: Sequence[Entry]) -> None:
+        """Overwrite even a committed entry, to show the harm."""
+        commit_index, self.commit_index = self.commit_index, 0
+        super().merge_entries(entries)
+        self.commit_index = commit_index
+
+    def copies(self) -> dict[int, int]:
+        """Return how far each server's log is known to match the leader's."""
+        return self.match_index | {self.node_id: self.log.durable_index}
+
+    def commit_if_own_term(self, index: int) -> None:
+        if index > self.commit_index and self.log.term(index) == self.current_term:
+            self.commit_index = index
 
 
-_NO_ASSERTION = edit(Figure2, "merge_entries", "assert entry.index > self.commit_index,", "assert True,")
-"""The paper's core stops rather than overwrite a committed entry. A flawed one goes on, to show the harm."""
+class _AnswersAtOnce(_Flawed):
+    def advance_commit(self) -> None:
+        self.commit_if_own_term(self.log.durable_index)
 
 
-def _paper_but(title: str, *changes: Change) -> Core:
-    return Core(title, _changed(Figure2, [*changes, _NO_ASSERTION]), "paper")
+class _WaitsForAll(_Flawed):
+    def advance_commit(self) -> None:
+        self.commit_if_own_term(min(self.copies().values()))
 
 
-def _commits_at(index: str) -> Change:
-    majority = "acknowledged_by_majority(self.configuration.voters, matches.__getitem__)"
-    return edit(Figure2, "advance_commit", majority, index)
+class _CountsOldTerms(_Flawed):
+    def advance_commit(self) -> None:
+        index = acknowledged_by_majority(self.configuration.voters, self.copies().__getitem__)
+        self.commit_index = max(self.commit_index, index)
 
 
-_PLAIN = _changed(Raft, [NO_PRE_VOTE, NO_STICKINESS, _mutant("B2")])
+class _VotesTwice(_Flawed):
+    def grant_vote(self, message: RequestVote) -> bool:
+        return (message.last_log_term, message.last_log_index) >= (self.log.last_term, self.log.last_index)
+
+
+class _VotesForAnyLog(_Flawed):
+    def grant_vote(self, message: RequestVote) -> bool:
+        return self.voted_for in (NO_NODE, message.source)
+
+
+class _EqualTimeouts(_Flawed):
+    def _reset_timer(self) -> None:
+        self._elapsed, self._timeout = 0, self._election_ticks
+
+
+class _NeverCompares(_Flawed):
+    """Takes whatever entry it has at an index for the leader's."""
+
+    def on_append_entries(self, message: AppendEntries) -> None:
+        own_term = self.log.term(message.prev_index)
+        super().on_append_entries(message if own_term is None else message._replace(prev_term=own_term))
+
+    def merge_entries(self, entries: Sequence[Entry]) -> None:
+        super().merge_entries([entry for entry in entries if entry.index > self.log.last_index])
+
+
+class _ForgetsVote(_Flawed):
+    def _next_write(self) -> Write | None:
+        vote, self.voted_for = self.voted_for, NO_NODE
+        write = super()._next_write()
+        self.voted_for = vote
+        return write
+
+
+class _NoPreVote(Raft):
+    def pre_vote(self) -> None:
+        self.campaign()
+
+    def hears_leader(self) -> bool:
+        return False
+
+
+class _Plain(_NoPreVote):
+    def check_quorum(self) -> None:
+        """Go on leading, whoever answers."""
+
+
+class _ReadsFromMemory(_Plain):
+    def may_read_under_lease(self) -> bool:
+        return True
+
+
+class _ChangesOverlap(_Plain):
+    def check_change(self, change: Change) -> None:
+        """Check the change as if the last one were committed."""
+        commit_index = self.commit_index
+        if self.may_read():  # it has committed an entry of its own term
+            self.commit_index = self.log.last_index
+        try:
+            super().check_change(change)
+        finally:
+            self.commit_index = commit_index
+
 
 CORES = {
     "raftkv": Core("raftkv's, with PreVote", make_core),
     "paper": Core("the paper's Figure 2", Figure2),
-    "plain": Core("raftkv's, without PreVote and CheckQuorum", _PLAIN),
-    "answers-at-once": _paper_but("the leader waits for nobody", _commits_at("self.log.durable_index")),
-    "waits-for-all": _paper_but("the leader waits for everyone", _commits_at("min(matches.values())")),
-    "votes-twice": _paper_but("a server votes twice in a term", _mutant("E1")),
-    "equal-timeouts": _paper_but(
-        "all timeouts are equal", edit(Figure2, "_reset_timer", "self._rng.randrange(", "min(")
-    ),
-    "never-compares": _paper_but(
-        "a follower does not compare terms",
-        edit(Figure2, "on_append_entries", "!= message.prev_term", "is None"),
-        edit(Figure2, "merge_entries", "term is not None and term != entry.term", "False"),
-        edit(Figure2, "merge_entries", "if term != entry.term", "if term is None"),
-    ),
-    "votes-for-any-log": _paper_but(
-        "a vote ignores the candidate's log", edit(Figure2, "grant_vote", " and candidate_log >= own_log", "")
-    ),
-    "counts-old-terms": _paper_but("an entry of an old term is counted", _mutant("L1")),
-    "forgets-vote": _paper_but(
-        "the vote is not saved", edit(Figure2, "_next_write", "self.voted_for", "NO_NODE")
-    ),
-    "reads-from-memory": Core("the leader reads from memory", _changed(_PLAIN, [_mutant("R1")]), "plain"),
-    "repeats-retries": Core("a retry is a new command", _PLAIN, "plain", skips_retries=False),
-    "changes-overlap": Core("two members change at once", _changed(_PLAIN, [_mutant("M1")]), "plain"),
-    "no-pre-vote": Core(
-        "a returning member disrupts", _changed(Raft, [NO_PRE_VOTE, NO_STICKINESS]), "raftkv"
-    ),
+    "plain": Core("raftkv's, without PreVote and CheckQuorum", _Plain),
+    "answers-at-once": Core("the leader waits for nobody", _AnswersAtOnce, "paper"),
+    "waits-for-all": Core("the leader waits for everyone", _WaitsForAll, "paper"),
+    "votes-twice": Core("a server votes twice in a term", _VotesTwice, "paper"),
+    "equal-timeouts": Core("all timeouts are equal", _EqualTimeouts, "paper"),
+    "never-compares": Core("a follower does not compare terms", _NeverCompares, "paper"),
+    "votes-for-any-log": Core("a vote ignores the candidate's log", _VotesForAnyLog, "paper"),
+    "counts-old-terms": Core("an entry of an old term is counted", _CountsOldTerms, "paper"),
+    "forgets-vote": Core("the vote is not saved", _ForgetsVote, "paper"),
+    "reads-from-memory": Core("the leader reads from memory", _ReadsFromMemory, "plain"),
+    "repeats-retries": Core("a retry is a new command", _Plain, "plain", skips_retries=False),
+    "changes-overlap": Core("two members change at once", _ChangesOverlap, "plain"),
+    "no-pre-vote": Core("a returning member disrupts", _NoPreVote, "raftkv"),
 }
 """The cores by the name that a chapter or a link gives them."""

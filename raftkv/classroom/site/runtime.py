@@ -66,7 +66,7 @@ def _downloaded(
     """Return the files of raftkv.zip: what the page needs of ``package``, with the bytecode.
 
     ``bytecode`` has only the modules that the page imports, or is empty if nothing was compiled. Their
-    sources are kept too, because reports and flawed cores read them.
+    sources are kept too, because reports and the hidden bugs of an exercise read them.
     """
     offered = {lesson.name for lesson in lessons}
     other_exercises = [one.name for one in EXERCISES_DIRECTORY.glob("ex*") if one.name not in offered]
