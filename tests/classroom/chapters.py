@@ -3,18 +3,15 @@
 import re
 from pathlib import Path
 
-from raftkv.classroom.site.chapter import read_chapters
+from raftkv.classroom.site.chapter import read_chapters, unknown_words
 
 CHAPTERS = read_chapters()
 
 SCREENS = [screen for chapter in CHAPTERS for screen in chapter.screens]
 
-CHALLENGES = {
-    f"{chapter.name}/{screen.address}": screen
-    for chapter in CHAPTERS
-    for screen in chapter.screens
-    if screen.kind == "challenge"
-}
+BY_ADDRESS = {f"{chapter.name}/{one.address}": one for chapter in CHAPTERS for one in chapter.screens}
+
+CHALLENGES = {address: screen for address, screen in BY_ADDRESS.items() if screen.kind == "challenge"}
 
 UNPLANNED = {
     "copies/3": "write; link n1 n2; link n1 n3; wait",
@@ -36,7 +33,9 @@ def glossary_terms():
     return terms - {"raftkv", "write", "progress", "core"}  # the chapters have these as ordinary words
 
 
-TERMS = glossary_terms() | {word for screen in SCREENS for word in screen.definitions}
+DEFINED = {word for screen in SCREENS for word in screen.definitions}
+
+TERMS = glossary_terms() | DEFINED
 
 OTHER_FORMS = {
     "applies": "appl(y|ies|ied)",
@@ -57,9 +56,11 @@ def uses(text, term):
     return re.search(rf"\b({OTHER_FORMS.get(term, re.escape(term) + 's?')})\b", text, re.I)
 
 
-def undefined_in(text, screen):
-    """Return the terms in a text that neither this screen nor an earlier one defines."""
-    known = {word for one in SCREENS[: SCREENS.index(screen) + 1] for word in one.definitions}
+def undefined_in(text, screen, *, is_note=False):
+    """Return the terms in a text that a reader has not met on the way to this screen."""
+    known = DEFINED - set(unknown_words(CHAPTERS, screen))
+    if is_note:
+        known |= {word for one in SCREENS[: SCREENS.index(screen) + 1] for word in one.definitions}
     text = re.sub(r"`[^`]*`", "", text)
     for phrase in (word for word in known if " " in word):  # "log compaction" is not "compaction"
         text = re.sub(re.escape(phrase), "", text, flags=re.I)

@@ -8,16 +8,21 @@ import pytest
 
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.lecture import LECTURES
+from raftkv.classroom.site.advice import dead_end, near_miss
 from raftkv.classroom.site.builder import with_pictures
 from raftkv.classroom.site.challenge import MAX_MOVES, Attempt, repetition
 from raftkv.classroom.site.chapter import CHAPTERS_DIRECTORY, DEFINITION, read_chapters, unknown_words
 from raftkv.classroom.site.cores import CORES
-from raftkv.classroom.site.goals import near_miss
 from raftkv.classroom.site.recording import challenge_of, record_chapters
 from raftkv.classroom.site.scene import Scene
 from raftkv.errors import ConfigError
+from raftkv.lab.checkers import Operation, check
+from raftkv.lab.checkers.history import Outcome
+from raftkv.lab.checkers.linearizability.models import CasRegister
+from raftkv.lab.checkers.verdict import Validity
 from raftkv.raft import Entry, EntryKind
 from tests.classroom.chapters import (
+    BY_ADDRESS,
     CHALLENGES,
     CHAPTERS,
     SCREENS,
@@ -28,13 +33,15 @@ from tests.examples import scaled
 
 # ---------------------------------------------------------------- words
 
+LINK = r"\(#learn/(.+?)\)"
+
 
 @pytest.mark.slow
 def test_no_term_is_used_before_the_screen_that_defines_it():
     recorded = [screen for chapter in record_chapters(CHAPTERS) for screen in chapter["screens"]]
     found = {}
     for screen, recording in zip(SCREENS, recorded, strict=True):
-        texts = [screen.title, *screen.texts, recording["flaw"]]
+        texts = [screen.title, *screen._replace(notes=()).texts, recording["flaw"]]
         runs = [recording["task"][key] for key in ("start", "solution", "repetition")] if screen.task else []
         for run in runs or ([recording] if "film" in recording else []):
             frames = run["film"]["frames"]
@@ -45,7 +52,9 @@ def test_no_term_is_used_before_the_screen_that_defines_it():
             texts += [flight["says"] for frame in frames for flight in frame["flights"]]
             texts += [offer["label"] for offer in run.get("offers", [])]
             texts += [line for frame in frames for line in frame["news"] if runs]
-        if terms := undefined_in(" ".join(" ".join(texts).split()), screen):
+        notes = " ".join(text for note in screen.notes for text in note)
+        terms = undefined_in(" ".join(" ".join(texts).split()), screen)
+        if terms := terms + undefined_in(" ".join(notes.split()), screen, is_note=True):
             found[screen.place] = terms
     assert found == {}
 
@@ -55,16 +64,40 @@ def test_a_term_that_comes_too_early_is_noticed():
     assert undefined_in(text, SCREENS[0]) == ["committed", "matchindex", "term", "voter"]
 
 
+def test_a_word_of_the_second_layer_stays_unknown_on_the_main_path():
+    assert "matchindex" in unknown_words(CHAPTERS, BY_ADDRESS["who-may-lead/1"])
+    assert "matchindex" not in unknown_words(CHAPTERS, BY_ADDRESS["repairing-logs/commit-index"])
+    assert "read index" in unknown_words(CHAPTERS, BY_ADDRESS["reads-and-retries/3"])
+
+
+def test_the_main_path_of_part_one_stays_light():
+    """Move details into a note or onto an optional screen."""
+    screens = [screen for chapter in CHAPTERS[:11] for screen in chapter.screens if not screen.is_optional]
+    words = {screen.place: len(screen.text.split()) for screen in screens}
+    assert [place for place, count in words.items() if count >= 100] == []
+    assert sum(words.values()) <= 3100
+
+
+def test_each_link_leads_to_a_screen_and_each_question_of_the_self_test_to_one_on_the_main_path():
+    links = {link for screen in SCREENS for link in re.findall(LINK, " ".join(screen.texts))}
+    assert links - BY_ADDRESS.keys() - {chapter.name for chapter in CHAPTERS} == set()
+    for screen in SCREENS:
+        if screen.test:
+            (address,) = re.findall(LINK, screen.review)
+            assert not BY_ADDRESS[address].is_optional and not BY_ADDRESS[address].task
+
+
 def test_each_word_is_defined_once():
     words = [word.lower() for screen in SCREENS for text in screen.texts for word in DEFINITION.findall(text)]
     repeated = [word for word in set(words) if words.count(word) > 1]
     assert repeated == ["committed"]  # the chapter on the commit rule completes its definition
 
 
-def test_the_page_of_rules_links_to_each_challenge_before_it_and_names_the_five_guarantees():
+def test_the_page_of_rules_links_to_the_screen_after_each_challenge_and_names_the_five_guarantees():
     page = next(screen for screen in SCREENS if screen.kind == "page")
-    earlier = {address for address, one in CHALLENGES.items() if SCREENS.index(one) < SCREENS.index(page)}
-    assert set(re.findall(r"\(#learn/(.+?)\)", page.text)) == earlier
+    linked = {SCREENS.index(BY_ADDRESS[address]) for address in re.findall(LINK, page.text)}
+    earlier = SCREENS[: SCREENS.index(page)]
+    assert linked == {position + 1 for position, screen in enumerate(earlier) if screen.task}
     guarantees = {"Election Safety", "Leader Append-Only", "Log Matching", "Leader Completeness"}
     assert set(re.findall(r"\*([\w -]+)\*", page.text)) == guarantees | {"State Machine Safety"}
 
@@ -174,10 +207,13 @@ def test_a_caption_says_what_decided_the_move(address, moves, expected):
 @pytest.mark.parametrize("address", CHALLENGES)
 def test_random_moves_never_stop_a_run_and_never_win_on_the_correct_core(address):
     for seed in range(scaled(12)):
-        random, attempt = Random(seed), Attempt(challenge(address))
+        one = challenge(address)
+        random, attempt, was_dead_end = Random(seed), Attempt(one), False
         while attempt.harm is None and len(attempt.moves) < 12:
             attempt.play(random.choice([offer.move for offer in attempt.offers() if offer.is_possible]))
             assert not attempt.scene.playground.stopped, attempt.moves
+            assert not (was_dead_end and attempt.harm), attempt.moves
+            was_dead_end = was_dead_end or dead_end(one.core, one.goal, one.allowed, attempt.scene)
         news = " ".join(line for shot in attempt.scene.shots for line in shot.frame["news"])
         news += near_miss(challenge(address).goal, attempt.scene)
         assert undefined_in(news, CHALLENGES[address]) == [], attempt.moves
@@ -218,11 +254,77 @@ def test_lost_or_stale_data_misleads_the_client_and_the_rule_spares_it(address, 
         ("copies/3", "isolate n1; wait; write", "n1 lacks x=2, but nothing is lost"),
         ("elections/3", "timeout n1; deliver all; isolate n1; timeout n2; deliver all", "different terms"),
         ("years/3", "isolate n1; remove n2; remove n3; timeout n2", "has not cost the client"),
+        ("copies/3", "write; deliver all", "Every server has x=2"),
+        ("who-may-lead/2", "isolate n1; write; timeout n2; reconnect n1; wait", "never got an OK"),
+        ("crashes/2", "timeout n1; deliver all", "This term has one leader"),
+        ("timeouts/2", "crash n2; wait", "no election begins"),
+        ("reads-and-retries/2", "isolate n1; timeout n2; read n1", "was up to date"),
+        ("reads-and-retries/5", "pay; deliver all", "counted once"),
+        ("years/5", "isolate n1; wait; reconnect n1; wait", "cut off from the majority"),
     ],
 )
 def test_a_state_that_looks_like_a_win_is_explained(address, moves, reason):
     result = Attempt(challenge(address), moves.split("; ")).result()
     assert result["harm"] is None and reason in result["nearMiss"]
+
+
+@pytest.mark.parametrize(
+    ("address", "moves", "reason"),
+    [
+        ("committing/3", "wait", "Only a server that has x=1 can still win"),
+        ("committing/3", "crash n1; deliver all", "no OK will come"),
+        ("committing/3", "drop n1->n3 1; timeout n5; deliver all; timeout n5; wait", "x=1 is gone"),
+        ("years/3", "remove n3", "at most two members"),
+    ],
+)
+def test_an_attempt_that_can_no_longer_succeed_says_so(address, moves, reason):
+    assert reason in Attempt(challenge(address), moves.split("; ")).result()["deadEnd"]
+
+
+def test_small_configurations_that_differ_are_no_dead_end():
+    attempt = Attempt(challenge("years/3"), ["isolate n1", "remove n3", "timeout n2", "remove n1"])
+    assert attempt.result()["deadEnd"] == ""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("address", CHALLENGES)
+def test_a_fresh_attempt_gets_no_advice_and_the_solution_meets_no_dead_end(address):
+    assert Attempt(challenge(address)).result()["nearMiss"] == ""
+    one, attempt = challenge(address), Attempt(challenge(address))
+    for move in CHALLENGES[address].task.solution:
+        assert dead_end(one.core, one.goal, one.allowed, attempt.scene) == ""
+        attempt.play(move)
+
+
+def test_the_checker_of_linearizability_agrees_with_the_answers_about_two_clients():
+    screen = BY_ADDRESS["reads-and-retries/two-clients"]
+    scene = Scene(screen.core, screen.start)
+    for move in (move for step in screen.steps for move in step.moves):
+        scene.require(move)
+    history = []
+    for number, request in enumerate(scene.requests):  # a frame's position is its time
+        states = [shot.moment.requests[number : number + 1] for shot in scene.shots]
+        times = [time for time, state in enumerate(states) if state]
+        returned = next((time for time in times if states[time][0].answer), None)
+        is_read = request.command == "read x"
+        call = ("read", "x") if is_read else ("write", *request.command.split("="))
+        output = request.answer.removeprefix("x=") if is_read else None
+        outcome = Outcome.OK if request.answer else Outcome.UNKNOWN
+        history.append(
+            Operation(["Ann", "Bob"].index(request.client), times[0], returned, call, output, outcome)
+        )
+
+    def possible_values(position):
+        """Return what the read at this position could have returned, if it were the last request."""
+        histories = {one: [*history[:position], history[position]._replace(output=one)] for one in "123"}
+        return {one for one, its in histories.items() if check(its, CasRegister()).validity is Validity.VALID}
+
+    _, first_read, write, second_read, _ = history
+    assert first_read.call < write.call < first_read.returned and write.outcome is Outcome.UNKNOWN
+    assert (first_read.output, second_read.output) == ("1", "2")
+    assert possible_values(-2) == {"1", "2"}
+    for choice in screen.choices:
+        assert choice.is_right == (set(re.findall(r"\d", choice.text)) == possible_values(-1))
 
 
 LED_BY_N1 = ["cluster 3 chance 1", "timeout n1", "wait", "write", "wait"]
@@ -315,6 +417,13 @@ def test_a_script_is_recognized_however_its_fence_is_spelled(tmp_path, fence):
     assert chapter_of(tmp_path, COPIES.replace("```script", fence)) == chapter_of(tmp_path, COPIES)
 
 
+def test_a_closing_fence_may_repeat_its_language(tmp_path):
+    (tmp_path / "copies.md").write_text(COPIES.replace("\n```\n", "\n```script\n"), encoding="utf-8")
+    assert [one.texts for one in read_chapters(tmp_path)[0].screens] == [
+        one.texts for one in CHAPTERS[1].screens
+    ]
+
+
 def test_a_script_can_be_shown_as_text_on_purpose(tmp_path):
     screens = chapter_of(tmp_path, COPIES.replace("```script\ncore: answers", "```text\ncore: answers"))[
         "screens"
@@ -325,12 +434,12 @@ def test_a_script_can_be_shown_as_text_on_purpose(tmp_path):
 def test_a_picture_is_copied_and_a_missing_one_is_reported(tmp_path, caplog):
     (tmp_path / "my pic.png").write_bytes(b"picture")
     (tmp_path / "grades.csv").write_bytes(b"private")
-    pictures = "![](<my pic.png>) ![](gone.png) ![](grades.csv) Raft avoids"
+    pictures = "![](<my pic.png>) ![A cluster](my pic.png) ![](gone.png) ![](grades.csv) Raft avoids"
     chapter, copies = with_pictures(chapter_of(tmp_path, COPIES.replace("Raft avoids", pictures)), tmp_path)
     ((path, data),) = copies.items()
     assert data == b"picture"
     sources = re.findall(r'src="(.*?)"', chapter["screens"][0]["text"])
-    assert sources == [f"raftkv-site/{path}", "gone.png", "grades.csv"]
+    assert sources == [f"raftkv-site/{path}", f"raftkv-site/{path}", "gone.png", "grades.csv"]
     assert "gone.png is not copied" in caplog.text
 
 
@@ -415,6 +524,9 @@ def test_html_in_a_chapter_stays_text(tmp_path):
         ("allow: write crash", "allow: write", "the solution's move `crash n1` is not among these"),
         ("\nrule: The leader", "\nhint: The leader", "a challenge needs `rule:`"),
         ("apply it too.\n```", "apply it too.", "this block is not closed"),
+        ("look inside.\n```", "look inside.", ":17: this block is not closed"),
+        ("Raft avoids that.", "```python\nRaft avoids that.", ":13: this block is not closed"),
+        ("name: finding-the-leader", "review: Chapter 1", "belongs to a screen with `test:`"),
         ("Lose a write", "x" * 200_000, "at most 200000 bytes"),
         ("Lose a write", "Löse", "save the file as UTF-8"),
     ],

@@ -10,6 +10,24 @@ SITE_PATH = "a class/raft"
 START_MILLISECONDS = 300_000
 """Timeout for a step that may have to wait until Python has started."""
 
+PHONE = {"width": 390, "height": 664}
+"""The viewport of a common phone, without the browser's own bars."""
+
+HIDDEN_PARTS = """async (selectors) => {
+    await new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)));
+    const isInView = (element) => {
+        const { left, top, width, bottom } = element.getBoundingClientRect();
+        const whole = element.closest("svg") ?? element; // the shapes of a drawing may cover each other
+        const isOnTop = (y) => whole.contains(document.elementFromPoint(left + width / 2, y));
+        return isOnTop(top + 2) && isOnTop(bottom - 2);
+    };
+    return selectors.filter((selector) => {
+        const drawn = [...document.querySelectorAll(selector)].filter((one) => one.getClientRects().length);
+        const mayBeAbsent = selector.endsWith(".slot"); // the logs can be empty
+        return drawn.length ? !drawn.every(isInView) : !mayBeAbsent;
+    });
+}"""
+
 MEASURE_SERVERS = """(ring) => {
     const box = (element) => element.getBoundingClientRect().toJSON();
     return { frame: box(ring), servers: [...ring.querySelectorAll(".member .body")].map(box) };
@@ -36,6 +54,11 @@ def assert_servers_apart(ring):
     """Check a picture once the browser has painted it."""
     ring.evaluate("() => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))")
     assert misplaced_servers(ring) == []
+
+
+def hidden_parts(page, *selectors):
+    """Return the selectors that match nothing, or something that is off the screen or covered."""
+    return page.evaluate(HIDDEN_PARTS, selectors)
 
 
 def visit(page, address):

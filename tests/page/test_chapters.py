@@ -13,6 +13,7 @@ from raftkv.classroom.site.recording import challenge_of
 from tests.classroom.chapters import CHALLENGES, CHAPTERS, UNPLANNED, undefined_in
 from tests.page.course import (
     MEASURE_SERVERS,
+    PHONE,
     START_MILLISECONDS,
     assert_servers_apart,
     click,
@@ -25,7 +26,6 @@ from tests.page.tab import PROJECTOR, assert_on_first_screen, watch_errors
 
 pytestmark = pytest.mark.e2e
 
-PHONE = {"width": 390, "height": 700}
 LECTURE_HALL = {"width": 1920, "height": 1080}
 
 WORDS_IN_THE_PICTURE = """() => [...document.querySelectorAll("#learn-cluster *, #menu[open] *")]
@@ -70,6 +70,8 @@ def test_next_leads_through_every_screen_and_each_picture_is_whole_and_uses_know
     too_early = []
     for chapter in CHAPTERS:
         for screen in chapter.screens:
+            if screen.is_optional:  # Next has skipped it
+                visit(page, f"learn/{chapter.name}/{screen.address}")
             expect(page.locator("#screen-title")).to_have_text(screen.title)
             if screen.kind == "page":
                 page.click("#learn-next")
@@ -80,7 +82,7 @@ def test_next_leads_through_every_screen_and_each_picture_is_whole_and_uses_know
             if screen.programs:  # test_programs.py checks their pictures
                 expect(page.locator("#programs")).to_be_visible()
                 assert page.evaluate("lesson.scrollHeight - lesson.clientHeight") <= 0, screen.place
-                page.locator("#dots [aria-current] + a").click()
+                page.locator("#dots [aria-current] ~ a:not(.optional)").first.click()
                 continue
             page.locator("#learn-cluster [data-member=n1]").press("Enter")
             shown = page.evaluate(WORDS_IN_THE_PICTURE)
@@ -225,17 +227,39 @@ def test_text_and_picture_grow_with_the_screen(page):
     assert all(large > 1.35 * one for one, large in zip(small, heights(), strict=True))
 
 
-def test_phone_has_caption_buttons_and_outcome_in_view_together(page):
-    page.set_viewport_size(PHONE)
-    visit(page, "learn/committing/3")
-    make_move(page, "", "Deliver all messages")
-    assert_on_first_screen(page, "#learn-caption", "#learn-cluster .stage", "#learn-moves")
-    make_move(page, "n5", "Time out: start an election")
-    make_move(page, "", "Deliver all messages")
-    assert_on_first_screen(page, "#lesson .won", "#learn-caption", "#requests", "#learn-moves", "#learn-next")
-    assert page.locator("#lesson .won").evaluate(
-        "(box) => box.getBoundingClientRect().bottom <= at('learn-bar').getBoundingClientRect().top"
-    )
+def test_the_main_path_skips_optional_screens_and_an_exercise_opens_the_notes(page):
+    visit(page, "learn/crashes/3")
+    note = page.get_by_text("A message that depends on nothing unsaved")
+    expect(note).to_be_hidden()
+    page.get_by_text("What need not wait for the disk").click()
+    expect(note).to_be_visible()
+    visit(page, "learn/crashes/99")
+    click(page, "← Back")
+    expect(page.locator("#screen-title")).to_have_text("Why just these three?")
+    page.get_by_role("link", name="A write that was cut short", exact=True).first.click()
+    expect(page.locator("#screen-title.optional")).to_have_text("A write that was cut short")
+    visit(page, "write/7")
+    expect(page.locator("#exercise-chapters a")).to_have_count(2)
+    page.locator("#exercise-chapters a").first.click()
+    expect(note).to_be_visible()
+
+
+def test_the_self_test_ends_with_a_score_of_first_answers_and_links_to_the_missed_rules(page):
+    for address, answers in {"test-1": ["Yes"], "test-2": ["Yes", "No"], "test-3": ["No", "Yes"]}.items():
+        visit(page, f"learn/committing/{address}")
+        for answer in answers:
+            page.locator(".question button", has_text=answer).click()
+    page.keyboard.press("Space")  # after a click on an answer, it plays the next step
+    expect(page.locator("#learn-caption")).to_contain_text("1/4")
+    visit(page, "learn/committing/99")
+    expect(page.locator(".score")).to_contain_text("2 of 7 right")
+    expect(page.locator(".score li", has_text="no answer")).to_have_count(4)
+    page.locator(".score").get_by_role("link", name="Log Matching").click()
+    expect(page.locator("#screen-title")).to_have_text("Why one comparison is enough")
+    visit(page, "learn/committing/99")
+    click(page, "Take it again")
+    expect(page.locator("#screen-title")).to_contain_text("Self-test 1")
+    expect(page.locator("#learn-next")).to_be_disabled()
 
 
 def test_reload_keeps_moves_hints_and_answers(page):

@@ -17,6 +17,7 @@
 ``selftest``    verifies the answers of a self-test, and plays each one out
 ``challenge``   the moves that a reader may make, and the comparison with the correct core
 ``goals``       the checks that judge a challenge
+``advice``      why an attempt has not reached its goal, or no longer can
 ``programs/``   the screens on which the reader schedules programs that use etcd
 ``page/``       the HTML, style and scripts; the cluster view comes from ``raftkv.viewer``
 ==============  ============================================================================

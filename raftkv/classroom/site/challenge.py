@@ -4,9 +4,10 @@ from collections.abc import Iterator, Sequence
 from itertools import combinations
 from typing import Any, NamedTuple
 
+from raftkv.classroom.site.advice import dead_end, near_miss
 from raftkv.classroom.site.client import PAYMENT, Place, misled, relief
 from raftkv.classroom.site.cores import CORES
-from raftkv.classroom.site.goals import GOALS, near_miss
+from raftkv.classroom.site.goals import GOALS
 from raftkv.classroom.site.moment import Moment, caption
 from raftkv.classroom.site.playground import messages_in_flight
 from raftkv.classroom.site.scene import Scene, Shot
@@ -68,6 +69,7 @@ class Attempt:
 
     def __init__(self, challenge: Challenge, moves: Sequence[str] = (), *, is_correct: bool = False) -> None:
         """Prepare the challenge's cluster, and make the moves. ``is_correct`` uses the correct core."""
+        self._core = challenge.core
         self._allowed = challenge.allowed
         self._goal = challenge.goal
         if is_correct:
@@ -117,7 +119,8 @@ class Attempt:
             "moves": self.moves,
             "ends": self.ends,
             "harm": _mark(self.harm) if self.harm else None,
-            "nearMiss": "" if self.harm else near_miss(self._goal, self.scene),
+            "nearMiss": "" if self.harm or not self.moves else near_miss(self._goal, self.scene),
+            "deadEnd": "" if self.harm else dead_end(self._core, self._goal, self._allowed, self.scene),
             "offers": [offer._asdict() for offer in self.offers()],
         }
 

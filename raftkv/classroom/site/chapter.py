@@ -34,6 +34,7 @@ CLUSTER_KEYS = (
     "wrong",
     "step",
     "test",
+    "review",
     *CHALLENGE_KEYS,
 )
 SCREEN_KEYS = (*CLUSTER_KEYS, *PROGRAM_KEYS, "name", "layout", "optional", "rule", "exercises")
@@ -48,6 +49,7 @@ ARROW = "=>"
 DEFINITION = re.compile(r"\*\*([^*]+)\*\*")
 _FIELD = re.compile(r"([a-z][a-z ]*):\s*(.*)")
 _NOTE = re.compile(r"###\s+note:\s*(.+)", re.IGNORECASE)
+_PICTURE_WITH_SPACE = re.compile(r"""(?<!`)(!\[[^]]*\])\(([^<>()" ][^<>()"]* [^<>()"]*\.\w+)\)""")
 _FENCE = re.compile(r"(`{3,}|~{3,})\s*([^`]*)")
 
 
@@ -104,7 +106,7 @@ class Screen(NamedTuple):
 
     ``kind`` is "steps", "challenge", "page" or "programs". ``address`` is the screen's part of a link: its
     ``name``, or else its number among the screens without a name. ``exercises`` are those that link back to
-    it. The main path skips a screen that ``is_optional``.
+    it. The main path skips a screen that ``is_optional``. ``review`` is for a reader who fails its ``test``.
     """
 
     place: str
@@ -122,6 +124,7 @@ class Screen(NamedTuple):
     exercises: Sequence[int] = ()
     programs: Programs | None = None
     test: str = ""
+    review: str = ""
     notes: Sequence[Note] = ()
     is_optional: bool = False
 
@@ -135,7 +138,7 @@ class Screen(NamedTuple):
             texts += [self.task.goal, *self.task.hints, self.task.won, self.task.saved]
         if self.programs is not None:
             texts.append(self.programs.must)
-        return [*texts, self.rule, *(text for note in self.notes for text in note)]
+        return [*texts, self.rule, self.review, *(text for note in self.notes for text in note)]
 
     @property
     def definitions(self) -> dict[str, str]:
@@ -275,12 +278,16 @@ def read_chapters(directory: Path = CHAPTERS_DIRECTORY) -> list[Chapter]:
 
 
 def unknown_words(chapters: Sequence[Chapter], screen: Screen) -> list[str]:
-    """Return the words that only screens after this one define."""
+    """Return the defined words that this screen's reader has not met yet.
+
+    A reader of the main path has seen no note and no optional screen.
+    """
     screens = [one for chapter in chapters for one in chapter.screens]
-    following = screens.index(screen) + 1
-    known = {word for one in screens[:following] for word in one.definitions}
-    defined_later = {word for one in screens[following:] for word in one.definitions}
-    return sorted(defined_later - known)
+    seen = screens[: screens.index(screen) + 1]
+    if not screen.is_optional:
+        seen = [one._replace(notes=()) for one in seen if not one.is_optional]
+    known = {word for one in seen for word in one.definitions}
+    return sorted({word for one in screens for word in one.definitions} - known)
 
 
 def _order(file: Path) -> tuple[float, str]:
@@ -365,7 +372,8 @@ def _sections(file: Path) -> list[_Section]:
         elif (note := _NOTE.fullmatch(line)) and len(sections) > 1:
             sections[-1].begin_note(note[1])
         else:
-            sections[-1].add_text(line)
+            # Markdown needs angle brackets around an address that has a space.
+            sections[-1].add_text(_PICTURE_WITH_SPACE.sub(r"\1(<\2>)", line))
     return sections
 
 
@@ -375,13 +383,19 @@ def _read_block(
     """Read a fenced block up to its end, and add it to the section's script or text."""
     marks, language = fence[1], fence[2].lower()
     closing_marks = marks[:3] if language == "script" else marks  # only text can contain a shorter fence
+    not_closed = ConfigError(f"{start}: this block is not closed; end it with a line that has only {marks}")
     block = []
     for place, line in lines:
         if line.startswith(closing_marks):
             break
+        if language == "script" and re.match(r"##+\s", line):
+            raise not_closed
         block.append((place, line))
     else:
-        raise ConfigError(f"{start}: this block is not closed; end it with a line that has only {marks}")
+        raise not_closed
+    next_language = line.lstrip(marks[0]).strip().lower()
+    if next_language.startswith(("script", "python", "text")) and not language.startswith(next_language):
+        raise not_closed  # this fence opens the next block
     if language == "script":
         for place, text in block:
             section.add_script_line(place, text)
@@ -443,6 +457,8 @@ def _screen(section: _Section, previous: Screen | None) -> Screen:
     question = section["question"].value
     for field in section.all("test"):
         field.require([field.value], TESTS)
+    if section.all("review") and not section.all("test"):
+        raise ConfigError(f"{section['review'].place}: `review:` belongs to a screen with `test:`")
     if section.all("question", "right", "wrong", "test") and not (question and section.all("right")):
         raise ConfigError(f"{section.place}: a question needs both `question:` and `right:`")
     steps = []
@@ -455,7 +471,8 @@ def _screen(section: _Section, previous: Screen | None) -> Screen:
         fields = [Text(section[key].place, section[key].value) for key in PROGRAM_KEYS]
         programs = read_programs(fields, task.allowed if task else None, section.blocks)
         return screen._replace(kind="programs", programs=programs)
-    return screen._replace(kind="challenge" if task else "steps", test=section["test"].value)
+    kind = "challenge" if task else "steps"
+    return screen._replace(kind=kind, test=section["test"].value, review=section["review"].value)
 
 
 def _task(section: _Section, start: list[str]) -> Task:

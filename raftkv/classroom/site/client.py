@@ -114,6 +114,6 @@ def client_frame(moment: Moment) -> dict[str, object]:
             state, text = "abandoned", request.refusal or "no answer"
         else:
             state, text = "waiting", "waiting"
-        rows.append({"command": request.command, "state": state, "text": text})
+        rows.append({"client": request.client, "command": request.command, "state": state, "text": text})
     verdict = {"text": complaints[min(complaints)].sentence, "isHarm": True} if complaints else None
     return {"requests": rows, "verdict": verdict}

@@ -12,7 +12,6 @@ from raftkv.classroom.site.client import Harm, Place
 from raftkv.classroom.site.moment import Moment
 from raftkv.classroom.site.scene import Scene, Shot
 from raftkv.lab.invariants.rules import RULES
-from raftkv.lab.rafttest.describe import name
 from raftkv.raft import Role
 from raftkv.raft.quorum import majority
 
@@ -93,25 +92,3 @@ OWN_GOALS: dict[str, Goal] = {
 }
 
 GOALS: dict[str, Goal] = OWN_GOALS | {rule.name: partial(_violated, rule.name) for rule in RULES}
-
-
-def near_miss(goal: str, scene: Scene) -> str:
-    """Return why a state that looks like a win is none, or ""."""
-    moment = scene.moment
-    if scene.playground.stopped:
-        return "The damage has made a server stop. Undo a move."
-    if goal == "one_leader_a_term" and len(moment.leaders) > 1:
-        return "These leaders have different terms. The older one gives up as soon as it hears of the newer."
-    if not goal.startswith("answered_write"):
-        return ""
-    if next(client.lost_writes(moment), None):
-        return "A new leader lacks a write that got an OK. Now let it put something else in its place."
-    if _violated("committed_is_the_same", scene):
-        return "The servers disagree, but that has not cost the client a write for which it has an OK."
-    for write, server, harm in client.missing_writes(moment):
-        if server.role is Role.LEADER:
-            return (
-                f"{name(harm.place.node)} lacks {write.command}, but nothing is lost. It has been replaced, "
-                f"and does not know that yet. {name(write.server)} took over later, and stored the write."
-            )
-    return ""

@@ -21,6 +21,7 @@ from raftkv.raft.messages import (
     RequestVoteReply,
     TimeoutNow,
 )
+from raftkv.raft.quorum import majority
 
 READ = "read x"
 """The command of every read."""
@@ -70,6 +71,8 @@ class Request(NamedTuple):
     answered_at: int = 0
     answer_term: int = 0
     refusal: str = ""
+    client: str = ""
+    """The name of its client, on a screen that has several."""
     is_abandoned: bool = False
     """Whether its server crashed, refused it or stopped leading, so that the client may retry."""
     is_pending: bool = False
@@ -102,6 +105,15 @@ class Moment(NamedTuple):
     def payments(self) -> int:
         """The number of payments that the client has asked for. A retry is not another one."""
         return len({request.command for request in self.requests if request.is_payment})
+
+    def is_safe(self, entry: Entry) -> bool:
+        """Return whether a majority has an entry, and every other log is less up-to-date than that entry.
+
+        Then only a server that has the entry can win an election, and no such leader's repairs change that.
+        """
+        others = [server for server in self.servers.values() if not server.has(entry.index, entry.term)]
+        is_on_majority = len(self.servers) - len(others) >= majority(list(self.servers))
+        return is_on_majority and all(server.last < (entry.term, entry.index) for server in others)
 
 
 _VOTE = re.compile(r"n(\d) (votes|does not vote|would vote|would not vote) for n(\d)(?: in term (\d+))?")

@@ -88,6 +88,7 @@ def _record_screen(screen: Screen, unknown: list[str]) -> dict[str, Any]:
         if screen.kind == "page":
             return recorded
         if screen.test:
+            recorded |= {"isTest": True, "review": inline(screen.review)}
             return recorded | _record_test(screen, unknown, recorded["choices"])
         if screen.task is None:
             return recorded | _record_steps(screen, unknown)

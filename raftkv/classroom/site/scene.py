@@ -5,6 +5,7 @@ A move is a command of the playground, or one of these:
 ========================  ===============================================================================
 write [n1] [y=7]          the client finds the leader and writes, or tries n1; by default the next value of x
 read n1                   the client reads x at n1
+client Ann                the following requests are those of a client with this name
 pay, retry                the client adds 5 to x; it repeats its last request
 deliver all               deliver messages, and their replies, until none is left
 wait                      let time pass until the cluster has settled
@@ -31,7 +32,7 @@ from raftkv.lab.rafttest.script import member
 from raftkv.raft import NO_NODE
 
 MOVE = re.compile(
-    r"""write(\ n[1-9])?(\ \w{1,8}=\w{0,6})? | pay | retry | deliver\ all | wait
+    r"""write(\ n[1-9])?(\ \w{1,8}=\w{0,6})? | pay | retry | deliver\ all | wait | client\ \w{1,8}
     | (read|isolate|reconnect|remove)\ n[1-9] | (link|transfer)\ n[1-9]\ n[1-9]
     | mark(\ n[1-9]){1,9}\ [1-9][0-9]?(-[1-9][0-9]?)?""",
     re.VERBOSE,
@@ -78,6 +79,7 @@ class Scene:
         self.group = self.playground.group
         self.requests: list[Request] = []
         self.shots: list[Shot] = []
+        self._client = ""
         self._contact = NO_NODE
         """The server that the client tries first."""
         self._call: dict[str, str] | None = None
@@ -116,6 +118,9 @@ class Scene:
                 self._ask(command, member(words[0]) if words else NO_NODE)
             case ["read", server_name]:
                 self._ask(READ, member(server_name))
+            case ["client", client]:
+                self._client = client
+                self._add_client_shot()
             case ["pay"]:
                 self._ask(f"x+{PAYMENT}#{self.moment.payments + 1}")
             case ["retry"] if self.requests:
@@ -159,7 +164,7 @@ class Scene:
         """Begin a request at a server, or else at the leader. Without a leader, it waits for one."""
         # A read is stale if it misses a write that was answered before it began.
         answered_writes = [one.position for one in self.requests if one.answer and one.command != READ]
-        self.requests.append(Request(command, fresh_from=max(answered_writes, default=0)))
+        self.requests.append(Request(command, max(answered_writes, default=0), client=self._client))
         number = len(self.requests) - 1
         if server != NO_NODE:
             self._send(number, server)

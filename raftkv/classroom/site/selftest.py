@@ -15,7 +15,6 @@ from raftkv.classroom.site.scene import Scene
 from raftkv.errors import ConfigError
 from raftkv.lab.rafttest.describe import name
 from raftkv.raft import Entry, Role
-from raftkv.raft.quorum import majority
 
 LOG_INVARIANTS = ("log_matching", "log_is_ordered")
 """The invariants that depend only on the logs, so that logs which violate one can never occur."""
@@ -162,7 +161,7 @@ def _safe_up_to(screen: Screen, start: Start) -> list[Run]:
     """
     moment = start().scene.moment
     log = moment.servers[1].log
-    safe = next((entry for entry in reversed(log) if _is_safe(entry, moment)), None)
+    safe = next((entry for entry in reversed(log) if moment.is_safe(entry)), None)
     if safe is None:
         raise ConfigError("n1's log has no safe entry")
     at_risk = next((entry for entry in log if entry.index > safe.index), None)
@@ -180,16 +179,6 @@ def _safe_up_to(screen: Screen, start: Start) -> list[Run]:
             raise ConfigError(f"one election does not decide whether index {entry.index} is safe")
         runs.append(run)
     return runs
-
-
-def _is_safe(entry: Entry, moment: Moment) -> bool:
-    """Return whether a majority has an entry, and every other log is less up-to-date than that entry.
-
-    Then only a server that has the entry can win an election, and no such leader's repairs can change that.
-    """
-    others = [server for server in moment.servers.values() if not server.has(entry.index, entry.term)]
-    is_on_majority = len(moment.servers) - len(others) >= majority(list(moment.servers))
-    return is_on_majority and all(server.last < (entry.term, entry.index) for server in others)
 
 
 def _replace(entry: Entry, run: Run) -> bool:

@@ -279,8 +279,9 @@ export class Challenge {
     const successor = buttons.find((one) => one.textContent.startsWith(focusedLabel));
     if (this.#phase === "won") at("learn-next").focus({ preventScroll: true });
     else successor?.focus({ preventScroll: true });
-    // On a narrow screen the picture is below the text, and the outcome is below the picture.
-    if (this.#attempt.moves.length > 0) at("learn-cluster").scrollIntoView({ block: "start" });
+    // On a narrow screen the picture is below the text. Only the reason for a near miss comes between them.
+    const top = at("learn-activity").querySelector(".miss") ?? at("learn-cluster");
+    if (this.#attempt.moves.length > 0) top.scrollIntoView();
   }
 
   #toolbar() {
@@ -349,14 +350,17 @@ export class Challenge {
   }
 
   #nearMiss() {
-    const { nearMiss } = this.#attempt;
-    return nearMiss ? [make("p", "box miss", make("strong", "", "Not yet. "), nearMiss)] : [];
+    const { nearMiss, deadEnd } = this.#attempt;
+    const miss = (title, text) => [make("p", "box miss", make("strong", "", `${title} `), text)];
+    if (deadEnd) return miss("The goal is out of reach now.", `${deadEnd} Undo, or start over.`);
+    return nearMiss ? miss("Not yet.", nearMiss) : [];
   }
 
   // Some moves put the goal out of reach, and the picture does not show that.
   #wayOut() {
     const needed = this.#task.solution.moves.length;
-    if (this.#attempt.harm || this.#attempt.moves.length <= needed) return [];
+    const { harm, deadEnd, moves } = this.#attempt;
+    if (harm || deadEnd || moves.length <= needed) return [];
     const text = `Stuck? You can undo moves, or start over. From the start, ${needed} moves are enough.`;
     return [make("p", "prompt", text)];
   }

@@ -10,7 +10,7 @@
 import { Challenge } from "./challenge.js";
 import { Film } from "./film.js";
 import { noteDone, notePlace, progress } from "./progress.js";
-import { Steps } from "./steps.js";
+import { Steps, firstChoice, forgetAnswer } from "./steps.js";
 import { button, isShortcut, link, markup, notify, showMenu } from "./widgets.js";
 
 // A screen that has only text, and can be printed.
@@ -109,11 +109,34 @@ export function learnView(course) {
 
   const rulesOf = ({ screens }) => screens.map((screen) => screen.rule).filter(Boolean);
 
+  // Return the result of the chapter's self-test, if it has one. Only the first answer to a question counts.
+  function score() {
+    const tests = chapter.screens.filter((screen) => screen.isTest);
+    if (tests.length === 0) return [];
+    const missed = tests.filter((screen) => !firstChoice(screen)?.isRight);
+    const items = missed.map((screen) => {
+      const advice = screen.review && ` (see ${screen.review})`;
+      return make(
+        "li",
+        "",
+        linkTo(screen),
+        markup("span", "", firstChoice(screen) ? advice : " (no answer)"),
+      );
+    });
+    const again = () => {
+      tests.forEach(forgetAnswer);
+      go(chapter, chapter.screens.indexOf(tests[0]) + 1);
+    };
+    const result = make("strong", "", `Self-test: ${tests.length - missed.length} of ${tests.length} right.`);
+    return [make("div", "box score", result, make("ul", "", ...items), button("Take it again", again))];
+  }
+
   function summary() {
     const rules = rulesOf(chapter).map((rule) => markup("p", "box rule", rule));
     const recap = neighbour(1) ? [] : chapters.flatMap(rulesOf).map((rule) => markup("span", "", rule));
     const own = exercises.filter((exercise) => chapter.exercises.includes(exercise.number));
     return [
+      ...score(),
       ...rules,
       make(
         "p",
@@ -141,7 +164,9 @@ export function learnView(course) {
     );
     const skipped = chapter.screens.slice(number, onPath(1) - 1).map(linkTo);
     const items = [...folded, ...skipped];
-    at("learn-notes").replaceChildren(...(items.length ? [make("h3", "", "If you want more"), ...items] : []));
+    at("learn-notes").replaceChildren(
+      ...(items.length ? [make("h3", "", "If you want more"), ...items] : []),
+    );
   }
 
   function writeWords() {
@@ -272,6 +297,7 @@ export function learnView(course) {
     const Activity = ACTIVITIES[screen.kind] ?? Loading;
     if (Activity === Loading) programsLoading ??= loadPrograms();
     at("learn-view").dataset.kind = Activity === Loading ? "page" : screen.kind;
+    at("learn-view").classList.toggle("self-test", Boolean(screen.isTest));
     at("chapter-title").textContent =
       `Chapter ${chapters.indexOf(chapter) + 1} of ${chapters.length}: ${chapter.title}`;
     at("screen-title").textContent = screen.title;
@@ -288,7 +314,7 @@ export function learnView(course) {
     writeNext();
     arrivesBackwards = false;
     at("lesson").scrollTop = 0;
-    window.scrollTo(0, 0);
+    document.querySelector("main").scrollIntoView(); // a phone has no room for the site's header
   }
 
   at("learn-next").addEventListener("click", next);

@@ -114,8 +114,8 @@ export class Picture {
     const SIGNS = { answered: "\u2713", waiting: "\u2026", abandoned: "?", misled: "\u2717" };
     const items = requests
       .slice(-3)
-      .map(({ command, state, text }) =>
-        make("li", state, make("code", "", command), ` ${SIGNS[state]} ${text}`),
+      .map(({ client, command, state, text }) =>
+        make("li", state, client && `${client}: `, make("code", "", command), ` ${SIGNS[state]} ${text}`),
       );
     bubble.className = `requests${verdict ? ` ${verdict.isHarm ? "is-misled" : "is-spared"}` : ""}`;
     bubble.replaceChildren(...(verdict ? [make("li", "verdict", verdict.text)] : items));

@@ -3,6 +3,16 @@
 import { noteWork, workOn } from "./progress.js";
 import { button, markup } from "./widgets.js";
 
+const versionOf = (screen) => screen.choices.map((choice) => choice.text);
+
+// Return the choice that the reader made first, if any. Releases before 0.6.0 saved only the last one.
+export function firstChoice(screen) {
+  const { first, answer } = workOn(screen, versionOf(screen));
+  return screen.choices[first ?? answer];
+}
+
+export const forgetAnswer = (screen) => noteWork(screen, versionOf(screen), {});
+
 export class Steps {
   #screen;
   #film;
@@ -21,10 +31,6 @@ export class Steps {
     return this.#chosen?.run ?? this.#screen;
   }
 
-  get #version() {
-    return this.#screen.choices.map((choice) => choice.text);
-  }
-
   get #needsAnswer() {
     return this.#screen.choices.length > 0 && !this.#chosen && this.#count === 0;
   }
@@ -40,7 +46,7 @@ export class Steps {
   }
 
   begin(isAtEnd) {
-    this.#chosen = this.#screen.choices[workOn(this.#screen, this.#version).answer];
+    this.#chosen = this.#screen.choices[workOn(this.#screen, versionOf(this.#screen)).answer];
     this.#film.markOf = (position) => this.#run.steps.find((step) => step.end === position)?.mark;
     this.#load(isAtEnd);
     this.#writeQuestion();
@@ -63,7 +69,7 @@ export class Steps {
     this.#count++;
     this.#writeCaption();
     this.#film.playTo(step.end);
-    at("learn-cluster").scrollIntoView({ block: "nearest" }); // on a narrow screen it is below the text
+    at("learn-cluster").scrollIntoView(); // on a narrow screen it is below the text
     return true;
   }
 
@@ -92,6 +98,7 @@ export class Steps {
 
   #writeCaption() {
     const { steps } = this.#run;
+    at("learn-cluster").dataset.mood = this.#count > 0 ? "watching" : "";
     if (this.#count > 0) {
       const counter = make("span", "counter", `${this.#count}/${steps.length}`);
       at("learn-caption").replaceChildren(counter, markup("span", "", steps[this.#count - 1].caption));
@@ -107,13 +114,14 @@ export class Steps {
   #writeQuestion() {
     const { question, choices } = this.#screen;
     if (choices.length === 0) return;
-    const reply = make("p", "reply");
-    reply.setAttribute("role", "status");
+    const reply = Object.assign(make("p", "reply"), { role: "status", tabIndex: -1 });
     const buttons = choices.map((choice, answer) =>
       button(markup("span", "", choice.text), () => {
         this.#isRevealed = false;
-        noteWork(this.#screen, this.#version, { answer });
+        const first = choices.indexOf(firstChoice(this.#screen) ?? choice);
+        noteWork(this.#screen, versionOf(this.#screen), { answer, first });
         this.#choose(choice);
+        reply.focus({ preventScroll: true }); // on the button, Space would only choose it again
       }),
     );
     at("learn-activity").replaceChildren(

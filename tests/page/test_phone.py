@@ -1,0 +1,75 @@
+"""On a phone, the next thing to do is in view on every screen of the course, without scrolling."""
+
+import re
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.classroom.chapters import CHAPTERS
+from tests.page.course import PHONE, assert_servers_apart, click, hidden_parts, make_move, visit
+
+pytestmark = pytest.mark.e2e
+
+
+@pytest.fixture
+def page(course_page):
+    course_page.evaluate("localStorage.clear()")
+    course_page.set_viewport_size(PHONE)
+    return course_page
+
+
+def stages(page, screen):
+    """Take a screen as a reader does. At each stage, yield its name and the parts that must be in view."""
+    picture = [] if screen.programs else ["#learn-cluster .member .body", "#learn-cluster .slot"]
+    if screen.task:
+        server = [] if screen.programs else ["#learn-cluster [data-member=n1] .body"]
+        yield "start", ["#screen-title", "#lesson .goal", "#learn-moves button", *server]
+        while not page.locator("#lesson .won").count():
+            page.keyboard.press("PageDown")
+        yield "won", ["#lesson .won strong", "#learn-caption", *server]
+        while page.inner_text("#learn-next") != "Next →":
+            page.keyboard.press("PageDown")
+        yield "repeated", ["#lesson .saved strong", "#learn-caption"]
+        return
+    question = [".question p", ".question button"] if screen.choices else []
+    yield "start", ["#screen-title", *question, *(["#learn-cluster .slot"] if screen.test else [])]
+    if screen.choices:
+        wrong = next(number for number, choice in enumerate(screen.choices) if not choice.is_right)
+        page.locator(".question button").nth(wrong).click()
+        yield "answered", [".question .reply"]
+    while re.search("happens|step", page.inner_text("#learn-next")):
+        page.keyboard.press("PageDown")
+        yield "step", ["#learn-caption", *picture]
+
+
+def open_screen(page, chapter, screen):
+    visit(page, f"learn/{chapter.name}/{screen.address}")
+    expect(page.locator("#learn-view")).to_have_attribute("data-kind", screen.kind)
+
+
+def test_the_next_thing_to_do_is_in_view_on_every_screen(page):
+    hidden = []
+    for chapter in CHAPTERS:
+        for screen in chapter.screens:
+            open_screen(page, chapter, screen)
+            for stage, parts in stages(page, screen):
+                hidden += [(screen.place, stage, part) for part in hidden_parts(page, *parts, "#learn-next")]
+            if screen.kind in ("steps", "challenge"):
+                assert_servers_apart(page.locator("#learn-cluster .members"))
+            assert page.evaluate("document.documentElement.scrollWidth") <= PHONE["width"], screen.place
+    assert hidden == []
+
+
+def test_a_readers_own_moves_keep_the_picture_the_buttons_and_the_advice_in_view(page):
+    controls = ["#learn-caption", "#learn-cluster .member .body", "#learn-moves button"]
+    visit(page, "learn/committing/3")
+    make_move(page, "", "Let time pass")
+    expect(page.locator("#lesson .miss")).to_contain_text("The goal is out of reach now.")
+    assert hidden_parts(page, "#lesson .miss", *controls) == []
+    click(page, "Undo")
+    make_move(page, "", "Deliver all messages")
+    assert hidden_parts(page, *controls, "#learn-cluster .slot") == []
+    make_move(page, "n5", "Time out: start an election")
+    make_move(page, "", "Deliver all messages")
+    expect(page.locator("#lesson .won")).to_be_visible()
+    assert hidden_parts(page, "#learn-caption", "#requests", "#lesson .won", "#lesson .rule") == []
