@@ -95,12 +95,13 @@ def test_next_leads_through_every_screen_and_each_picture_is_whole_and_uses_know
             assert_on_first_screen(page, "#learn-next", "#client")
             assert page.evaluate("lesson.scrollHeight - lesson.clientHeight") <= 0, screen.place
             page.click("#learn-next")
+        if chapter.screens[-1].address == "end":
+            continue
         expect(page.locator("#screen-title")).to_have_text("What you found out")
         expect(page.locator("#lesson a[href^='#write/']")).to_have_count(len(chapter.exercises))
         page.keyboard.press("ArrowRight")
     assert too_early == []
-    expect(page.locator("#write-view")).to_be_visible()
-    visit(page, "")
+    expect(page.locator("#front-view")).to_be_visible()
     expect(page.locator("#path .done")).to_have_count(len(CHAPTERS))
     assert_servers_apart(page.locator("#front-cluster .members"))
 

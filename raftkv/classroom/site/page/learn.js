@@ -91,6 +91,10 @@ export function learnView(course) {
   const address = (to, position) => `#learn/${placeOf(to, position)}`;
   const neighbour = (offset) => chapters[chapters.indexOf(chapter) + offset];
   const isSummary = () => number > chapter.screens.length;
+  // A page with the name "end", as the last screen, takes the place of the summary.
+  const isEnd = ({ kind, address: name }) => kind === "page" && name === "end";
+  const lastPosition = ({ screens }) => screens.length + (isEnd(screens.at(-1)) ? 0 : 1);
+  const isLast = () => number === lastPosition(chapter);
 
   const linkTo = (screen) => link(`#learn/${screen.id}`, screen.title);
 
@@ -187,8 +191,9 @@ export function learnView(course) {
   }
 
   function writeDots() {
+    const screens = [...chapter.screens, { title: "Summary" }].slice(0, lastPosition(chapter));
     at("dots").replaceChildren(
-      ...[...chapter.screens, { title: "Summary" }].map(({ title, isOptional }, position) => {
+      ...screens.map(({ title, isOptional }, position) => {
         const dot = Object.assign(link(address(chapter, position + 1)), {
           title,
           className: isOptional ? "optional" : "",
@@ -204,8 +209,9 @@ export function learnView(course) {
   // Called whenever the activity has changed.
   function writeNext() {
     const { label, isPrimary = true, isDisabled = false } = activity.next;
-    const onward = neighbour(1) ? "Next chapter" : "To the exercises";
-    at("learn-next").textContent = `${isSummary() ? onward : label} \u2192`;
+    const afterPath = isSummary() ? "To the exercises" : "All chapters";
+    const onward = neighbour(1) ? "Next chapter" : afterPath;
+    at("learn-next").textContent = `${isLast() ? onward : label} \u2192`;
     at("learn-next").className = isPrimary ? "primary" : "";
     at("learn-next").disabled = isDisabled;
   }
@@ -219,9 +225,9 @@ export function learnView(course) {
   }
 
   function leave() {
-    if (!isSummary()) go(chapter, onPath(1));
+    if (!isLast()) go(chapter, onPath(1));
     else if (neighbour(1)) go(neighbour(1), 1);
-    else location.hash = "#write";
+    else location.hash = isSummary() ? "#write" : "";
   }
 
   function next() {
@@ -238,15 +244,13 @@ export function learnView(course) {
     const previous = neighbour(-1);
     arrivesBackwards = number > 1;
     if (number > 1) go(chapter, onPath(-1));
-    else if (previous) go(previous, previous.screens.length + 1);
+    else if (previous) go(previous, lastPosition(previous));
     else location.hash = "";
   }
 
   function positionOf(screenAddress) {
     const found = chapter.screens.findIndex((screen) => screen.address === screenAddress) + 1;
-    return (
-      found || (Number.parseInt(screenAddress, 10) >= lastNumber(chapter) ? chapter.screens.length + 1 : 1)
-    );
+    return found || (Number.parseInt(screenAddress, 10) >= lastNumber(chapter) ? lastPosition(chapter) : 1);
   }
 
   // Return the summary as a screen. It keeps the chapter's last picture of a correct cluster or program.
@@ -291,7 +295,7 @@ export function learnView(course) {
     number = positionOf(screenAddress);
     history.replaceState(null, "", address(chapter, number));
     if (!progress().place) notePlace(placeOf(chapter, number));
-    if (isSummary()) noteDone(chapter);
+    if (isLast()) noteDone(chapter);
 
     const screen = chapter.screens[number - 1] ?? summaryScreen();
     const Activity = ACTIVITIES[screen.kind] ?? Loading;
