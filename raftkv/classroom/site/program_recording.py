@@ -11,7 +11,7 @@ from raftkv.classroom.site.chapter import Move, Screen, Task
 from raftkv.classroom.site.programs.attempts import Run, attempt, repeat
 from raftkv.classroom.site.programs.screen import Programs
 from raftkv.classroom.site.programs.search import search
-from raftkv.classroom.site.programs.world import CheckFailed, Setup, World, guarded
+from raftkv.classroom.site.programs.world import CheckFailed, Setup, World
 from raftkv.errors import ConfigError
 
 LOADED_LATER = ("task", "film", "steps", "question", "choices")
@@ -38,25 +38,28 @@ def record_programs(screen: Screen, inline: Callable[[str], str]) -> dict[str, A
     """
     assert screen.programs is not None, f"{screen.title} has no programs"
     try:
-        with guarded():
-            if screen.task is None:
-                return _record_steps(screen, screen.programs, inline)
-            return {"task": _record_task(screen, screen.task, screen.programs, inline)}
+        if screen.task is None:
+            return _record_steps(screen, screen.programs, inline)
+        return {"task": _record_task(screen, screen.task, screen.programs, inline)}
     except _Placed:  # it already names its file and line
         raise
     except CheckFailed as error:
-        raise ConfigError(f"{screen.programs.blocks['check'].place}: {error}") from error
+        raise ConfigError(f"{screen.programs.blocks['check'].place_of(error.line)}: {error}") from error
     except ConfigError as error:
         raise ConfigError(f"{screen.place}: in the screen {screen.title!r}, {error}") from error
 
 
-def _refuse_failure(world: World, programs: Programs) -> None:
-    """Raise an error with the chapter's line if a program has ended with an exception."""
+def _refuse_failure(world: World, programs: Programs, moves: Sequence[str] = ()) -> None:
+    """Raise an error with the chapter's line if a program has ended with an exception after these moves."""
     process = world.failed
-    if process is not None and process.failure is not None:
-        # The suspects are the programs that run the code which the reader may change.
-        block = programs.blocks["program" if process.name in world.suspects else "others"]
-        raise _Placed(f"{block.place_of(process.failure.line)}: {process.name} stops: {process.failure.text}")
+    if process is None or process.failure is None:
+        return
+    role = "program" if world.setup.source == programs.setup.source else "repaired"
+    block = programs.blocks[role if process.name in world.editable else "others"]
+    line = process.failure.line  # 0 if the call that starts the program has failed
+    after = f" after the moves `{'; '.join(moves)}`" if moves else ""
+    place = block.place_of(line) if line else programs.place
+    raise _Placed(f"{place}: {process.name} stops{after}: {process.failure.text}")
 
 
 def _play(run: Run, moves: Sequence[str], programs: Programs) -> list[dict[str, Any]]:
@@ -109,6 +112,8 @@ def _record_task(
         raise ConfigError("a solution has only moves that a reader can make; replace `run NAME` by its steps")
     if not solution["harm"]:
         raise ConfigError("the solution does not reach the goal")
+    with closing(Run(programs.setup._replace(source=programs.repaired))) as run:
+        _play(run, screen.start, programs)  # so that an error in the repair's start names its line
     repetition = repeat(challenge, task.solution)
     if repetition["harm"]:
         raise ConfigError(f"the solution also breaks the repaired program: {repetition['harm']}")
@@ -136,10 +141,9 @@ def _check_by_search(programs: Programs) -> None:
     repaired = programs.setup._replace(source=programs.repaired)
     if (moves := _failing_moves(json.dumps(repaired))) is not None:
         with closing(Run(repaired, moves)) as run:
-            failure = run.world.failed.failure if run.world.failed else None
-            harm = f"line {failure.line}: {failure.text}" if failure else run.world.harm
+            _refuse_failure(run.world, programs, moves)
         place = programs.blocks["repaired"].place
-        raise _Placed(f"{place}: the moves `{'; '.join(moves)}` break the repaired program: {harm}")
+        raise _Placed(f"{place}: the moves `{'; '.join(moves)}` break the repaired program: {run.world.harm}")
 
 
 def split_off(chapters: list[dict[str, Any]]) -> dict[str, Any]:

@@ -2,16 +2,18 @@
 
 import ast
 import re
+import time
 from contextlib import closing
+from itertools import count
 from pathlib import Path
 from random import Random
 
 import pytest
 
 from raftkv.classroom.site.program_recording import challenge_of
-from raftkv.classroom.site.programs import attempts, search
+from raftkv.classroom.site.programs import search
 from raftkv.classroom.site.programs.attempts import Run, judge
-from raftkv.classroom.site.programs.world import FAULTS, World, guarded
+from raftkv.classroom.site.programs.world import FAULTS, World
 from tests.classroom.programs import CHALLENGES
 from tests.examples import scaled
 from tests.testing.examples import examples
@@ -21,12 +23,6 @@ REPAIRS = re.findall(
     Path(__file__).with_name("repairs.txt").read_text("utf-8"),
     re.M,
 )
-
-
-@pytest.fixture(autouse=True)
-def no_time_limit(monkeypatch):
-    """A verdict in a test must not depend on the machine's speed."""
-    monkeypatch.setattr(attempts, "MAX_SEARCH_SECONDS", float("inf"))
 
 
 def verdict_on(address, source):
@@ -78,7 +74,7 @@ def test_a_program_that_does_nothing_is_broken(address, body):
         ("return '\0'", "invalid", 0, "null bytes"),
         ("pass\n" + "#" * 30_000, "invalid", 0, "at most 20000 characters"),
         ("while True: pass", "invalid", 2, "Ann stops in line 2: it runs for ever without an `await`."),
-        ("import socket", "invalid", 2, "this page cannot import socket; it has raftkv.client, asyncio,"),
+        ("import socket", "invalid", 2, "this page cannot import socket; it has raftkv.client, and"),
         ("import time; time.sleep(1)", "invalid", 2, "this page has no time.sleep"),
         ("await asyncio.gather()", "invalid", 2, "of asyncio it has sleep, timeout,"),
         ("client.election('e')", "invalid", 2, "no elections"),
@@ -88,7 +84,24 @@ def test_a_program_that_does_nothing_is_broken(address, body):
         ("raise SystemExit", "error", 2, "SystemExit"),
         ("return await book(client, name)", "error", 2, "RecursionError"),
         ("while True: await client.get('seat')", "broken", 0, "Ann never ends."),
-        ("client.put('seat', name)", "broken", 0, "A call of put() lacks its `await`."),
+        ("import requests", "invalid", 2, "this page cannot import requests"),
+        ("from asyncio.tasks import gather", "invalid", 2, "this page cannot import asyncio.tasks"),
+        ("[x for x in iter(int, 1) if x]", "invalid", 2, "runs for ever"),
+        ("pass\n    def f(n): return n and f(n - 1) + f(n - 1)\n    f(99)", "invalid", 3, "for ever"),
+        (
+            "while True:\n        with suppress(BaseException):\n            while True: pass",
+            "invalid",
+            2,
+            "for ever",
+        ),
+        ("pass\n    client.put('seat', name)", "invalid", 3, "line 3: the call of put() lacks its `await`."),
+        ("while True:\n        asyncio.sleep(1)", "invalid", 3, "sleep() lacks its `await`"),
+        ("seat = client.get('seat')\n    return seat is None", "invalid", 2, "get() lacks its `await`"),
+        ("return client.get('seat').value", "invalid", 2, "get() lacks its `await`"),
+        ("seat: object = client.get('seat')", "invalid", 2, "get() lacks its `await`"),
+        ("if client.get('seat'): pass", "invalid", 2, "get() lacks its `await`"),
+        ("own = client.lease(9)\n    await client.put('k', lease=own)", "invalid", 2, "lease() lacks its"),
+        ("with suppress(Exception):\n        anext(client.watch('k'))", "invalid", 3, "anext() lacks its"),
     ],
     ids=lambda value: str(value)[:24],
 )
@@ -96,6 +109,31 @@ def test_a_mistake_in_the_code_gets_a_message_with_its_line(body, verdict, line,
     found = verdict_on("etcd/2", f"async def book(client, name):\n    {body}")
     assert (found["verdict"], found["line"]) == (verdict, line)
     assert text in found["text"]
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "call = client.get('k')\n    await client.get('k')\n    await call",
+        "calls = [client.get('k'), client.get('k')]\n    for call in calls: await call",
+        "call = client.get('k')\n    await asyncio.wait_for(call, timeout=1)",
+        "await (client.get('k') if name else client.delete('k'))",
+        "def read(): return client.get('k')\n    await read()",
+        "lease = client.lease(10)\n    async with lease: pass",
+    ],
+)
+def test_a_call_that_is_awaited_later_lacks_no_await(body):
+    assert verdict_on("etcd/2", f"async def book(client, name):\n    {body}")["verdict"] == "broken"
+
+
+def test_a_program_that_computes_much_gets_fewer_schedules_and_the_same_ones_at_any_speed(monkeypatch):
+    monkeypatch.setattr(search, "MAX_STEPS", 500)
+    repaired = CHALLENGES["etcd/4"].programs.repaired
+    busy = repaired.replace("    while True:", "    for _ in range(5000): pass\n    while True:")
+    plain, first = (verdict_on("etcd/4", source)["text"] for source in (repaired, busy))
+    assert "tried 5 schedules" in first and "tried 5 schedules" not in plain
+    monkeypatch.setattr(time, "perf_counter", count(step=60).__next__)
+    assert verdict_on("etcd/4", busy)["text"] == first
 
 
 @pytest.mark.parametrize("source", ["", "def book(client, name): pass", "async def other(client): pass"])
@@ -111,7 +149,7 @@ def test_a_crash_ends_a_program_that_catches_everything_and_none_of_its_calls_ar
         except BaseException:
             pass"""
     setup = CHALLENGES["leases/2"].programs.setup._replace(source=source)
-    with guarded(), closing(Run(setup, ["crash Web"])) as run:
+    with closing(Run(setup, ["crash Web"])) as run:
         assert run.world.etcd.changes == []
         assert run.world.is_at_rest
 
@@ -134,7 +172,7 @@ def test_a_verdict_says_that_it_has_tried_no_stale_reads(option, is_stale):
 def random_run(setup, seed):
     """Make random moves with any number of faults, and then ``run``. Return the world and its moves."""
     random, moves = Random(seed), []
-    with guarded(), World(setup) as world:
+    with World(setup) as world:
         while len(moves) < 30 and not world.harm and not world.failed:
             possible = [move for move, is_possible in world.moves().items() if is_possible and move != "run"]
             if not possible:
@@ -174,5 +212,4 @@ def test_the_recipe_for_a_registry_is_the_repaired_program_and_survives_lost_ans
     setup = programs.setup._replace(
         source=programs.repaired, allowed=(*programs.setup.allowed, "lose", "delay")
     )
-    with guarded():
-        assert search.search(setup).moves is None
+    assert search.search(setup).moves is None

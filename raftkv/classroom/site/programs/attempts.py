@@ -14,17 +14,17 @@ from difflib import SequenceMatcher
 from typing import Any
 
 from raftkv.classroom.site.programs.frames import frame_of
-from raftkv.classroom.site.programs.process import PROGRAM_FILE, failure_of
-from raftkv.classroom.site.programs.search import MAX_FAULTS, MAX_MOVES, MAX_SLEEPS, Outcome, search
-from raftkv.classroom.site.programs.world import (
-    IDLE_SECONDS,
-    MAX_ROUND_STEPS,
-    Setup,
-    World,
-    compiled,
-    function_of,
-    guarded,
+from raftkv.classroom.site.programs.process import failure_of
+from raftkv.classroom.site.programs.search import (
+    MAX_FAULTS,
+    MAX_MOVES,
+    MAX_SLEEPS,
+    Outcome,
+    is_out_of_reach,
+    search,
 )
+from raftkv.classroom.site.programs.source import PROGRAM_FILE, compiled
+from raftkv.classroom.site.programs.world import IDLE_SECONDS, MAX_ROUND_STEPS, Setup, World, function_of
 from raftkv.errors import ConfigError
 
 MAX_ATTEMPT_MOVES = 60
@@ -36,8 +36,8 @@ MAX_RUN_FRAMES = 24
 MAX_SOURCE_CHARACTERS = 20_000
 """A longer program is refused."""
 
-MAX_SEARCH_SECONDS = 15
-"""A search for a reader stops after this long, even if it has moves left."""
+DEAD_END = "No moves from here do any harm."
+AT_REST = "The programs have nothing left to do, and nothing is wrong."
 
 NO_STALE_READS = " A `serializable` read can return old data in a cluster. The search has not tried that."
 
@@ -61,12 +61,13 @@ LABELS = {
 
 
 class Run:
-    """A world, and the frames of its moves after ``start``. Use it inside ``guarded``, and close it."""
+    """A world, and the frames of its moves after ``start``. Close it at the end."""
 
     def __init__(self, setup: Setup, start: Sequence[str] = ()) -> None:
         """Start the programs, and make the moves ``start``, which set the scene for the reader's."""
         self.frames: list[dict[str, Any]] = []
         self.moves: list[str] = []
+        self.world_moves: list[str] = []  # with those of the start, and `run NAME` as its steps
         self.ends = [0]  # the position of the last frame of the start, and of each move
         self._is_cut_short = False  # whether the last move had too many frames to draw
         self.world = World(setup, self._add_frame)
@@ -102,8 +103,10 @@ class Run:
             process = world.processes[move.removeprefix("run ")]
             for _ in range(MAX_ROUND_STEPS):
                 if process.is_ready:
-                    world.play(f"step {process.name}")
+                    self.world_moves.append(f"step {process.name}")
+                    world.play(self.world_moves[-1])
         else:
+            self.world_moves.append(move)
             world.play(move)
         if self._is_cut_short:
             self.frames.append(frame_of(world, "", self.frames[-1]) | {"caption": "And so on."})
@@ -156,16 +159,22 @@ def attempt(challenge: dict[str, Any], moves: Sequence[str]) -> dict[str, Any]:
     """Make a reader's moves in a challenge, which has a ``setup``, a ``start`` and the ``repaired`` code."""
     if len(moves) > MAX_ATTEMPT_MOVES:
         raise ConfigError(f"an attempt has at most {MAX_ATTEMPT_MOVES} moves; undo some, or start over")
-    with guarded(), closing(Run(Setup(**challenge["setup"]), challenge["start"])) as run:
+    with closing(Run(Setup(**challenge["setup"]), challenge["start"])) as run:
         for move in moves:
             run.play(move)
-        return run.result()
+        result = run.result()
+    is_open = bool(moves) and not result["harm"]
+    is_dead_end = is_open and is_out_of_reach(run.world.setup, run.world_moves)
+    return result | {
+        "deadEnd": DEAD_END if is_dead_end else "",
+        "nearMiss": AT_REST if is_open and result["isOver"] else "",
+    }
 
 
 def repeat(challenge: dict[str, Any], moves: Sequence[str]) -> dict[str, Any]:
     """Make the same moves on the repaired program, as far as they are possible, and let it run to its end."""
     wrong = Setup(**challenge["setup"])
-    with guarded(), closing(Run(wrong._replace(source=challenge["repaired"]), challenge["start"])) as run:
+    with closing(Run(wrong._replace(source=challenge["repaired"]), challenge["start"])) as run:
         for move in moves:
             if run.is_possible(move):
                 run.play(move)
@@ -198,44 +207,33 @@ def judge(challenge: dict[str, Any], source: str) -> dict[str, Any]:
     The result's ``verdict`` is "invalid", "error", "broken" or "holds". It has a ``text``, the ``line`` to
     blame or 0, and the failing ``run`` or None.
     """
-    setup = Setup(**challenge["setup"])._replace(source=source)
+    setup = Setup(**challenge["setup"])._replace(source=source, needs_awaits=True)
     if problem := _problem_in(setup):
         text, line = problem
         return _verdict("invalid", text, line)
-    with warnings.catch_warnings(record=True) as caught, guarded():
-        warnings.simplefilter("always")
-        outcome = search(setup, MAX_SEARCH_SECONDS)
-        if outcome.moves is None:
-            text = extent_of(outcome, setup) + (NO_STALE_READS if _allows_stale_reads(source) else "")
-            return _verdict("holds", text)
-        with closing(Run(setup)) as run:
-            for move in outcome.moves:
-                if run.is_possible(move):  # always, unless the program depends on such things as id()
-                    run.play(move)
-            result, failed = run.result(), run.world.failed
-    advice = _missing_await(caught)
+    outcome = search(setup)
+    if outcome.moves is None:
+        text = extent_of(outcome, setup) + (NO_STALE_READS if _allows_stale_reads(source) else "")
+        return _verdict("holds", text)
+    with closing(Run(setup)) as run:
+        for move in outcome.moves:
+            if run.is_possible(move):  # always, unless the program depends on such things as id()
+                run.play(move)
+        result, failed = run.result(), run.world.failed
     if failed is not None and failed.failure is not None:
-        line = failed.failure.line if failed.name in run.world.suspects else 0
+        line = failed.failure.line if failed.name in run.world.editable else 0
         where = f" in line {line}" if line else ""
-        text = f"{failed.name} stops{where}: {failed.failure.text.rstrip('.')}.{advice}"
+        text = f"{failed.name} stops{where}: {failed.failure.text.rstrip('.')}."
         if failed.failure.is_fatal:
             return _verdict("invalid", text, line)
         return _verdict("error", text, line, run=result)
     if not result["harm"]:
         return _verdict("invalid", "It behaves differently on the same answers, so it cannot be judged.")
-    return _verdict("broken", result["harm"] + advice, run=result)
+    return _verdict("broken", result["harm"], run=result)
 
 
 def _verdict(verdict: str, text: str, line: int = 0, run: dict[str, Any] | None = None) -> dict[str, Any]:
     return {"verdict": verdict, "text": text, "line": line, "run": run}
-
-
-def _missing_await(caught: Sequence[warnings.WarningMessage]) -> str:
-    """Return a sentence to append if Python has warned of a call without ``await``, or else ""."""
-    for warning in caught:
-        if found := re.fullmatch(r"coroutine '(?:.*\.)?(\w+)' was never awaited", str(warning.message)):
-            return f" A call of {found[1]}() lacks its `await`."
-    return ""
 
 
 def _problem_in(setup: Setup) -> tuple[str, int] | None:
@@ -245,14 +243,14 @@ def _problem_in(setup: Setup) -> tuple[str, int] | None:
     try:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
-            compiled(setup.source, PROGRAM_FILE)
+            compiled(setup.source, PROGRAM_FILE, needs_awaits=True)
             body = ast.parse(setup.source).body
     except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
         failure = failure_of(error)
         where = f"line {failure.line}" if failure.line else "it"
         return f"Python cannot read {where}: {failure.text}.", failure.line
     defined = {node.name for node in body if isinstance(node, ast.AsyncFunctionDef)}
-    for name in setup.suspects():
+    for name in setup.editable():
         if (function := function_of(setup.programs[name])) not in defined:
             return f"The program needs `async def {function}`, since {name} runs `{setup.programs[name]}`.", 0
     return None

@@ -18,7 +18,8 @@ if "aiohttp" not in sys.modules and find_spec("aiohttp") is None:
     sys.modules["aiohttp"] = ModuleType("aiohttp")
 
 from raftkv.classroom.site.programs.etcd import Stream
-from raftkv.classroom.site.programs.process import AN_EVENT, Process, Unsupported, Wait
+from raftkv.classroom.site.programs.process import AN_EVENT, Process, TimedOut, Wait
+from raftkv.classroom.site.programs.source import Unsupported
 from raftkv.client.arguments import LeaseRef, duration, ttl_seconds
 from raftkv.client.client import Client
 from raftkv.client.errors import Compacted, LeaseNotFound, LockTimeout, OutcomeUnknown, Refused
@@ -40,10 +41,25 @@ def _as_sent(request: Any) -> Any:
     return request
 
 
+class ClientProcess(Process):
+    """A process with the watches, leases and delayed requests of its client."""
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self.watches: list[Subscription] = []
+        self.leases: list[Lease] = []
+        self.delayed: list[tuple[int, Any]] = []  # each request, after a hash that stands for it
+
+    def kill(self) -> None:
+        for watch in self.watches[:]:
+            watch.close()
+        super().kill()
+
+
 class Connection:
     """Takes the place of the client's ``Http``, and of its source of leases."""
 
-    def __init__(self, process: Process) -> None:
+    def __init__(self, process: ClientProcess) -> None:
         self._process = process
 
     async def call(self, path: str, request: Any, reply: type, *, repeatable: bool) -> Any:
@@ -85,7 +101,7 @@ class Connection:
 class Lost:
     """The event ``lost`` of a lease."""
 
-    def __init__(self, process: Process, lease: "Lease") -> None:
+    def __init__(self, process: ClientProcess, lease: "Lease") -> None:
         self._process = process
         self._lease = lease
 
@@ -104,7 +120,7 @@ class Lost:
 class Lease(LeaseRef):
     """A lease with the methods of ``raftkv.client.Lease``. ``key`` is the key of the lock that it holds."""
 
-    def __init__(self, process: Process, lease_id: int, ttl: int, *, is_renewed: bool) -> None:
+    def __init__(self, process: ClientProcess, lease_id: int, ttl: int, *, is_renewed: bool) -> None:
         self.id = lease_id
         self.ttl = ttl
         self.key = b""  # the key of its lock, if it has one
@@ -171,7 +187,7 @@ class Lease(LeaseRef):
 class Subscription:
     """The client's end of a watch. One step of the scheduler delivers one event."""
 
-    def __init__(self, process: Process, position: Position) -> None:
+    def __init__(self, process: ClientProcess, position: Position) -> None:
         self._process = process
         self._position = position  # how far the watch has come, for a reconnection
         self._stream: Stream | None = None  # the store's end of the watch, while connected
@@ -289,7 +305,9 @@ class Watch:
 class Acquisition:
     """A lock with the methods of ``Client.lock``'s result: a queue of keys, of which the oldest holds it."""
 
-    def __init__(self, process: Process, name: Text, ttl: int, timeout: float | None, *, tries: bool) -> None:
+    def __init__(
+        self, process: ClientProcess, name: Text, ttl: int, timeout: float | None, *, tries: bool
+    ) -> None:
         """With ``tries``, ``acquire`` returns None for a lock that is taken, instead of raising."""
         self._process = process
         self._prefix = as_bytes("name", name) + b"/"
@@ -342,6 +360,9 @@ class Acquisition:
         except TimeoutError:
             await lease.release()
             raise LockTimeout(f"not acquired within {self._timeout:g} s") from None
+        except TimedOut:
+            await lease.release()
+            raise
         if lease.is_lost:
             await lease.release()
 
@@ -358,7 +379,7 @@ class Acquisition:
 class ScheduledClient(Client):
     """The ``client`` of one program."""
 
-    def __init__(self, process: Process) -> None:
+    def __init__(self, process: ClientProcess) -> None:
         self._process = process
         self._http = self._leases = Connection(process)  # type: ignore[assignment]
 

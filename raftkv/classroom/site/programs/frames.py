@@ -3,12 +3,12 @@
 import math
 from collections.abc import Iterator, Sequence
 from itertools import groupby
+from logging import Logger
 from types import FunctionType, ModuleType, SimpleNamespace
 from typing import Any
 
-from raftkv.classroom.site.programs.client import Lease, ScheduledClient, Watch
+from raftkv.classroom.site.programs.client import ClientProcess, Lease, ScheduledClient, Watch
 from raftkv.classroom.site.programs.etcd import Etcd
-from raftkv.classroom.site.programs.process import Process
 from raftkv.classroom.site.programs.world import World, plain
 from raftkv.client.lock import Held
 from raftkv.client.position import Event
@@ -31,9 +31,12 @@ MAX_CHARACTERS = 90
 MAX_ITEMS = 12
 """Keys, revisions and leases in a picture. Beyond this, the oldest are left out."""
 
+MAX_OUTPUT_LINES = 3
+"""The last lines of a program's output that the picture shows, and the first of a move in its caption."""
+
 NOT_SHOWN = (
     *(ScheduledClient, Watch, Txn, Compare, RequestOp),
-    *(FunctionType, ModuleType, SimpleNamespace, type),
+    *(FunctionType, ModuleType, SimpleNamespace, Logger, type),
 )
 """The types of the variables that the picture leaves out."""
 
@@ -69,7 +72,7 @@ def frame_of(world: World, move: str, earlier: dict[str, Any] | None) -> dict[st
     """Return the picture of a world after a move. ``earlier`` is the picture before it."""
     etcd = world.etcd
     programs = [_program(world, process) for process in world.processes.values()]
-    sentences = list(_caption(world, move))
+    sentences = [*_caption(world, move), *_output(world)]
     if earlier:
         for program, before in zip(programs, earlier["programs"], strict=True):
             if program["state"] in ("ended", "failed") and before["state"] != program["state"]:
@@ -117,7 +120,7 @@ def _lease(world: World, lease_id: int) -> dict[str, Any]:
     }
 
 
-def _program(world: World, process: Process) -> dict[str, Any]:
+def _program(world: World, process: ClientProcess) -> dict[str, Any]:
     """Return a program's part of the picture: the line at which it stands, its state and its variables."""
     frames = process.frames()
     variables = {name: value for frame in frames for name, value in frame.f_locals.items()}
@@ -127,22 +130,23 @@ def _program(world: World, process: Process) -> dict[str, Any]:
     line = frames[-1].f_lineno if frames else 0
     return {
         "name": process.name,
-        "listing": "program" if process.name in world.suspects else "others",
+        "listing": "program" if process.name in world.editable else "others",
         "line": process.failure.line if process.failure else line,
         "state": state,
         "status": status,
         "variables": [
             [name, shown(value)] for name, value in variables.items() if _is_worth_showing(value, process)
         ][:MAX_ITEMS],
+        "output": [shown(line) for line in process.output[-MAX_OUTPUT_LINES:]],
     }
 
 
-def _is_worth_showing(value: object, process: Process) -> bool:
+def _is_worth_showing(value: object, process: ClientProcess) -> bool:
     is_own_name = isinstance(value, str) and value == process.name
     return not is_own_name and not isinstance(value, NOT_SHOWN)
 
 
-def _status(process: Process) -> tuple[str, str]:
+def _status(process: ClientProcess) -> tuple[str, str]:
     """Return a program's state in one word, and in words that follow its name."""
     if process.failure:
         return "failed", f"stops with an error: {process.failure.text}"
@@ -227,7 +231,7 @@ def _caption(world: World, move: str) -> Iterator[str]:
         yield f"etcd discards the history before revision {world.etcd.store.compact_revision}."
     elif kind in SENTENCES:
         yield SENTENCES[kind].format(name)
-    for what, who, *details in world.news:
+    for what, who, *details in (item for item in world.news if item[0] != "output"):
         if what == "served":
             yield f"{who}{_served(world.etcd, *details)}."
         elif what == "event":
@@ -245,6 +249,15 @@ def _caption(world: World, move: str) -> Iterator[str]:
         for process in world.processes.values():
             if any(lease.is_kept_alive for lease in process.leases):
                 yield f"{process.name} renews its lease in the background."
+
+
+def _output(world: World) -> Iterator[str]:
+    """Yield a sentence about each line that the move has printed or logged."""
+    lines = [details for what, *details in world.news if what == "output"]
+    for name, verb, text in lines[:MAX_OUTPUT_LINES]:
+        yield f"{name} {verb} \u201c{shown(text)}\u201d."
+    if len(lines) > MAX_OUTPUT_LINES:
+        yield f"The output has {_count(len(lines) - MAX_OUTPUT_LINES, 'more line')}."
 
 
 def _effects(etcd: Etcd, before: int, after: int) -> str:

@@ -5,28 +5,35 @@ scheduler, and random numbers from a generator with a seed for each start of eac
 """
 
 import builtins
+import datetime
+import logging
 import math
-from collections.abc import Awaitable, Callable
+import os
+import sys
+from base64 import urlsafe_b64encode
+from collections.abc import Awaitable
 from contextlib import suppress
-from functools import cache, cached_property
+from functools import cached_property
 from random import Random
 from types import SimpleNamespace
 from typing import Any
 from uuid import UUID
 
-from raftkv.classroom.site.programs.client import ScheduledClient
-from raftkv.classroom.site.programs.process import Killed, Process, Unsupported, Wait, always, never
+from raftkv.classroom.site.programs.client import ClientProcess, ScheduledClient
+from raftkv.classroom.site.programs.process import Killed, Process, TimedOut, Wait, always, never
+from raftkv.classroom.site.programs.source import Unsupported
 from raftkv.client import compare, errors, ops
 from raftkv.client.arguments import duration
 from raftkv.errors import RaftKvError
 
-PURE_MODULES = (
-    *("__future__", "base64", "bisect", "collections", "contextlib", "copy", "dataclasses", "enum"),
-    *("functools", "hashlib", "heapq", "itertools", "json", "math", "operator", "re", "string", "typing"),
-)
-"""The modules that a program gets as they are, besides raftkv's."""
+SCHEDULED_MODULES = ("asyncio", "datetime", "logging", "os", "random", "secrets", "time", "uuid")
+"""The modules of which each process gets a version of its own: the attributes of ``Library``."""
 
-SCHEDULED_MODULES = ("asyncio", "random", "time", "uuid")
+REFUSED_MODULES = (
+    *("_thread", "asyncio", "concurrent", "http", "multiprocessing", "queue", "sched", "select"),
+    *("selectors", "signal", "socket", "ssl", "subprocess", "threading"),
+)
+"""The standard modules that would wait, or start something, without the scheduler."""
 
 NAMES = {
     "compare": compare,
@@ -81,21 +88,40 @@ class _Timeout:
     async def __aenter__(self) -> None:
         self._process.timeouts.append(self._process.etcd.now + self._seconds)
 
-    async def __aexit__(self, *_: object) -> None:
+    async def __aexit__(self, _kind: object, error: object, _trace: object) -> None:
         self._process.timeouts.pop()
+        if isinstance(error, TimedOut) and error.depth == len(self._process.timeouts):
+            raise TimeoutError
+
+
+class _Output(logging.Handler):
+    """Passes what a program prints or logs on to the picture."""
+
+    def __init__(self, process: Process) -> None:
+        super().__init__()
+        self._process = process
+
+    def emit(self, record: logging.LogRecord) -> None:
+        error = f" ({record.exc_info[1]!r})" if record.exc_info else ""
+        _write(self._process, "logs", f"{record.levelname}: {record.getMessage()}{error}")
+
+
+def _write(process: Process, verb: str, text: str) -> None:
+    process.output.append(text)
+    process.tell("output", verb, text)
 
 
 class Library:
     """The modules of one process."""
 
-    def __init__(self, process: Process) -> None:
+    def __init__(self, process: ClientProcess) -> None:
         self._process = process
 
     def names(self) -> dict[str, Any]:
         """Return the global names with which the program starts."""
         return NAMES | {
-            "__name__": "program",
-            "__builtins__": _builtins() | {"__import__": self._import},
+            "__name__": "builtins",  # dataclasses look this module up, so it must exist
+            "__builtins__": vars(builtins) | {"__import__": self._import, "print": self._print},
             "client": ScheduledClient(self._process),
             "asyncio": self.asyncio,
             "uuid4": self._uuid4,
@@ -106,11 +132,14 @@ class Library:
         fromlist = arguments[2] if len(arguments) > 2 else None
         if fromlist == []:  # no import statement passes a list; Python itself does, as when it has to warn
             return builtins.__import__(name, *arguments, **options)
-        if name in SCHEDULED_MODULES:
-            return getattr(self, name)
-        if name.partition(".")[0] not in (*PURE_MODULES, "raftkv"):
-            known = ", ".join(sorted({*PURE_MODULES, *SCHEDULED_MODULES} - {"__future__"}))
-            raise Unsupported(f"this page cannot import {name}; it has raftkv.client, {known}")
+        package = name.partition(".")[0]
+        if (bound := name if fromlist else package) in SCHEDULED_MODULES:  # `import os.path` binds os
+            return getattr(self, bound)
+        if package in REFUSED_MODULES or package not in (*sys.stdlib_module_names, "raftkv"):
+            raise Unsupported(
+                f"this page cannot import {name}; it has raftkv.client, and the standard modules that need "
+                "no network, thread or process"
+            )
         return builtins.__import__(name, *arguments, **options)
 
     @cached_property
@@ -129,17 +158,63 @@ class Library:
     @cached_property
     def random(self) -> Random:
         """A generator with the functions of the module ``random``."""
+        self._process.note(self._process.generation)  # from here on, it differs from its earlier starts
         return Random(f"{self._process.name} {self._process.generation}")
 
     @property
     def time(self) -> _Module:
         """The scheduler's clock."""
-        return _Module(__name__="time", time=self._now, monotonic=self._now)
+        in_seconds = dict.fromkeys(("time", "monotonic", "perf_counter"), self._now)
+        in_nanoseconds = {f"{name}_ns": lambda: int(self._now() * 1e9) for name in in_seconds}
+        return _Module(__name__="time", **in_seconds, **in_nanoseconds)
+
+    @cached_property
+    def datetime(self) -> _Module:
+        """The real module, with the scheduler's clock."""
+        now = classmethod(lambda cls, tz=None: cls.fromtimestamp(self._now(), tz))
+        scheduled = type("datetime", (datetime.datetime,), {"now": now})
+        return _Module(**vars(datetime) | {"datetime": scheduled})
+
+    @cached_property
+    def logging(self) -> _Module:
+        """The real module, with loggers of its own. They show every level, unless the program sets one."""
+        root = logging.RootLogger(logging.DEBUG)
+        root.manager = logging.Manager(root)
+        root.addHandler(_Output(self._process))
+        functions = ("debug", "info", "warning", "error", "exception", "critical", "log")
+        own = {name: getattr(root, name) for name in functions} | {
+            "root": root,
+            "getLogger": lambda name=None: root.manager.getLogger(name) if name else root,
+            "basicConfig": lambda level=logging.DEBUG, **_: root.setLevel(level),
+        }
+        return _Module(**vars(logging) | own)
+
+    @property
+    def os(self) -> _Module:
+        """The real module, with random bytes from ``random``."""
+        return _Module(**vars(os) | {"urandom": self.random.randbytes})
+
+    @property
+    def secrets(self) -> _Module:
+        """Tokens from ``random``."""
+        random = self.random
+        return _Module(
+            __name__="secrets",
+            choice=random.choice,
+            randbelow=random.randrange,
+            randbits=random.getrandbits,
+            token_bytes=lambda nbytes=32: random.randbytes(nbytes),
+            token_hex=lambda nbytes=32: random.randbytes(nbytes).hex(),
+            token_urlsafe=lambda nbytes=32: urlsafe_b64encode(random.randbytes(nbytes)).decode().rstrip("="),
+        )
 
     @property
     def uuid(self) -> _Module:
         """Random ids."""
         return _Module(__name__="uuid", uuid4=self._uuid4, UUID=UUID)
+
+    def _print(self, *values: object, sep: str | None = None, **_: object) -> None:
+        _write(self._process, "prints", (" " if sep is None else sep).join(map(str, values)))
 
     def _now(self) -> float:
         self._process.note(self._process.etcd.now)
@@ -150,21 +225,11 @@ class Library:
 
     async def _sleep(self, delay: float, result: object = None) -> object:
         """``asyncio.sleep``: a wait that only its own timeout ends, unless the delay is 0."""
-        etcd = self._process.etcd
         seconds = duration("delay", max(delay, 0))
-        until = etcd.now + seconds
-        try:
-            await Wait(never if seconds else always, "time to pass", until)
-        except TimeoutError:
-            if etcd.now < until:  # an enclosing timeout has ended
-                raise
+        with suppress(TimeoutError):
+            await Wait(never if seconds else always, "time to pass", self._process.etcd.now + seconds)
         return result
 
     async def _wait_for(self, work: Awaitable[Any], timeout: float | None) -> Any:  # noqa: ASYNC109
         async with _Timeout(self._process, timeout):
             return await work
-
-
-@cache
-def _builtins() -> dict[str, Callable[..., Any]]:
-    return vars(builtins) | {"print": lambda *_, **__: None}

@@ -3,34 +3,32 @@
 import math
 import traceback
 from collections.abc import Callable, Coroutine, Generator
+from contextlib import suppress
 from types import FrameType
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
-from raftkv.classroom.answer import Endless, described
+from raftkv.classroom.answer import described
 from raftkv.classroom.site.programs.etcd import Etcd
-
-if TYPE_CHECKING:
-    from raftkv.classroom.site.programs.client import Lease, Subscription
-
-PROGRAM_FILE, OTHERS_FILE = "<program>", "<others>"
-"""The file names of the code that a reader may change, and of the other programs on the screen."""
-
-ENDLESS = "it runs for ever without an `await`"
+from raftkv.classroom.site.programs.source import (
+    CHECK_FILE,
+    OTHERS_FILE,
+    PROGRAM_FILE,
+    Interpreter,
+    Unsupported,
+)
 
 AN_EVENT = "an event"
 
-MAX_KILLS = 8
-"""Times that a program may catch the exception that ends it. After that it is kept, and never run again."""
-
-_immortal: list[object] = []
-
-
-class Unsupported(BaseException):
-    """A program uses something that the scheduler does not have. ``except Exception`` does not hide it."""
-
 
 class Killed(BaseException):
-    """Ends a program that has crashed, or whose run is over."""
+    """Ends a program that has crashed, or whose run is over. Programs know it as ``CancelledError``."""
+
+
+class TimedOut(Killed):
+    """Unwinds a program to the end of an ``asyncio.timeout`` block, which is inside ``depth`` others."""
+
+    def __init__(self, depth: int) -> None:
+        self.depth = depth
 
 
 def always() -> bool:
@@ -62,11 +60,6 @@ class Wait:
         is_write: bool = False,
         intent: str = "",
     ) -> None:
-        """Wait until ``is_ready()``, or until the time ``until``, which raises a TimeoutError.
-
-        The page shows the ``reason`` for the wait, and the ``intent`` of the next call. ``is_write`` means
-        that a client never repeats that call.
-        """
         self.is_ready = is_ready
         self.reason = reason
         self.until = until
@@ -92,17 +85,17 @@ class Failure(NamedTuple):
 
 
 def failure_of(error: BaseException) -> Failure:
-    """Describe an exception, with the innermost line of a program in its traceback."""
+    """Describe an exception, with the innermost line of the screen's code in its traceback."""
     if isinstance(error, SyntaxError):
         return Failure(error.msg, error.lineno or 0, is_fatal=True)
     lines = [
         line
         for frame, line in traceback.walk_tb(error.__traceback__)
-        if frame.f_code.co_filename in (PROGRAM_FILE, OTHERS_FILE)
+        if frame.f_code.co_filename in (PROGRAM_FILE, OTHERS_FILE, CHECK_FILE)
     ]
     line = lines[-1] if lines else 0
-    if isinstance(error, Endless | Unsupported):
-        return Failure(ENDLESS if isinstance(error, Endless) else str(error), line, is_fatal=True)
+    if isinstance(error, Unsupported):
+        return Failure(str(error), line, is_fatal=True)
     text = described(error).removeprefix("raftkv.client.errors.")
     return Failure(text[:200], line, is_fatal=False)
 
@@ -114,7 +107,14 @@ class Process:
     each thing that it has done, if ``frames`` is to describe them.
     """
 
-    def __init__(self, name: str, etcd: Etcd, generation: int, news: list[tuple[Any, ...]] | None) -> None:
+    def __init__(
+        self,
+        name: str,
+        etcd: Etcd,
+        interpreter: Interpreter,
+        generation: int,
+        news: list[tuple[Any, ...]] | None,
+    ) -> None:
         self.name = name
         self.etcd = etcd
         self.generation = generation  # the number of its earlier starts
@@ -122,11 +122,10 @@ class Process:
         self.is_cut = self.is_paused = self.has_crashed = self.has_ended = False
         self.result: object = None
         self.failure: Failure | None = None
-        self.watches: list[Subscription] = []
-        self.leases: list[Lease] = []
-        self.delayed: list[tuple[int, Any]] = []  # each request, after a hash that stands for it
+        self.output: list[str] = []  # the lines that it has printed or logged
         self.timeouts: list[float] = []  # the deadlines of the ``asyncio.timeout`` blocks that it is in
-        self.seen = generation  # a hash of all that it has received, which determines its state
+        self.seen = 0
+        self._interpreter = interpreter
         self._news = news  # collects what it does for the captions, unless None
         self._coroutine: Coroutine[Any, Any, Any] | None = None
 
@@ -167,21 +166,26 @@ class Process:
     def step(self, move: str) -> None:
         """Let the program go on to its next call.
 
-        If it is not ready, or the move is ``late``, its sleep or timeout ends: its wait raises TimeoutError.
+        If it is not ready, or the move is ``late``, its sleep or timeout ends. Its wait then raises
+        TimeoutError, or TimedOut if the timeout is that of an enclosing block.
         """
         assert self._coroutine is not None
         if self.is_ready and move != "late":
             self.note(move == "step")  # "lose" and "delay" look alike to the program
             self._resume(self._coroutine.send, move)
-        else:
-            self.note(None)
-            is_sleeping = self.wait is not None and self.wait.is_ready is never
-            self.tell("woke" if is_sleeping else "timeout")
-            self._resume(self._coroutine.throw, TimeoutError())
+            return
+        self.note(None)
+        depth = next((depth for depth, when in enumerate(self.timeouts) if when <= self.etcd.now), None)
+        is_sleeping = self.wait is not None and self.wait.is_ready is never
+        self.tell("woke" if is_sleeping and depth is None else "timeout")
+        if depth is not None:
+            self.timeouts[depth] = math.inf  # it cancels only once
+        self._resume(self._coroutine.throw, TimeoutError() if depth is None else TimedOut(depth))
 
     def _resume(self, method: Callable[[Any], Any], argument: object) -> None:
         """Call the coroutine's ``send`` or ``throw``, and record its next wait, its result or its failure."""
         self.wait = None
+        self._interpreter.begin_step()
         try:
             wait = method(argument)
         except StopIteration as end:
@@ -198,18 +202,14 @@ class Process:
         self.kill()
 
     def kill(self) -> None:
-        """End the program. Its ``finally`` blocks run, but none of their calls reaches the store."""
+        """End the program. None of the calls in its ``finally`` blocks reaches the store."""
         coroutine = self._coroutine
         self._coroutine = self.wait = self._news = None
-        for watch in self.watches[:]:
-            watch.close()
         if coroutine is not None:
-            try:
-                for _ in range(MAX_KILLS):
+            self._interpreter.begin_step(iterations=0)  # so it cannot catch the exception in a loop
+            with suppress(BaseException):  # whatever it raises, it has ended
+                while True:
                     coroutine.throw(Killed())
-            except BaseException:  # noqa: BLE001 (whatever it raises, it has ended)
-                return
-            _immortal.append(coroutine)  # collecting it as garbage would run it once more
 
     def frames(self) -> list[FrameType]:
         """Return the stack frames of the program's own functions, outermost first."""

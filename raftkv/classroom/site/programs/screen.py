@@ -1,6 +1,7 @@
 """Reads the programs of a screen from the blocks and fields that ``raftkv.classroom.site.chapter`` finds."""
 
 import ast
+import logging
 import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
@@ -30,12 +31,16 @@ class Text(NamedTuple):
 
 
 class Programs(NamedTuple):
-    """The part of a screen that has programs. ``must`` says in words what the check demands of a repair."""
+    """The part of a screen that has programs. ``must`` says in words what the check demands of a repair.
+
+    ``place`` is the file and line of the field ``programs``.
+    """
 
     setup: Setup
     repaired: str
     must: str
     blocks: Mapping[str, Text]
+    place: str
 
 
 def read_programs(
@@ -69,7 +74,48 @@ def read_programs(
     source, repaired, others, check = (blocks[role].value if role in blocks else "" for role in ROLES)
     moves = KINDS_OF_MOVES if allowed is None else allowed
     setup = Setup(source, others, programs=calls, keys=_pairs(keys, "x = 1"), allowed=moves, check=check)
-    return Programs(setup, repaired, must.value, blocks)
+    _warn_of_commas(keys.place, setup.keys)
+    if is_challenge:
+        _warn_of_check(blocks["check"])
+    return Programs(setup, repaired, must.value, blocks, programs.place)
+
+
+def _warn(place: str, text: str) -> None:
+    """Report a likely slip. It is no error, since the chapter works, and earlier releases have built it."""
+    logging.getLogger(__name__).warning("%s: %s", place, text)
+
+
+def _warn_of_commas(place: str, keys: Mapping[str, str]) -> None:
+    for key, value in keys.items():
+        if re.search(r",\s*[^\s,=]+\s*=", value):
+            _warn(place, f"{key} gets the whole value {value!r:.60}; put semicolons between several keys")
+
+
+def _warn_of_check(block: Text) -> None:
+    """Warn of a function that nothing calls, of a harm that is not a sentence, and of no `harm_at_rest`."""
+    tree = ast.parse(block.value)
+    used = {node.id for node in ast.walk(tree) if isinstance(node, ast.Name)}
+    functions = [node for node in tree.body if isinstance(node, ast.FunctionDef)]
+    for function in functions:
+        if function.name not in (*CHECKS, *used):
+            text = f"nothing calls `{function.name}`; name it `{CHECKS[0]}` or `{CHECKS[1]}`"
+            _warn(block.place_of(function.lineno), text)
+        for node in ast.walk(function) if function.name in CHECKS else ():
+            if isinstance(node, ast.Return) and _is_boolean(node.value):
+                _warn(block.place_of(node.lineno), "readers would see `True`; return the harm as a sentence")
+    if CHECKS[1] not in {*used, *(function.name for function in functions)}:
+        _warn(
+            block.place, f"without `{CHECKS[1]}`, a program that does nothing passes as a repair; define it"
+        )
+
+
+def _is_boolean(node: ast.expr | None) -> bool:
+    match node:
+        case ast.Constant(True) | ast.Compare() | ast.UnaryOp(ast.Not()) | ast.Call(ast.Name("any" | "all")):
+            return True
+        case ast.BoolOp(values=[*_, last]):
+            return _is_boolean(last)
+    return False
 
 
 def _functions(block: Text) -> set[str]:

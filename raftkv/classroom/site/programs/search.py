@@ -12,12 +12,11 @@ state that an earlier one has reached.
 """
 
 import math
-import time
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from raftkv.classroom.site.programs.process import Process
+from raftkv.classroom.site.programs.client import ClientProcess
 from raftkv.classroom.site.programs.world import FAULTS, Setup, World
 
 MAX_FAULTS = 2
@@ -34,6 +33,12 @@ MAX_STEPS = 16_000
 
 START_STEPS = 4
 """The cost of starting a schedule, in moves."""
+
+ITERATIONS_PER_STEP = 100
+"""Iterations of the programs' loops that cost as much as a move."""
+
+MAX_LOOKAHEAD_STEPS = 4_000
+"""Moves after which ``is_out_of_reach`` gives up. A reader waits for it after each move."""
 
 
 class Outcome(NamedTuple):
@@ -71,8 +76,8 @@ class _Schedule(NamedTuple):
 _RUN = _Choice(("run",))
 
 
-def search(setup: Setup, seconds: float = math.inf) -> Outcome:
-    """Return the first schedule that fails, or how far the search has come. Call it inside ``guarded``.
+def search(setup: Setup) -> Outcome:
+    """Return the first schedule that fails, or how far the search has come.
 
     A departure is a move that differs from the plain schedule, which has no faults. The search is
     breadth-first, so it tries the schedules with fewer departures first.
@@ -82,18 +87,43 @@ def search(setup: Setup, seconds: float = math.inf) -> Outcome:
     steps = schedules = 0
     # Whether a schedule has reached a limit, and was ended with the move ``run``.
     is_cut_short = False
-    deadline = time.perf_counter() + seconds
-    while queue and steps < MAX_STEPS and time.perf_counter() < deadline:
+    while queue and steps < MAX_STEPS:
         schedule = queue.popleft()
         schedules += 1
         with World(setup) as world:
             moves = _follow(world, schedule, queue, fewest_faults)
             if world.harm or world.failed:
                 return Outcome(list(moves), schedules, schedule.departures)
-        steps += START_STEPS + world.steps
+        steps += _cost(world)
         is_cut_short |= world.has_run
     covered_departures = queue[0].departures - 1 if queue else 0
     return Outcome(None, schedules, covered_departures, is_complete=not queue, is_cut_short=is_cut_short)
+
+
+def is_out_of_reach(setup: Setup, moves: Sequence[str]) -> bool:
+    """Return whether no further moves can do harm after these. False can also mean that there are too many.
+
+    Unlike ``search``, this tries every move that a reader has, with any number of faults.
+    """
+    queue = deque([tuple(moves)])
+    states = set()
+    steps = 0
+    while queue and steps < MAX_LOOKAHEAD_STEPS:
+        schedule = queue.popleft()
+        with World(setup) as world:
+            for position, move in enumerate(schedule, 1):
+                world.play(move, is_known=position < len(schedule))
+            if world.harm:
+                return False
+            if not world.failed and (state := world.state()) not in states:
+                states.add(state)
+                queue += ((*schedule, move) for move, is_possible in world.moves().items() if is_possible)
+        steps += _cost(world)
+    return not queue
+
+
+def _cost(world: World) -> int:
+    return START_STEPS + world.steps + world.interpreter.iterations // ITERATIONS_PER_STEP
 
 
 def _follow(
@@ -156,7 +186,7 @@ def _choices(world: World) -> Iterator[_Choice]:
             yield _Choice((move,), is_fault=kind in FAULTS, is_sleep=is_sleep)
 
 
-def _outages(world: World, kind: str, process: Process) -> Iterator[_Choice]:
+def _outages(world: World, kind: str, process: ClientProcess) -> Iterator[_Choice]:
     """Yield the cuts or pauses that differ from not stepping a program: they end a watch or a lease.
 
     Each choice begins the outage, makes some ``wait`` moves, and ends it.

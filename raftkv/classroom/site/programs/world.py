@@ -2,22 +2,27 @@
 
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import suppress
 from functools import cached_property, lru_cache
-from pathlib import Path
 from types import CodeType, FrameType
 from typing import Any, NamedTuple, Self
 
-from raftkv.classroom.answer import Endless, no_endless_call
+from raftkv.classroom.site.programs.client import ClientProcess
 from raftkv.classroom.site.programs.etcd import Etcd
 from raftkv.classroom.site.programs.library import Library
-from raftkv.classroom.site.programs.process import OTHERS_FILE, PROGRAM_FILE, Process, failure_of
+from raftkv.classroom.site.programs.process import failure_of
+from raftkv.classroom.site.programs.source import (
+    CHECK_FILE,
+    OTHERS_FILE,
+    PROGRAM_FILE,
+    Interpreter,
+    Unsupported,
+    compiled,
+)
 from raftkv.client.errors import Refused
 from raftkv.errors import ConfigError
 from raftkv.schema.kv import CompactionRequest, PutRequest
 from raftkv.server.state.mvcc.versions import VALUE, VERSION
-
-CHECK_FILE = "<check>"
 
 FAULTS = ("lose", "delay", "cut", "pause", "crash", "compact")
 KINDS_OF_MOVES = (*FAULTS, "restart", "wait")
@@ -43,7 +48,11 @@ CALM_ROUNDS, CALM_ROUNDS_WITH_LEASES = 4, 12
 
 
 class CheckFailed(ConfigError):
-    """A chapter's check has raised an exception."""
+    """A chapter's check has raised an exception, in the ``line`` of its block."""
+
+    def __init__(self, error: BaseException) -> None:
+        text, self.line, _ = failure_of(error)
+        super().__init__(f"the check has failed: {text}")
 
 
 class Setup(NamedTuple):
@@ -51,7 +60,8 @@ class Setup(NamedTuple):
 
     ``source`` is the code that a reader may change, and ``others`` that of the remaining programs.
     ``programs`` has the call that starts each one. ``keys`` are in the store at the start. ``check`` defines
-    ``harm`` or ``harm_at_rest``, which get the ``Facts``.
+    ``harm`` or ``harm_at_rest``, which get the ``Facts``. With ``needs_awaits``, a call in ``source`` that
+    lacks its ``await`` ends the program.
     """
 
     source: str
@@ -60,13 +70,14 @@ class Setup(NamedTuple):
     keys: dict[str, str]
     allowed: Sequence[str]
     check: str
+    needs_awaits: bool = False
 
     @property
     def has_faults(self) -> bool:
         """Whether any fault is allowed."""
         return any(kind in FAULTS for kind in self.allowed)
 
-    def suspects(self) -> list[str]:
+    def editable(self) -> list[str]:
         """Return the programs that run ``source``. Faults hit only these."""
         names_in_others = compiled(self.others, OTHERS_FILE).co_names
         return [name for name, call in self.programs.items() if function_of(call) not in names_in_others]
@@ -125,18 +136,8 @@ def plain(value: Any) -> Any:
 
 
 @lru_cache(maxsize=64)
-def compiled(source: str, file: str, mode: str = "exec") -> CodeType:
-    """Return the code of a source. Raises SyntaxError."""
-    code: CodeType = compile(source, file, mode, dont_inherit=True)
-    return code
-
-
-@lru_cache(maxsize=16)
-def checks_of(source: str) -> dict[str, Any]:
-    """Return the names that a check's source defines."""
-    names: dict[str, Any] = {}
-    exec(compiled(source, CHECK_FILE), names)  # noqa: S102 (a chapter's own code)
-    return names
+def _compiled_call(call: str) -> CodeType:
+    return compile(call, "<call>", "eval", dont_inherit=True)
 
 
 def function_of(call: str) -> str:
@@ -144,17 +145,8 @@ def function_of(call: str) -> str:
     return call.partition("(")[0].strip()
 
 
-@contextmanager
-def guarded() -> Iterator[None]:
-    """Interrupt any program or check that computes for ever."""
-    with ExitStack() as stack:
-        for file in (PROGRAM_FILE, OTHERS_FILE, CHECK_FILE):
-            stack.enter_context(no_endless_call(Path(file)))
-        yield
-
-
 class World:
-    """A run of a screen's programs. Use it in a ``with`` block, inside ``guarded``.
+    """A run of a screen's programs. Use it in a ``with`` block.
 
     ``on_move`` is called after each move, and after each of the moves of which ``run`` consists. It finds
     what has happened in ``news``. ``harm`` is the text of the check that has failed, if one has.
@@ -168,12 +160,16 @@ class World:
         self.steps = 0
         self.has_run = False  # whether the last move was ``run``
         self._on_move = on_move
-        self._checks = checks_of(setup.check)
+        self.interpreter = Interpreter()
+        try:
+            self._checks = self.interpreter.load(compiled(setup.check, CHECK_FILE), {})
+        except (Exception, Unsupported) as error:
+            raise CheckFailed(error) from error
         self._last_stepped = ""
         self._steps_in_a_row = 0
         for key, value in setup.keys.items():
             self.etcd.serve(PutRequest(key.encode(), value.encode()))
-        self.suspects = setup.suspects()  # the programs whose code the reader may change
+        self.editable = setup.editable()  # the programs whose code the reader may change
         self.processes = {name: self._start(name, generation=0) for name in setup.programs}
 
     def __enter__(self) -> Self:
@@ -183,16 +179,19 @@ class World:
         for process in self.processes.values():
             process.kill()
 
-    def _start(self, name: str, generation: int) -> Process:
+    def _start(self, name: str, generation: int) -> ClientProcess:
         """Run a program up to its first call. ``generation`` is the number of its earlier starts."""
         setup = self.setup
-        process = Process(name, self.etcd, generation, self.news if self._on_move else None)
-        source, file = (setup.source, PROGRAM_FILE) if name in self.suspects else (setup.others, OTHERS_FILE)
+        news = self.news if self._on_move else None
+        process = ClientProcess(name, self.etcd, self.interpreter, generation, news)
+        if name in self.editable:
+            code = compiled(setup.source, PROGRAM_FILE, needs_awaits=setup.needs_awaits)
+        else:
+            code = compiled(setup.others, OTHERS_FILE)
 
         def create() -> Any:
-            names = Library(process).names()
-            exec(compiled(source, file), names)  # noqa: S102 (running the reader's code is the purpose)
-            return eval(compiled(setup.programs[name], "<call>", "eval"), names)  # noqa: S307
+            names = self.interpreter.load(code, Library(process).names())
+            return eval(_compiled_call(setup.programs[name]), names)  # noqa: S307
 
         process.start(create)
         return process
@@ -208,7 +207,7 @@ class World:
             moves[f"step {name}"] = is_ready or has_timer
             if is_ready and has_timer and process.wait and process.wait.is_for_event:
                 moves[f"late {name}"] = True  # the event arrives only after the program's timeout
-            if name in self.suspects:
+            if name in self.editable:
                 moves |= {f"{kind} {name}": is_possible for kind, is_possible in self._faults_of(process)}
         if "compact" in allowed:
             moves["compact"] = store.revision > max(store.compact_revision, 1)
@@ -217,7 +216,7 @@ class World:
         moves["run"] = not self.has_run and not self.is_at_rest
         return moves
 
-    def _faults_of(self, process: Process) -> Iterator[tuple[str, bool]]:
+    def _faults_of(self, process: ClientProcess) -> Iterator[tuple[str, bool]]:
         """Yield each fault that the screen allows, or the move that ends it, and whether it is possible."""
         allowed = self.setup.allowed
         is_running = process.wait is not None
@@ -293,7 +292,7 @@ class World:
         return not is_busy and not self.recoveries() and self.next_deadline() == math.inf
 
     @property
-    def failed(self) -> Process | None:
+    def failed(self) -> ClientProcess | None:
         """A program that has ended with an exception."""
         return next((one for one in self.processes.values() if one.failure), None)
 
@@ -348,7 +347,7 @@ class World:
             self._on_move(self, move)
             self.news.clear()
 
-    def _step(self, process: Process, kind: str) -> None:
+    def _step(self, process: ClientProcess, kind: str) -> None:
         """Let a program go on. If only its sleep or timeout allows that, let that time pass first."""
         self._steps_in_a_row = self._steps_in_a_row + 1 if self._last_stepped == process.name else 1
         self._last_stepped = process.name
@@ -357,7 +356,7 @@ class World:
             self._pass_time(process.wakes_at)
         process.step(kind)
 
-    def _disturb(self, process: Process, kind: str) -> None:
+    def _disturb(self, process: ClientProcess, kind: str) -> None:
         """Begin or end a fault of a program."""
         if kind == "cut":
             process.is_cut = True
@@ -460,7 +459,8 @@ class World:
             crashed=[one.name for one in self.processes.values() if one.has_crashed],
             stacks=lambda program: self.processes[program].frames(),
         )
+        self.interpreter.begin_step()
         try:
             return str(self._checks[name](facts) or "")
-        except (Exception, Endless) as error:
-            raise CheckFailed(f"the check `{name}` has failed: {failure_of(error).text}") from error
+        except (Exception, Unsupported) as error:
+            raise CheckFailed(error) from error
