@@ -6,6 +6,8 @@ import { EditorState, StateEffect, StateField } from "@codemirror/state";
 import { Decoration, EditorView, highlightSpecialChars, keymap, lineNumbers } from "@codemirror/view";
 import { classHighlighter } from "@lezer/highlight";
 
+const MAX_INDENT = 24; // characters; more would leave a phone no room for the code
+
 const blame = StateEffect.define(); // the position of a line, or null
 const blamedLine = StateField.define({
   create: () => Decoration.none,
@@ -17,6 +19,18 @@ const blamedLine = StateField.define({
     );
   },
   provide: (field) => EditorView.decorations.from(field),
+});
+
+// The rest of a line that wraps is indented further than its start, so that a narrow editor still shows the blocks.
+const hangingIndents = EditorView.decorations.compute(["doc"], ({ doc }) => {
+  const marks = [];
+  for (let number = 1; number <= doc.lines; number++) {
+    const { from, text } = doc.line(number);
+    const indent = Math.min(text.search(/[^ ]|$/), MAX_INDENT) + 2;
+    const style = `padding-left: calc(${indent}ch + 6px); text-indent: -${indent}ch`;
+    marks.push(Decoration.line({ attributes: { style } }).range(from));
+  }
+  return Decoration.set(marks);
 });
 
 export function createEditor(parent, onChange, onCheck) {
@@ -36,6 +50,7 @@ export function createEditor(parent, onChange, onCheck) {
     syntaxHighlighting(classHighlighter),
     blamedLine,
     EditorView.lineWrapping,
+    hangingIndents,
     keymap.of([{ key: "Mod-Enter", run: runCheck }, ...defaultKeymap, ...historyKeymap, indentWithTab]),
     EditorView.contentAttributes.of({
       "aria-label": "Your answer. Press Escape and then Tab to leave the editor.",

@@ -48,12 +48,13 @@ function listing(frame, lines, programs) {
   return make("ol", "listing", ...items);
 }
 
-function card(frame, { name, state, status, variables }) {
+function card(frame, { name, state, status, variables, output }) {
   const found = make(
     "div",
     `program ${colourOf(frame, name)} ${frame.actor === name ? "actor" : ""}`,
     make("p", "", make("b", "", name), " ", make("span", "state", status)),
     ...variables.map(([variable, value]) => make("p", "variable", make("i", "", `${variable} = `), value)),
+    ...output.map((line) => make("p", "variable output", make("i", "", "\u00bb "), line)),
   );
   Object.assign(found.dataset, { program: name, state });
   return found;

@@ -5,6 +5,7 @@ import { ProgramFilm, box, captionOf, colourOf } from "./programs-film.js";
 import { python } from "./python.js";
 import { Repair } from "./repair.js";
 import { Steps } from "./steps.js";
+import { recall, remember } from "./storage.js";
 import { button } from "./widgets.js";
 
 let sources; // the files of raftkv/classroom/site/programs/
@@ -37,6 +38,16 @@ export async function load({ chapters, programs }) {
   return Programs;
 }
 
+// Saved moves name the challenge that they were made in, and are dropped if it has changed. But they still fit if only
+// the repair or the check has.
+function keepSavedMoves({ id, task: { challenge } }) {
+  const work = recall(`screen ${id}`);
+  const essence = ({ setup = {}, start }) =>
+    JSON.stringify([setup.source, setup.others, setup.programs, setup.keys, setup.allowed, start]);
+  if (!work?.version || essence(JSON.parse(work.version)) !== essence(challenge)) return;
+  remember(`screen ${id}`, { ...work, version: JSON.stringify({ ...challenge, unknown: null }) });
+}
+
 // After the win, the phase "saved" shows the repair as a difference, and "repeated" the same moves on it.
 class ProgramChallenge extends Challenge {
   #screen;
@@ -46,6 +57,7 @@ class ProgramChallenge extends Challenge {
     super(screen, film, onChange);
     this.#screen = screen;
     this.#onRepair = onRepair;
+    keepSavedMoves(screen);
   }
 
   get next() {
@@ -75,14 +87,12 @@ class ProgramChallenge extends Challenge {
       case "playing": {
         const panel = super.panel();
         panel.at(-1).append(button("Edit the program", this.#onRepair));
-        const { isOver, harm, moves } = this.attempt;
-        if (!isOver || harm || moves.length === 0) return panel;
-        const over = box("miss", "Not yet.", "The programs have nothing left to do, and nothing is wrong.");
-        return panel.toSpliced(-1, 0, over);
+        return panel;
       }
       case "won":
         return [
           box("won", this.attempt === task.solution ? "That breaks it." : "You broke it!", task.won),
+          film.log(),
           make("p", "", "How would you repair it? Try your own idea, or go on to see ours."),
           repair("Repair it yourself"),
         ];
@@ -143,6 +153,8 @@ class Programs {
   #play() {
     const onChange = () => {
       this.#colourButtons();
+      // On a phone, the outcome has just taken room from the picture, whose end names the harm.
+      if (this.#inner.phase === "won") film.root.scrollTop = film.root.scrollHeight;
       this.#onChange();
     };
     this.#enter(new ProgramChallenge(this.#screen, onChange, () => this.#repair()));

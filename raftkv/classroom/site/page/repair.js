@@ -61,7 +61,7 @@ const CALLS = [
   [
     "",
     "await asyncio.sleep(1)   uuid4()\nwith suppress(SomeError):",
-    "These and the client's errors need no import. A program cannot start other tasks.",
+    "These and the client's errors need no import. You can print, and import modules such as logging. A program cannot start other tasks.",
   ],
 ];
 
