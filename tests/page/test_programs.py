@@ -6,14 +6,14 @@ from playwright.sync_api import expect
 
 from raftkv.classroom.site.program_recording import challenge_of
 from raftkv.classroom.site.programs.attempts import attempt
-from tests.classroom.programs import CHALLENGES, SCREENS
+from tests.classroom.programs import CHALLENGES, LAST_SCREEN, SCREENS
 from tests.classroom.programs.unplanned import UNPLANNED
 from tests.page.course import START_MILLISECONDS, click, make_move, visit
 from tests.page.tab import PROJECTOR, assert_on_first_screen, watch_errors
 
 pytestmark = pytest.mark.e2e
 
-PHONE = {"width": 390, "height": 800}
+PHONE = {"width": 390, "height": 664}
 
 
 @pytest.fixture
@@ -64,6 +64,8 @@ def test_challenge_is_won_by_clicks_and_the_same_moves_fail_on_the_repair(page, 
     make_moves(page, address, moves)
     expect(page.locator("#lesson .won")).to_contain_text("You broke it!")
     expect(page.locator("#programs .harm")).to_be_visible()
+    frames = attempt(challenge_of(CHALLENGES[address]), moves)["film"]["frames"]
+    expect(page.locator("#run-log li")).to_have_text([frame["caption"] for frame in frames[1:]])
     assert_whole(page)
     click(page, "Show the repair \u2192")
     expect(page.locator("#programs .difference .added").first).to_be_visible()
@@ -94,7 +96,7 @@ def test_hints_undo_and_a_reload(page):
     open_screen(page, "etcd/2")
     click(page, "Hint")
     make_moves(page, "etcd/2", ["step Ann", "step Ann", "run"])
-    expect(page.locator("#lesson .miss")).to_contain_text("Not yet.")
+    expect(page.locator("#lesson .miss")).to_contain_text("The goal is out of reach now.")
     make_move(page, "", "Undo")
     page.reload()
     expect(page.locator("[data-program=Ann]")).to_contain_text('returns "booked"', timeout=START_MILLISECONDS)
@@ -129,7 +131,8 @@ def test_the_editor_plays_a_failing_schedule_accepts_a_repair_and_keeps_it(page)
         ("return (", "Python cannot read line 2", True),
         ("return seet", "NameError: name 'seet' is not defined", True),
         ("while True: pass", "it runs for ever without an `await`", True),
-        ("client.put('seat', name)", "lacks its `await`", False),
+        ("client.put('seat', name)", "lacks its `await`", True),
+        ("import logging, secrets; logging.info(secrets.token_hex()); 1 / 0", "ZeroDivisionError", True),
         ("sum(range(10**18))", "It computes for ever", False),
         ("await client.put('seat', '<img src=x>'); return '<img src=x>'", "This schedule breaks it", False),
     ],
@@ -140,6 +143,45 @@ def test_a_mistake_in_the_editor_gets_a_message(page, body, text, is_marked):
     expect(try_repair(page, f"async def book(client, name):\n    {body}")).to_contain_text(text)
     expect(page.locator("#repair-editor .blamed")).to_have_count(int(is_marked))
     expect(page.locator("#learn-view img")).to_have_count(0)
+
+
+def test_what_a_program_prints_or_logs_is_in_the_picture_and_in_the_list_of_steps(page):
+    open_screen(page, "etcd/2")
+    click(page, "Edit the program")
+    output = (
+        "    import datetime, logging; print('<b>', name); logging.warning(datetime.datetime.now().year)\n"
+    )
+    try_repair(page, CHALLENGES["etcd/2"].programs.setup.source.replace("    if", f"{output}    if"))
+    expect(page.locator("[data-program=Bob] .output")).to_contain_text(["<b> Bob", "WARNING: 19"])
+    expect(page.locator("#run-log li").first).to_contain_text("Ann prints \u201c<b> Ann\u201d. Ann logs")
+
+
+@pytest.mark.parametrize(("changed", "state"), [("repaired", "is cut off"), ("start", "is running")])
+def test_saved_moves_outlast_a_change_of_the_repair_but_not_of_the_start(page, changed, state):
+    open_screen(page, "leases/2")
+    make_moves(page, "leases/2", ["cut Web"])
+    page.evaluate(
+        """(changed) => {
+            const key = Object.keys(localStorage).find((one) => one.endsWith("screen leases/2"));
+            const work = JSON.parse(localStorage[key]);
+            const version = JSON.stringify({ ...JSON.parse(work.version), [changed]: "as it was" });
+            localStorage[key] = JSON.stringify({ ...work, version });
+        }""",
+        changed,
+    )
+    visit(page, "learn/leases/2")
+    expect(page.locator("#learn-cluster")).to_have_attribute("aria-busy", "false")
+    expect(page.locator("[data-program=Web]")).to_contain_text(state)
+
+
+def test_the_course_ends_with_the_rules_of_part_two_and_a_program(page):
+    visit(page, "learn/controllers/5")  # the address of this chapter's summary in 0.5.0
+    expect(page.locator("#screen-title")).to_have_text(LAST_SCREEN.title)
+    links = page.locator("#screen-text a[href^='#learn/']")
+    assert links.evaluate_all("(all) => all.map((one) => one.hash.slice('#learn/'.length))") == [*CHALLENGES]
+    assert f"```python\n{page.locator('#screen-text pre').text_content()}```" in LAST_SCREEN.text
+    click(page, "All chapters \u2192")
+    expect(page.locator("#path li").last).to_have_class("done")
 
 
 def test_on_a_phone_the_caption_the_buttons_and_the_outcome_are_in_view(page):
@@ -154,6 +196,20 @@ def test_on_a_phone_the_caption_the_buttons_and_the_outcome_are_in_view(page):
     for part in ("#learn-caption", "#programs .harm", "#lesson .won"):
         expect(page.locator(part)).to_be_in_viewport(ratio=0.99)
     assert page.evaluate("document.documentElement.scrollWidth") <= PHONE["width"]
+    click(page, "Repair it yourself")
+    expect(try_repair(page, "async def invoice(client):\n    return (")).to_be_in_viewport(ratio=0.99)
+
+
+def test_on_a_phone_a_line_that_wraps_stays_inside_its_block(page):
+    page.set_viewport_size(PHONE)
+    open_screen(page, "controllers/2")
+    click(page, "Edit the program")
+    rows = page.locator("#repair-editor .cm-line", has_text="event.key.replace").evaluate(
+        """(line) => [...line.querySelectorAll("span")].flatMap((one) => [...one.getClientRects()])
+            .map(({ x, y }) => [Math.round(y), x])"""
+    )
+    assert max(rows)[0] > min(rows)[0]
+    assert min(x for _, x in rows) == min(rows)[1]
 
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])

@@ -3,10 +3,14 @@
 Each program has a real ``Client``, which reaches the store through a relay that makes the faults. A gate
 holds it before each call. After every move, the real keys, lines, variables and results must be those that
 the page shows. A pause is a relay that falls silent: the renewals stop, and the gate holds the program.
+
+The gate keeps a program from calling during an outage. So the last tests have none: they copy the code into
+a file, and run it through a long outage.
 """
 
 import asyncio
 import re
+import sys
 from contextlib import AsyncExitStack, ExitStack, closing, suppress
 from copy import deepcopy
 from functools import cache
@@ -16,11 +20,12 @@ import pytest
 
 from raftkv.classroom.site.programs.attempts import Run
 from raftkv.classroom.site.programs.library import NAMES, Library
-from raftkv.classroom.site.programs.process import OTHERS_FILE, PROGRAM_FILE, Process, frames_of
-from raftkv.classroom.site.programs.world import Facts, checks_of, compiled
+from raftkv.classroom.site.programs.process import Process, frames_of
+from raftkv.classroom.site.programs.source import OTHERS_FILE, PROGRAM_FILE
+from raftkv.classroom.site.programs.world import Facts
 from raftkv.client import Client
 from raftkv.server.state.mvcc.versions import LEASE, MOD, VALUE
-from tests.classroom.programs import CHALLENGES, SCREENS
+from tests.classroom.programs import CHALLENGES, LAST_SCREEN, MAKE_CLIENT, SCREENS, client_as_shown
 from tests.client.systems import SYSTEMS
 from tests.waiting import until
 
@@ -94,9 +99,9 @@ class Relay:
         self._port = int(url.rpartition(":")[2])
         self._tasks = set()
 
-    async def open(self):
-        self._server = await asyncio.start_server(self._accept, "127.0.0.1", 0)
-        return f"http://127.0.0.1:{self._server.sockets[0].getsockname()[1]}"
+    async def open(self, **options):
+        self.server = await asyncio.start_server(self._accept, "127.0.0.1", 0, **options)
+        return f"http://127.0.0.1:{self.server.sockets[0].getsockname()[1]}"
 
     async def cut(self):
         self.is_cut = True
@@ -105,7 +110,7 @@ class Relay:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     async def close(self):
-        self._server.close()
+        self.server.close()
         await self.cut()
 
     async def deliver(self, request):
@@ -236,11 +241,12 @@ class Program:
 
     async def start(self, setup, url):
         self.relay = Relay(url)
-        self.client = Client(await self.relay.open(), timeout=None)
-        same_ids = Library(Process(self.name, None, self.generation, None)).uuid.uuid4
+        self.client = client_as_shown([await self.relay.open()])
+        same_ids = Library(Process(self.name, None, None, self.generation, None)).uuid.uuid4
         names = NAMES | {"client": GatedClient(self.client, self), "asyncio": asyncio, "uuid4": same_ids}
-        is_suspect = self.name in setup.suspects()
-        exec(compiled(*((setup.source, PROGRAM_FILE) if is_suspect else (setup.others, OTHERS_FILE))), names)
+        is_editable = self.name in setup.editable()
+        source, file = (setup.source, PROGRAM_FILE) if is_editable else (setup.others, OTHERS_FILE)
+        exec(compile(source, file, "exec"), names)
         self.coroutine = eval(setup.programs[self.name], names)
         self.task = self.spawn(self._run())
 
@@ -310,7 +316,7 @@ class RealWorld:
 
     async def _start(self, name, generation):
         program = self.programs[name] = Program(name, generation)
-        program.lines = self.setup.source.split("\n") if name in self.setup.suspects() else []
+        program.lines = self.setup.source.split("\n") if name in self.setup.editable() else []
         await program.start(self.setup, self.url)
 
     async def play(self, moment):
@@ -361,9 +367,13 @@ class RealWorld:
             [name for name, one in self.programs.items() if one.has_crashed],
             lambda name: self.programs[name].frames(),
         )
-        checks = checks_of(self.setup.check)
-        names = ["harm", "harm_at_rest"] if is_at_rest else ["harm"]
-        return next(filter(None, (checks[name](facts) for name in names if name in checks)), "")
+        return harm_in(facts, self.setup, is_at_rest=is_at_rest)
+
+
+def harm_in(facts, setup, *, is_at_rest):
+    exec(setup.check, checks := {})
+    names = ["harm", "harm_at_rest"] if is_at_rest else ["harm"]
+    return next(filter(None, (checks[name](facts) for name in names if name in checks)), "")
 
 
 async def follow(url, setup, moves):
@@ -398,3 +408,77 @@ async def test_the_steps_happen_as_shown(url_of, system, address):
     screen = SCREENS[address]
     moves = [*screen.start, *(move for step in screen.steps for move in step.moves)]
     await follow(url_of(system), screen.programs.setup, moves)
+
+
+# ---------------------------------------------------------------- copied into a file
+
+(FILE,) = re.findall(r"```python\n(.*?)```", LAST_SCREEN.text, re.S)
+
+DEFAULT_TIMEOUT_SECONDS = Client.__init__.__kwdefaults__["timeout"]
+
+
+async def test_the_last_screens_file_serves_through_a_long_outage_and_registers_again(
+    url_of, system, tmp_path
+):
+    assert MAKE_CLIENT in FILE
+    assert CHALLENGES["leases/2"].programs.repaired in re.sub(r" *print\(.*\n", "", FILE)
+    relay = Relay(url_of(system))
+    port = (await relay.open()).rpartition(":")[2]
+    (tmp_path / "web.py").write_text(FILE.replace("2379, 22379, 32379", f"{port},"), encoding="utf-8")
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(relay.close)
+        operator = await stack.enter_async_context(Client(url_of(system), timeout=60))
+        await operator.delete_prefix("")
+        watch = await stack.enter_async_context(operator.watch("services/web"))
+        web = await asyncio.create_subprocess_exec(sys.executable, tmp_path / "web.py")
+        stack.push_async_callback(web.wait)
+        stack.callback(lambda: web.returncode is None and web.kill())
+        address = (await watch.next(timeout=60)).value
+
+        await relay.cut()
+        assert (await watch.next(timeout=60)).is_delete
+        await asyncio.sleep(
+            2.5 * DEFAULT_TIMEOUT_SECONDS
+        )  # it revokes the lease, and then asks for a new one
+        assert web.returncode is None
+        reader, writer = await asyncio.open_connection(*address.decode().split(":"))
+        with closing(writer):
+            assert await reader.read() == b"hello\n"
+        relay.is_cut = False
+        assert (await watch.next(timeout=60)).value == address
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("address", CHALLENGES)
+async def test_a_repair_needs_only_the_last_screens_imports_and_outlasts_an_outage(url_of, system, address):
+    programs = CHALLENGES[address].programs
+    setup = programs.setup
+    imports = FILE.partition("urls =")[0]
+    relay = Relay(url_of(system))
+    relayed_url = await relay.open(start_serving=False)  # it refuses connections, as a member that is down
+    coroutines, tasks = {}, {}
+
+    async def is_right():
+        kvs = (await operator.get_prefix("")).kvs
+        results = {name: task.result() for name, task in tasks.items() if task.done()}
+        pairs = {kv.key: (kv.value, kv.version) for kv in kvs}
+        facts = Facts(lambda: pairs, results, [], lambda name: frames_of(coroutines[name]))
+        return not harm_in(facts, setup, is_at_rest=True) or await asyncio.sleep(0.02)
+
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(relay.close)
+        operator = await stack.enter_async_context(Client(url_of(system), timeout=60))
+        await operator.delete_prefix("")
+        for key, value in setup.keys.items():
+            await operator.put(key, value)
+        for name, call in setup.programs.items():
+            url = relayed_url if name in setup.editable() else url_of(system)
+            names = {"client": await stack.enter_async_context(client_as_shown([url]))}
+            exec(compile(f"{imports}{programs.repaired}\n{setup.others}", PROGRAM_FILE, "exec"), names)
+            coroutines[name] = eval(call, names)
+            tasks[name] = asyncio.create_task(coroutines[name])
+            stack.push_async_callback(asyncio.wait, [tasks[name]])
+            stack.callback(tasks[name].cancel)
+        await asyncio.sleep(1.2 * DEFAULT_TIMEOUT_SECONDS)
+        await relay.server.start_serving()
+        await until(is_right)

@@ -9,5 +9,6 @@ UNPLANNED = {
     "locks/2": "step Ann; step Bob; step Ann; pause Ann; wait; step Bob; step Bob; step Bob; run",
     "controllers/2": "step User; step Controller; crash Controller; run",
     "controllers/3": "step Machine; step Controller; step Machine; run",
+    "controllers/own-writes": "run",
+    "controllers/same-name": "step Controller; step User; step User; run",
 }
-"""Ways to win that differ from a chapter's solution."""
