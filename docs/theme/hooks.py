@@ -44,7 +44,11 @@ COURSE = "learn"
 COURSE_TITLES = {' "The course in a browser"': "", ' "Install from the site"': "#install"}
 """A link with such a title opens that place of the course. In a checkout, it leads to its own target."""
 
-CHAPTER_LINKS = {"](#install)": f"](../{COURSE}/index.html#install)", "](#drills)": "](../drills.md)"}
+CHAPTER_LINKS = {
+    "](#install)": f"](../{COURSE}/index.html#install)",
+    "](#drills)": "](../drills.md)",
+    "](#recipes)": "](../recipes.md)",
+}
 """Links that the course's page resolves, and what they become in the manual's copy of a chapter."""
 
 LINK = re.compile(r'\[(?P<text>[^][]+)\]\((?P<path>[\w./-]+)(?P<rest>#[\w-]+| "[^"]+"|)\)')

@@ -159,3 +159,10 @@ def test_site_shows_the_install_command_with_its_own_address(page, url, site):
     page.wait_for_selector("#path a")
     page.evaluate("location.hash = '#drills'")
     page.wait_for_url(f"{url}drills.html")
+
+
+@pytest.mark.parametrize("start", ["learn/index.html#learn/controllers/end", "chapters/controllers.html"])
+def test_the_last_screen_of_the_course_leads_to_the_recipes(page, url, start):
+    page.goto(url + start)
+    page.get_by_role("link", name="recipes", exact=True).click()
+    page.wait_for_url(f"{url}recipes.html")

@@ -120,7 +120,8 @@ def site_files(
     if wheel:
         assets[WHEEL_NAME] = build_wheel()
     course["wheel"] = WHEEL_NAME if wheel else ""
-    course["drills"] = posixpath.join(posixpath.dirname(manual), "drills.html") if manual else ""
+    for page in ("drills", "recipes"):
+        course[page] = posixpath.join(posixpath.dirname(manual), f"{page}.html") if manual else ""
 
     assets["course.bin"] = gzip.compress(json.dumps(course, separators=(",", ":")).encode(), mtime=0)
     assets |= {file.name: file.read_bytes() for file in PAGE_DIRECTORY.iterdir() if file.name != "index.html"}

@@ -4,19 +4,20 @@ import { progress } from "./progress.js";
 import { link, markup } from "./widgets.js";
 
 // The addresses that open the sheet on installing. Chapters link to them.
-const SHEET = ["#install", "#drills"];
+const SHEET = ["#install", "#drills", "#recipes"];
 
 // Fill in the sheet on installing. Only the browser knows the site's address.
-function writeInstall(wheel, drills) {
+function writeInstall(wheel, manualPages) {
   const { origin, pathname } = new URL(wheel, import.meta.url);
   const path = pathname.replace(/[^\w./%~-]/g, (special) => `%${special.charCodeAt(0).toString(16)}`); // for a shell
   for (const place of at("install").querySelectorAll(".wheel")) place.textContent = origin + path;
   at("install-link").hidden = at("with-wheel").hidden = !wheel;
   at("without-wheel").hidden = Boolean(wheel);
-  if (drills) at("drills").href = drills;
+  for (const [name, address] of Object.entries(manualPages)) if (address) at(name).href = address;
 }
 
-export function frontView({ chapters, demonstration, wheel, drills }) {
+export function frontView({ chapters, demonstration, wheel, drills, recipes }) {
+  const manualPages = { drills, recipes }; // their addresses, if the site has the manual
   const film = new Film(at("front-cluster"));
   let isOpen = false;
   let isPaused = prefersStill();
@@ -65,7 +66,7 @@ export function frontView({ chapters, demonstration, wheel, drills }) {
     isPaused = !isPaused;
     run();
   });
-  writeInstall(wheel, drills);
+  writeInstall(wheel, manualPages);
   at("install").addEventListener("close", () => {
     if (SHEET.includes(location.hash) && !at("install").open) history.replaceState(null, "", "#");
   });
@@ -75,8 +76,10 @@ export function frontView({ chapters, demonstration, wheel, drills }) {
       isOpen = true;
       writePath();
       run();
-      if (location.hash === "#drills" && drills) location.replace(drills);
-      else if (SHEET.includes(location.hash)) at("install").showModal();
+      if (!SHEET.includes(location.hash)) return;
+      const address = manualPages[location.hash.slice(1)];
+      if (address) location.replace(address);
+      else at("install").showModal();
     },
     close() {
       isOpen = false;
