@@ -282,7 +282,9 @@ export function learnView(course) {
       notify(`The programs did not load (${error.message}). Check the connection, and reload the page.`);
       return;
     }
-    if (activity instanceof Loading) open(...placeOf(chapter, number).split("/"), openPart);
+    // If the address has just changed, its event is on its way, and opening this screen would undo it.
+    const isStillHere = new URL(address(chapter, number), location).hash === location.hash;
+    if (activity instanceof Loading && isStillHere) open(...placeOf(chapter, number).split("/"), openPart);
   }
 
   function open(name = "", screenAddress, part) {
