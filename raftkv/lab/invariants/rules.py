@@ -432,7 +432,7 @@ def applied_is_durable(step: Step, ledger: Ledger) -> str | None:
     member = ledger.members[step.node_id]
     missing = [entry.index for entry in step.committed if not member.holds(entry)]
     if missing:
-        return at_index(missing[0], f"entries {missing} were applied but are not on its disk")
+        return at_index(missing[0], f"entry {missing[0]} was applied but is not on its disk")
     return None
 
 
@@ -493,7 +493,10 @@ def durable_claims_hold(step: Step, ledger: Ledger) -> str | None:
         )
     index = after.durable_index
     if index and not member.holds_log_up_to(index):
-        return f"reports entries up to {index} as durable, but its disk differs or ends at {len(member.disk)}"
+        claim = f"reports entries up to {index} as durable"
+        if index > member.disk.end:
+            return f"{claim}, but its disk ends at {member.disk.end}"
+        return f"{claim}, but its log and its disk differ at that index"
     return None
 
 
@@ -512,10 +515,9 @@ def writes_fit(step: Step, ledger: Ledger) -> str | None:
         if write.truncate_from:
             length = write.truncate_from - 1
         if write.entries and write.entries[0].index != length + 1:
-            return at_index(
-                write.entries[0].index,
-                f"write {number} appends entry {write.entries[0].index} after entry {length}",
-            )
+            first = write.entries[0].index
+            cut = f" has truncate_from {write.truncate_from} and" if write.truncate_from else ""
+            return at_index(first, f"write {number}{cut} appends entry {first} when {length + 1} is next")
         length += len(write.entries)
     return None
 

@@ -116,6 +116,35 @@ def test_a_report_on_a_core_from_an_empty_file_names_the_mistake(old, new, rule,
     assert (card.claim.name, card.method) == (rule, method), text(card)
 
 
+COUNTS_TRUNCATED_WRITE = (
+    "stale = 0",
+    "def truncate(self, index): self.stale = self.writing and self.written_index; super().truncate(index)",
+    "def persisted(self, number): super().persisted(number); self.count_stale()",
+    "def count_stale(self): self.durable_index, self.stale = self.stale or self.durable_index, 0",
+)
+
+TRUNCATES_UNWRITTEN = ("def truncate(self, index): super().truncate(index); self.truncated = index",)
+
+
+@pytest.mark.parametrize(
+    ("mistake", "rule", "words"),
+    [
+        (COUNTS_TRUNCATED_WRITE, "durable_claims_hold", "its log and its disk differ at that index"),
+        (TRUNCATES_UNWRITTEN, "writes_fit", "has truncate_from 4 and appends entry 3 when 4 is next"),
+    ],
+)
+def test_a_truncation_while_a_write_is_in_flight_is_checked(mistake, rule, words, tmp_path):
+    card = check(14, variant(tmp_path, *mistake), explain=False)
+    assert card is not None and card.claim.name == rule
+    assert words in " ".join(text(card).split())
+
+
+def test_a_leader_that_takes_half_for_a_majority_is_shown_the_line(tmp_path):
+    card = edited(FROM_EMPTY_FILE, "2 * copies >", "2 * copies >=", tmp_path)
+    assert (card.claim.name, card.method) == ("committed_is_on_majority", "advance_commit"), text(card)
+    assert card.line is not None and source_line(card, tmp_path).strip() == "self.commit = index"
+
+
 def test_truncating_past_the_end_of_the_log_deletes_nothing(tmp_path):
     card = edited(lessons()[14].solution, "term not in (None, entry.term)", "term != entry.term", tmp_path)
     assert card is None, text(card)

@@ -562,6 +562,7 @@ def replicas() -> Iterator[State]:
     ``limits`` has the last index that each follower receives. A log is the tuple of its entries' terms. In
     the last state, the leader is deposed and elected again.
     """
+    yield State(term=3, configurations=cluster(2), inputs=(ELECTED,))  # its own copy is only half
     for size, log in (*product((3, 1, 2), ((1,), (1, 2), (1, 3))), (4, (1, 3)), (5, (1,))):
         for proposals in (0, 1):
             followers = range(2, size + 1)
