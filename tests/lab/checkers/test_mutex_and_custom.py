@@ -105,7 +105,9 @@ def test_custom_model_verdicts(last, expected):
     [
         (lambda *_: [1], r"step returned \[1\]; a state must be immutable"),
         (lambda *_: 1 / 0, 'step failed on "pop": ZeroDivisionError'),
-        (lambda *arguments: 1 if arguments[-1] else 2, "neither true nor false"),
+        (lambda *arguments: 1 if arguments[-1] else 2, "neither true nor false.* only with =="),
+        (lambda *arguments: arguments[1].append(1), "no attribute 'append'[^;]*$"),  # not about the result
+        (lambda *arguments: arguments[-1] + 1, r"`result is UNKNOWN` \(from raftkv\.lab\.checkers\)"),
         (lambda *arguments: arguments[-1] < 3, "its result is UNKNOWN: compare it only with =="),
         (lambda *arguments: arguments[-1].count(1), "its result is UNKNOWN: compare it only with =="),
         (lambda *arguments: arguments[-1], "returned UNKNOWN as the state"),

@@ -12,9 +12,10 @@ CUSTOM = "custom"
 
 
 ONLY_EQUALITY = (
-    "the operation is indeterminate, so its result is UNKNOWN: compare it only with ==, "
-    "or first test `result is UNKNOWN` (from raftkv.lab.chaos.custom)"
+    "an operation is indeterminate, so its result is UNKNOWN: compare it only with ==, "
+    "or first test `result is UNKNOWN` (from raftkv.lab.checkers)"
 )
+"""The advice for an error that names the type of ``UNKNOWN``."""
 
 
 class _Unknown:
@@ -27,7 +28,7 @@ class _Unknown:
         return 0
 
     def __bool__(self) -> bool:
-        raise TypeError("UNKNOWN is neither true nor false")
+        raise TypeError("'_Unknown' object is neither true nor false")
 
     def __repr__(self) -> str:
         return "UNKNOWN"
@@ -60,7 +61,7 @@ class CustomModel:
             after = self.user.step(state, f, _thawed(value), result)
         except Exception as error:
             problem = f"{self._label}: step failed on {show(f)}: {self._explain(error)}"
-            misuses_unknown = result is UNKNOWN and isinstance(error, TypeError | AttributeError)
+            misuses_unknown = _Unknown.__name__ in str(error)
             raise ConfigError(f"{problem}; {ONLY_EQUALITY}" if misuses_unknown else problem) from error
         if after is UNKNOWN:
             raise ConfigError(f"{self._label}: step returned UNKNOWN as the state after {show(f)}")
