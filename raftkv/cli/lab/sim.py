@@ -55,6 +55,7 @@ def run(action: str, arguments: argparse.Namespace) -> int:
 
             stack.enter_context(installed(mutant_named(arguments.mutant)))
         if getattr(arguments, "core", None) and not getattr(arguments, "dask", None):  # Dask draws too
+            core_named(arguments.core)  # what its file draws or seeds on import is not part of a run
             stack.callback(_warn_of_global_random, random.getstate())
         return handlers[action](arguments)
 

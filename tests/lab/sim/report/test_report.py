@@ -153,12 +153,12 @@ def test_an_election_that_faults_make_impossible_is_blamed_on_them():
 
 def test_a_core_that_uses_the_module_random_is_told_so(tmp_path, capsys):
     (tmp_path / "core.py").write_text(
-        "import random\nfrom raftkv.raft.figure2 import Figure2\nclass Core(Figure2):\n"
+        "import random\nrandom.random()\nfrom raftkv.raft.figure2 import Figure2\nclass Core(Figure2):\n"
         "    def __init__(self, *disk, rng, **options): super().__init__(*disk, rng=random, **options)\n"
     )
     (tmp_path / "calm.txt").write_text("# raftkv scenario 1\nheal at 0.5")
-    for core, is_told in ((f"{tmp_path / 'core.py'}:Core", True), ("raftkv.raft.figure2:Figure2", False)):
-        main(["sim", "replay", str(tmp_path / "calm.txt"), "--core", core])
+    for name, is_told in (("Core", True), ("Figure2", False)):  # a draw on import is no part of the run
+        main(["sim", "replay", str(tmp_path / "calm.txt"), "--core", f"{tmp_path / 'core.py'}:{name}"])
         assert ("uses the module `random`" in capsys.readouterr().err) is is_told
 
 
