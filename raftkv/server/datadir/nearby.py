@@ -4,8 +4,10 @@ Without this check, a restore into a subdirectory would give a healthy, empty cl
 counts by its first bytes, so no name alone has any effect.
 """
 
+import os
 import re
 from contextlib import suppress
+from glob import glob
 from pathlib import Path
 
 from raftkv.errors import DataDirMismatch
@@ -25,19 +27,18 @@ def check_nearby_data(data_dir: str) -> str:
     Raises DataDirMismatch if the directory is itself a ``member`` directory.
     """
     root = Path(data_dir)
-    if any(_has_data_files(root / part) for part in _PARTS):
-        own = root.resolve()
-        if own.name == MEMBER or set(_PARTS) <= {entry.name for entry in _entries(root)}:
-            advice = f"Give --data-dir its parent, {own.parent}"
-            if own.name != MEMBER:
-                advice = f"Move them into {root / MEMBER}"
-            raise DataDirMismatch(
-                f"{root} holds a member's snap or wal, which belong in the subdirectory {MEMBER} of a data "
-                f"directory. {advice}; or, to start an empty cluster, give a new directory"
-            )
+    if root.resolve().name == MEMBER and any(_has_data_files(root / part) for part in _PARTS):
+        raise DataDirMismatch(
+            f"{root} holds a member's snap or wal, which belong in the subdirectory {MEMBER} of a data "
+            f"directory. Give --data-dir its parent, {root.resolve().parent}; or, to start an empty cluster, "
+            f"give a new directory"
+        )
     places = [root] if _has_data_files(root) else []
-    for entry in _entries(root):
-        places += filter(_has_members_files, (entry, entry / MEMBER))
+    # Unlike Path.glob, this ignores every error, such as that of an unreadable lost+found.
+    for pattern in ("*/", f"*/{MEMBER}/"):
+        for name in sorted(glob(pattern, root_dir=root, include_hidden=True)):  # noqa: PTH207
+            if any(_has_data_files(root / name / part) for part in (".", *_PARTS)):
+                places.append(root / name)
     if not places:
         return ""
     return (
@@ -47,27 +48,14 @@ def check_nearby_data(data_dir: str) -> str:
     )
 
 
-def _has_members_files(directory: Path) -> bool:
-    return any(_has_data_files(directory / part) for part in (".", *_PARTS))
-
-
 def _has_data_files(directory: Path) -> bool:
     """Return whether a directory has a WAL segment or a snapshot of raftkv, or a database of etcd."""
-    for path in _entries(directory):
-        with suppress(OSError):
-            if _DATA_FILE.fullmatch(path.name) and path.is_file() and _has_data(path):
-                return True
+    with suppress(OSError):
+        names = filter(_DATA_FILE.fullmatch, os.listdir(directory))  # noqa: PTH208 - a Path for each is slow
+        return any((directory / name).is_file() and _has_data(directory / name) for name in names)
     return False
 
 
 def _has_data(path: Path) -> bool:
     with path.open("rb") as file:
         return file.read(len(records.MAGIC)) in (records.MAGIC, snapshot_format.MAGIC) or is_bolt(file)
-
-
-def _entries(directory: Path) -> list[Path]:
-    """Return the entries of a directory; none if it cannot be read, as ``lost+found`` cannot."""
-    try:
-        return sorted(directory.iterdir())
-    except OSError:
-        return []

@@ -1,12 +1,12 @@
 """A founder whose ``--data-dir`` is one level away from data."""
 
 import errno
+import os
 import shutil
 from pathlib import Path
 
 import pytest
 
-from raftkv.errors import DataDirMismatch
 from raftkv.server.config import Config
 from raftkv.server.datadir.nearby import check_nearby_data
 from tests.operator import etcdutl
@@ -43,10 +43,19 @@ def test_a_database_alone_gets_only_a_warning(tmp_path, place):
     assert f"in {tmp_path / 'data' / place}. To serve" in check_nearby_data(str(tmp_path / "data"))
 
 
-def test_the_content_of_a_member_directory_is_refused_under_any_name(tmp_path):
+def test_snap_and_wal_get_only_a_warning_outside_a_member_directory(tmp_path):
+    """They may be a place for backups and a ``--wal-dir``."""
     restore_into(tmp_path)
-    with pytest.raises(DataDirMismatch, match="Move them into"):
-        check_nearby_data(str(tmp_path))
+    assert f"in {tmp_path / 'snap'}. To serve" in check_nearby_data(str(tmp_path))
+
+
+def test_a_large_directory_costs_no_lookup_per_file(tmp_path, monkeypatch):
+    for number in range(100):
+        (tmp_path / str(number)).touch()
+    listed, listdir = [], os.listdir
+    monkeypatch.setattr(os, "listdir", lambda path: listed.append(path) or listdir(path))
+    assert check_nearby_data(str(tmp_path)) == ""
+    assert len(listed) <= 3
 
 
 def test_names_backups_and_unreadable_directories_do_not_count(tmp_path, monkeypatch):
@@ -56,12 +65,12 @@ def test_names_backups_and_unreadable_directories_do_not_count(tmp_path, monkeyp
         (data / name).parent.mkdir(parents=True)
         (data / name).write_text("something else")
     shutil.copy(tmp_path / "elsewhere/snap/db", data / "snapshot.db")
-    iterdir = Path.iterdir
+    listdir = os.listdir
 
     def as_service(path):
-        if "lost+found" in path.parts:
+        if "lost+found" in Path(path).parts:
             raise PermissionError(errno.EACCES, "Permission denied")
-        return iterdir(path)
+        return listdir(path)
 
-    monkeypatch.setattr(Path, "iterdir", as_service)
+    monkeypatch.setattr(os, "listdir", as_service)
     assert check_nearby_data(str(data)) == ""
