@@ -110,8 +110,7 @@ async def record_exclusion(
     disk: Disk, directory: DataDir, storage_id: int, error: MemberReplaced | MemberRemoved
 ) -> None:
     """Store that this member must not serve again. Raises StorageError."""
-    was_removed = isinstance(error, MemberRemoved)
-    record = ExclusionRecord(f"{storage_id:x}", was_removed, str(error), was_replaced=not was_removed)
+    record = ExclusionRecord(f"{storage_id:x}", isinstance(error, MemberRemoved), str(error))
     await write_record(disk, directory.exclusion, record)
 
 

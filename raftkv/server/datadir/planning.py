@@ -49,6 +49,7 @@ from raftkv.server.datadir.wal_dir import (
 )
 from raftkv.server.node.transport import REJOIN
 from raftkv.server.peer.bootstrap import Tls, discover_ids, started_before
+from raftkv.server.peer.handshake import OTHER_CLUSTER
 from raftkv.server.state.membership import MemberInfo, encode_bootstrap
 from raftkv.server.storage.disk import ReadOnlyDisk
 from raftkv.server.storage.records import Metadata
@@ -248,8 +249,10 @@ def _check_not_excluded(config: Config, directory: DataDir, stored: StoredMember
             f"{record.reason}. To add it again, use raftkv member add, then start with an empty data "
             f"directory and --initial-cluster-state existing"
         )
+    # Release 0.4.0 also stored refusals after which a member may try again.
+    was_by_other_cluster = OTHER_CLUSTER in record.reason
     has_snapshot = bool(stored.log.replay.snapshots)
-    if record.was_replaced and began_empty(config, stored.log.metadata, has_snapshot=has_snapshot):
+    if began_empty(config, stored.log.metadata, has_snapshot=has_snapshot) and not was_by_other_cluster:
         raise MemberRefused(
             f"this member was refused before: {record.reason}. {advice_to_readmit(directory)}"
         )

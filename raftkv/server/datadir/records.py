@@ -21,9 +21,6 @@ FORMAT_VERSION = 1
 MAX_RECORD_BYTES = 64 << 10
 """Bytes of a record that are read. A longer file is not a record."""
 
-_OLD_REFUSAL_BY_OTHER_CLUSTER = " belongs to cluster "
-"""Release 0.4.0 also stored refusals after which a member may try again. Only these words mark them."""
-
 
 class WalIdentity(NamedTuple):
     """Which WAL this is. Its storage id is random, so it differs even between two WALs of the same member."""
@@ -81,7 +78,6 @@ class ExclusionRecord(NamedTuple):
     storage_id: str
     was_removed: bool
     reason: str
-    was_replaced: bool
 
 
 Record = TypeVar("Record", IdentityRecord, OwnerRecord, ExclusionRecord)
@@ -112,7 +108,5 @@ def read_record(kind: type[Record], path: str) -> Record | None:
         raise FormatTooNew(
             f"{path} has format version {version}; this raftkv reads up to version {FORMAT_VERSION}"
         )
-    if kind is ExclusionRecord:  # releases up to 0.5.0 lack this field
-        fields.setdefault("was_replaced", _OLD_REFUSAL_BY_OTHER_CLUSTER not in str(fields.get("reason")))
     is_complete = all(type(fields.get(name)) is expected for name, expected in kind.__annotations__.items())
     return kind(*(fields[name] for name in kind._fields)) if is_complete else None
