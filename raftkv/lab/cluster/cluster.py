@@ -264,6 +264,12 @@ class LocalCluster:
             # A joining member asks the cluster, which admits it only if it was removed and added again.
             if flags.get("initial-cluster-state") != "existing":
                 self._check_data([member])
+            others = [one for one in self.layout.members if one != member and self.layout.has_data(one)]
+            if "force-new-cluster" in flags and len(others) > len(self.layout.members) // 2:
+                raise WrongArguments(
+                    f"--force-new-cluster: {_names(others)} still have their data, and would go on as a "
+                    f"second cluster. Keep them with {command_hint('up')}; or kill them and delete their data"
+                )
             self._stop_members([member])
             _check_ports([member])
             self._start(member, [f"--{flag}={value}" for flag, value in flags.items()])

@@ -8,7 +8,7 @@ import pytest
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.cluster import LocalCluster, free_ports
-from raftkv.lab.cluster.errors import ClusterRunning, NotHealthy, NotOurs
+from raftkv.lab.cluster.errors import ClusterRunning, NotHealthy, NotOurs, WrongArguments
 from raftkv.platform import files
 
 pytestmark = pytest.mark.slow
@@ -122,3 +122,12 @@ def test_a_full_cluster_starts_so_that_its_alarm_can_be_cleared(cluster: LocalCl
     cluster.down()
     assert cluster.up() == ["n1"]
     assert [alarm for _, alarm in client.alarms()] == ["NOSPACE"]
+
+
+def test_no_cluster_is_forced_beside_a_majority_that_has_its_data(tmp_path: Path) -> None:
+    cluster = LocalCluster.open_or_create(tmp_path, 3, free_ports(6))
+    for member in cluster.layout.members:
+        (cluster.layout.data(member) / "member").mkdir(parents=True)
+    with pytest.raises(WrongArguments, match="n2, n3 still have their data"):
+        cluster.restart("n1", flags={"force-new-cluster": "true"})
+    assert not cluster.layout.log(cluster.layout.member("n1")).exists()
