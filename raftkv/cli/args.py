@@ -144,7 +144,8 @@ class Parser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         """Report a usage error. If a flag is mistyped, report that instead, because it causes the others."""
-        self.fail(self._unknown_flag(self._words) or message)
+        lacks_value = message.endswith("expected one argument")  # then the word may be that value
+        self.fail(message if lacks_value else self._unknown_flag(self._words) or message)
 
     def fail(self, message: str) -> NoReturn:
         """Print the usage and the message, and exit with ``Exit.USAGE``."""
@@ -168,8 +169,8 @@ class Parser(argparse.ArgumentParser):
         Unknown words are an error here already, so that it comes with the subcommand's own usage.
         """
         words = list(sys.argv[1:] if args is None else args)
-        if not words and self.subcommands() and not self.get_default("run"):
-            self.print_help()
+        if not words and self.subcommands() and not self.get_default("run") and type(self) is Parser:
+            self.print_help()  # the subclasses have their own form of a usage error
             self.exit(Exit.USAGE)
         if words and words[0] in self.overrides:
             return self.overrides[words[0]].parse_known_args(words[1:], namespace)

@@ -137,6 +137,18 @@ def test_a_missing_subcommand_prints_the_help(cli, words):
     assert cli(*words) == (Exit.USAGE, cli("help", *words)[1], "")
 
 
+@pytest.mark.parametrize("words", [[], ["lease"]])
+def test_a_missing_subcommand_is_reported_as_json_when_requested(cli, words, monkeypatch):
+    monkeypatch.setenv("RAFTKV_WRITE_OUT", "json")
+    code, output, _ = cli(*words)
+    assert (code, json.loads(output)["kind"]) == (Exit.USAGE, "UsageError")
+
+
+def test_a_value_with_dashes_is_not_reported_as_a_flag(cli):
+    _, _, errors = cli("user", "add", "u", "--new-user-password", "--secret")
+    assert errors.endswith("argument --new-user-password: expected one argument\n")
+
+
 def test_suggestion_is_printed_as_json_when_requested(cli):
     code, output, errors = cli("lease", "lsit", "--json")
     assert (code, errors) == (Exit.USAGE, "")
