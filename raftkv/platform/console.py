@@ -61,6 +61,10 @@ def program(name: str) -> str:
 
 def pip_install(requirement: str) -> str:
     """Return the command that installs a package for this interpreter."""
+    from importlib.util import find_spec
+
+    if find_spec("pip") is None:  # uv creates its environments without pip
+        return join(["uv", "pip", "install", "--python", sys.executable, requirement])
     return join([sys.executable, "-m", "pip", "install", requirement])
 
 
