@@ -96,7 +96,7 @@ NEXT_STEP = {
 def write_kit(settings: Settings, directory: Path) -> list[Path]:
     """Write a kit into a directory and return its files. Raises ConfigError if one of them exists."""
     contents = _gradescope(settings) if settings.service == "gradescope" else _workflow(settings)
-    if (directory / "README.md").exists():  # the teacher's own
+    if any(file.stem.upper() == "README" for file in directory.glob("*")):  # the teacher's own
         contents.pop("README.md", None)
     files = {directory / name: content for name, content in contents.items()}
     if existing := [file for file in files if file.exists()]:

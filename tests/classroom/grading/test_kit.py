@@ -183,10 +183,11 @@ def test_the_templates_readme_starts_from_nothing(flags, command, tmp_path):
     assert (tmp_path / re.search(r"pip install (\S+)", readme)[1]).is_file() and command in readme
 
 
-def test_a_teachers_readme_is_kept(tmp_path):
-    (tmp_path / "README.md").write_text("mine", encoding="utf-8")
+@pytest.mark.parametrize("name", ["README.md", "readme.md", "README.rst"])
+def test_a_teachers_readme_stays_the_only_one(name, tmp_path):
+    (tmp_path / name).write_text("mine", encoding="utf-8")
     assert main(["grade", str(tmp_path), "--kit", "classroom", "--exercise", "2"]) == 0
-    assert (tmp_path / "README.md").read_text(encoding="utf-8") == "mine"
+    assert [file.read_text(encoding="utf-8") for file in tmp_path.glob("[Rr]*")] == ["mine"]
 
 
 def test_a_kit_overwrites_nothing(tmp_path, capsys):
