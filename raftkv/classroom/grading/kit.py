@@ -5,7 +5,6 @@ that, and runs ``raftkv.classroom.grading.autograder``.
 """
 
 import json
-import shlex
 import textwrap
 from pathlib import Path
 
@@ -13,6 +12,7 @@ from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.autograder import SALT_VARIABLE, Settings
 from raftkv.classroom.grading.wheel import WHEEL_NAME, build_wheel, zip_archive
 from raftkv.errors import ConfigError
+from raftkv.platform import console
 
 TOOLS = {"go": "golang-go", "javac": "default-jdk", "java": "default-jdk", "cargo": "cargo", "node": "nodejs"}
 """Ubuntu's packages for the programs that a project's commands may name. GitHub's runners have them all."""
@@ -139,7 +139,7 @@ def _workflow(settings: Settings) -> dict[str, bytes]:
 
 def _project_task(settings: Settings) -> str:
     stages = [f"--stage={one}" for one in settings.stages]
-    check = shlex.join(["raftkv", "learn", "project", "--node", settings.node, *stages])
+    check = console.join(["raftkv", "learn", "project", "--node", settings.node, *stages])
     commands = textwrap.indent(f"{settings.build}\n{check}".strip(), "    ")
     return f"`raftkv learn project` prints the task. Check your node with:\n\n{commands}"
 
