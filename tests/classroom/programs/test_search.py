@@ -99,6 +99,7 @@ def test_a_program_that_does_nothing_is_broken(address, body):
         ("seat = client.get('seat')\n    return seat is None", "invalid", 2, "get() lacks its `await`"),
         ("return client.get('seat').value", "invalid", 2, "get() lacks its `await`"),
         ("seat: object = client.get('seat')", "invalid", 2, "get() lacks its `await`"),
+        ("async def read(): return client.get('seat')\n    await read()", "invalid", 2, "get() lacks its"),
         ("if client.get('seat'): pass", "invalid", 2, "get() lacks its `await`"),
         ("own = client.lease(9)\n    await client.put('k', lease=own)", "invalid", 2, "lease() lacks its"),
         ("with suppress(Exception):\n        anext(client.watch('k'))", "invalid", 3, "anext() lacks its"),

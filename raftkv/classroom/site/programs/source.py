@@ -92,6 +92,10 @@ def _calls_without_await(tree: ast.Module) -> Iterator[ast.Call]:
     for parent, child in edges:
         if isinstance(child, ast.Name) and isinstance(child.ctx, ast.Load):
             users[child.id].append(parent)
+    # A plain function may return a call for its caller to await. The caller of an async one has done so.
+    functions = [node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef)]
+    plain = {node for function in functions for node in ast.walk(function)}
+    returns = {parent for parent, _ in edges if isinstance(parent, ast.Return)} - plain
     for parent, child in edges:
         match parent:
             case ast.Assign([ast.Name(name)]) | ast.AnnAssign(ast.Name(name)) | ast.NamedExpr(ast.Name(name)):
@@ -99,6 +103,6 @@ def _calls_without_await(tree: ast.Module) -> Iterator[ast.Call]:
             case _:
                 uses = [parent]
         is_awaited = any(isinstance(use, ast.Await | ast.withitem) for use in uses)
-        is_passed_on = bool(uses) and not any(isinstance(use, _NEED_A_RESULT) for use in uses)
-        if isinstance(child, ast.Call) and not is_awaited and not is_passed_on:
+        needs_result = not uses or any(isinstance(use, _NEED_A_RESULT) or use in returns for use in uses)
+        if isinstance(child, ast.Call) and needs_result and not is_awaited:
             yield child

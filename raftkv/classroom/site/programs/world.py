@@ -3,8 +3,8 @@
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from functools import cached_property, lru_cache
-from types import CodeType, FrameType
+from functools import cached_property
+from types import FrameType
 from typing import Any, NamedTuple, Self
 
 from raftkv.classroom.site.programs.client import ClientProcess
@@ -135,11 +135,6 @@ def plain(value: Any) -> Any:
     return value
 
 
-@lru_cache(maxsize=64)
-def _compiled_call(call: str) -> CodeType:
-    return compile(call, "<call>", "eval", dont_inherit=True)
-
-
 def function_of(call: str) -> str:
     """Return the name of the function in a call such as ``book(client, "Ann")``."""
     return call.partition("(")[0].strip()
@@ -191,7 +186,7 @@ class World:
 
         def create() -> Any:
             names = self.interpreter.load(code, Library(process).names())
-            return eval(_compiled_call(setup.programs[name]), names)  # noqa: S307
+            return eval(setup.programs[name], names)  # noqa: S307
 
         process.start(create)
         return process
