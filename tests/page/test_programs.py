@@ -245,3 +245,14 @@ def test_part_one_loads_nothing_of_the_programs_and_the_front_page_leads_to_them
         page.reload()  # a summary needs them too
         expect(page.locator("#programs .added")).to_contain_text("cache =")
         assert errors == []
+
+
+def test_a_copy_of_the_repair_has_no_signs_and_no_removed_lines(page):
+    open_screen(page, "locks/2")
+    while not page.locator("#programs .removed").count():
+        page.keyboard.press("PageDown")
+    copied = page.locator("#programs .listing").first.evaluate(
+        "(listing) => (getSelection().selectAllChildren(listing), getSelection().toString())"
+    )
+    lines = [line for line in copied.splitlines() if line.strip()]
+    assert lines == CHALLENGES["locks/2"].programs.repaired.splitlines()

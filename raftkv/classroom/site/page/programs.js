@@ -92,9 +92,9 @@ class ProgramChallenge extends Challenge {
       case "won":
         return [
           box("won", this.attempt === task.solution ? "That breaks it." : "You broke it!", task.won),
-          film.log(),
           make("p", "", "How would you repair it? Try your own idea, or go on to see ours."),
           repair("Repair it yourself"),
+          film.log(),
         ];
       case "repeating":
       case "saved":
@@ -104,8 +104,8 @@ class ProgramChallenge extends Challenge {
         return [
           box("saved", "The same moves do no harm now.", task.saved),
           rule,
-          film.log(),
           repair("Repair it yourself"),
+          film.log(),
         ];
       default:
         return super.panel();
