@@ -5,6 +5,7 @@ import re
 import pytest
 from playwright.sync_api import expect
 
+from raftkv.classroom.site.chapter import unknown_words
 from tests.classroom.chapters import CHAPTERS
 from tests.page.course import PHONE, assert_servers_apart, click, hidden_parts, make_move, visit
 
@@ -26,13 +27,14 @@ def stages(page, screen):
         yield "start", ["#screen-title", "#lesson .goal", "#learn-moves button", *server]
         while not page.locator("#lesson .won").count():
             page.keyboard.press("PageDown")
-        yield "won", ["#lesson .won strong", "#learn-caption", *server]
+        yield "won", ["#lesson .won strong", "#learn-caption", *(picture or ["#lesson .actions button"])]
         while page.inner_text("#learn-next") != "Next →":
             page.keyboard.press("PageDown")
-        yield "repeated", ["#lesson .saved strong", "#learn-caption"]
+        yield "repeated", ["#lesson .saved strong", "#learn-caption", *picture]
         return
     question = [".question p", ".question button"] if screen.choices else []
-    yield "start", ["#screen-title", *question, *(["#learn-cluster .slot"] if screen.test else [])]
+    asks_about_logs = picture and question and "commit index" not in unknown_words(CHAPTERS, screen)
+    yield "start", ["#screen-title", *question, *(["#learn-cluster .slot"] if asks_about_logs else [])]
     if screen.choices:
         wrong = next(number for number, choice in enumerate(screen.choices) if not choice.is_right)
         page.locator(".question button").nth(wrong).click()
@@ -61,15 +63,21 @@ def test_the_next_thing_to_do_is_in_view_on_every_screen(page):
 
 
 def test_a_readers_own_moves_keep_the_picture_the_buttons_and_the_advice_in_view(page):
-    controls = ["#learn-caption", "#learn-cluster .member .body", "#learn-moves button"]
+    controls = [
+        "#learn-caption",
+        "#learn-cluster .member .body",
+        "#learn-cluster .slot",
+        "#learn-moves button",
+    ]
     visit(page, "learn/committing/3")
     make_move(page, "", "Let time pass")
     expect(page.locator("#lesson .miss")).to_contain_text("The goal is out of reach now.")
     assert hidden_parts(page, "#lesson .miss", *controls) == []
     click(page, "Undo")
     make_move(page, "", "Deliver all messages")
-    assert hidden_parts(page, *controls, "#learn-cluster .slot") == []
+    assert hidden_parts(page, *controls) == []
     make_move(page, "n5", "Time out: start an election")
     make_move(page, "", "Deliver all messages")
     expect(page.locator("#lesson .won")).to_be_visible()
     assert hidden_parts(page, "#learn-caption", "#requests", "#lesson .won", "#lesson .rule") == []
+    assert hidden_parts(page, "#learn-cluster .slot") == []

@@ -303,7 +303,9 @@ export function learnView(course) {
     const Activity = ACTIVITIES[screen.kind] ?? Loading;
     if (Activity === Loading) programsLoading ??= loadPrograms();
     at("learn-view").dataset.kind = Activity === Loading ? "page" : screen.kind;
-    at("learn-view").classList.toggle("self-test", Boolean(screen.isTest));
+    // Once the picture shows commit indexes, the questions are about positions in the logs.
+    const asksAboutLogs = screen.isTest || (screen.question && !screen.unknown.includes("commit index"));
+    at("learn-cluster").classList.toggle("asks-about-logs", Boolean(asksAboutLogs));
     at("chapter-title").textContent =
       `Chapter ${chapters.indexOf(chapter) + 1} of ${chapters.length}: ${chapter.title}`;
     at("screen-title").textContent = screen.title;
