@@ -6,6 +6,7 @@
 #   ./cluster.sh test --quick             lint, and the in-process tests of the store
 #   ./cluster.sh test                     all checks, and the default tests
 #   ./cluster.sh test --all               all checks and every kind of test
+#       --beyond-default                  with --all: leave out the default tests, if they have just passed
 #   ./cluster.sh test --long              the same, and the long campaigns
 #   ./cluster.sh test PYTEST_ARGUMENTS    only these tests
 set -eu
@@ -21,10 +22,10 @@ die() { say "$*"; exit 1; }
 fits() { "$1" -c 'import sys; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1; }
 
 find_python() {
-    for candidate in python3 python3.13 python3.12 python3.11 python3.14; do
+    for candidate in python3 python3.13 python3.12 python3.11 python3.14 python3.15; do
         if fits "$candidate"; then printf '%s\n' "$candidate"; return; fi
     done
-    die "Python 3.11 or newer is needed and none was found (tried python3, python3.11 to python3.14)." \
+    die "Python 3.11 or newer is needed and none was found (tried python3, python3.11 to python3.15)." \
         "Install one, e.g. 'apt install python3 python3-venv' or from https://www.python.org/downloads/"
 }
 
@@ -77,7 +78,7 @@ quick_tests() {
     step pytest --quick --quiet --numprocesses auto --maxprocesses 4 --dist worksteal
 }
 
-checks_and_tests() { # $1 is the level: --default, --all or --long
+checks_and_tests() { # $1 is the level: --default, --all or --long; pytest gets any further arguments
     hung=120 # seconds after which a test prints its stack
     if [ "$1" = --long ]; then hung=3600; fi
     slowest=10
@@ -90,7 +91,7 @@ checks_and_tests() { # $1 is the level: --default, --all or --long
     wait "$compiling" || true # the real run reports collection errors
     trap - EXIT
     # tests/conftest.py decides how many workers there are, and which tests share one.
-    step pytest "$1" --numprocesses auto --dist loadgroup --no-loadscope-reorder \
+    step pytest "$@" --numprocesses auto --dist loadgroup --no-loadscope-reorder \
         -o "faulthandler_timeout=$hung" --durations="$slowest"
 }
 
@@ -123,7 +124,7 @@ if [ "${1-}" = test ]; then
     case "$*" in
         --quick) install quick; quick_tests ;;
         '') install default; checks_and_tests --default ;;
-        --all | --long) install test; checks_and_tests "$1" ;;
+        --all | '--all --beyond-default' | --long) install test; checks_and_tests "$@" ;;
         *) install test; exec pytest "$@" ;;
     esac
     exit

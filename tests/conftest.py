@@ -54,6 +54,7 @@ def pytest_addoption(parser):
         (Level.LONG, "add the tests marked long, and try many more seeds"),
     ):
         parser.addoption(level.option, action="store_true", help=text)
+    parser.addoption("--beyond-default", action="store_true", help="leave out the tests of --default")
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -76,9 +77,10 @@ def pytest_ignore_collect(collection_path, config):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
-    """Deselect the tests of higher levels, then group and order the rest for ``--dist loadgroup``."""
-    level = levels.level_of(config)
-    deselected = {item for item in items if levels.first_level(markers_of(item)) > level}
+    """Deselect the tests of other levels, then group and order the rest for ``--dist loadgroup``."""
+    lowest = Level.ALL if config.getoption("--beyond-default") else Level.QUICK
+    highest = levels.level_of(config)
+    deselected = {item for item in items if not lowest <= levels.first_level(markers_of(item)) <= highest}
     config.hook.pytest_deselected(items=list(deselected))
     items[:] = sorted((item for item in items if item not in deselected), key=queue_position)
     for item in items:

@@ -41,3 +41,21 @@ def test_ci_installs_every_package():
     script = (ROOT / ".ci" / "run").read_text(encoding="utf-8")
     assert set(re.findall(r"^need (\S+)", script, re.MULTILINE)) == set(PACKAGES)
     assert set(re.findall(r"(\S+)=\$kubernetes\b", script)) == set(CONDA_PACKAGES)
+
+
+def test_the_two_runs_of_ci_have_each_test_once(tmp_path):
+    tests = tmp_path / "test_levels.py"
+    markers = ("quick", "medium", "slow", "e2e", "extra", "long")
+    tests.write_text(
+        "import pytest\n" + "".join(f"@pytest.mark.{one}\ndef test_{one}(): ...\n" for one in markers)
+    )
+
+    def selected(*options):
+        command = [sys.executable, "-m", "pytest", "-p", "tests.conftest", "-c", ROOT / "pyproject.toml"]
+        output = subprocess.check_output(
+            [*command, "--collect-only", "-q", *options, tests], cwd=ROOT, text=True
+        )
+        return re.findall(r"::test_(\w+)", output)
+
+    assert selected("--default") == ["quick", "medium"]
+    assert selected("--all", "--beyond-default") == ["slow", "e2e", "extra"]
