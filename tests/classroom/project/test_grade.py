@@ -5,6 +5,7 @@ import json
 import re
 import time
 from contextlib import asynccontextmanager, nullcontext
+from functools import partialmethod
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -17,6 +18,7 @@ from raftkv.classroom.project.peers import Interrupted, Program, Suspected
 from raftkv.classroom.project.rules import Broken, NoVerdict, Rule
 from raftkv.classroom.project.situations import Situation
 from raftkv.classroom.project.stages import STAGES, ClusterStage
+from raftkv.classroom.project.trial import Trial
 from raftkv.cli.main import main
 from raftkv.lab.chaos.errors import ChaosViolation
 from raftkv.lab.chaos.systems.maelstrom.run import watched
@@ -279,12 +281,18 @@ async def test_a_rule_stage_names_the_broken_rule(bug, tmp_path):
     assert result.observed in Path(result.report).read_text()
 
 
-@pytest.mark.parametrize(
-    "bug",
-    [bug if bug == "early-commit" else pytest.param(bug, marks=pytest.mark.long) for bug in FROM_OUTSIDE],
-)
-async def test_a_cluster_stage_finds_a_bug_from_outside_and_guesses_no_cause(bug, tmp_path):
-    """These stages use real time, so on a busy machine a run can miss its bug."""
+async def test_a_cluster_stage_finds_a_bug_from_outside_and_guesses_no_cause(tmp_path, monkeypatch):
+    """The isolated leader acknowledges a write at once. A busy machine may need longer than usual."""
+    monkeypatch.setattr(Trial, "probe", partialmethod(Trial.probe, seconds=10))
+    (result,) = await run(tmp_path, (figure2_node, "early-commit", "own-messages"), [2])
+    assert (result.status, result.cause) == ("failed", ""), str(result)
+    assert Path(result.report).with_name("messages.html").exists()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("bug", FROM_OUTSIDE)
+async def test_the_cluster_stages_find_each_bug_from_outside(bug, tmp_path):
+    """Most of these bugs show only in some orders of events, which a run in real time cannot fix."""
     for seed in range(3):
         (tmp_path / str(seed)).mkdir()
         (result,) = await run(

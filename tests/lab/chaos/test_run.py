@@ -23,8 +23,8 @@ from raftkv.lab.checkers.registry import MODELS, examine_file
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.server.config import Config
 from tests.client.fake import Member, answers
+from tests.lab.chaos.counted import end_runs_on_a_count
 from tests.lab.chaos.fakes import InProcess, NoFaults, Restarts, ignore_progress
-from tests.waiting import TIMEOUT_SECONDS
 
 pytestmark = pytest.mark.slow
 
@@ -42,23 +42,16 @@ class WholeRun(Run):
         await super().run(self.under_faults(self.nemesis, ignore_progress))
 
 
-class CountedRun(WholeRun):
-    """A run that lasts until it has enough operations, however slow the machine is."""
-
-    def _keeps_going(self, faults):
-        is_short = len(self._clients.traffic.acknowledged) <= 20 and self._system.clock() < TIMEOUT_SECONDS
-        return is_short or super()._keeps_going(faults)
-
-
 @pytest.mark.parametrize("workload", ["kv", "register", "rw-register"])
 @pytest.mark.parametrize("through", ["http", "client"])
 async def test_correct_system_has_no_violation_and_valid_history_files(
-    workload: str, through: str, tmp_path: Path
+    workload: str, through: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    run = CountedRun(InProcess(tmp_path), workload, settings=SETTINGS._replace(through=through))
+    end_runs_on_a_count(monkeypatch)
+    run = WholeRun(InProcess(tmp_path), workload, settings=SETTINGS._replace(through=through))
     await run.run()
     record = run.record
-    assert record.verdict in (RunVerdict.PASSED, RunVerdict.INCONCLUSIVE), record.findings
+    assert record.verdict is RunVerdict.PASSED, (record.reasons, record.findings)
     assert not record.error
     assert {one.model for one in record.findings} >= {"witnesses", "answers", "last words", "convergence"}
     assert all(one.verdict.validity is Validity.VALID for one in record.findings)
