@@ -9,13 +9,16 @@ TIMEOUT_SECONDS = 60
 POLL_SECONDS = 0.002
 
 
-async def until(condition):
-    """Wait until a function, which may be async, returns a true value. Raises TimeoutError."""
-    async with asyncio.timeout(TIMEOUT_SECONDS):
-        while True:
-            result = condition()
-            if isawaitable(result):
-                result = await result
-            if result:
-                return
-            await asyncio.sleep(POLL_SECONDS)
+async def until(condition, failure="the condition did not come true", *, poll_seconds=POLL_SECONDS):
+    """Return the first true result of a function, which may be async, or raise TimeoutError(failure)."""
+    try:
+        async with asyncio.timeout(TIMEOUT_SECONDS) as limit:
+            while True:
+                result = condition()
+                if isawaitable(result):
+                    result = await result
+                if result:
+                    return result
+                await asyncio.sleep(poll_seconds)
+    except TimeoutError as error:
+        raise TimeoutError(failure) if limit.expired() else error from None

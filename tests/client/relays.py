@@ -54,13 +54,6 @@ class Balancer(Relay):
         self._targets = urls
 
 
-async def until(condition, what):
-    deadline = asyncio.get_running_loop().time() + SECONDS
-    while not condition():
-        assert asyncio.get_running_loop().time() < deadline, what
-        await asyncio.sleep(0.02)
-
-
 async def stop(task):
     task.cancel()
     await asyncio.wait({task})

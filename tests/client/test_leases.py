@@ -9,12 +9,6 @@ from raftkv.client import Client, LeaseNotFound, LockTimeout, Refused, SyncClien
 from raftkv.client.lock import Held
 from raftkv.schema.watch import FilterType
 
-
-async def until(condition: asyncio.Event, seconds: float = 30) -> None:
-    async with asyncio.timeout(seconds):
-        assert await condition.wait()
-
-
 # ---------------------------------------------------------------- leases
 
 
@@ -46,7 +40,7 @@ async def test_awaited_lease_lives_until_revoked(client: Client, name: str) -> N
 async def test_lease_revoked_by_another_client_is_lost(client: Client, urls: list[str]) -> None:
     lease = await client.lease(3)
     await revoke(urls, lease.id)
-    await until(lease.lost)
+    await asyncio.wait_for(lease.lost.wait(), 30)
 
 
 async def revoke(urls: list[str], lease_id: int) -> None:
@@ -172,7 +166,7 @@ async def test_lock_passes_on_when_its_lease_ends(client: Client, urls: list[str
         await revoke(urls, held.lease.id)
         async with asyncio.timeout(10), client.lock(name) as next_:
             assert next_.key != held.key
-        await until(held.lost)
+        await asyncio.wait_for(held.lost.wait(), 30)
 
 
 @pytest.mark.medium

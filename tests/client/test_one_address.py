@@ -28,8 +28,9 @@ from raftkv.schema.kv import KeyValue
 from raftkv.server import EmbeddedMember
 from raftkv.server.api.http import heartbeats
 from tests.client.fake import Member
-from tests.client.relays import SECONDS, Balancer, Relay, stop, until
+from tests.client.relays import SECONDS, Balancer, Relay, stop
 from tests.programs import require
+from tests.waiting import until
 
 TTL = 15
 

@@ -23,7 +23,8 @@ from raftkv.lab.cluster.launcher import (
     raftkv_program,
 )
 from raftkv.server import EmbeddedMember
-from tests.client.relays import SECONDS, Relay, stop, until
+from tests.client.relays import SECONDS, Relay, stop
+from tests.waiting import until
 
 RECIPES = (Path(__file__).parents[2] / "docs" / "recipes.md").read_text(encoding="utf-8")
 TTL = 3

@@ -93,7 +93,7 @@ class Seen(NamedTuple):
     code: int
 
 
-class Cluster:
+class ComparedCluster:
     """Three members, and the addresses for a fourth.
 
     The members are named in the order of their ids, which derive from their URLs, so that member lists have
@@ -176,7 +176,7 @@ FIRST_REVISION = 256
 """Lowest starting revision. In protobuf a small one could be ``%``, which etcdctl treats as a format."""
 
 
-def begin(clusters: Sequence[Cluster]) -> int:
+def begin(clusters: Sequence[ComparedCluster]) -> int:
     """Give all clusters an empty store, the same revision and the first member as leader."""
     for cluster in clusters:
         cluster.lead()
@@ -190,7 +190,7 @@ def begin(clusters: Sequence[Cluster]) -> int:
 class Run:
     """One session of one etcdctl against one cluster."""
 
-    def __init__(self, etcdctl: Path, cluster: Cluster, base: int) -> None:
+    def __init__(self, etcdctl: Path, cluster: ComparedCluster, base: int) -> None:
         self._etcdctl = etcdctl
         self._cluster = cluster
         self._session = Session(base, cluster.names)

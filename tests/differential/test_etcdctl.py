@@ -16,7 +16,7 @@ from tests.cli.command import environment
 from tests.cli.sessions import lines_of
 from tests.differential.cases.etcdctl import DIFFERENT, LONG, NEWER, SESSIONS
 from tests.differential.commands import PAGE, page
-from tests.differential.etcdctl import PINNED, SECONDS, Cluster, Run, Seen, begin, installed
+from tests.differential.etcdctl import PINNED, SECONDS, ComparedCluster, Run, Seen, begin, installed
 from tests.differential.reference import ETCD
 from tests.differential.report import TALLY
 from tests.e2e.members import RAFTKV, post, put, text
@@ -39,11 +39,14 @@ def session_case(name: str, version: str) -> object:
 
 
 @pytest.fixture(scope="module")
-def clusters(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Cluster]]:
+def clusters(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[ComparedCluster]]:
     """A cluster of a real etcd and one of raftkv."""
     directory = tmp_path_factory.mktemp("etcdctl")
     with ExitStack() as stack:
-        both = [Cluster(program, directory / name) for name, program in (("etcd", ETCD), ("raftkv", RAFTKV))]
+        both = [
+            ComparedCluster(program, directory / name)
+            for name, program in (("etcd", ETCD), ("raftkv", RAFTKV))
+        ]
         for cluster in both:
             stack.enter_context(cluster.running())
         yield both
@@ -58,21 +61,21 @@ def clusters(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Cluster]
         if (name, version) not in LEFT_OUT
     ],
 )
-def test_session_matches_etcd(name: str, version: str, clusters: list[Cluster]) -> None:
+def test_session_matches_etcd(name: str, version: str, clusters: list[ComparedCluster]) -> None:
     check_alike(lines_of(SESSIONS[name]), version, clusters)
 
 
-def test_long_sessions_match_etcd(clusters: list[Cluster], long: bool) -> None:
+def test_long_sessions_match_etcd(clusters: list[ComparedCluster], long: bool) -> None:
     for session in LONG.values() if long else ():
         check_alike(lines_of(session), "3.5.1", clusters)
 
 
-def check_alike(lines: list[str], version: str, clusters: list[Cluster]) -> None:
+def check_alike(lines: list[str], version: str, clusters: list[ComparedCluster]) -> None:
     TALLY.cases += 1
     lines = [line for line in lines if version != "3.4" or not line.startswith(NEWER)]
     base, etcdctl = begin(clusters), CLIENTS[version]()
 
-    def run(cluster: Cluster) -> list[Seen]:
+    def run(cluster: ComparedCluster) -> list[Seen]:
         with Run(etcdctl, cluster, base) as one:
             return [one.take(line) for line in lines]
 
@@ -87,7 +90,7 @@ def check_alike(lines: list[str], version: str, clusters: list[Cluster]) -> None
     TALLY.known += bool(wanted)
 
 
-def mirrored(etcdctl: Path, source: Cluster, destination: Cluster) -> tuple[int, bytes]:
+def mirrored(etcdctl: Path, source: ComparedCluster, destination: ComparedCluster) -> tuple[int, bytes]:
     """Mirror a prefix while it changes; return the exit code and output of make-mirror."""
     begin([source, destination])
     for number in range(3):
@@ -110,14 +113,14 @@ def mirrored(etcdctl: Path, source: Cluster, destination: Cluster) -> tuple[int,
 
 
 @pytest.mark.parametrize("version", CLIENTS)
-def test_make_mirror_works_in_both_directions(version: str, clusters: list[Cluster]) -> None:
+def test_make_mirror_works_in_both_directions(version: str, clusters: list[ComparedCluster]) -> None:
     etcd, raftkv = clusters
     wanted = mirrored(CLIENTS[version](), etcd, etcd)
     assert mirrored(CLIENTS[version](), etcd, raftkv) == wanted
     assert mirrored(CLIENTS[version](), raftkv, etcd) == wanted
 
 
-def test_snapshot_saved_by_etcdctl_is_a_valid_backup(clusters: list[Cluster], tmp_path: Path) -> None:
+def test_snapshot_saved_by_etcdctl_is_a_valid_backup(clusters: list[ComparedCluster], tmp_path: Path) -> None:
     member = clusters[1].places[0]
     put(member, b"saved", b"1")
     command = [str(PINNED), "--endpoints", member.client_url, "snapshot", "save", str(tmp_path / "backup")]

@@ -67,16 +67,17 @@ async def cluster(
         assert system.logs()[node.name].stat().st_size > 0
 
 
-async def until(cluster: Cluster, condition: Callable[[list[Any]], bool]) -> list[Any]:
-    async with asyncio.timeout(SECONDS):
-        while not condition(states := list(await cluster.poll())):
-            await asyncio.sleep(0.05)
-    return states
+async def states_when(cluster: Cluster, condition: Callable[[list[Any]], bool]) -> list[Any]:
+    async def look():
+        states = list(await cluster.poll())
+        return condition(states) and states
+
+    return await waiting.until(look, poll_seconds=0.05)
 
 
 async def whole(cluster: Cluster) -> None:
     """Wait until all nodes follow one leader."""
-    await until(cluster, lambda states: all(one.role in ("leader", "follower") for one in states))
+    await states_when(cluster, lambda states: all(one.role in ("leader", "follower") for one in states))
 
 
 async def put(cluster: Cluster, key: str) -> int:
@@ -106,10 +107,10 @@ async def test_isolated_leader_is_replaced_and_rejoins_as_follower(cluster: Clus
     old = await cluster.leader()
     fault = Partition(leader_alone)
     assert (await fault.begin(cluster, Random(1)))[0] == (old,)
-    await until(cluster, lambda states: any(one.role == "leader" and one.name != old for one in states))
+    await states_when(cluster, lambda states: any(one.role == "leader" and one.name != old for one in states))
     effects = dict(await fault.end())
     assert effects["bytes held"] > 0
-    states = await until(cluster, lambda states: len({one.leader for one in states}) == 1)
+    states = await states_when(cluster, lambda states: len({one.leader for one in states}) == 1)
     assert {one.leader for one in states} != {old}
     assert await put(cluster, "after") == 3
 
@@ -158,7 +159,7 @@ async def test_compaction_snapshot_and_transfer_take_effect(cluster: Cluster) ->
         assert (await succeeded(cluster, Transfer()))["leadership transfers"] >= 1
     # A failed attempt may have caused an election, so the old leader is the one of the last attempt.
     [old] = [name for name in cluster.nodes if cluster.direct_url(name) == transfer.call_args.args[0]]
-    await until(cluster, lambda states: len({one.leader for one in states} - {"", old}) == 1)
+    await states_when(cluster, lambda states: len({one.leader for one in states} - {"", old}) == 1)
 
 
 @pytest.mark.parametrize("cluster", ["raftkv"], indirect=True)

@@ -71,7 +71,7 @@ def release(request, tmp_path_factory):
     return KNOWN[request.param]._replace(code=directory)
 
 
-class Cluster:
+class MixedCluster:
     """Three members, each running the released code or the current code."""
 
     def __init__(self, directory, release, stack):
@@ -213,7 +213,7 @@ def needing_a_snapshot(cluster, load, member):
 )
 def test_a_rolling_upgrade_under_load_loses_no_acknowledged_write(tmp_path, release):
     with ExitStack() as stack:
-        cluster = Cluster(tmp_path, release, stack)
+        cluster = MixedCluster(tmp_path, release, stack)
         stack.callback(cluster.print_logs)
         n1, n2, n3 = members = cluster.members
         for member in members:

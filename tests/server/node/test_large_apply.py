@@ -17,6 +17,7 @@ from raftkv.server.state.mvcc.slicing import SLICE_KEYS, finish
 from tests.server.node.simulated import SimulatedCluster, on_virtual_time
 from tests.server.node.snapshots.clusters import cut_log, installed
 from tests.server.state.requests import EVERYTHING, delete, nested, put, read
+from tests.waiting import until
 
 pytestmark = pytest.mark.quick
 
@@ -36,12 +37,6 @@ async def fill(node, keys=KEYS):
 
 def slow_down(node):
     node.applier.slice_seconds, node.applier.slice_keys, node.applier.slice_pause = -1.0, 1, PAUSE
-
-
-async def until(condition):
-    async with asyncio.timeout(30):
-        while not condition():
-            await asyncio.sleep(PAUSE)
 
 
 async def half_applied(node):
