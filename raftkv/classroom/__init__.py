@@ -42,7 +42,7 @@ directory, so no other module changes. Copy ``ex02_vote``, replace the name and 
 
 Its tests are ``tests/classroom/wrong/NN/*.py``, wrong answers whose first line ``# breaks NAME`` gives the
 property that their report must name, and ``tests/classroom/right/NN/*.py``, other correct answers.
-``tests/classroom/test_exercises.py`` finds both. ``tests/classroom/demands/NN.txt`` ties each sentence of the
+``tests/classroom/test_exercises.py`` finds both. ``tests/classroom/demands.txt`` ties each section of the
 task to the properties that enforce it. ``python -m tests.classroom.mutants N`` mutates the solution and lists
 the mutants that the check misses. Each exercise also has a lesson plan in docs/course/lessons.md.
 

@@ -1,16 +1,16 @@
-"""A task and its check say the same thing: see ``tests.classroom.demands``."""
+"""A task and its check say the same thing: ``demands.txt`` ties each section to its checks."""
 
 import re
+from itertools import chain
 from pathlib import Path
 
 import pytest
 
+from raftkv.classroom import project
 from raftkv.classroom.claims import CLAIMS
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.script_check import checks_of
 from raftkv.classroom.spec_check import states_of
-from tests.classroom import demands
-from tests.classroom.demands import NAMES, NO_CHECK, sentences_of, ties_of
 from tests.classroom.project.figure2_node import BUGS
 
 HERE = Path(__file__).parent
@@ -21,7 +21,29 @@ TESTS = {
     for name in re.findall(r"def (test_\w+)", file.read_text("utf-8"))
 }
 
-EXERCISES = [name for name in NAMES if name != "project"]
+EXERCISES = [f"{number:02}" for number in lessons()]
+NAMES = [*EXERCISES, "project"]
+
+DEMANDING_HEADING = re.compile(r"What Raft says|What to write|The guarantees|Messages|Stages")
+
+
+def sections_of(name):
+    """Return the text of each section of a task, by its heading without the references in parentheses."""
+    lesson = None if name == "project" else lessons()[int(name)]
+    _, first, *others = re.split(r"^#+ ", project.task() if lesson is None else lesson.text, flags=re.M)
+    sections = {one.partition("\n")[0].partition(" (")[0]: one for one in others}
+    stub = "" if lesson is None else lesson.stub.read_text("utf-8")
+    return {"introduction": first, **sections, "stub": stub}
+
+
+def demands_of(name):
+    """Return the demands of each section of a task. A demand is the list of the checks that enforce it."""
+    text = (HERE / "demands.txt").read_text("utf-8").replace("\n    ", " ")
+    blocks = re.findall(rf"^\[{name} (.+)\]\n([^[]*)", text, re.M)
+    return {
+        heading: [line.split() for line in lines.splitlines() if line not in ("", "none")]
+        for heading, lines in blocks
+    }
 
 
 def seen_to_fail(name):
@@ -37,25 +59,26 @@ def seen_to_fail(name):
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_each_sentence_of_a_task_is_tied_to_a_check_or_demands_nothing(name):
-    assert list(ties_of(name)) == sentences_of(name), f"edit {demands.HERE / name}.txt"
+def test_each_section_that_demands_something_is_tied_to_checks(name):
+    sections, tied = sections_of(name), demands_of(name).keys()
+    demanding = {
+        heading
+        for heading, text in sections.items()
+        if DEMANDING_HEADING.match(heading) or re.search(r"\bmust\b", text)
+    }
+    explanations = {heading for heading in sections if heading.startswith(("Hint", "Why"))}
+    assert (demanding - explanations - tied, tied - sections.keys()) == (set(), set()), "edit demands.txt"
 
 
 @pytest.mark.parametrize("name", NAMES)
 def test_each_demand_has_a_check_that_a_wrong_answer_fails(name):
-    enforced = seen_to_fail(name) | NO_CHECK.keys()
-    assert [sentence for sentence, checks in ties_of(name).items() if enforced.isdisjoint(checks)] == []
-
-
-@pytest.mark.parametrize("name", NAMES)
-def test_a_sentence_with_must_does_not_pass_for_a_fact(name):
-    untied = [sentence for sentence, checks in ties_of(name).items() if NO_CHECK.keys() >= set(checks)]
-    assert [sentence for sentence in untied if re.search(r"\bmust\b", sentence)] == []
+    enforced = seen_to_fail(name)
+    assert [checks for checks in chain(*demands_of(name).values()) if enforced.isdisjoint(checks)] == []
 
 
 @pytest.mark.parametrize("name", NAMES)
 def test_the_checks_exist_and_each_property_is_in_the_task(name):
-    named = {check for checks in ties_of(name).values() for check in checks} - NO_CHECK.keys() - TESTS
+    named = {check for checks in chain(*demands_of(name).values()) for check in checks} - TESTS
     if name == "project":
         assert named <= BUGS.keys()
         return
