@@ -19,6 +19,7 @@ from raftkv.lab.chaos.systems.maelstrom.network import Conditions, MessageNetwor
 from raftkv.lab.chaos.systems.maelstrom.run import watched
 from raftkv.lab.cluster.processes import command_line, wait_until
 from tests.classroom.project import figure2_node
+from tests.lab.chaos.counted import end_runs_on_a_count
 from tests.lab.chaos.systems.maelstrom import echo_node
 from tests.lab.chaos.systems.maelstrom.runs import page_data, python
 
@@ -35,9 +36,10 @@ def chaos(capsys, out, command, *options):
     return code, capsys.readouterr().out
 
 
-def test_an_echo_node_is_valid_and_the_report_has_its_stderr(tmp_path, capsys):
+def test_an_echo_node_is_valid_and_the_report_has_its_stderr(tmp_path, capsys, monkeypatch):
+    end_runs_on_a_count(monkeypatch)
     code, output = chaos(capsys, tmp_path, echo(), "--nodes", "2")
-    assert code in (0, 7), output  # a loaded machine may acknowledge nothing in 0.3 s
+    assert code == 0, output
     report = page_data(tmp_path / "report.html")
     assert [(one["model"], one["verdict"]) for one in report["findings"][:1]] == [("echo", "valid")]
     assert [one["text"] for one in report["files"]] == ["n1 is ready", "n2 is ready"]

@@ -13,11 +13,15 @@ from raftkv.cli.lab.chaos_options import run_options
 from raftkv.cli.main import main
 from raftkv.cli.parser import build_parser
 from raftkv.lab.chaos.options import run_facts
+from raftkv.lab.chaos.recheck import check_again
+from raftkv.lab.chaos.systems.maelstrom.clients import NodeClients
 from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.protocol import encode
 from tests.classroom.project import figure2_node
+from tests.lab.chaos.counted import end_runs_on_a_count
 from tests.lab.chaos.systems.maelstrom import store_node
 from tests.lab.chaos.systems.maelstrom.runs import page_data, python
+from tests.waiting import TIMEOUT_SECONDS
 
 pytestmark = pytest.mark.slow
 
@@ -25,6 +29,13 @@ TUTORIAL = (
     "test -w lin-kv --bin {} --node-count 3 --concurrency 4n --rate 30 --time-limit 60 --nemesis partition "
     "--nemesis-interval 10"
 )
+
+
+@pytest.fixture
+def counted(monkeypatch):
+    """End runs on a count of operations, and wait for each reply however busy the machine is."""
+    end_runs_on_a_count(monkeypatch)
+    monkeypatch.setattr(NodeClients.call, "__defaults__", (TIMEOUT_SECONDS,))
 
 
 def store(capsys, out, quirk, *options):
@@ -38,7 +49,6 @@ def store(capsys, out, quirk, *options):
     ("quirk", "options", "expected"),
     [
         ("talks-first", "", ""),
-        ("no-code", "", 'had no integer "code"'),
         ("n0", "--node-count 3", ""),
         ("n0", "--nodes n0,n1,n2", ": register on "),
         ("", "--nodes a,b --latency 5 --latency-dist exponential --availability total", ""),
@@ -46,11 +56,20 @@ def store(capsys, out, quirk, *options):
         ("", "-w txn-rw-register --consistency-models read-committed", "satisfies strict-serializable"),
     ],
 )
+@pytest.mark.usefixtures("counted")
 def test_a_node_that_maelstrom_accepts_has_no_violation(quirk, options, expected, tmp_path, capsys):
     code, output = store(capsys, tmp_path, quirk, *options.split())
-    assert code in (0, 7), output  # a loaded machine may acknowledge too little in 0.3 s
+    assert code == 0, output
     assert expected in output
     assert main(["chaos", "check", str(tmp_path)]) == code
+
+
+@pytest.mark.usefixtures("counted")
+def test_errors_without_a_code_are_named_and_are_no_violation(tmp_path, capsys):
+    """They count as indeterminate, so their share decides whether the run is conclusive."""
+    _, output = store(capsys, tmp_path, "no-code")
+    assert 'had no integer "code"' in output
+    assert {one.verdict.validity.value for one in check_again(tmp_path).findings} == {"valid"}
 
 
 @pytest.mark.parametrize(
