@@ -17,7 +17,7 @@ from raftkv.errors import MemberRefused, MemberReplaced
 from raftkv.raft import NO_NODE, Consensus, Message, PeerEvent
 from raftkv.raft.messages import PreVoteReply, RequestVoteReply
 from raftkv.raft.quorum import is_majority
-from raftkv.server.node.transport import REJOIN, Introduction
+from raftkv.server.node.transport import REJOIN, Introduction, Refusal
 from raftkv.server.node.voting import VotingRule
 from raftkv.trace import Emit, PeerLostEntries, VoteNotCounted
 
@@ -28,9 +28,6 @@ _LEFT_OVER = (
     "But if this directory is the right one, a member of an earlier cluster at these addresses is still "
     "running: stop that one"
 )
-
-_ANOTHER_DIRECTORY = "runs on another data directory"
-"""Identifies the refusal of a wrong storage id; every release that has storage ids has these words in it."""
 
 _NOBODY = Introduction()
 
@@ -52,7 +49,7 @@ class PeerGate:
         self._began_alone = began_alone
         self._peers: dict[int, Introduction] = {}
         self._restarted: dict[int, Introduction] = {}
-        self._refusals: dict[int, str] = {}
+        self._refusals: dict[int, Refusal] = {}
         self._reason_to_stop = ""
         self._is_claimed_by_other_cluster = False
         self._dropped_votes: dict[int, VoteNotCounted] = {}
@@ -87,10 +84,10 @@ class PeerGate:
                 f"{_LEFT_OVER}"
             )
 
-    def refused_by(self, peer: int, reason: str) -> None:
-        """Record why a peer refuses this member's cluster id or storage id; "" if it does not."""
-        if reason:
-            self._refusals[peer] = reason
+    def refused_by(self, peer: int, refusal: Refusal | None) -> None:
+        """Record why a peer refuses this member's cluster id or storage id; None if it does not."""
+        if refusal:
+            self._refusals[peer] = refusal
         else:
             self._refusals.pop(peer, None)
 
@@ -193,18 +190,17 @@ class PeerGate:
         refusing = [voter for voter in voters if voter in self._refusals]
         if not is_majority(voters, refusing):
             return
-        reasons = [self._refusals[voter] for voter in refusing]
-        is_expected_with_data = self._is_claimed_by_other_cluster or any(
-            _ANOTHER_DIRECTORY in reason for reason in reasons
-        )
+        is_wrong_storage = any(self._refusals[voter].is_wrong_storage for voter in refusing)
+        is_expected_with_data = self._is_claimed_by_other_cluster or is_wrong_storage
         has_no_data = status.commit_index <= 1 and status.log.first_index == 1
         if is_expected_with_data and has_no_data:
             raise MemberReplaced(f"{_wrong_storage(self._member_id)}. {_LEFT_OVER}")
-        raise MemberRefused(f"{len(reasons)} of the {len(voters)} voters refuse this member: {reasons[0]}")
+        reason = self._refusals[refusing[0]].reason
+        raise MemberRefused(f"{len(refusing)} of the {len(voters)} voters refuse this member: {reason}")
 
 
 def _wrong_storage(member: int) -> str:
     return (
-        f"member {member:x} {_ANOTHER_DIRECTORY} than the one the cluster recorded for it, so it may have "
-        f"lost votes and acknowledged writes. Put its own directory back. {REJOIN}"
+        f"member {member:x} runs on another data directory than the one the cluster recorded for it, so it "
+        f"may have lost votes and acknowledged writes. Put its own directory back. {REJOIN}"
     )

@@ -52,6 +52,13 @@ class Introduction(NamedTuple):
     last_index: int = 0
 
 
+class Refusal(NamedTuple):
+    """A peer's rejection of this member's storage id, or else of its cluster id."""
+
+    reason: str
+    is_wrong_storage: bool
+
+
 class Handshake(Protocol):
     """The checks that a node makes when a stream is opened. No method blocks or raises."""
 
@@ -69,11 +76,8 @@ class Handshake(Protocol):
         ``other_cluster`` is the peer's cluster id, if it is not this member's.
         """
 
-    def refused_by(self, peer: int, reason: str) -> None:
-        """Report the result of an attempt to open a stream to a peer.
-
-        ``reason`` is why the peer rejects this member's cluster id or storage id; "" for any other result.
-        """
+    def refused_by(self, peer: int, refusal: Refusal | None) -> None:
+        """Report the result of an attempt to open a stream to a peer: None for any but a ``Refusal``."""
 
 
 class PeerAccess(Enum):

@@ -14,13 +14,14 @@ import aiohttp
 
 from raftkv.raft.messages import Message
 from raftkv.raft.types import PeerEvent
-from raftkv.server.node.transport import Connection, Handshake
+from raftkv.server.node.transport import Connection, Handshake, Refusal
 from raftkv.server.peer.codec import encode_message
 from raftkv.server.peer.context import RefusalLog, TransportContext, check_storage
 from raftkv.server.peer.dialer import Dialer
 from raftkv.server.peer.handshake import (
     STREAM_PATH,
     UPGRADE,
+    WRONG_STORAGE,
     Hello,
     Refused,
     check_hello,
@@ -124,7 +125,7 @@ class PeerSender:
         except Refused as refused:
             self._refusals.log(self._peer, refused.reason)
             return refused.reason if self._outbox is not None else ""
-        self._handshake.refused_by(self._peer, "")
+        self._handshake.refused_by(self._peer, None)
         if self._outbox is not None:
             self._refusals.forget(self._peer)
         return reason
@@ -176,9 +177,10 @@ class PeerSender:
             async with asyncio.timeout(self._context.timing.connect):
                 text = _readable(await response.content.read(MAX_REASON_BYTES))
             reason = f"{url} answered {response.status}: {text}"
-            self._handshake.refused_by(self._peer, reason if rejects_data(response.status, text) else "")
+            refusal = Refusal(reason, is_wrong_storage=response.status == WRONG_STORAGE)
+            self._handshake.refused_by(self._peer, refusal if rejects_data(response.status, text) else None)
             raise Refused(response.status, reason, self._peer)
-        self._handshake.refused_by(self._peer, "")
+        self._handshake.refused_by(self._peer, None)
         hello = read_hello(response.headers)
         check_hello(hello, self._context.cluster_id, self._context.member_id)
         if hello.source != self._peer:

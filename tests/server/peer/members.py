@@ -9,7 +9,7 @@ from typing import Any
 
 from raftkv.raft.messages import AppendEntries, Heartbeat, Message
 from raftkv.raft.types import Entry, PeerEvent
-from raftkv.server.node.transport import Introduction, PeerAccess, SnapshotChunk
+from raftkv.server.node.transport import Introduction, PeerAccess, Refusal, SnapshotChunk
 from raftkv.server.peer.context import Timing
 from raftkv.server.peer.transport import PeerTransport
 from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
@@ -32,6 +32,7 @@ class FakeHandshake:
         self.introduction = Introduction()
         self.recorded: dict[int, int] = {}
         self.refusals: dict[int, str] = {}
+        self.is_wrong_storage = False
         self.expected = 0
         self._changed = changed
 
@@ -45,8 +46,9 @@ class FakeHandshake:
         self.expected = storage_id
         self._changed()
 
-    def refused_by(self, peer: int, reason: str) -> None:
-        self.refusals[peer] = reason
+    def refused_by(self, peer: int, refusal: Refusal | None) -> None:
+        self.refusals[peer] = refusal.reason if refusal else ""
+        self.is_wrong_storage = bool(refusal and refusal.is_wrong_storage)
         self._changed()
 
 

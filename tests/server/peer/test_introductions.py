@@ -31,6 +31,7 @@ async def test_no_stream_is_opened_to_or_from_the_wrong_storage():
     one.handshake.recorded[2] = 7
     async with running(one, wiped):
         await wiped.until(lambda: "409: wrong storage" in wiped.handshake.refusals.get(1, ""))
+        assert wiped.handshake.is_wrong_storage
         await one.until(lambda: one.traced(PeerRefused) and 2 in one.handshake.refusals)
         assert wiped.handshake.expected == 7
         assert one.opened == one.transport.connected_peers() == wiped.transport.connected_peers() == []
@@ -41,6 +42,7 @@ async def test_members_of_different_clusters_refuse_each_other_until_one_is_gone
     one, two = Member(1), Member(2, CLUSTER + 1)
     async with running(one, two):
         await one.until(lambda: "different origins" in one.handshake.refusals.get(2, ""))
+        assert not one.handshake.is_wrong_storage
         await two.transport.close()
         await one.until(lambda: one.handshake.refusals[2] == "")
 

@@ -20,7 +20,7 @@ from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.held_messages import CHUNK, MESSAGE_KINDS, RPC, HeldMessages
 from raftkv.lab.sim.world.loop import SimLoop
 from raftkv.raft import Message, PeerEvent
-from raftkv.server.node.transport import Connection, Introduction, Receiver, SnapshotChunk
+from raftkv.server.node.transport import Connection, Introduction, Receiver, Refusal, SnapshotChunk
 from raftkv.server.peer.codec import decode_message, encode_message
 from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
 
@@ -339,7 +339,7 @@ class SimNetwork:
         is_sender_running = source in self._receivers and sender == self._introductions[source]
         if is_sender_running:  # only then does the other half of the handshake take place
             handshake = self._receivers[source].handshake
-            handshake.refused_by(target, refusal)  # tell the sender the result
+            handshake.refused_by(target, Refusal(refusal, is_wrong_storage=True) if refusal else None)
             # The receiver learns which storage id the sender expects of it. Then the sender checks that id.
             receiver.handshake.expected_storage(handshake.recorded_storage(target))
             refusal = refusal or handshake.check_storage(target, self._introductions[target].storage_id)

@@ -24,6 +24,7 @@ from raftkv.raft.quorum import acknowledged_by_majority, is_majority
 from raftkv.schema.maintenance import AlarmType
 from raftkv.server.node import transfer
 from raftkv.server.node.node import Node
+from raftkv.server.node.transport import Refusal
 from raftkv.server.state.cluster_version import SUPPORTED_LEVEL, WITH_NAMED_VOTERS, WITH_STORAGE_IDS
 from raftkv.server.state.commands import RecordStorage, cluster_record_in
 
@@ -184,15 +185,15 @@ class RefusalCheck(StepCheck):
     for_wiped = True
 
     def start(self) -> None:
-        self._refusals: dict[int, str] = {}
+        self._refusals: dict[int, Refusal | None] = {}
         intercept(self.node.peer_gate, "refused_by", self._refused_by)
 
-    def _refused_by(self, refused_by: Callable[[int, str], None], peer: int, reason: str) -> None:
-        self._refusals[peer] = reason
-        refused_by(peer, reason)
+    def _refused_by(self, refused_by: Callable[..., None], peer: int, refusal: Refusal | None) -> None:
+        self._refusals[peer] = refusal
+        refused_by(peer, refusal)
 
     def ticked(self) -> None:
-        node, refusing = self.node, [peer for peer, reason in self._refusals.items() if reason]
+        node, refusing = self.node, [peer for peer, refusal in self._refusals.items() if refusal]
         if refusing and not node.has_leader and is_majority(node.status().configuration.voters, refusing):
             self.fail(WIPED, "keeps running although a majority of the voters have refused it")
 
