@@ -89,7 +89,7 @@ class Http2Requests:
 
     def begin(self, headers: Headers) -> StartCall:
         """Return a function that starts a request with these headers on a stream, any number of times."""
-        if not _is_well_formed(headers):
+        if not (_has_valid_fields(headers) and _has_valid_target(headers)):
             return _reset_malformed
         message = _message_of(headers)
         is_endpoint = not message.path.startswith(("/v3/", "/v3beta/"))
@@ -106,23 +106,25 @@ class Http2Requests:
             yield
 
 
-def _is_well_formed(headers: Headers) -> bool:
-    """Check a request's headers against RFC 9113 §8.2 and §8.3.1."""
-    if len(headers.fields) > MAX_FIELDS:
+def _has_valid_fields(headers: Headers) -> bool:
+    """Check the names and values of a request's headers against RFC 9113 §8.2."""
+    if len(headers.fields) > MAX_FIELDS or any(_CONTROL.search(value) for _, value in headers.fields):
         return False
     names = [name for name, _ in headers.fields]
     pseudo = len(PSEUDO_HEADERS.intersection(names))  # each occurs once, before all other headers
-    return bool(
-        all(_NAME.fullmatch(name) and name not in CONNECTION_HEADERS for name in names[pseudo:])
-        and not any(_CONTROL.search(value) for _, value in headers.fields)
-        and all(names.count(name) < 2 for name in ("host", "content-length"))
-        and _METHOD.fullmatch(headers.get(":method", ""))
-        and _PATH.fullmatch(headers.get(":path", ""))
-        and headers.get(":scheme")
-        and _LENGTH.fullmatch(headers.get("content-length", "0"))
-        and headers.get("te", "trailers") == "trailers"
-        and len({headers[name].lower() for name in (":authority", "host") if name in headers}) == 1
-    )
+    if not all(_NAME.fullmatch(name) and name not in CONNECTION_HEADERS for name in names[pseudo:]):
+        return False
+    if names.count("host") > 1 or names.count("content-length") > 1:
+        return False
+    has_valid_length = _LENGTH.fullmatch(headers.get("content-length", "0")) is not None
+    return has_valid_length and headers.get("te", "trailers") == "trailers"
+
+
+def _has_valid_target(headers: Headers) -> bool:
+    """Check that a request has a method, a path, a scheme and exactly one host (RFC 9113 §8.3.1)."""
+    method, path, scheme = (headers.get(name, "") for name in (":method", ":path", ":scheme"))
+    hosts = {headers[name].lower() for name in (":authority", "host") if name in headers}
+    return bool(_METHOD.fullmatch(method) and _PATH.fullmatch(path) and scheme) and len(hosts) == 1
 
 
 def _reset_malformed(stream: Stream) -> Receiver:
