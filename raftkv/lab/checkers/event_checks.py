@@ -84,10 +84,11 @@ def _require_one_verdict(log: EventLog, results: list[CheckResult]) -> None:
 
 
 def _real_time_orders(log: EventLog, model: str, given: CheckOptions) -> tuple[list[Records], str]:
-    """Return the history in each order that may be the real-time order, and that assumption in words.
+    """Return the histories to check, and a sentence for the report that says how their events were ordered.
 
-    Jepsen's threads take a timestamp before they record an event, so in real files the timestamps may
-    contradict the line order (``log.disorder``). Unless the user chose an order, both are then returned.
+    Usually there is one, in the order of the lines. But Jepsen's threads take a timestamp before they record
+    an event, so in real files the timestamps may contradict the line order (``log.disorder``). Unless the
+    user chose an order, there is then one history for each.
     """
     unique = model in (SET, *TRANSACTIONAL)
     initial = frozen({**log.header, **given.header}.get("initial"))
@@ -103,7 +104,8 @@ def _real_time_orders(log: EventLog, model: str, given: CheckOptions) -> tuple[l
         return [read(given.order)], "lines are in real-time order"
     try:
         by_lines = read("lines")
-    except HistoryError as error:  # only the timestamps can give a history; if not, report the first error
+    except HistoryError as error:
+        # The line order gives no valid history. Try the timestamps; if they fail too, report the first error.
         try:
             return [read("time")], by_time
         except HistoryError:

@@ -280,7 +280,7 @@ class MemberRecord:
         both_hold_last_entry = last > base and last > known.start
         if not (has_same_length and both_hold_last_entry and known.ends_with(log.slice(last, last))):
             return False
-        return base <= known.start or known.term_before(base) == log.term(base)
+        return base <= known.start or known.term_at(base) == log.term(base)
 
     def _follow_changes(self, log: LogView, committed: PartialLog) -> None:
         """Update ``self.log``, the copy of the core's ``log``, from the last index at which the two agree.
@@ -294,7 +294,7 @@ class MemberRecord:
         while agreed > max(base, self.log.start) and [self.log[agreed - 1]] != log.slice(agreed, agreed):
             agreed -= 1
         from_snapshot: Sequence[Entry] = ()
-        if base > self.log.start and (agreed < base or self.log.term_before(base) != log.term(base)):
+        if base > self.log.start and (agreed < base or self.log.term_at(base) != log.term(base)):
             # The copy lacks the last compacted entry, so a snapshot has replaced the log.
             covered = covered_by(Snapshot(base, log.term(base) or 0, Configuration(voters=())), committed)
             agreed = self._agreed(covered, agreed)

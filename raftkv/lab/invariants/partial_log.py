@@ -56,11 +56,14 @@ class PartialLog:
     def __repr__(self) -> str:
         return f"PartialLog({self._kept}, {self.start}, {self.start_term})"
 
-    def term_before(self, position: int) -> int:
-        """Return the term of the entry before ``position``, or 0 if there is none."""
-        if position <= self.start:
+    def term_at(self, index: int) -> int:
+        """Return the term of the entry with the log index ``index``, or 0 if there is none."""
+        if index <= self.start:
             return self.start_term
-        return self._kept[position - self.start - 1].term
+        return self._kept[index - self.start - 1].term
+
+    term_before = term_at
+    """Return the term of the entry before a position, which is the entry with that log index."""
 
     def holds(self, entry: Entry) -> bool:
         """Whether ``entry`` is part of this log."""

@@ -216,7 +216,7 @@ def vote_for_up_to_date_log(step: Step, ledger: Ledger) -> str | None:
     request, before, after = step.event.message, step.before, step.after
     is_new_vote = before is None or (before.term, before.vote) != (after.term, after.vote)
     log = ledger.members[step.node_id].log
-    own_end = (log.term_before(len(log)), len(log))
+    own_end = (log.term_at(len(log)), len(log))
     candidate_end = (request.last_log_term, request.last_log_index)
     if is_new_vote and after.vote == request.source and candidate_end < own_end:
         return at_index(
@@ -359,8 +359,7 @@ def commit_own_term(step: Step, ledger: Ledger) -> str | None:
     if not step.goes_on_leading or step.before is None:
         return None
     index, log = step.after.commit_index, ledger.members[step.node_id].log
-    # Positions count from 0, so ``term_before(index)`` is the term of the entry at ``index``.
-    if index > step.before.commit_index and log.term_before(index) != step.after.term:
+    if index > step.before.commit_index and log.term_at(index) != step.after.term:
         return at_index(
             index,
             f"entry {index} is from an older term, and was committed directly in term {step.after.term}",
@@ -651,8 +650,7 @@ def change_waits_for_own_term(step: Step, ledger: Ledger) -> str | None:
     member, commit = ledger.members[step.node_id], step.before.commit_index
     # The indexes of the membership changes that this step has appended.
     changes = [index for index, _ in member.configurations if index >= member.changed_from]
-    # Positions count from 0, so ``term_before(commit)`` is the term of the entry at index ``commit``.
-    if changes and (not commit or member.log.term_before(commit) != step.after.term):
+    if changes and (not commit or member.log.term_at(commit) != step.after.term):
         return at_index(
             changes[0], f"appended a change at {changes} before committing an entry of term {step.after.term}"
         )

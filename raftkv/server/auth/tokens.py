@@ -33,7 +33,10 @@ class Tokens(Protocol):
         """Return a token's principal, given the current auth revision. Raises InvalidAuthToken."""
 
     def is_not_yet_applied(self, token: str, revision: int) -> bool:
-        """Return whether the token may rest on a log entry that this member, at this auth revision, lacks."""
+        """Return whether the token may be newer than this member's state, whose auth revision is given.
+
+        The member must then catch up with the leader before it judges the token.
+        """
 
     def tick(self) -> None:
         """Drop expired tokens. Called periodically."""

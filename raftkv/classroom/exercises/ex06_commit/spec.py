@@ -65,7 +65,8 @@ def leaders() -> Iterator[State]:
             facts = {DURABLE_INDEX: stored.get(state.node, len(state.log)), MATCH_INDEX: peers}
             commit = min(state.commit, len(state.log) - 1)
             yield state._replace(commit=commit, facts=facts, arguments={"match_indexes": [*stored.values()]})
-    # As in Figure 8, an entry that a majority stored has been replaced. The leader's own is there now.
+    # Figure 8: in an earlier call, a majority stored entry 3, of term 2. Since then it was overwritten, and
+    # index 3 now has an entry of the leader's term. An answer that remembers the old term fails.
     earlier = State(
         log=(1, 2, 2, 4), term=4, role=Role.LEADER, vote=1, arguments={"match_indexes": [4, 3, 0]}
     )

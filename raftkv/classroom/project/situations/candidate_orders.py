@@ -171,7 +171,7 @@ class Election:
             raise Suspected(Rule.WIN_ELECTION, f"{text}, but started another election", check="progress")
 
     async def _check_higher_term(self) -> None:
-        """Require that the node does not lead its term, and next campaigns above the higher one."""
+        """Check that a candidate which saw a higher term gives up, and later campaigns above that term."""
         peers, higher = self._peers, self._higher_term
 
         def has_moved_on() -> bool:

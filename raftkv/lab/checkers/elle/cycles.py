@@ -74,10 +74,13 @@ def find_cycles(graph: Graph) -> list[Cycle]:
 
 
 def _further_cycle(component: Subgraph, order: int, suffix: str, reported: list[Cycle]) -> Cycle | None:
-    """Return a component's weakest anomaly, if it violates more levels than those reported or is shorter.
+    """Return another cycle to report for a component, or None if it would add nothing to ``reported``.
 
-    ``reported`` are the cycles found in it so far. ``order`` has the bit flags of the process and real-time
-    edges that may now be used, and ``suffix``, such as "-process", marks that in the anomaly's name.
+    The candidate is the cycle that violates the weakest isolation level. It is returned if that level is
+    weaker than those of all reported cycles, or if it is shorter than all of them.
+
+    ``order`` has the bit flags of the process and real-time edges that the cycle may use. ``suffix``, such as
+    "-process", is appended to the anomaly's name.
     """
     severity = min((cycle.severity for cycle in reported), default=_NO_ANOMALY)
     has_data_cycle = any(cycle.name in _SEVERITY for cycle in reported)  # its name has no suffix

@@ -71,7 +71,8 @@ class TokenCheck:
             return
         # The member's countdown began when it applied the token, and again with each call that it accepted.
         starts = [self._record.clock_when_applied(call.member, issued_at)]
-        # A stream shows its token only once. In a unary call, the answer that ends it is the client's result.
+        # Only unary calls count, since a stream sends its token only once, when it opens. A call is unary if
+        # the member's answer is also the client's result.
         unary_calls = [use for use in uses if use.answer is use.result]
         starts += [use.clock_before for use in unary_calls if self._was_accepted(use)]
         if call.clock_after - max(starts) < call.config.auth_token_ttl:

@@ -284,4 +284,4 @@ class PeriodicTaskCheck(StepCheck):
                 self.fail(PERIODIC, f"has led for {idle_seconds:.1f} s without the task of option {option}")
 
     def _has_applied_own_term(self) -> bool:
-        return self.committed.term_before(self.probe.index) == self.node.term
+        return self.committed.term_at(self.probe.index) == self.node.term

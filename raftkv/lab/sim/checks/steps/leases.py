@@ -193,7 +193,7 @@ class LeaseCheck(StepCheck):
     def _check_expiry(self, command: ExpireLease) -> None:
         if command.term != self._leading_term():
             self.fail(EXPIRY, f"expired lease {command.id} without being the leader of term {command.term}")
-        elif self.committed.term_before(self.probe.index) != command.term:
+        elif self.committed.term_at(self.probe.index) != command.term:
             self.fail(EXPIRY, f"expired lease {command.id} before applying the entries of earlier leaders")
 
     async def _keep_alive(self, keep_alive: Callable[[int], Awaitable[int]], lease: int) -> int:
@@ -326,7 +326,7 @@ class LeaseCheck(StepCheck):
         """Return whether nothing excuses this leader from expiring leases."""
         if self._leading_term() != self._term:
             return False
-        if self.committed.term_before(self.probe.index) != self._term:
+        if self.committed.term_at(self.probe.index) != self._term:
             return False  # it must first apply an entry of its own term
         barriers = self._reads.waiting  # their start times, oldest first
         has_slow_barrier = bool(barriers) and self.probe.local_time() - barriers[0] > self.interval
