@@ -73,7 +73,7 @@ class Suspected(Broken):
 class Program:
     """The program under test, the options of its grading, and what all its situations share.
 
-    ``mint`` is set if the program verifies its entries; see ``raftkv.classroom.project.mint``.
+    ``make_entries`` is set if the program verifies its entries; see ``raftkv.classroom.project.entry_maker``.
     """
 
     command: Sequence[str]
@@ -83,7 +83,7 @@ class Program:
     dialect: Dialect = field(default_factory=Dialect)
     writes: Writes = field(default_factory=Writes)
     lateness: Lateness = field(default_factory=Lateness)
-    mint: Callable[[Log, int, int], Awaitable[Log]] | None = None
+    make_entries: Callable[[Log, int, int], Awaitable[Log]] | None = None
 
 
 class Peers:
@@ -421,10 +421,10 @@ class Peers:
     async def _genuine(self, log: Log, term: int, number: int) -> Log:
         """Return the next ``number`` entries of a term after ``log``, as the program itself makes them.
 
-        ``program.mint`` gets them from a second node. It is None if the program accepts copied entries, and
-        then the result is empty.
+        ``program.make_entries`` gets them from a second node. It is None if the program accepts copied
+        entries, and then the result is empty.
         """
-        if self.program.mint is None:
+        if self.program.make_entries is None:
             return ()
         before = tuple(entry for entry in log if entry.term < term)
         known = len(log) - len(before)  # the entries of this term that ``log`` already has
@@ -433,7 +433,7 @@ class Peers:
         assert node is not None
         await asyncio.to_thread(node.pause, paused=True)  # noqa: TID251 (this scans all processes)
         try:
-            made = await self.program.mint(before, term, known + number)
+            made = await self.program.make_entries(before, term, known + number)
         finally:
             await asyncio.to_thread(node.pause, paused=False)  # noqa: TID251 (this scans all processes)
         return made[known:]

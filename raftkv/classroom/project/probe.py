@@ -26,8 +26,8 @@ from raftkv.classroom.project.dialect import (
     Sent,
     end_of,
 )
+from raftkv.classroom.project.entry_maker import EntryMaker
 from raftkv.classroom.project.lateness import MAX_STALLED_SHARE
-from raftkv.classroom.project.mint import Mint
 from raftkv.classroom.project.peers import Peers, Program
 from raftkv.classroom.project.rule_stage import Late, play
 from raftkv.classroom.project.rules import Broken, NoVerdict, Rule
@@ -90,13 +90,13 @@ async def _choose_entries(program: Program, out: Path) -> None:
     """Decide where the grader gets its log entries.
 
     By default it copies the program's entries and changes their term and index. If a node loses such copies
-    in a restart, a ``Mint`` has a second node make each entry instead.
+    in a restart, an ``EntryMaker`` has a second node make each entry instead.
     """
     if await _keeps_entries(program, out):
         return
-    program.mint = Mint(program, out / "logs" / "second-node.log")
+    program.make_entries = EntryMaker(program, out / "logs" / "second-node.log")
     if not await _keeps_entries(program, out):  # a bug, which a stage will name
-        program.mint = None
+        program.make_entries = None
 
 
 async def _keeps_entries(program: Program, out: Path) -> bool:
@@ -110,7 +110,7 @@ async def _keeps_entries(program: Program, out: Path) -> bool:
 
 async def _restart_with_entries(peers: Peers) -> None:
     """Give the node entries and restart it. The last heartbeat raises ``Broken`` if it has lost them."""
-    if peers.program.mint is None:  # the entries are copies of the program's own
+    if peers.program.make_entries is None:  # the entries are copies of the program's own
         await peers.make_log(6)  # uses up the first copy, so that the others get new indexes too
     log = await peers.make_log(7, 7, 7)
     await peers.load(log)

@@ -14,14 +14,15 @@ from raftkv.classroom.project.situations.persistence import SITUATIONS as PERSIS
 from raftkv.classroom.project.situations.voter import SITUATIONS as VOTER_SITUATIONS
 from raftkv.classroom.project.trial import Trial
 from raftkv.lab.chaos.errors import ChaosViolation
-from raftkv.lab.chaos.systems.maelstrom.network import Conditions, Copies
+from raftkv.lab.chaos.proxy.link import Impairment
+from raftkv.lab.chaos.systems.maelstrom.network import Copies
 from raftkv.lab.chaos.systems.maelstrom.protocol import KEY_DOES_NOT_EXIST, PRECONDITION_FAILED, Body
 from raftkv.lab.checkers.history import Outcome
 
 SAFETY = "safety"
 """Name of the check for wrong answers that linearizability alone does not reveal."""
 
-UNRELIABLE = Conditions(delay=0.005, loss=0.05, duplication=0.3, reordering=0.1)
+UNRELIABLE = Impairment(delay=0.005, loss=0.05, duplication=0.3, reordering=0.1)
 
 
 class ClusterStage(NamedTuple):

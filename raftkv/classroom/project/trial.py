@@ -10,9 +10,10 @@ from random import Random
 from raftkv.classroom.project.observer import Moment, Observer
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.interface import FaultRecord
+from raftkv.lab.chaos.proxy.link import Impairment, LinkId
 from raftkv.lab.chaos.systems.maelstrom.clients import PAUSE_SECONDS, NodeClients
 from raftkv.lab.chaos.systems.maelstrom.history import NodeCall
-from raftkv.lab.chaos.systems.maelstrom.network import RECENT_MESSAGES, Conditions
+from raftkv.lab.chaos.systems.maelstrom.network import RECENT_MESSAGES
 from raftkv.lab.chaos.systems.maelstrom.protocol import Body, Message
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.verdict import Validity
@@ -26,8 +27,6 @@ CAMPAIGN_SECONDS = 5.0
 """Seconds to wait for a node to start an election. If it does not, the stage continues anyway."""
 
 POLL_SECONDS = 0.005
-
-Way = tuple[str, str]
 
 
 class NotLinearizable(RaftKvError):
@@ -49,7 +48,7 @@ class Trial:
         self.observer = observer
         self.situation = "without any fault"  # the present faults in words, for error messages
         self.random = Random(f"{seed}:stage")
-        self.sent = Counter[Way]()  # the number of messages, by sender and receiver
+        self.sent = Counter[LinkId]()  # the number of messages, by sender and receiver
         self._faults = faults
         self._keys = count(FIRST_KEY)
         self._recent = deque[str](maxlen=RECENT_MESSAGES)  # the senders of the last messages
@@ -178,13 +177,13 @@ class Trial:
             self._faults.append(FaultRecord(kind, group, tuple(targets), detail, begun, self.network.clock()))
 
     @contextmanager
-    def split(self, *sides: Sequence[str], keeping: Iterable[Way] = ()) -> Iterator[None]:
+    def split(self, *sides: Sequence[str], keeping: Iterable[LinkId] = ()) -> Iterator[None]:
         """Partition the nodes into ``sides`` and the rest. The one-way links ``keeping`` still work."""
         named = [node for side in sides for node in side]
         if rest := self.without(*named):
             sides = (*sides, rest)
         kept = sorted(keeping)
-        inside = {way for side in sides for way in permutations(side, 2)}
+        inside = {link for side in sides for link in permutations(side, 2)}
         before = self.network.cut
         self.network.cut = frozenset(permutations(self.nodes, 2)) - inside - set(kept)
         detail = " | ".join(", ".join(side) for side in sides)
@@ -202,13 +201,13 @@ class Trial:
         self.network.pause([name], paused=False)
 
     @contextmanager
-    def unreliable(self, conditions: Conditions) -> Iterator[None]:
+    def unreliable(self, conditions: Impairment) -> Iterator[None]:
         """Lose, delay, duplicate and reorder messages during the block."""
         self.network.conditions = conditions
         detail = "loss, delay, duplicates and reordering"
         with self._fault("unreliable-network", "links", targets=(), detail=detail):
             yield
-        self.network.conditions = Conditions()
+        self.network.conditions = Impairment()
 
     @asynccontextmanager
     async def killed(self, *names: str) -> AsyncIterator[None]:

@@ -10,7 +10,7 @@ from time import perf_counter
 from typing import Any, NamedTuple, Protocol
 
 from raftkv.lab.chaos.errors import NotApplicable
-from raftkv.lab.chaos.proxy.link import Impairment, Way
+from raftkv.lab.chaos.proxy.link import Impairment, LinkId
 
 RUNNING = "running"
 """The role of a node that is up, in a system that does not reveal its roles."""
@@ -188,11 +188,11 @@ class System(ABC):
 
     # ---------------------------------------------------------------- links
 
-    def block(self, ways: Sequence[Way], *, reset: bool = False) -> Undo:
+    def block(self, links: Sequence[LinkId], *, reset: bool = False) -> Undo:
         """Cut some directions. With ``reset``, the connections that were stuck are reset at the end."""
         raise NotImplementedError
 
-    def degrade(self, ways: Sequence[Way], impairment: Impairment) -> Undo:
+    def degrade(self, links: Sequence[LinkId], impairment: Impairment) -> Undo:
         """Impair some directions."""
         raise NotImplementedError
 

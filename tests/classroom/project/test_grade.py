@@ -205,13 +205,13 @@ async def test_lateness_does_not_excuse_an_unsafe_reply(tmp_path):
 
 async def test_a_node_does_not_campaign_while_a_second_one_makes_its_entries(tmp_path):
     async def script(peers):
-        async def slow_mint(before, term, number):
+        async def make_slowly(before, term, number):
             await peers.wait(lambda: False, 0.1)  # reads what the node had already printed
             elections = len(peers.campaigns)
             assert not await peers.wait(lambda: len(peers.campaigns) > elections + 1, 2)
             return (Entry(term, {"op": None}),)
 
-        peers.program.mint, peers.dialect.writes = slow_mint, [Entry(0, {})]
+        peers.program.make_entries, peers.dialect.writes = make_slowly, [Entry(0, {})]
         await peers.make_log(1)
         await peers.campaign()
 

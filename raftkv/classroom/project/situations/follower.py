@@ -16,7 +16,7 @@ from raftkv.classroom.project.situations import Situation, situation
 from raftkv.classroom.project.situations.steps import FIGURE_7_FOLLOWERS, FIGURE_7_LEADER, check_state, repair
 from raftkv.classroom.spec.replication import append_requests
 
-MINTED_CASES = 12
+GENUINE_CASES = 12
 """Small cases that are played if each of their terms costs an election of a second node."""
 
 SITUATIONS: list[Situation] = []
@@ -111,8 +111,8 @@ async def _figure_7_follower(peers: Peers, variant: Sequence[int]) -> None:
 async def _every_small_case(peers: Peers) -> None:
     """For every two short logs, n1 gets one of them, and then each request from a leader with the other."""
     cases = list(append_requests(length=3, terms=(2, 3)))
-    if peers.program.mint:  # a second node has to make each entry, which is too slow for all cases
-        cases = peers.random.sample(cases, MINTED_CASES)
+    if peers.program.make_entries:  # a second node has to make each entry, which is too slow for all cases
+        cases = peers.random.sample(cases, GENUINE_CASES)
     for number, (leader_terms, own_terms, request) in enumerate(cases):
         peers.begin_round(number)
         base = peers.new_term()  # so that these logs conflict with the last ones from their first entry on

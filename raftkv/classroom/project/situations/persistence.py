@@ -14,7 +14,7 @@ from raftkv.classroom.project.rules import Broken, Rule
 from raftkv.classroom.project.situations import Situation, situation
 from raftkv.classroom.project.situations.steps import check_state
 
-GROWTH, MINTED_GROWTH = 150, 16
+GROWTH, GENUINE_GROWTH = 150, 16
 """Entries by which a log grows at once: copies, or those that a second node has to make one by one."""
 
 SITUATIONS: list[Situation] = []
@@ -32,7 +32,7 @@ def _rounds(peers: Peers) -> Iterator[int]:
 async def _grow(peers: Peers, *, kill: bool = False) -> None:
     """Send many entries. Saving them takes a while, so a kill gets between an early reply and the save."""
     term = peers.new_term()
-    number = min(MINTED_GROWTH if peers.program.mint else GROWTH, peers.batch)
+    number = min(GENUINE_GROWTH if peers.program.make_entries else GROWTH, peers.batch)
     new_terms = [term] * number
     log = await peers.make_log(*new_terms, after=peers.log)
     await peers.append("n2", term, log, previous=len(peers.log), kill=kill)

@@ -6,11 +6,11 @@ from collections.abc import Callable, Sequence
 from random import Random
 
 from raftkv.lab.chaos.interface import Begun, Capability, Effect, System, cancel_and_wait
-from raftkv.lab.chaos.proxy.link import Impairment, Way
+from raftkv.lab.chaos.proxy.link import Impairment, LinkId
 from raftkv.lab.chaos.proxy.network import CLIENTS
 from raftkv.lab.partitions import between
 
-Choose = Callable[[Random, Sequence[str]], tuple[tuple[str, ...], tuple[Way, ...]]]
+Choose = Callable[[Random, Sequence[str]], tuple[tuple[str, ...], tuple[LinkId, ...]]]
 """Chooses a fault's target nodes and the directions that it affects."""
 
 BANDWIDTH_SHARE = 0.3
@@ -20,26 +20,26 @@ RESET_SHARE, FLAPPING_RESET_SHARE = 0.5, 0.3
 """The shares of long and of short cuts that end with a reset of the connections that were stuck."""
 
 
-def among_nodes(random: Random, nodes: Sequence[str]) -> tuple[tuple[str, ...], tuple[Way, ...]]:
+def among_nodes(random: Random, nodes: Sequence[str]) -> tuple[tuple[str, ...], tuple[LinkId, ...]]:
     """Choose the links of one node to all others, or all links. Return the target nodes, and the links."""
     chosen = random.choice(nodes)
     only_one_node = random.random() < 0.5
     targets = (chosen,) if only_one_node else tuple(nodes)
-    ways: list[Way] = []
+    links: list[LinkId] = []
     for target in targets:
         for other in nodes:
             if other != target:
-                ways += [(target, other), (other, target)]
-    return targets, tuple(dict.fromkeys(ways))
+                links += [(target, other), (other, target)]
+    return targets, tuple(dict.fromkeys(links))
 
 
-def of_clients(random: Random, nodes: Sequence[str]) -> tuple[tuple[str, ...], tuple[Way, ...]]:
+def of_clients(random: Random, nodes: Sequence[str]) -> tuple[tuple[str, ...], tuple[LinkId, ...]]:
     """Choose the clients' links to some nodes, but not to all."""
     targets = random.sample(nodes, random.randint(1, max(1, len(nodes) - 1)))
     return tuple(targets), between([CLIENTS], targets)
 
 
-def of_all_clients(random: Random, nodes: Sequence[str]) -> tuple[tuple[str, ...], tuple[Way, ...]]:
+def of_all_clients(random: Random, nodes: Sequence[str]) -> tuple[tuple[str, ...], tuple[LinkId, ...]]:
     """Choose the clients' links to some nodes, or to all. Return those nodes, and the links."""
     spares_some_nodes = random.random() < 0.5
     if spares_some_nodes:
@@ -47,7 +47,7 @@ def of_all_clients(random: Random, nodes: Sequence[str]) -> tuple[tuple[str, ...
     return tuple(nodes), between([CLIENTS], nodes)
 
 
-def all_links(random: Random, nodes: Sequence[str]) -> tuple[tuple[str, ...], tuple[Way, ...]]:
+def all_links(random: Random, nodes: Sequence[str]) -> tuple[tuple[str, ...], tuple[LinkId, ...]]:
     """Choose all links between nodes."""
     return tuple(nodes), tuple((a, b) for a in nodes for b in nodes if a != b)
 
@@ -94,9 +94,9 @@ class Degraded:
         self._draw = draw
 
     async def begin(self, system: System, random: Random) -> Begun:
-        targets, ways = self._choose(random, system.nodes)
+        targets, links = self._choose(random, system.nodes)
         impairment = self._draw if isinstance(self._draw, Impairment) else self._draw(random, system)
-        self._undo = system.degrade(ways, impairment)
+        self._undo = system.degrade(links, impairment)
         return targets, f"{describe(impairment)}: {', '.join(targets)}"
 
     async def end(self) -> Sequence[Effect]:
@@ -107,18 +107,18 @@ class Blocked:
     """Blocks some directions until ``end``: all the time, or in rapid alternation if ``flapping``."""
 
     def __init__(
-        self, system: System, ways: Sequence[Way], random: Random, *, flapping: bool = False
+        self, system: System, links: Sequence[LinkId], random: Random, *, flapping: bool = False
     ) -> None:
         self._effects = Counter[str]()
         self._task: asyncio.Task[None] | None = None
         if flapping:
             self.detail = ", flapping"
-            self._task = system.spawn(self._flap(system, ways, Random(random.random())))  # noqa: S311
+            self._task = system.spawn(self._flap(system, links, Random(random.random())))  # noqa: S311
         else:
             # Maelstrom nodes (``MESSAGES``) have no connections to reset.
             reset = random.random() < RESET_SHARE and Capability.MESSAGES not in system.capabilities
             self.detail = ", connections are reset at the end" if reset else ""
-            self._undo = system.block(ways, reset=reset)
+            self._undo = system.block(links, reset=reset)
 
     async def end(self) -> Sequence[Effect]:
         """Restore the links, and return the effects. Raises ``FaultFailed``."""
@@ -127,10 +127,10 @@ class Blocked:
         await cancel_and_wait(self._task)
         return [Effect(*one) for one in self._effects.items()]
 
-    async def _flap(self, system: System, ways: Sequence[Way], random: Random) -> None:
+    async def _flap(self, system: System, links: Sequence[LinkId], random: Random) -> None:
         """Cut and restore the links at random intervals, and add up the effects of the cuts."""
         while True:
-            undo = system.block(ways, reset=random.random() < FLAPPING_RESET_SHARE)
+            undo = system.block(links, reset=random.random() < FLAPPING_RESET_SHARE)
             try:
                 await asyncio.sleep(random.uniform(0.05, 0.6))
             finally:
@@ -146,8 +146,8 @@ class FlappingLinks:
         self._choose = choose
 
     async def begin(self, system: System, random: Random) -> Begun:
-        targets, ways = self._choose(random, system.nodes)
-        self._blocked = Blocked(system, ways, random, flapping=True)
+        targets, links = self._choose(random, system.nodes)
+        self._blocked = Blocked(system, links, random, flapping=True)
         return targets, f"flapping links: {', '.join(targets)}"
 
     async def end(self) -> Sequence[Effect]:
@@ -158,13 +158,13 @@ class ClientsCut:
     """Blocks the requests, the responses, or both, between the clients and some nodes."""
 
     async def begin(self, system: System, random: Random) -> Begun:
-        targets, ways = of_clients(random, system.nodes)
+        targets, links = of_clients(random, system.nodes)
         direction = random.choice(("both ways", "requests", "responses"))
         if direction == "requests":
-            ways = tuple((source, target) for source, target in ways if source == CLIENTS)
+            links = tuple((source, target) for source, target in links if source == CLIENTS)
         elif direction == "responses":
-            ways = tuple((source, target) for source, target in ways if target == CLIENTS)
-        self._blocked = Blocked(system, ways, random)
+            links = tuple((source, target) for source, target in links if target == CLIENTS)
+        self._blocked = Blocked(system, links, random)
         return targets, f"clients cut off from {', '.join(targets)} ({direction})"
 
     async def end(self) -> Sequence[Effect]:

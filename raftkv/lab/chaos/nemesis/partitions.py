@@ -8,13 +8,13 @@ from raftkv.lab import partitions
 from raftkv.lab.chaos.errors import NotApplicable
 from raftkv.lab.chaos.interface import Begun, Effect, System
 from raftkv.lab.chaos.nemesis.links import Blocked
-from raftkv.lab.chaos.proxy.link import Way
+from raftkv.lab.chaos.proxy.link import LinkId
 
 
 class Cut(NamedTuple):
     """The directions that a partition blocks, the nodes that it isolates, and its description."""
 
-    ways: tuple[Way, ...]
+    links: tuple[LinkId, ...]
     targets: tuple[str, ...]
     detail: str
 
@@ -67,9 +67,9 @@ def bridge(random: Random, nodes: Sequence[str], leader: str) -> Cut:
 def ring(random: Random, nodes: Sequence[str], leader: str) -> Cut:
     """Let each node reach its two neighbours only; of three nodes, let each hear one other one only."""
     order = random.sample(nodes, len(nodes))
-    ways = partitions.one_way_ring(order) if len(nodes) == 3 else partitions.ring(order)
+    links = partitions.one_way_ring(order) if len(nodes) == 3 else partitions.ring(order)
     arrow = " -> " if len(nodes) == 3 else " - "
-    return Cut(ways, tuple(order), f"only {arrow.join([*order, order[0]])}")
+    return Cut(links, tuple(order), f"only {arrow.join([*order, order[0]])}")
 
 
 def _alone(target: str, nodes: Sequence[str]) -> Cut:
@@ -93,7 +93,7 @@ class Partition:
             raise NotApplicable("a single node cannot be partitioned")
         leader = await system.leader()
         self._system, self._cut = system, self._draw(random, system.nodes, leader)
-        self._blocked = Blocked(system, self._cut.ways, random, flapping=self._is_flapping)
+        self._blocked = Blocked(system, self._cut.links, random, flapping=self._is_flapping)
         system.cut_off.extend(self._cut.targets)
         return self._cut.targets, self._cut.detail + self._blocked.detail
 

@@ -11,8 +11,8 @@ from random import Random
 RETRANSMISSION_SECONDS = 0.2
 """Seconds until TCP first retransmits a lost segment. Each further loss doubles it."""
 
-Way = tuple[str, str]
-"""The names of a source and a target."""
+LinkId = tuple[str, str]
+"""Identifies a one-way link by the names of its source and its target."""
 
 
 @dataclass(frozen=True, slots=True)

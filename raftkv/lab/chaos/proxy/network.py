@@ -5,7 +5,7 @@ from dataclasses import fields
 from random import Random
 
 from raftkv.lab.chaos.proxy.connection import Connection
-from raftkv.lab.chaos.proxy.link import Counters, Impairment, Link, Way
+from raftkv.lab.chaos.proxy.link import Counters, Impairment, Link, LinkId
 from raftkv.lab.chaos.proxy.proxy import Proxy
 
 CLIENTS = "clients"
@@ -35,7 +35,7 @@ class Network:
     def __init__(self, random: Random, owner: Owner) -> None:
         self._random = random
         self._owner = owner  # returns the node whose process has a local port, or ""
-        self._links: dict[Way, Link] = {}
+        self._links: dict[LinkId, Link] = {}
         self._proxies: dict[str, list[Proxy]] = {}  # by node
         self._names: dict[int, str] = {}  # node names by member id
 
@@ -98,23 +98,23 @@ class Network:
         return owner
 
     def link(self, source: str, target: str) -> Link:
-        way = (source, target)
-        if way not in self._links:
-            self._links[way] = Link(source, target, self._random)
-        return self._links[way]
+        link_id = (source, target)
+        if link_id not in self._links:
+            self._links[link_id] = Link(source, target, self._random)
+        return self._links[link_id]
 
     def holds(self, source: str, target: str) -> bool:
         ends = (source,) if source else [node for node in self._proxies if node != target]
-        ways = [way for end in ends for way in ((end, target), (target, end))]
-        return any(way in self._links and self._links[way].is_held for way in ways)
+        link_ids = [link_id for end in ends for link_id in ((end, target), (target, end))]
+        return any(link_id in self._links and self._links[link_id].is_held for link_id in link_ids)
 
     # ---------------------------------------------------------------- faults
 
-    def hold(self, ways: Iterable[Way]) -> LinkHold:
+    def hold(self, link_ids: Iterable[LinkId]) -> LinkHold:
         """Block these directions until ``release``. New connections hang."""
         # A node that has just started can connect before its process is known. It has to connect again.
         self._reset(lambda one: one.source == UNKNOWN and bool(self._owner(one.port)))
-        hold = LinkHold(self._with_unidentified(ways))
+        hold = LinkHold(self._with_unidentified(link_ids))
         for link in hold.links:
             link.hold(hold)
         self._regulate()
@@ -129,14 +129,14 @@ class Network:
             link.release(hold)
         self._regulate()
 
-    def unidentified(self, ways: Iterable[Way]) -> LinkHold:
-        """Return the open links over which traffic could slip past a cut of ``ways``.
+    def unidentified(self, link_ids: Iterable[LinkId]) -> LinkHold:
+        """Return the open links over which traffic could slip past a cut of ``link_ids``.
 
         A connection whose opener is not identified uses a link with the endpoint ``UNKNOWN``, although it may
         really run between two nodes that are cut off. The result blocks nothing; it serves to count traffic.
         """
         links: list[Link] = []
-        for source, target in ways:
+        for source, target in link_ids:
             if CLIENTS not in (source, target):
                 links += [self.link(UNKNOWN, target), self.link(source, UNKNOWN)]
         return LinkHold([link for link in dict.fromkeys(links) if not link.is_held])
@@ -147,12 +147,12 @@ class Network:
 
     def was_used(self, *, by_clients: bool) -> bool:
         """Return whether the clients' proxies, or else the nodes', have had any traffic."""
-        links = (link for way, link in self._links.items() if (CLIENTS in way) == by_clients)
+        links = (link for link_id, link in self._links.items() if (CLIENTS in link_id) == by_clients)
         return total(links) != Counters()
 
-    def degrade(self, ways: Iterable[Way], impairment: Impairment) -> LinkHold:
+    def degrade(self, link_ids: Iterable[LinkId], impairment: Impairment) -> LinkHold:
         """Impair these directions until ``restore``."""
-        links = self._with_unidentified(ways)
+        links = self._with_unidentified(link_ids)
         for link in links:
             link.add(impairment)
         return LinkHold(links)
@@ -162,13 +162,13 @@ class Network:
         for link in hold.links:
             link.remove(impairment)
 
-    def _with_unidentified(self, ways: Iterable[Way]) -> list[Link]:
+    def _with_unidentified(self, link_ids: Iterable[LinkId]) -> list[Link]:
         """Return the links for these (source, target) pairs, and the ``UNKNOWN`` links that they imply.
 
         ``UNKNOWN`` stands for a peer that could not be identified. If the pairs include the links from all of
         a node's peers, they apply to that peer too, whichever it is. The same goes for the other direction.
         """
-        chosen = list(ways)
+        chosen = list(link_ids)
         for node in self._proxies:
             others = [other for other in self._proxies if other != node]
             if others and all((other, node) in chosen for other in others):
@@ -177,14 +177,14 @@ class Network:
                 chosen.append((node, UNKNOWN))
         return [self.link(source, target) for source, target in dict.fromkeys(chosen)]
 
-    def _reset_stuck(self, links: dict[Way, Link]) -> None:
+    def _reset_stuck(self, links: dict[LinkId, Link]) -> None:
         """Reset the connections that hang on one of these links, and count that on the link."""
         for node, proxies in self._proxies.items():
             for proxy in proxies:
                 for connection in [one for one in proxy.connections if one.is_stuck]:
-                    for way in ((connection.source, node), (node, connection.source)):
-                        if way in links:
-                            links[way].counters.resets += 1
+                    for link_id in ((connection.source, node), (node, connection.source)):
+                        if link_id in links:
+                            links[link_id].counters.resets += 1
                             connection.abort()
                             break
 

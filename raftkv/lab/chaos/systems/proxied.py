@@ -12,7 +12,7 @@ from typing import Generic, TypeVar
 
 from raftkv.lab.chaos.errors import ChaosError, ChaosViolation, FaultFailed, as_chaos_error
 from raftkv.lab.chaos.interface import Capability, Effect, NodeState, System, Undo
-from raftkv.lab.chaos.proxy.link import Impairment, Way
+from raftkv.lab.chaos.proxy.link import Impairment, LinkId
 from raftkv.lab.chaos.proxy.network import CLIENTS, Network, since
 from raftkv.lab.cluster.launcher import LAST_LINES, tail
 from raftkv.lab.cluster.watchdog import Watchdog
@@ -49,9 +49,9 @@ class ProxiedSystem(System):
     def output(self, name: str) -> int:
         return self.network.sent_by(name)
 
-    def block(self, ways: Sequence[Way], *, reset: bool = False) -> Undo:
+    def block(self, links: Sequence[LinkId], *, reset: bool = False) -> Undo:
         """Cut some directions. Undoing it fails if traffic of unknown origin may have crossed the cut."""
-        hold, unidentified = self.network.hold(ways), self.network.unidentified(ways)
+        hold, unidentified = self.network.hold(links), self.network.unidentified(links)
 
         def undo() -> Sequence[Effect]:
             self.network.release(hold, reset=reset)
@@ -67,8 +67,8 @@ class ProxiedSystem(System):
 
         return undo
 
-    def degrade(self, ways: Sequence[Way], impairment: Impairment) -> Undo:
-        hold = self.network.degrade(ways, impairment)
+    def degrade(self, links: Sequence[LinkId], impairment: Impairment) -> Undo:
+        hold = self.network.degrade(links, impairment)
 
         def undo() -> Sequence[Effect]:
             self.network.restore(hold, impairment)

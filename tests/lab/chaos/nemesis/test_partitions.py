@@ -29,16 +29,16 @@ def draws(draw: Draw, size: int) -> list[tuple[Cut, str]]:
 
 def hears(cut: Cut, node: str, size: int) -> set[str]:
     """Return the nodes whose messages reach a node, including itself."""
-    return {other for other in NODES[:size] if other == node or (other, node) not in cut.ways}
+    return {other for other in NODES[:size] if other == node or (other, node) not in cut.links}
 
 
 @pytest.mark.parametrize("size", [3, 5])
 @pytest.mark.parametrize("draw", ALL)
 def test_a_cut_is_among_the_nodes_and_cuts_something(draw: Draw, size: int) -> None:
     for cut, _ in draws(draw, size):
-        assert cut.ways
-        assert len(set(cut.ways)) == len(cut.ways)
-        assert all(a != b and {a, b} <= set(NODES[:size]) for a, b in cut.ways)
+        assert cut.links
+        assert len(set(cut.links)) == len(cut.links)
+        assert all(a != b and {a, b} <= set(NODES[:size]) for a, b in cut.links)
         assert set(cut.targets) <= set(NODES[:size])
 
 

@@ -9,7 +9,7 @@ from random import Random
 from raftkv.lab.chaos.custom import Node
 from raftkv.lab.chaos.errors import ChaosError, FaultFailed
 from raftkv.lab.chaos.interface import RUNNING, Effect, NodeState, Undo
-from raftkv.lab.chaos.proxy.link import Way
+from raftkv.lab.chaos.proxy.link import LinkId
 from raftkv.lab.chaos.proxy.network import CLIENTS
 from raftkv.lab.chaos.systems.custom.adapter import Adapter
 from raftkv.lab.chaos.systems.proxied import POLL_SECONDS, START_SECONDS, LocalNode, LocalSystem
@@ -124,20 +124,22 @@ class CustomCluster(LocalSystem[LocalNode]):
         await super().leader()  # it polls, and raises if no node leads
         return self._claimants[-1]
 
-    def block(self, ways: Sequence[Way], *, reset: bool = False) -> Undo:
+    def block(self, links: Sequence[LinkId], *, reset: bool = False) -> Undo:
         """Cut some directions, and verify at the end that no connection has avoided the proxies."""
-        undo = super().block(ways, reset=reset)
+        undo = super().block(links, reset=reset)
 
         def undo_and_verify() -> Sequence[Effect]:
             effects = undo()
-            self._verify_no_bypass(ways)
+            self._verify_no_bypass(links)
             return effects
 
         return undo_and_verify
 
-    def _verify_no_bypass(self, ways: Sequence[Way]) -> None:
+    def _verify_no_bypass(self, links: Sequence[LinkId]) -> None:
         """Raise ``FaultFailed`` if a node is connected across a cut, other than through a peer proxy."""
-        pairs = {(source, target) for source, target in ways if source in self.views and target in self.views}
+        pairs = {
+            (source, target) for source, target in links if source in self.views and target in self.views
+        }
         pairs |= {(target, source) for source, target in pairs}  # either end may have opened the connection
         for source in sorted({source for source, _ in pairs}):
             process = self.by_name[source].process

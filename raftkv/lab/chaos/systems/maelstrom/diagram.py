@@ -106,9 +106,9 @@ def _cuts(network: MessageNetwork, begin: float, end: float) -> list[dict[str, A
     """Return the links that were cut between ``begin`` and ``end``. A set of cuts lasts until the next."""
     lane_of = network.nodes.index
     cuts = []
-    for (since, ways), (until, _) in pairwise([*network.cuts, (end, frozenset())]):
+    for (since, links), (until, _) in pairwise([*network.cuts, (end, frozenset())]):
         if since <= end and until >= begin:
-            for source, dest in sorted(ways):
+            for source, dest in sorted(links):
                 cuts.append(
                     {"from": lane_of(source), "to": lane_of(dest), "begin": since, "end": min(until, end)}
                 )

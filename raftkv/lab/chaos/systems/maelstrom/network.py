@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from raftkv.lab.chaos.errors import ChaosViolation, as_chaos_error
 from raftkv.lab.chaos.interface import RUNNING, Capability, Effect, NodeState, System, Undo
-from raftkv.lab.chaos.proxy.link import Impairment, Way
+from raftkv.lab.chaos.proxy.link import Impairment, LinkId
 from raftkv.lab.chaos.systems.maelstrom.node import MAX_UNREAD_BYTES, Log, NodeProcess
 from raftkv.lab.chaos.systems.maelstrom.protocol import (
     MAX_EXCERPT_BYTES,
@@ -51,8 +51,6 @@ DISTRIBUTIONS: dict[str, Callable[[Random], float]] = {
 }
 """The values of ``--latency-dist``, each with a mean of 1."""
 
-Conditions = Impairment
-"""The state of the links between nodes."""
 
 Copies = deque[tuple[str, Message]]
 
@@ -115,8 +113,8 @@ class MessageNetwork(System):
         self.clock.begin()
         self.timeout = timeout
         self.latency = Latency()
-        self.cut: frozenset[Way] = frozenset()
-        self.conditions = Conditions()
+        self.cut: frozenset[LinkId] = frozenset()
+        self.conditions = Impairment()
         self.counts = Counter[str]()  # messages, by what happened to them
         self.trace = deque[Traced](maxlen=MAX_TRACED)
         self.tracing = True
@@ -124,7 +122,7 @@ class MessageNetwork(System):
         self.annotations: list[dict[str, Any]] = []  # extra steps for the diagram
         self.failure: dict[str, Any] = {}  # extra fields for the diagram's failure
         self.states: list[StateChange] = []
-        self.cuts: list[tuple[float, frozenset[Way]]] = []  # each value of ``cut``, with its time
+        self.cuts: list[tuple[float, frozenset[LinkId]]] = []  # each value of ``cut``, with its time
         self.running: dict[str, NodeProcess] = {}
         self.stopped = 0.0  # the time of the teardown
         self._command = command
@@ -133,13 +131,13 @@ class MessageNetwork(System):
         self._random = Random(f"{seed}:network")  # noqa: S311
         self._logs: dict[str, Log] = {}
         self._paused: set[str] = set()
-        self._degraded: Sequence[Way] | None = None  # the links that have ``conditions``; None: all
+        self._degraded: Sequence[LinkId] | None = None  # the links that have ``conditions``; None: all
         # For each node that has not answered init: the lines that wait for it, and whether a peer sent them.
         self._held: dict[str, list[tuple[bool, bytes]]] = {}
         self._open_to_peers: set[str] = set()  # the nodes that get their peers' messages even so
         self._held_bytes = Counter[str]()
         self._in_flight_bytes = Counter[str]()
-        self._recent = deque[Way](maxlen=RECENT_MESSAGES)  # for ``likely_leader``
+        self._recent = deque[LinkId](maxlen=RECENT_MESSAGES)  # for ``likely_leader``
         self._copies: Copies | None = None
         self._last_ids: dict[str, int] = {}  # each client's last msg_id
         # The unanswered requests by (client, msg_id), each with the callback for its reply.
@@ -298,8 +296,8 @@ class MessageNetwork(System):
 
     # ---------------------------------------------------------------- faults of links
 
-    def block(self, ways: Sequence[Way], *, reset: bool = False) -> Undo:
-        self.cut, before = frozenset(ways), self.counts["cut off"]
+    def block(self, links: Sequence[LinkId], *, reset: bool = False) -> Undo:
+        self.cut, before = frozenset(links), self.counts["cut off"]
         self.cuts.append((self.clock(), self.cut))
 
         def undo() -> Sequence[Effect]:
@@ -309,11 +307,11 @@ class MessageNetwork(System):
 
         return undo
 
-    def degrade(self, ways: Sequence[Way], impairment: Impairment) -> Undo:
-        self.conditions, self._degraded, before = impairment, ways, self.counts.copy()
+    def degrade(self, links: Sequence[LinkId], impairment: Impairment) -> Undo:
+        self.conditions, self._degraded, before = impairment, links, self.counts.copy()
 
         def undo() -> Sequence[Effect]:
-            self.conditions, self._degraded = Conditions(), None
+            self.conditions, self._degraded = Impairment(), None
             counts = self.counts - before
             whats = ("delayed", "lost", "duplicated", "reordered")
             return [Effect(f"messages {what}", counts[what]) for what in whats if counts[what]]
@@ -374,7 +372,7 @@ class MessageNetwork(System):
         """Send a message between nodes with the delay, loss and duplication of its link."""
         # The fault ``conditions`` apply to the links in ``_degraded``, or to all if that is None.
         is_degraded = self._degraded is None or (sender, message.dest) in self._degraded
-        conditions = self.conditions if is_degraded and sender != message.dest else Conditions()
+        conditions = self.conditions if is_degraded and sender != message.dest else Impairment()
         delay = conditions.delay
         if delay > 0:
             self.counts["delayed"] += 1

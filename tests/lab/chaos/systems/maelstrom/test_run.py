@@ -13,9 +13,10 @@ from raftkv.classroom.project import starter
 from raftkv.cli.main import main
 from raftkv.lab.chaos.errors import ChaosViolation
 from raftkv.lab.chaos.nemesis.catalogue import kinds_for
+from raftkv.lab.chaos.proxy.link import Impairment
 from raftkv.lab.chaos.recheck import check_again
 from raftkv.lab.chaos.systems.maelstrom import node
-from raftkv.lab.chaos.systems.maelstrom.network import Conditions, MessageNetwork
+from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.run import watched
 from raftkv.lab.cluster.processes import command_line, wait_until
 from tests.classroom.project import figure2_node
@@ -188,12 +189,12 @@ if client[0] == "n":
 @pytest.mark.parametrize(
     ("conditions", "cut", "expected"),
     [
-        (Conditions(), (), ["", ""]),
-        (Conditions(delay=0.01, reordering=1), (), ["", ""]),
-        (Conditions(duplication=1), (), ["", "", ""]),
-        (Conditions(loss=1), (), ["packet loss"] * 2),
-        (Conditions(), [("n1", "n2")], ["the link is cut"] * 2),
-        (Conditions(), [("n2", "n1")], ["", ""]),
+        (Impairment(), (), ["", ""]),
+        (Impairment(delay=0.01, reordering=1), (), ["", ""]),
+        (Impairment(duplication=1), (), ["", "", ""]),
+        (Impairment(loss=1), (), ["packet loss"] * 2),
+        (Impairment(), [("n1", "n2")], ["the link is cut"] * 2),
+        (Impairment(), [("n2", "n1")], ["", ""]),
     ],
 )
 async def test_faults_apply_to_the_real_sender_and_never_duplicate_a_request(

@@ -21,7 +21,7 @@ MIN_ENTRIES = 8
 MAX_ATTEMPTS = 6
 
 
-class Mint:
+class EntryMaker:
     """Makes entries with the program itself, and remembers them. ``stderr`` gets the last maker's."""
 
     def __init__(self, program: Program, stderr: Path) -> None:
