@@ -56,7 +56,7 @@ class Observer:
             self.broken = error
             place = {"index": self.wire.dialect.number(error.index)} if error.index else {}
             lane, rule = self._network.nodes.index(sender), error.rule
-            self._network.failure = {
+            self._network.trace.failure = {
                 "lane": lane,
                 "rule": rule.text,
                 "source": f"paper {rule.section}",
@@ -158,4 +158,4 @@ class Observer:
         ]
         text = f"{node} is {state.get('role', 'follower')} in term {term}; its log ends at {number(len(log))}"
         step = {"t": self._network.clock(), "lane": self._network.nodes.index(node), "text": text}
-        self._network.annotations.append(step | {"set": dict(state), "entries": added, "weight": 0})
+        self._network.trace.annotations.append(step | {"set": dict(state), "entries": added, "weight": 0})

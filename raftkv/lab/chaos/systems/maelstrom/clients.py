@@ -166,11 +166,11 @@ class NodeClients(KeyedClients[NodeCall]):
         The trace keeps only the newest messages. So the history is checked whenever half of them are new.
         """
         network, checked = self.network, 0
-        while network.tracing:
+        while network.trace.takes_messages:
             await asyncio.sleep(1.0)
             if network.counts["node"] > checked + MAX_TRACED // 2:
                 checked = network.counts["node"]
-                network.tracing = self.check().verdict.validity is not Validity.INVALID
+                network.trace.takes_messages = self.check().verdict.validity is not Validity.INVALID
 
     async def progress(self, needed: int, kinds: Sequence[str], situation: str) -> None:
         """Wait until ``needed`` new requests of each kind have been acknowledged.

@@ -39,7 +39,7 @@ def diagram(record: Record, network: MessageNetwork, calls: Sequence[NodeCall], 
 
     # Select the time window around that moment, and the messages and calls within it.
     end = min(stopped, moment + AFTER_SECONDS)
-    traced = [message for message in network.trace if message.sent <= end][-MAX_MESSAGES:]
+    traced = [message for message in network.trace.messages if message.sent <= end][-MAX_MESSAGES:]
     begin = _begin(moment, network, traced)
     traced = [message for message in traced if message.sent >= begin]
     calls = [call for call in calls if call.sent <= end][-MAX_CALLS:]
@@ -60,7 +60,7 @@ def diagram(record: Record, network: MessageNetwork, calls: Sequence[NodeCall], 
         "detail": detail,
     }
     if not violation:  # a script has failed the run, and may have more to say
-        failure |= network.failure
+        failure |= network.trace.failure
     return {
         "format": FORMAT,
         "title": f"Messages before the violation: {run_title(record)}",
@@ -81,7 +81,7 @@ def diagram(record: Record, network: MessageNetwork, calls: Sequence[NodeCall], 
 
 def _begin(moment: float, network: MessageNetwork, traced: Sequence[Traced]) -> float:
     """Return when a diagram of ``moment`` begins: a while before it, but not before anything is known."""
-    first_state = network.states[0].time if network.states else moment
+    first_state = network.trace.states[0].time if network.trace.states else moment
     begin = max(moment - BEFORE_SECONDS, min(moment, first_state))
     is_truncated = len(traced) == MAX_MESSAGES
     return max(begin, min(moment, traced[0].sent)) if is_truncated else begin
@@ -106,7 +106,7 @@ def _cuts(network: MessageNetwork, begin: float, end: float) -> list[dict[str, A
     """Return the links that were cut between ``begin`` and ``end``. A set of cuts lasts until the next."""
     lane_of = network.nodes.index
     cuts = []
-    for (since, links), (until, _) in pairwise([*network.cuts, (end, frozenset())]):
+    for (since, links), (until, _) in pairwise([*network.trace.cuts, (end, frozenset())]):
         if since <= end and until >= begin:
             for source, dest in sorted(links):
                 cuts.append(
@@ -122,7 +122,7 @@ def _annotations(network: MessageNetwork, begin: float, end: float) -> tuple[lis
     """
     steps = []
     positions: dict[tuple[Any, ...], int] = {}
-    for annotation in network.annotations:
+    for annotation in network.trace.annotations:
         if annotation["t"] <= end:
             step = {**annotation, "t": max(begin, annotation["t"])}
             entries = step.pop("entries", ())
@@ -133,7 +133,7 @@ def _annotations(network: MessageNetwork, begin: float, end: float) -> tuple[lis
 
 def _states(network: MessageNetwork, begin: float, end: float) -> list[Step]:
     """Return a step for each node's state at ``begin``, and for each later change."""
-    changes = network.states
+    changes = network.trace.states
     initial = {change.node: change._replace(time=begin) for change in changes if change.time <= begin}
     later = [change for change in changes if begin < change.time <= end]
     return [

@@ -4,7 +4,7 @@ import asyncio
 from collections import Counter, deque
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from random import Random
@@ -76,6 +76,42 @@ class StateChange(NamedTuple):
     state: str
 
 
+@dataclass(slots=True)
+class Trace:
+    """What happened on the network, for the diagram."""
+
+    messages: deque[Traced] = field(default_factory=lambda: deque(maxlen=MAX_TRACED))
+    takes_messages: bool = True
+    states: list[StateChange] = field(default_factory=list)
+    cuts: list[tuple[float, frozenset[LinkId]]] = field(default_factory=list)  # the cut links from a time on
+    annotations: list[dict[str, Any]] = field(default_factory=list)  # extra steps
+    failure: dict[str, Any] = field(default_factory=dict)  # extra fields for the failure
+
+
+class _Backlog:
+    """The lines that wait for a node until it has answered ``init``."""
+
+    def __init__(self) -> None:
+        self.lines: list[tuple[bool, bytes]] = []  # each with whether a peer sent it
+        self.admits_peers = False  # whether the node gets its peers' messages even so
+        self._bytes = 0
+
+    def add(self, line: bytes, *, from_peer: bool) -> bool:
+        """Keep a line. Return False if too much has arrived already."""
+        self._bytes += len(line)
+        if self._bytes > MAX_UNREAD_BYTES:
+            return False
+        self.lines.append((from_peer, line))
+        return True
+
+    def admit_peers(self) -> list[bytes]:
+        """Stop holding the peers' lines, and return those that have waited."""
+        self.admits_peers = True
+        released = [line for from_peer, line in self.lines if from_peer]
+        self.lines = [(from_peer, line) for from_peer, line in self.lines if not from_peer]
+        return released
+
+
 class Latency(NamedTuple):
     """The usual delay of a message between nodes: its mean in seconds, and one of ``DISTRIBUTIONS``."""
 
@@ -89,8 +125,7 @@ class MessageNetwork(System):
     ``nodes`` is their names, or their number for n1, n2, ... Faults set ``cut`` and ``conditions``.
     ``counts`` has the number of messages by what happened to them. ``timeout`` is the number of seconds that
     a node gets to answer ``init``. ``tap`` sees each message between nodes with its real sender, and drops it
-    by returning False. ``annotations`` are extra steps for the diagram, and ``failure`` extra fields for its
-    failure. Without a ``watchdog``, the network starts its own.
+    by returning False. Without a ``watchdog``, the network starts its own.
     """
 
     capabilities = frozenset({Capability.PROCESSES, Capability.LINKS, Capability.MESSAGES})
@@ -116,13 +151,8 @@ class MessageNetwork(System):
         self.cut: frozenset[LinkId] = frozenset()
         self.conditions = Impairment()
         self.counts = Counter[str]()  # messages, by what happened to them
-        self.trace = deque[Traced](maxlen=MAX_TRACED)
-        self.tracing = True
+        self.trace = Trace()
         self.tap: Callable[[str, Message], bool] | None = None  # sees each peer message; False drops it
-        self.annotations: list[dict[str, Any]] = []  # extra steps for the diagram
-        self.failure: dict[str, Any] = {}  # extra fields for the diagram's failure
-        self.states: list[StateChange] = []
-        self.cuts: list[tuple[float, frozenset[LinkId]]] = []  # each value of ``cut``, with its time
         self.running: dict[str, NodeProcess] = {}
         self.stopped = 0.0  # the time of the teardown
         self._command = command
@@ -132,10 +162,7 @@ class MessageNetwork(System):
         self._logs: dict[str, Log] = {}
         self._paused: set[str] = set()
         self._degraded: Sequence[LinkId] | None = None  # the links that have ``conditions``; None: all
-        # For each node that has not answered init: the lines that wait for it, and whether a peer sent them.
-        self._held: dict[str, list[tuple[bool, bytes]]] = {}
-        self._open_to_peers: set[str] = set()  # the nodes that get their peers' messages even so
-        self._held_bytes = Counter[str]()
+        self._backlogs: dict[str, _Backlog] = {}  # of the nodes that have not answered init
         self._in_flight_bytes = Counter[str]()
         self._recent = deque[LinkId](maxlen=RECENT_MESSAGES)  # for ``likely_leader``
         self._copies: Copies | None = None
@@ -201,8 +228,7 @@ class MessageNetwork(System):
     async def start(self, names: Sequence[str]) -> None:
         """Start nodes and wait until they have answered ``init``."""
         assert self._watchdog is not None
-        self._held |= {name: [] for name in names}
-        self._open_to_peers -= {*names}
+        self._backlogs |= {name: _Backlog() for name in names}
         for name in names:
             directory = self._data / name
             directory.mkdir(parents=True, exist_ok=True)
@@ -220,9 +246,8 @@ class MessageNetwork(System):
             """Mark the node as up, and give it the messages that waited until it answered ``init``."""
             if reply["type"] == "error":
                 raise ProtocolError("answered init with an error")
-            self.states.append(StateChange(self.clock(), name, "up"))
-            del self._held_bytes[name]
-            for _, line in self._held.pop(name):
+            self.trace.states.append(StateChange(self.clock(), name, "up"))
+            for _, line in self._backlogs.pop(name).lines:
                 node.write(line)
             ready.set()
 
@@ -242,16 +267,14 @@ class MessageNetwork(System):
 
     def _admit_peers(self, name: str) -> None:
         """Deliver other nodes' messages to a node that may need them to answer ``init``."""
-        if name in self._held and name not in self._open_to_peers:
-            self._open_to_peers.add(name)
-            for line in [line for from_peer, line in self._held[name] if from_peer]:
+        if (backlog := self._backlogs.get(name)) and not backlog.admits_peers:
+            for line in backlog.admit_peers():
                 self.running[name].write(line)
-            self._held[name] = [(from_peer, line) for from_peer, line in self._held[name] if not from_peer]
 
     async def kill(self, names: Sequence[str], *, gently: bool = False) -> int:
         """Kill nodes at the same instant. Their directories remain."""
         nodes = [self.running[name] for name in names]
-        self.states += [StateChange(self.clock(), name, "down") for name in names]
+        self.trace.states += [StateChange(self.clock(), name, "down") for name in names]
         await asyncio.gather(*(node.kill(self._watchdog) for node in nodes if self._watchdog))
         for name in names:
             del self.running[name]
@@ -266,7 +289,7 @@ class MessageNetwork(System):
                 self._paused.add(name)
             else:
                 self._paused.discard(name)
-            self.states.append(StateChange(self.clock(), name, "paused" if paused else "up"))
+            self.trace.states.append(StateChange(self.clock(), name, "paused" if paused else "up"))
 
     def is_paused(self, name: str) -> bool:
         return name in self.running and self.running[name].is_paused()
@@ -278,8 +301,8 @@ class MessageNetwork(System):
         """Set the clock to 0 and forget the messages so far. All nodes must be up."""
         self.clock.begin()
         self.counts["node"] = self.counts["client"] = 0
-        self.trace.clear()
-        self.states = [StateChange(0.0, name, "up") for name in self.nodes]
+        self.trace.messages.clear()
+        self.trace.states = [StateChange(0.0, name, "up") for name in self.nodes]
 
     def likely_leader(self) -> str:
         """Return the node that sent or received the most of the recent messages, as a leader does.
@@ -298,11 +321,11 @@ class MessageNetwork(System):
 
     def block(self, links: Sequence[LinkId], *, reset: bool = False) -> Undo:
         self.cut, before = frozenset(links), self.counts["cut off"]
-        self.cuts.append((self.clock(), self.cut))
+        self.trace.cuts.append((self.clock(), self.cut))
 
         def undo() -> Sequence[Effect]:
             self.cut = frozenset()
-            self.cuts.append((self.clock(), self.cut))
+            self.trace.cuts.append((self.clock(), self.cut))
             return [Effect("messages dropped", self.counts["cut off"] - before)]
 
         return undo
@@ -418,8 +441,8 @@ class MessageNetwork(System):
         kind = message.body.get("type")
         kind = kind[:40] if isinstance(kind, str) else "message"
         traced = Traced(sender, message.dest, kind, message.line[: MAX_EXCERPT_BYTES + 1], self.clock())
-        if self.tracing:
-            self.trace.append(traced)
+        if self.trace.takes_messages:
+            self.trace.messages.append(traced)
         if lose:
             traced.ended, traced.lost = traced.sent, "packet loss"
             return
@@ -447,14 +470,10 @@ class MessageNetwork(System):
         """
         name, line = message.dest, self._numbered(message)
         from_peer = message.src in self.nodes
-        has_answered_init = name not in self._held
-        if has_answered_init or (from_peer and name in self._open_to_peers):
+        backlog = self._backlogs.get(name)
+        if backlog is None or (from_peer and backlog.admits_peers):
             return name in self.running and self.running[name].write(line)
-        self._held_bytes[name] += len(line)
-        if self._held_bytes[name] > MAX_UNREAD_BYTES:
-            return False
-        self._held[name].append((from_peer, line))
-        return True
+        return backlog.add(line, from_peer=from_peer)
 
     def _numbered(self, message: Message) -> bytes:
         """Return the line with the ``id`` that Maelstrom adds. A forwarded message keeps its own."""

@@ -204,7 +204,7 @@ async def test_faults_apply_to_the_real_sender_and_never_duplicate_a_request(
         network.conditions, network.cut = conditions, frozenset(cut)
         replied = asyncio.Event()
         network.request("c1", "n1", {"type": "echo", "echo": "x"}, lambda _: replied.set())
-        while len(network.trace) < 2 or any(one.ended is None for one in network.trace):
+        while len(network.trace.messages) < 2 or any(one.ended is None for one in network.trace.messages):
             await asyncio.sleep(0.01)
         if not expected[0]:
             await replied.wait()
@@ -212,7 +212,7 @@ async def test_faults_apply_to_the_real_sender_and_never_duplicate_a_request(
     async with watched() as watchdog:
         network = MessageNetwork(shlex.split(echo(RELAY)), 2, tmp_path, watchdog, seed=0, timeout=60)
         await asyncio.wait_for(network.run(work()), 120)
-    assert [one.lost for one in network.trace] == expected
+    assert [one.lost for one in network.trace.messages] == expected
 
 
 async def test_an_error_in_reply_to_init_ends_the_run(tmp_path):
