@@ -65,10 +65,6 @@ class Findings:
         self._first.setdefault(name, Anomaly(name, text, operations))
         self._counts[name] = self._counts.get(name, 0) + 1
 
-    def has(self, name: str) -> bool:
-        """Return whether an anomaly of this name was recorded."""
-        return name in self._first
-
     def verdict(self, steps: int, note: str = "") -> Verdict:
         """Return the verdict after ``steps`` steps. ``note`` is appended to the reason of an invalid one."""
         if not self._first:

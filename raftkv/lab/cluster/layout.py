@@ -19,8 +19,6 @@ LOCK = "lock"
 TOKEN = "chaos-token"  # noqa: S105 - a file's name
 CERTS = "certs"
 API_SERVER = "kube-apiserver"
-OWN_FILES = (MARKER, LOCK, TOKEN, CERTS, API_SERVER)
-"""Entries of a cluster's directory other than the members' subdirectories."""
 FORMAT = 1
 HOST = "127.0.0.1"
 CERTIFICATE_DAYS = 365

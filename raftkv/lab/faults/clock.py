@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import UTC, datetime
 
 from raftkv.lab.faults.spec import ClockFault
 
@@ -46,7 +45,3 @@ class FaultyClock:
             self.effects.reads += 1
             self.effects.largest_offset_ms = max(self.effects.largest_offset_ms, abs(offset))
         return self._wall() + offset / 1000
-
-    def now(self) -> datetime:
-        """Return ``time()`` as a datetime."""
-        return datetime.fromtimestamp(self.time(), UTC)

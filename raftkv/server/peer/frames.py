@@ -50,8 +50,3 @@ class FrameReader:
             if length:
                 yield bytes(memoryview(self._rest)[payload_start:start])
         del self._rest[:start]
-
-    @property
-    def unfinished_bytes(self) -> int:
-        """Bytes buffered of a frame that is not complete yet."""
-        return len(self._rest)

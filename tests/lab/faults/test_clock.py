@@ -1,5 +1,3 @@
-from datetime import UTC, datetime
-
 import pytest
 
 from raftkv.lab.faults.clock import ClockEffects, FaultyClock
@@ -24,7 +22,6 @@ def test_clock_without_a_fault_is_correct() -> None:
     clocks = Clocks()
     clocks.let_pass(7)
     assert clocks.faulty.time() == 1e9 + 7
-    assert clocks.faulty.now() == datetime(2001, 9, 9, 1, 46, 47, tzinfo=UTC)
     assert clocks.faulty.effects == ClockEffects()
 
 

@@ -36,14 +36,14 @@ def test_any_payloads_in_any_pieces_come_out_in_order(payloads: list[bytes], dat
     reader = FrameReader()
     pieces = [stream[a:b] for a, b in itertools.pairwise(bounds)]
     assert read_all(pieces, reader) == payloads
-    assert reader.unfinished_bytes == 0
+    assert read_all([frame_header(1) + b"x"], reader) == [b"x"], "nothing is left over"
 
 
 def test_payload_is_yielded_as_soon_as_it_is_complete() -> None:
     reader = FrameReader()
     assert read_all([frame_header(2) + b"a"], reader) == []
     assert read_all([b"b" + frame_header(9)], reader) == [b"ab"]
-    assert reader.unfinished_bytes == 4
+    assert read_all([b"123456789"], reader) == [b"123456789"]
 
 
 def test_keepalive_frame_is_not_a_payload() -> None:

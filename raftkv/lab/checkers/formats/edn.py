@@ -51,11 +51,6 @@ class Reader:
         self._at = 0
         self._line = 1
 
-    @property
-    def line(self) -> int:
-        """The line of the last token read, counted from 1."""
-        return self._line
-
     def values(self, outer: str | None = None) -> Iterator[tuple[int, Any]]:
         """Yield each value with the line where it starts. Raises ``EdnError``.
 

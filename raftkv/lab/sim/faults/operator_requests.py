@@ -71,7 +71,6 @@ class _Request:
 
     text: str
     member: Member
-    kind: ChangeKind
     change: MemberChangeKind
     target: MemberInfo
     first_list: int
@@ -116,7 +115,6 @@ class Operator:
         request = self._requests[tag] = _Request(
             text=f"'{' '.join(words)}' at {member.name}",
             member=member,
-            kind=kind,
             change=change,
             target=MemberInfo(number, "", urls, client_urls=tag, is_learner=kind is ChangeKind.ADD_LEARNER),
             first_list=len(self._lists) - 1,

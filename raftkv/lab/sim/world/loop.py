@@ -116,7 +116,6 @@ class SimLoop(asyncio.BaseEventLoop):
     def __init__(self) -> None:
         super().__init__()
         self.now = 0.0
-        self.steps = 0
         self._same_instant = 0  # rounds of callbacks since time last advanced
         self._timers: list[tuple[float, int, Handle]] = []  # a heap, by time and then by order of setting
         self._timers_set = 0
@@ -244,7 +243,6 @@ class SimLoop(asyncio.BaseEventLoop):
                 continue
             owner = handle.context.get(OWNER)
             if owner is None or (owner.alive and not owner.paused):
-                self.steps += 1
                 try:
                     handle.context.run(handle.callback, *handle.args)
                 except (SystemExit, KeyboardInterrupt):
