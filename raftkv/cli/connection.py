@@ -1,7 +1,6 @@
 """Client connection settings, taken from flags, environment variables and the local cluster."""
 
 import argparse
-import math
 import os
 import re
 import sys
@@ -39,20 +38,16 @@ def resolve_output_options(arguments: argparse.Namespace) -> None:
 
 
 def connect(
-    arguments: argparse.Namespace,
-    urls: list[str] | None = None,
-    *,
-    slow: bool = False,
-    seconds: float = math.inf,
+    arguments: argparse.Namespace, urls: list[str] | None = None, *, slow: bool = False
 ) -> "SyncClient":
     """Return a client for ``urls``, or by default for the configured endpoints.
 
     ``slow`` marks a call that processes the whole store: its default timeout is minutes instead of seconds.
-    ``seconds`` caps both timeouts, even given ones. Raises ConfigError for an invalid URL or duration.
+    Raises ConfigError for an invalid URL or duration.
     """
     urls, options = urls or endpoints(arguments), connection_options(arguments)
     login, tls = credentials(arguments), tls_settings(arguments)
-    return _client(arguments, urls, options, login, tls, slow=slow, seconds=seconds)
+    return _client(arguments, urls, options, login, tls, slow=slow)
 
 
 def _client(
@@ -63,7 +58,6 @@ def _client(
     tls: Tls | None,
     *,
     slow: bool = False,
-    seconds: float = math.inf,
 ) -> "SyncClient":
     from raftkv.cli.transport import CommandClient  # imported late: some subcommands never contact a member
 
@@ -74,8 +68,8 @@ def _client(
         return CommandClient(
             urls,
             options,
-            min(_timeout_seconds(arguments, "dial_timeout") or DIAL_TIMEOUT_SECONDS, seconds),
-            min(wanted, seconds),
+            _timeout_seconds(arguments, "dial_timeout") or DIAL_TIMEOUT_SECONDS,
+            wanted,
             clock=time.monotonic,
             watcher=_print_request if arguments.debug or _is_on("RAFTKV_DEBUG") else None,
             login=login,

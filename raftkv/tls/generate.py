@@ -51,13 +51,13 @@ class Signed(NamedTuple):
         return [str(name.value) for name in names]
 
 
-def authority(name: str, signer: Signed | None = None, days: int = AUTHORITY_DAYS) -> Signed:
-    """Return a new CA that is signed by ``signer``, or self-signed without one."""
+def authority(name: str) -> Signed:
+    """Return a new self-signed CA."""
     key = ec.generate_private_key(ec.SECP256R1())
-    builder = _builder(name, key, signer, utc_now() + timedelta(days=days))
+    builder = _builder(name, key, None, utc_now() + timedelta(days=AUTHORITY_DAYS))
     builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
     builder = builder.add_extension(_usage(signs=True), critical=True)
-    return _sign(builder, key, signer)
+    return _sign(builder, key, None)
 
 
 def signed(

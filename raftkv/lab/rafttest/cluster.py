@@ -134,12 +134,10 @@ class LongestTimeouts(Random):
 class SimulatedDisk:
     """The state of a member that survives a crash."""
 
-    def __init__(
-        self, hard_state: HardState, entries: Sequence[Entry], snapshot: Snapshot | None = None
-    ) -> None:
+    def __init__(self, hard_state: HardState, entries: Sequence[Entry]) -> None:
         self.hard_state = hard_state
         self.entries = list(entries)
-        self.snapshot = snapshot
+        self.snapshot: Snapshot | None = None
 
     @property
     def base(self) -> int:

@@ -23,12 +23,12 @@ FIGURE_7_FOLLOWERS = (
 )
 
 
-async def repair(peers: Peers, leader: str, log: Log, commit: int = 0, step: int = 1) -> None:
+async def repair(peers: Peers, leader: str, log: Log, step: int = 1) -> None:
     """As a new leader, back up until the logs match, and then send the rest of ``log``."""
     term = peers.new_term()
     log = await peers.make_log(term, after=log)
     previous = len(log) - 1
-    while not await peers.append(leader, term, log, previous, commit):
+    while not await peers.append(leader, term, log, previous):
         previous = max(0, previous - step)
 
 

@@ -184,13 +184,7 @@ class KeyedClients(ABC, Generic[C]):
         return report_text("\n".join(lines), "history", CheckOptions(), CasRegister.name)
 
     async def _work(
-        self,
-        workers: int,
-        nodes: Sequence[str],
-        keep_going: Callable[[], bool],
-        *,
-        readers: bool,
-        read_only: bool = False,
+        self, workers: int, nodes: Sequence[str], keep_going: Callable[[], bool], *, readers: bool
     ) -> None:
         """Run clients. With ``readers``, every second client of a node only reads, even while writes hang."""
 
@@ -199,7 +193,7 @@ class KeyedClients(ABC, Generic[C]):
             node = nodes[worker % len(nodes)]
             rank_at_node = worker // len(nodes)
             is_reader = readers and rank_at_node % 2 == 1 and self.plan.generator.read is not None
-            only_reads = read_only or is_reader or not self.traffic.may_write(node)
+            only_reads = is_reader or not self.traffic.may_write(node)
             if self.traffic.probe == CAS and node in self.traffic.read_only:
                 # This node is cut off. Test it with a cas from a value that was written since.
                 request = self._cas_from_new_value()

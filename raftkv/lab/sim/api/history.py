@@ -36,8 +36,7 @@ class History:
     pair, and ``index_of`` gives the entry that created a revision. ``writes`` is keyed by the log index.
     """
 
-    def __init__(self, entries: Iterable[Entry] = ()) -> None:
-        """Run the model over ``entries``. ``states[i]`` is then the state after entry i."""
+    def __init__(self) -> None:
         self.entries: list[Entry] = []
         self.states = [State()]
         self.writes: dict[int, Write] = {}
@@ -47,7 +46,6 @@ class History:
         self.request_ids = RequestIds()
         # By revision: the keys and their values. All states share this dict, so it keeps growing.
         self.revisions = self.states[0].store.states
-        self.extend(entries)
 
     def extend(self, entries: Iterable[Entry]) -> None:
         """Apply the next committed entries."""

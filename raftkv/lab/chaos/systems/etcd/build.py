@@ -97,16 +97,14 @@ def make_system(
     seed: int = 0,
     endpoints: Sequence[str] = (),
     flags: Sequence[str] = (),
-    fault_endpoint: bool = True,
     security: Security = INSECURE,
 ) -> EtcdSystem:
     """Return a system by name, without starting it.
 
     ``directory`` is the run directory, which receives the logs. ``seed`` seeds the links' randomness.
     ``endpoints`` are the client URLs of an external system. ``flags`` are appended to each node's command
-    line. ``fault_endpoint`` starts raftkv with ``--chaos``, for disk and clock faults; without it the nodes
-    run at full speed. ``security`` applies to nodes that the harness starts. Raises ``ConfigError``, and
-    ``ChaosError`` if etcd is not installed.
+    line. ``security`` applies to nodes that the harness starts. Raises ``ConfigError``, and ``ChaosError``
+    if etcd is not installed.
     """
     random = Random(f"{seed}:links")  # noqa: S311  seeded on purpose
     if name == "external":
@@ -115,13 +113,7 @@ def make_system(
         raise ConfigError(f"--nodes {nodes}: choose 3 or 5")
     if name == "raftkv":
         return Cluster(
-            raftkv_program(),
-            nodes,
-            directory,
-            random,
-            flags,
-            security=security,
-            fault_endpoint=fault_endpoint,
+            raftkv_program(), nodes, directory, random, flags, security=security, fault_endpoint=True
         )
     if name == "etcd":
         with as_chaos_error():

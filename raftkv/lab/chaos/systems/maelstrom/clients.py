@@ -83,13 +83,9 @@ class NodeClients(KeyedClients[NodeCall]):
         return check_echo(self.calls) if self.workload == ECHO else super().check()
 
     @asynccontextmanager
-    async def working(
-        self, workers: int, nodes: Sequence[str], *, read_only: bool = False
-    ) -> AsyncIterator[None]:
+    async def working(self, workers: int, nodes: Sequence[str]) -> AsyncIterator[None]:
         """Send random requests during the block. Each worker stays with one of ``nodes``."""
-        task = asyncio.create_task(
-            self._work(workers, nodes, lambda: True, readers=False, read_only=read_only)
-        )
+        task = asyncio.create_task(self._work(workers, nodes, lambda: True, readers=False))
         try:
             yield
         finally:
