@@ -137,6 +137,15 @@ def replace(source: str | Path, target: str | Path) -> None:
         Path(source).replace(target)
 
 
+def write_atomically(path: Path, data: bytes, mode: int = 0o600) -> None:
+    """Replace a file with a new one, which by default only its owner can read. Nothing is synced."""
+    draft = path.with_name(f"{path.name}.new")
+    draft.unlink(missing_ok=True)
+    with os.fdopen(open_file(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as file:
+        file.write(data)
+    replace(draft, path)
+
+
 def try_lock(descriptor: int, *, shared: bool = False) -> bool:
     """Lock an open file without waiting, or return False if that would have to wait.
 

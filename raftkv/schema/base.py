@@ -9,6 +9,7 @@ declarations.
 import dataclasses
 import sys
 from enum import Enum, IntEnum
+from functools import cache
 from typing import Any, NamedTuple, TypeVar, dataclass_transform
 
 T = TypeVar("T")
@@ -150,3 +151,9 @@ def fields_of(cls: type) -> tuple[FieldSpec, ...]:
             of = getattr(sys.modules[cls.__module__], of)
         specs.append(FieldSpec(field.name, number, kind, is_repeated, of, oneof))
     return tuple(sorted(specs, key=lambda spec: spec.number))
+
+
+@cache
+def is_flat(cls: type) -> bool:
+    """Return whether a class has no lists or sub-messages, so that it can be encoded in one piece."""
+    return all(spec.kind is not Kind.MESSAGE and not spec.repeated for spec in fields_of(cls))

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from functools import cache
 from typing import Any
 
-from raftkv.schema.base import FieldSpec, Kind, fields_of
+from raftkv.schema.base import FieldSpec, Kind, fields_of, is_flat
 from raftkv.schema.codegen import link, make_function
 
 Write = Callable[[Any], bytes]
@@ -114,15 +114,9 @@ _SCALAR_WRITERS: dict[Kind, Write] = {
 }
 
 
-@cache
-def _is_flat(cls: type) -> bool:
-    """Return whether a class has no lists or sub-messages, so that it can be encoded in one piece."""
-    return all(spec.kind is not Kind.MESSAGE and not spec.repeated for spec in fields_of(cls))
-
-
 def _pieces(message: Any) -> Iterator[bytes]:
     cls = message.__class__
-    if _is_flat(cls):
+    if is_flat(cls):
         yield encoder_of(cls)(message)
         return
     yield b"{"
@@ -145,7 +139,7 @@ def _value_pieces(spec: FieldSpec, value: Any) -> Iterator[bytes]:
     else:
         yield b"["
         value.reverse()
-        write = encoder_of(spec.of) if spec.of is not None and _is_flat(spec.of) else None
+        write = encoder_of(spec.of) if spec.of is not None and is_flat(spec.of) else None
         while value:
             if write is not None:
                 yield write(value.pop())

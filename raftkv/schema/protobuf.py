@@ -10,7 +10,7 @@ from functools import cache, lru_cache
 from typing import Any, TypeVar
 
 from raftkv.errors import InvalidRequest, TooManyOps
-from raftkv.schema.base import ZERO, FieldSpec, Kind, fields_of
+from raftkv.schema.base import ZERO, FieldSpec, Kind, fields_of, is_flat
 from raftkv.schema.codegen import link, make_function
 from raftkv.schema.size import encoded_size, varint_size
 
@@ -185,12 +185,6 @@ def _parts_of(message: Any, sizes: dict[int, int]) -> Iterator[bytes]:
 
 def _with_only(message: Any, spec: FieldSpec, value: Any) -> Any:
     return message.__class__(**{spec.name: value})
-
-
-@cache
-def is_flat(cls: type) -> bool:
-    """Return whether a class has no lists or sub-messages, so that it can be encoded in one piece."""
-    return all(spec.kind is not Kind.MESSAGE and not spec.repeated for spec in fields_of(cls))
 
 
 # ---------------------------------------------------------------- decoding

@@ -3,10 +3,10 @@
 import asyncio
 import json
 import traceback
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from raftkv.classroom.project.lateness import MAX_STALLED_SHARE, Lateness
 from raftkv.classroom.project.observer import Observer
@@ -19,6 +19,7 @@ from raftkv.classroom.project.stages import SAFETY, STAGES, ClusterStage, RuleSt
 from raftkv.classroom.project.trial import NotLinearizable, Trial
 from raftkv.lab.chaos.checks.coverage import Thresholds, measure
 from raftkv.lab.chaos.checks.verdict import verdict_of
+from raftkv.lab.chaos.clients.traffic import together
 from raftkv.lab.chaos.errors import ChaosError, ChaosViolation
 from raftkv.lab.chaos.options import TIMEOUT_SECONDS, RunOptions
 from raftkv.lab.chaos.record import Record, RunVerdict
@@ -104,22 +105,11 @@ async def grade(
 
     async with watched() as watchdog:
         grader = Grader(submission, watchdog)
-        await _together(run_in_turn(ClusterStage), run_in_turn(RuleStage), report_in_order())
+        await together([run_in_turn(ClusterStage), run_in_turn(RuleStage), report_in_order()])
     text = json.dumps(grader.grading.as_object(), indent=1)
     (submission.out / RESULTS).write_text(text + "\n", encoding="utf-8")
     (submission.out / JUNIT).write_bytes(grader.grading.junit())
     return grader.grading
-
-
-async def _together(*works: Coroutine[Any, Any, None]) -> None:
-    """Run coroutines at the same time. If one fails, end the others and raise its error."""
-    tasks = [asyncio.create_task(work) for work in works]
-    try:
-        await asyncio.gather(*tasks)
-    finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
 
 
 class Grader:

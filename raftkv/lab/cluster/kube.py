@@ -132,11 +132,11 @@ class ApiServer:
 
         with uninterrupted():
             self.directory.mkdir(mode=0o700, exist_ok=True)
-            _write_private(self._settings, json.dumps(settings._asdict()))
+            files.write_atomically(self._settings, json.dumps(settings._asdict()).encode())
         certs.make(
             self._certs, hosts=[], clients=[_SIGNING_KEY], days=CERTIFICATE_DAYS, leeway=RENEW_WITHIN_DAYS
         )
-        _write_private(self._tokens, f"{settings.token},admin,admin,system:masters\n")
+        files.write_atomically(self._tokens, f"{settings.token},admin,admin,system:masters\n".encode())
         self.write_kubeconfig(settings)
         if self.log.exists():
             self.log.replace(self.log.with_name("log.1"))  # an error must not quote an earlier run
@@ -213,7 +213,7 @@ class ApiServer:
             "contexts": [{"name": "raftkv", "context": {"cluster": "raftkv", "user": "raftkv-admin"}}],
             "current-context": "raftkv",
         }
-        _write_private(self.kubeconfig, json.dumps(config, indent=2) + "\n")
+        files.write_atomically(self.kubeconfig, json.dumps(config, indent=2).encode() + b"\n")
 
     def _is_ours(self) -> bool:
         return not self.directory.is_symlink() and self._settings.is_file()
@@ -246,14 +246,3 @@ def _program() -> str:
     if found is None:
         raise LocalError(_HOW_TO_INSTALL)
     return found
-
-
-def _write_private(path: Path, text: str) -> None:
-    """Replace a file atomically with one that only its owner can read."""
-    draft = path.with_name(f"{path.name}.new")
-    draft.unlink(missing_ok=True)
-    with os.fdopen(
-        files.open_file(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "w", encoding="utf-8"
-    ) as file:
-        file.write(text)
-    files.replace(draft, path)

@@ -2,7 +2,7 @@
 
 import heapq
 from collections.abc import Generator, Iterable, Iterator
-from itertools import chain, islice
+from itertools import chain
 from typing import Any, TypeAlias, TypeVar
 
 from raftkv.schema.auth import UserAddOptions
@@ -11,6 +11,7 @@ from raftkv.schema.protobuf import encode
 from raftkv.server.etcd_format import buckets
 from raftkv.server.etcd_format.bolt import BoltWriter
 from raftkv.server.etcd_format.buckets import LeaseRecord, RoleRecord, UserRecord
+from raftkv.server.state.mvcc.slicing import batches
 from raftkv.server.state.mvcc.store import FIRST_REVISION
 from raftkv.server.state.mvcc.versions import KEY, MOD, SUB, VERSION, to_key_value
 from raftkv.server.state.state import State
@@ -104,28 +105,22 @@ class EtcdView:
 
     def _lease_pairs(self) -> Pairs:
         rows = ((row[0].to_bytes(8, signed=True), *row) for row in self._leases.rows())
-        for key, lease, seconds, remaining in (yield from _sort(_batches(rows))):
+        for key, lease, seconds, remaining in (yield from _sort(batches(rows, RUN_ITEMS))):
             yield key, encode(LeaseRecord(lease, seconds, remaining))
 
     def _user_pairs(self) -> Pairs:
-        for name, user in (yield from _sort(_batches(self._users.items()))):
+        for name, user in (yield from _sort(batches(self._users.items(), RUN_ITEMS))):
             roles = [role.encode() for role in user.roles]
             record = UserRecord(name.encode(), user.hashed.encode(), roles, UserAddOptions(user.no_password))
             yield record.name, encode(record)
 
     def _role_pairs(self) -> Pairs:
-        for name, permissions in (yield from _sort(_batches(self._roles.items()))):
+        for name, permissions in (yield from _sort(batches(self._roles.items(), RUN_ITEMS))):
             yield name.encode(), encode(RoleRecord(name.encode(), list(permissions)))
 
 
 def _revision_key(revision: int, sub_revision: int = 0) -> bytes:
     return buckets.REVISION.pack(revision, buckets.SEPARATOR, sub_revision)
-
-
-def _batches(rows: Iterable[Row]) -> Iterator[list[Row]]:
-    remaining = iter(rows)
-    while batch := list(islice(remaining, RUN_ITEMS)):
-        yield batch
 
 
 def _sort(batches: Iterable[list[Row]]) -> Generator[None, None, Iterator[Row]]:

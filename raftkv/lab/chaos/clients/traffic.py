@@ -43,9 +43,9 @@ def think_and_back_off(random: Random, failures: int) -> float:
     return random.uniform(0.0, MAX_THINK_SECONDS) + backoff(failures)
 
 
-async def together(clients: Iterable[Coroutine[None, None, None]]) -> None:
-    """Run clients concurrently. The first error cancels the others, and is raised as it is."""
-    tasks = [asyncio.create_task(one) for one in clients]
+async def together(works: Iterable[Coroutine[None, None, None]]) -> None:
+    """Run coroutines concurrently. The first error cancels the others, and is raised as it is."""
+    tasks = [asyncio.create_task(work) for work in works]
     try:
         await asyncio.gather(*tasks)
     finally:

@@ -34,7 +34,7 @@ from itertools import accumulate, chain, pairwise
 from typing import NamedTuple
 
 from raftkv.lab.checkers.etcd.queues import Queue, queues_of
-from raftkv.lab.checkers.etcd.revision_times import NEVER, Answered, RevisionTimes, returned
+from raftkv.lab.checkers.etcd.revision_times import NEVER, Answered, RevisionTimes, returned, revision_of
 from raftkv.lab.checkers.history import Change, Operation, Outcome
 from raftkv.lab.checkers.values import Many, Maybe, Shapes
 from raftkv.lab.checkers.verdict import Findings, Verdict, as_display, describe, output_of
@@ -81,7 +81,7 @@ def check_elections(run: ElectionRun) -> Verdict:
 def _with_revisions(operations: Sequence[Operation]) -> Iterator[Answered]:
     for one in operations:
         if one.outcome is Outcome.OK and one.name in ("proclaim", "resign", "leader"):
-            yield Answered(one, _revision(one))
+            yield Answered(one, revision_of(one))
 
 
 class Observation(NamedTuple):
@@ -113,8 +113,12 @@ class _Check:
         observations += [self._no_leader(one) for one in reads if _leader_read(one) is None]
         self._index(observations)
         self._reads = sorted(
-            (one for one in observations if one.operation.name == "leader" and _revision(one.operation) != 0),
-            key=lambda one: _revision(one.operation),
+            (
+                one
+                for one in observations
+                if one.operation.name == "leader" and revision_of(one.operation) != 0
+            ),
+            key=lambda one: revision_of(one.operation),
         )
         """The reads whose response has a revision, in revision order."""
 
@@ -126,12 +130,12 @@ class _Check:
         """Return the observation of no leader: all earlier leaders and candidates are gone."""
         before = self._before(read.call)
         last_token = 0 if before is None else before.token
-        return Observation(read, token=0, floor=max(last_token, _revision(read)) + 1)
+        return Observation(read, token=0, floor=max(last_token, revision_of(read)) + 1)
 
     def by_revision(self) -> None:
         """Check that reads at one revision agree, and that no read has an older leader than one before it."""
         for one, other in pairwise(self._reads):
-            if _revision(one.operation) == _revision(other.operation) and one.token != other.token:
+            if revision_of(one.operation) == revision_of(other.operation) and one.token != other.token:
                 text = f"at one revision: {describe(one.operation)}; {describe(other.operation)}"
                 self.findings.add("two-leaders", text, one.operation, other.operation)
         # The reads are in revision order. Compare each with the newest leader among those before it.
@@ -167,10 +171,10 @@ class _Check:
         A leader's token is the create revision of its key. An observation's ``floor`` is the lowest token
         that may still lead after it.
         """
-        revisions = [_revision(read.operation) for read in self._reads]
+        revisions = [revision_of(read.operation) for read in self._reads]
         highest_so_far = list(accumulate(self._reads, _higher))
         for proclaim in self._proclaims:
-            earlier_reads = bisect_left(revisions, _revision(proclaim))
+            earlier_reads = bisect_left(revisions, revision_of(proclaim))
             by_revision = highest_so_far[earlier_reads - 1] if earlier_reads else None
             by_time = self._before(proclaim.call)
             for newer in (by_time, by_revision):
@@ -204,7 +208,7 @@ class _Check:
             self._elected(campaign, queue, times)
         waiting = deque(queue.candidates)
         for read in self._reads:
-            revision = _revision(read.operation)
+            revision = revision_of(read.operation)
             while waiting and waiting[0].until <= revision:  # its key had been deleted
                 waiting.popleft()
             has_leader = waiting and waiting[0].token <= revision  # its key had been created
@@ -285,7 +289,7 @@ class Values:
             acknowledged = (one for one in proclaims if one.outcome is Outcome.OK)
             self._newest_until[token] = list(accumulate(acknowledged, _newer))
             for one in proclaims:
-                revision = _revision(one) if one.outcome is Outcome.OK else None
+                revision = revision_of(one) if one.outcome is Outcome.OK else None
                 proclaimed = (token, revision, _value(one))
                 self._first_calls[proclaimed] = min(one.call, self._first_calls.get(proclaimed, NEVER))
 
@@ -347,7 +351,7 @@ class Values:
         # Of the ``count`` proclamations that returned before the read, take the highest in revision.
         count = bisect_left(proclaims, read.call, key=returned)
         newest = self._newest_until[token][count - 1] if count else None
-        if newest is not None and _revision(newest) > mod_revision:
+        if newest is not None and revision_of(newest) > mod_revision:
             self._findings.add("stale", f"{describe(read)} after {describe(newest)}", newest, read)
 
     def _check_not_lost(self, change_log: ElectionIndex) -> None:
@@ -360,7 +364,7 @@ class Values:
         for proclaim in chain.from_iterable(self._proclaims.values()):
             if proclaim.outcome is not Outcome.OK:
                 continue
-            change = change_log.by_revision_and_value.get((_revision(proclaim), _value(proclaim)))
+            change = change_log.by_revision_and_value.get((revision_of(proclaim), _value(proclaim)))
             if change is None:
                 self._lost(proclaim)
             elif not _has_token(change, _token(proclaim)):
@@ -387,11 +391,6 @@ def _has_token(change: Change, token: int) -> bool:
     return change.create_revision in (0, token)
 
 
-def _revision(operation: Operation) -> int:
-    """Return the revision in the response to a proclaim, resign or leader."""
-    return int(output_of(operation)[0])
-
-
 def _token(operation: Operation) -> int:
     """Return the token that a successful campaign received, or that a proclaim carries."""
     if operation.name == "campaign":
@@ -407,7 +406,7 @@ def _leader_read(read: Operation) -> _Leader | None:
 
 
 def _newer(one: Operation, other: Operation) -> Operation:
-    return one if _revision(one) > _revision(other) else other
+    return one if revision_of(one) > revision_of(other) else other
 
 
 def _value(operation: Operation) -> bytes:

@@ -38,7 +38,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import accumulate, groupby, pairwise
 from typing import NamedTuple
 
-from raftkv.lab.checkers.etcd.revision_times import NEVER, Answered, RevisionTimes, returned
+from raftkv.lab.checkers.etcd.revision_times import NEVER, Answered, RevisionTimes, returned, revision_of
 from raftkv.lab.checkers.history import Change, HistoryError, Operation, Outcome
 from raftkv.lab.checkers.values import Maybe, Shapes
 from raftkv.lab.checkers.verdict import Findings, Verdict, as_display, describe, output_of
@@ -161,12 +161,7 @@ def found(operation: Operation) -> bool:
             return bool(ttl > 0)
         case "timetolive", (_, _, granted_ttl):
             return bool(granted_ttl > 0)
-    return _revision(operation) > 0
-
-
-def _revision(operation: Operation) -> int:
-    """Return the revision in the response to a successful operation."""
-    return int(output_of(operation)[0])
+    return revision_of(operation) > 0
 
 
 def _state_read(get: Operation) -> KeyState:
@@ -308,7 +303,7 @@ class _Check:
         self._answered = [one for one in run.operations if one.outcome is Outcome.OK]
         # The end of the run: the time of the last response.
         self._ended = max(map(returned, self._answered), default=-NEVER)
-        self._times = RevisionTimes(Answered(one, _revision(one)) for one in self._answered)
+        self._times = RevisionTimes(Answered(one, revision_of(one)) for one in self._answered)
         # Key -> its puts and deletes that may have taken effect, in call order.
         self._changing: dict[bytes, list[Operation]] = {}
         self._deleted: set[tuple[bytes, int]] = set()
@@ -440,7 +435,7 @@ class _Check:
             if one.name != "get":
                 continue
             lease = lease_of(one)
-            if lease in attachments.ended and _revision(one) >= attachments.ended[lease]:
+            if lease in attachments.ended and revision_of(one) >= attachments.ended[lease]:
                 text = f"lease {lease} ended at revision {attachments.ended[lease]}, and then {describe(one)}"
                 self.findings.add("undead", text, one)
 
@@ -474,9 +469,9 @@ class _Check:
             return
         key = as_display(attachment.key)
         for one in seen.revokes:
-            if one.outcome is not Outcome.OK or _revision(one) == 0:  # 0: the lease was not found
+            if one.outcome is not Outcome.OK or revision_of(one) == 0:  # 0: the lease was not found
                 continue
-            revision = _revision(one)
+            revision = revision_of(one)
             if attachment.first <= revision < attachment.until:
                 text = f"lease {lease} was revoked by revision {revision}, but {key!r} existed"
                 self.findings.add("revoke", text, one)
@@ -503,7 +498,7 @@ class _Check:
         logged = {(change.revision, change.key): change for change in changes}
         for put in self._acknowledged():
             _name, key, value, lease = put.input
-            change = logged.get((_revision(put), key))
+            change = logged.get((revision_of(put), key))
             if change is None:
                 what = "there is no such change"
             elif (change.value, change.lease) != (value, lease):
@@ -520,7 +515,7 @@ class _Check:
         for read in self._answered:
             if read.name != "get":
                 continue
-            logged = _state_at(changes_of.get(read.key, []), _revision(read))
+            logged = _state_at(changes_of.get(read.key, []), revision_of(read))
             if _state_read(read) != logged:
                 there = "nothing"
                 if logged is not None:

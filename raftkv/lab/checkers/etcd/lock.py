@@ -42,7 +42,7 @@ from itertools import accumulate
 from typing import NamedTuple
 
 from raftkv.lab.checkers.etcd.queues import Queue, queues_of
-from raftkv.lab.checkers.etcd.revision_times import NEVER, returned
+from raftkv.lab.checkers.etcd.revision_times import NEVER, returned, revision_of
 from raftkv.lab.checkers.history import Change, Operation, Outcome
 from raftkv.lab.checkers.values import Shapes
 from raftkv.lab.checkers.verdict import Anomaly, Findings, Verdict, as_display, describe, output_of
@@ -111,11 +111,6 @@ def _token(operation: Operation) -> int:
     else:
         _name, _lock, token, *_rest = operation.input
     return int(token)
-
-
-def _revision(operation: Operation) -> int:
-    """Return the revision in the response to a successful acquire, update or release."""
-    return int(output_of(operation)[0])
 
 
 def _hold_ends(operations: Sequence[Operation], acquired: Sequence[Operation]) -> dict[int, float]:
@@ -208,7 +203,7 @@ class _Check:
         """Find fenced updates that succeeded after another client got the lock."""
         # By revision: no update may follow one with a higher token.
         newest: Operation | None = None
-        for update in sorted(updates, key=_revision):
+        for update in sorted(updates, key=revision_of):
             if newest is None or _token(update) > _token(newest):
                 newest = update
             elif _token(update) < _token(newest):
@@ -231,7 +226,7 @@ class _Check:
         The key existed from its create revision, which is the token, until revision ``until``.
         """
         for one in updates:
-            revision, candidate = _revision(one), queue.candidate(_token(one))
+            revision, candidate = revision_of(one), queue.candidate(_token(one))
             if candidate is None or not candidate.token < revision < candidate.until:
                 self.findings.add("fencing", f"there was no lock key at {revision} for {describe(one)}", one)
 
@@ -261,7 +256,7 @@ class _Check:
         for one in updates:
             resource, value = _written_by(one)
             if _succeeded(one):
-                revision = _revision(one)
+                revision = revision_of(one)
                 if changes is not None and (resource, value, revision) not in logged:
                     self.findings.add("lost", f"the change log has no such change: {describe(one)}", one)
             elif writers[resource, value] == 1:  # a unique value shows whether, and when, it took effect

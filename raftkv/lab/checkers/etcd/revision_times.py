@@ -6,6 +6,7 @@ from itertools import accumulate
 from typing import NamedTuple
 
 from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.verdict import output_of
 
 NEVER = float("inf")
 
@@ -52,6 +53,11 @@ def returned(operation: Operation) -> float:
     if operation.returned is None or operation.outcome is Outcome.UNKNOWN:
         return NEVER
     return operation.returned
+
+
+def revision_of(operation: Operation) -> int:
+    """Return the revision that the output of a successful operation begins with."""
+    return int(output_of(operation)[0])
 
 
 def _earlier(one: Answered, other: Answered) -> Answered:

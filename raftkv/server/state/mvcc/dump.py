@@ -14,7 +14,14 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from raftkv.server.state.mvcc.key_index import after
-from raftkv.server.state.mvcc.version_table import IndexEntry, VersionTable, newest_of, superseded, visible_at
+from raftkv.server.state.mvcc.version_table import (
+    IndexEntry,
+    VersionTable,
+    newest_of,
+    not_pinned,
+    superseded,
+    visible_at,
+)
 from raftkv.server.state.mvcc.versions import (
     KEY,
     MOD,
@@ -39,10 +46,6 @@ _BLOCK_BYTES = 256 << 10
 """A block ends with the first version that takes it beyond this size."""
 
 _START = (0, 0)
-
-
-def _nothing() -> None:
-    """Do nothing; stands in for the unpin function of a closed dump."""
 
 
 class StoreDump:
@@ -81,18 +84,18 @@ class StoreDump:
         """Yield every change from the compact revision to the dump's revision, in revision order."""
         start = (self._compact_revision, 0)
         while changes := self._table.changes.read(start, self._revision, _BLOCK_VERSIONS):
-            assert self._unpin is not _nothing, "a dump was closed while it was read"
+            assert self._unpin is not not_pinned, "a dump was closed while it was read"
             yield from changes
             start = (changes[-1][MOD], changes[-1][SUB] + 1)
 
     def close(self) -> None:
         """Release the pinned versions. No block may be read afterwards."""
-        unpin, self._unpin = self._unpin, _nothing
+        unpin, self._unpin = self._unpin, not_pinned
         unpin()
 
     def _read_versions(self) -> list[Version] | None:
         """Return the next batch of versions, which may be empty, or None at the end."""
-        assert self._unpin is not _nothing, "a dump was closed while it was read"
+        assert self._unpin is not not_pinned, "a dump was closed while it was read"
         entries = self._table.entries.slice(self._key, None, _BLOCK_VERSIONS)
         if not entries:
             return None
@@ -127,7 +130,7 @@ class StoreDump:
 
     def _read_changes(self) -> list[Version] | None:
         """Return the next changes at the compact revision that no read can see, None at the end."""
-        assert self._unpin is not _nothing, "a dump was closed while it was read"
+        assert self._unpin is not not_pinned, "a dump was closed while it was read"
         changes = self._table.changes.read(self._next_change, self._compact_revision, _BLOCK_VERSIONS)
         if not changes:
             return None

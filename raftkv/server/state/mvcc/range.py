@@ -24,6 +24,7 @@ from raftkv.server.state.mvcc.version_table import (
     IndexEntry,
     VersionTable,
     newest_of,
+    not_pinned,
     visible_at,
     visible_before,
 )
@@ -50,10 +51,6 @@ _SORT_FIELD = {
 
 _SPARE_KEYS = 32
 """Extra keys read beyond a limit, so that a few deleted keys do not cost another round."""
-
-
-def _nothing() -> None:
-    """Do nothing; stands in for an unpin function."""
 
 
 def is_filtered(request: RangeRequest) -> bool:
@@ -126,7 +123,7 @@ class RangeScan:
         request: RangeRequest,
         revision: int,
         current: int,
-        unpin: Callable[[], None] = _nothing,
+        unpin: Callable[[], None] = not_pinned,
         *,
         position: tuple[int, int] | None = None,
         count: int | None = None,
@@ -286,7 +283,7 @@ class RangeScan:
 
     def close(self) -> None:
         """Release the pinned versions."""
-        unpin, self._unpin = self._unpin, _nothing
+        unpin, self._unpin = self._unpin, not_pinned
         unpin()
 
     def __enter__(self) -> Self:

@@ -38,6 +38,10 @@ LATEST = 2**63
 """A number greater than any revision."""
 
 
+def not_pinned() -> None:
+    """Do nothing; stands in for the unpin function of a reader that has no pin."""
+
+
 def newest_of(entry: IndexEntry) -> Version:
     """Return the newest version of a key, which may be a deletion."""
     return entry[-1] if isinstance(entry, list) else entry

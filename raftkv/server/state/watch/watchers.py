@@ -18,6 +18,7 @@ from typing import Final
 
 from raftkv import errors
 from raftkv.server.state.mvcc.bounds import Bounds
+from raftkv.server.state.mvcc.version_table import not_pinned
 from raftkv.server.state.mvcc.versions import KEY, MOD, SUB, VERSION, Version
 from raftkv.server.state.state import State
 from raftkv.server.state.watch.interval_index import IntervalIndex
@@ -108,10 +109,6 @@ class _Group:
 _NO_GROUPS: Final[list[_Group]] = []
 
 
-def _nothing() -> None:
-    """Do nothing; stands in for an unpin function."""
-
-
 def single_key(bounds: Bounds) -> bool:
     """Return whether a range holds exactly one key."""
     return bounds[1] == bounds[0] + b"\x00"
@@ -134,7 +131,7 @@ class Watches:
         self._position = (self._seen + 1, 0)
         self._touched: list[_Group] = []
         self._pending: deque[tuple[EventBatch, Iterator[Watcher]]] = deque()
-        self._unpin: Callable[[], None] = _nothing
+        self._unpin: Callable[[], None] = not_pinned
 
     @property
     def synced(self) -> int:
@@ -226,7 +223,7 @@ class Watches:
         if not self._synced:
             self._begin_at(self._seen)
             self._unpin()
-            self._unpin = _nothing
+            self._unpin = not_pinned
 
     def _begin_at(self, revision: int) -> None:
         """Skip delivery up to ``revision``. Valid only while no watcher is synced."""
@@ -335,7 +332,7 @@ class Watches:
         self._seen = self._position[0] - 1
         self._position = (self._seen + 1, 0)
         self._unpin()
-        self._unpin = _nothing
+        self._unpin = not_pinned
         self._store = self._state.store
         if not self._synced:
             return
