@@ -19,7 +19,6 @@ from raftkv.schema.go_errors import MAX_DEPTH_TEXT, IllegalBase64, decode_base64
 
 M = TypeVar("M")
 Convert = Callable[[Any, int], Any]
-Decoder = Callable[[dict[str, Any], int], Any]
 
 MAX_NESTING = 150
 """Nested messages; more raise InvalidRequest. The deepest txn that a member serves needs 130."""

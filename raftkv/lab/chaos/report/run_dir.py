@@ -25,7 +25,6 @@ from raftkv.lab.chaos.interface import Effect, FaultRecord, NodeState
 from raftkv.lab.chaos.record import FORMAT, ClientOperation, FinalState, Record, RunVerdict, Sample
 from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
 from raftkv.lab.checkers.history import HistoryError, Operation
-from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.workloads.port import Finding
 from raftkv.text.files import LineReader, TextError, decode
 from raftkv.text.values import plain
@@ -253,10 +252,3 @@ def _sample(line: Mapping[str, Any]) -> Sample:
 def _fault(found: Mapping[str, Any]) -> FaultRecord:
     effects = tuple(Effect(**one) for one in found["effects"])
     return FaultRecord(**{**found, "targets": tuple(found["targets"]), "effects": effects})
-
-
-def worst(findings: Iterable[Mapping[str, Any]]) -> Validity:
-    """Return the worst verdict among findings in the form of ``finding_object``."""
-    verdicts = {Validity(one["verdict"]) for one in findings}
-    order = (Validity.INVALID, Validity.UNKNOWN, Validity.VALID)
-    return next((validity for validity in order if validity in verdicts), Validity.VALID)
