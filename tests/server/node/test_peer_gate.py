@@ -1,4 +1,4 @@
-"""What a member concludes when its peers refuse it."""
+"""The errors with which a member stops when its peers refuse it."""
 
 from random import Random
 

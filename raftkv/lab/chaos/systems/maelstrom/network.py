@@ -78,7 +78,7 @@ class StateChange(NamedTuple):
 
 @dataclass(slots=True)
 class Trace:
-    """What happened on the network, for the diagram."""
+    """The record of messages, node states and cuts from which the diagram is drawn."""
 
     messages: deque[Traced] = field(default_factory=lambda: deque(maxlen=MAX_TRACED))
     takes_messages: bool = True
