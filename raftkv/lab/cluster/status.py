@@ -194,8 +194,6 @@ class MemberDetails(NamedTuple):
     """
 
     sees: tuple[str, ...] | None = None
-    last_index: int = 0
-    snapshot_index: int = 0
     revision: int = 0
     keys: int = 0
     size: int = 0
@@ -255,8 +253,6 @@ def _member_details(
     store = status["store"]
     return MemberDetails(
         sees=tuple(sees),
-        last_index=status["last_index"],
-        snapshot_index=status["snapshot_index"],
         revision=store["revision"],
         keys=store["keys"],
         size=store["bytes"],
