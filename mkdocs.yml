@@ -60,6 +60,7 @@ nav:
       - course/core-contract.md
       - course/teacher.md
       - course/lessons.md
+      - course/grading.md
       - A site for your class: course/site.md
       - course/chapters.md
       - course/programs.md
