@@ -22,7 +22,7 @@ from raftkv.lab.sim.world.loop import OWNER
 from raftkv.raft import Snapshot
 from raftkv.schema import protobuf
 from raftkv.schema.maintenance import DefragmentRequest, SnapshotRequest, SnapshotResponse
-from raftkv.schema.methods import BY_PATH, Method
+from raftkv.schema.methods import BY_PATH, Method, response_of
 from raftkv.server.api.decoding import budgets_of
 from raftkv.server.api.grpc.calls import GrpcCalls
 from raftkv.server.api.grpc.frames import FrameType
@@ -261,7 +261,7 @@ class Connection:
         """Take the payload of a DATA frame, and pass each response that it completes on to the client."""
         call.partial_response += payload
         while (message := wire.take_message(call.partial_response)) is not None:
-            response: Any = protobuf.decode(wire.response_class(call.method), message, sys.maxsize)
+            response: Any = protobuf.decode(response_of(call.method.request), message, sys.maxsize)
             self.responded(call.client, response)
             if not call.client.is_unary:
                 call.client.respond(response)

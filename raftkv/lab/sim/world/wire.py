@@ -1,8 +1,7 @@
 """The simulated clients' side of gRPC: request headers, response frames, and the error for a status."""
 
 from collections.abc import Iterator
-from functools import cache, lru_cache
-from importlib import import_module
+from functools import lru_cache
 from urllib.parse import unquote
 
 from raftkv import errors
@@ -35,14 +34,6 @@ def method_of(request: object, *, is_unary: bool) -> Method:
     if is_unary and type(request) in UNARY_METHODS:
         return UNARY_METHODS[type(request)]
     return STREAM_METHODS[type(request)]
-
-
-@cache
-def response_class(method: Method) -> type:
-    """Return the class of a method's responses, which is named after that of its request."""
-    name = method.request.__name__.removesuffix("Request") + "Response"
-    cls: type = getattr(import_module(method.request.__module__), name)
-    return cls
 
 
 def headers_of(method: Method, metadata: Metadata) -> dict[str, str]:
