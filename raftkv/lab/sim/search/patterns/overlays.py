@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from itertools import product
 from random import Random
-from typing import NamedTuple
 
 from raftkv.lab.sim.api.generate import API_WORKLOADS
 from raftkv.lab.sim.api.text import is_metadata
@@ -175,44 +174,36 @@ def with_operator_requests(scenario: Scenario) -> Scenario:
     fault_times = [fault.at for fault in scenario.faults if FIRST_SECONDS <= fault.at < last_start]
     bursts = _Burst(random, scenario.nodes)
     faults = list(scenario.faults)
-    faults += (step.fault(VALID_CHANGES_SECONDS) for step in bursts.valid_changes())
+    faults += _starting_at(VALID_CHANGES_SECONDS, bursts.valid_changes())
     for _ in range(random.randint(3, 8)):
         at = random.uniform(FIRST_SECONDS, last_start)
         if fault_times and random.random() < DURING_FAULT_SHARE:
             at = random.choice(fault_times) + random.choice((0.0, 0.1, 0.3))
-        faults += (step.fault(at) for step in bursts.draw())
+        faults += _starting_at(at, bursts.draw())
     options = {**scenario.options, "max-learners": random.choice(("1", "2", "2"))}
     return replace(scenario, faults=tuple(sorted(faults, key=lambda fault: fault.at)), options=options)
 
 
-class _Step(NamedTuple):
-    """A fault that comes ``delay`` seconds after the start of its burst, and lasts for ``seconds``."""
-
-    delay: float
-    kind: str
-    words: OperationWords
-    seconds: float = 0.0
-
-    def fault(self, start: float) -> Fault:
-        return Fault(round(start + self.delay, 3), self.kind, self.words, self.seconds)
+def _starting_at(start: float, burst: Iterator[Fault]) -> Iterator[Fault]:
+    return (fault._replace(at=round(start + fault.at, 3)) for fault in burst)
 
 
 class _Burst:
-    """Generates a few related requests of an operator."""
+    """Generates a few related requests of an operator. Their times count from the start of the burst."""
 
     def __init__(self, random: Random, nodes: int) -> None:
         self._random = random
         self._founders = [f"n{number}" for number in range(1, nodes + 1)]
         self._joiners = [f"n{number}" for number in range(nodes + 1, nodes + 3)]
 
-    def valid_changes(self) -> Iterator[_Step]:
-        """Yield the steps of a valid series of membership changes, each with its delay in seconds.
+    def valid_changes(self) -> Iterator[Fault]:
+        """Yield a valid series of membership changes.
 
         A learner is added. It gets two updates of its peer URL, and a voter gets one. The learner is then
         promoted or removed, and finally a member is asked to move the leadership.
         """
         random, learner = self._random, self._joiners[0]
-        yield _Step(0.0, "add", (learner,))
+        yield Fault(0.0, "add", (learner,))
         updated = random.sample((learner, learner, random.choice(self._founders)), 3)  # in random order
         for turn, target in enumerate(updated, start=1):
             # An update names the member whose peer URL it sets: the target itself, or one that never exists.
@@ -220,10 +211,10 @@ class _Burst:
             yield self._request_after(0.4 * turn, "update", target, random.choice((target, stranger)))
         yield self._request_after(1.6, random.choice(("promote", "promote", "remove")), learner)
         via, target = random.choice(self._founders), random.choice((learner, *self._founders))
-        yield _Step(2.0, "move-leader", (via, target))
+        yield Fault(2.0, "move-leader", (via, target))
 
-    def draw(self) -> Iterator[_Step]:
-        """Choose one burst of an operator's requests at random, and return its steps, including any cut."""
+    def draw(self) -> Iterator[Fault]:
+        """Choose one burst of an operator's requests at random, and return it, including any cut."""
         percent_by_burst = {
             self._promote_lagging_learner: 15,
             self._change_without_quorum: 20,
@@ -236,12 +227,12 @@ class _Burst:
         (burst,) = self._random.choices(list(percent_by_burst), list(percent_by_burst.values()))
         return burst(joiner)
 
-    def _promote_lagging_learner(self, joiner: str) -> Iterator[_Step]:
-        yield _Step(0.0, "cut", tuple(f"{founder}>{joiner}" for founder in self._founders), seconds=1.5)
+    def _promote_lagging_learner(self, joiner: str) -> Iterator[Fault]:
+        yield Fault(0.0, "cut", tuple(f"{founder}>{joiner}" for founder in self._founders), seconds=1.5)
         yield self._request_after(0.0, "add-learner", joiner)
         yield self._request_after(self._random.uniform(0.2, 1), "promote", joiner)
 
-    def _change_without_quorum(self, joiner: str) -> Iterator[_Step]:
+    def _change_without_quorum(self, joiner: str) -> Iterator[Fault]:
         """Cut off a minority of the voters, and then request a change that may leave no reachable quorum."""
         away = self._random.sample(self._founders, (len(self._founders) - 1) // 2)
         others = [name for name in self._founders if name not in away]
@@ -249,21 +240,21 @@ class _Burst:
         for unreachable, other in product(away, others):
             links += [f"{unreachable}>{other}", f"{other}>{unreachable}"]
         if links:
-            yield _Step(0.0, "cut", tuple(links), seconds=1.0)
+            yield Fault(0.0, "cut", tuple(links), seconds=1.0)
         change = self._random.choice((("remove", self._anyone()), ("add-voter", joiner)))
         yield self._request_after(0.2, *change)
 
-    def _remove_all_voters(self, _joiner: str) -> Iterator[_Step]:
+    def _remove_all_voters(self, _joiner: str) -> Iterator[Fault]:
         for turn, name in enumerate(self._random.sample(self._founders, len(self._founders))):
-            yield _Step(0.2 * turn, "remove", (name,))
-            yield _Step(1.0, "member", (name, "remove", name))
+            yield Fault(0.2 * turn, "remove", (name,))
+            yield Fault(1.0, "member", (name, "remove", name))
 
-    def _add_removed_id(self, joiner: str) -> Iterator[_Step]:
+    def _add_removed_id(self, joiner: str) -> Iterator[Fault]:
         yield self._request_after(0.0, "add-learner", joiner)
         yield self._request_after(0.3, "remove", joiner)
         yield self._request_after(self._random.choice((0.3, 0.6)), "add-learner", joiner)
 
-    def _move_leader_from_everywhere(self, joiner: str) -> Iterator[_Step]:
+    def _move_leader_from_everywhere(self, joiner: str) -> Iterator[Fault]:
         """Add a learner, ask every initial member to move the leadership, and request an invalid compaction.
 
         The target of the move may be the learner, or a node that is not a member.
@@ -271,10 +262,10 @@ class _Burst:
         yield self._request_after(0.0, "add-learner", joiner)
         target = self._random.choice((joiner, self._anyone()))
         for via in self._founders:
-            yield _Step(0.4, "move-leader", (via, target))
-        yield _Step(0.0, "compact-future", (self._random.choice(self._founders),))
+            yield Fault(0.4, "move-leader", (via, target))
+        yield Fault(0.0, "compact-future", (self._random.choice(self._founders),))
 
-    def _any_changes(self, _joiner: str) -> Iterator[_Step]:
+    def _any_changes(self, _joiner: str) -> Iterator[Fault]:
         for _ in range(self._random.randint(2, 4)):
             yield self._request_after(self._random.choice((0.0, 0.0, 0.002, 0.05)), *self._any_change())
 
@@ -291,6 +282,6 @@ class _Burst:
             return change, target, url_owner
         return change, target
 
-    def _request_after(self, delay: float, *words: str) -> _Step:
+    def _request_after(self, delay: float, *words: str) -> Fault:
         """Return a membership request, such as ``promote n4``, that goes to a random initial member."""
-        return _Step(delay, "member", (self._random.choice(self._founders), *words))
+        return Fault(delay, "member", (self._random.choice(self._founders), *words))
