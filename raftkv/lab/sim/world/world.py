@@ -538,16 +538,12 @@ class World:
     # ---------------------------------------------------------------- work for peers and operators
 
     async def _serve_snapshot(self, member: int, index: int, term: int, offset: int) -> SnapshotChunk | None:
-        chunk: SnapshotChunk | None = await self._for_peer(
-            member, lambda node: node.serve_snapshot(index, term, offset)
-        )
-        return chunk
+        return await self._for_peer(member, lambda node: node.serve_snapshot(index, term, offset))
 
     async def _answer(self, member: int, question: bytes) -> bytes:
-        answer: bytes = await self._for_peer(member, lambda node: node.serve_rpc(question))
-        return answer
+        return await self._for_peer(member, lambda node: node.serve_rpc(question))
 
-    async def _for_peer(self, member: int, work: Callable[[Node], Coroutine[Any, Any, Any]]) -> Any:
+    async def _for_peer(self, member: int, work: Callable[[Node], Coroutine[Any, Any, T]]) -> T:
         """Run ``work`` in a member on behalf of a peer. Raises PeerUnavailable."""
         running = self.members[member].running
         if running is None or running.node is None:
@@ -557,14 +553,14 @@ class World:
         except OutcomeUnknown as error:
             raise PeerUnavailable(f"member {member} went down") from error
 
-    async def call_in(self, member: Member, work: Coroutine[Any, Any, Any]) -> Any:
+    async def call_in(self, member: Member, work: Coroutine[Any, Any, T]) -> T:
         """Run ``work`` in a running member and return its result.
 
         Raises OutcomeUnknown if the member stops first, or the error of ``work``.
         """
         running = member.running
         assert running is not None, f"{member.name} is down"
-        answer: asyncio.Future[Any] = self.loop.create_future()
+        answer: asyncio.Future[T] = self.loop.create_future()
         running.requests[answer] = None  # a set of the calls to fail if the member stops
 
         def done(task: "asyncio.Task[Any]") -> None:
