@@ -336,7 +336,7 @@ def _generate_kv_operations(random: Random, profile: Profile, nodes: int) -> tup
             via = f"n{random.randint(1, nodes)}" if roams else home
             words = workload.draw(random, number)
             # With a burst interval, times are rounded up to its multiples, so clients send together.
-            found.append(Operation(_round(_on_beat(at, burst_interval)), client, via, words))
+            found.append(Operation(round(_on_beat(at, burst_interval), 3), client, via, words))
             stretch = 3 if random.random() < LONG_PAUSE_SHARE else 1
             at += random.uniform(0, 2 * mean_pause * stretch)
     return tuple(sorted(found, key=lambda operation: operation.at))
@@ -366,7 +366,3 @@ def _with_read_only_periods(
 def _on_beat(at: float, beat: float) -> float:
     """Round a time up to a multiple of ``beat``, unless ``beat`` is 0."""
     return ceil(at / beat) * beat if beat else at
-
-
-def _round(value: float) -> float:
-    return round(value, 3)
