@@ -23,7 +23,7 @@ from raftkv.lab.chaos.report.wording import (
 from raftkv.lab.checkers.etcd.lock import Hold, holds_of
 from raftkv.lab.checkers.formats.runs_jsonl import read_locks
 from raftkv.lab.checkers.history import Operation
-from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
+from raftkv.lab.checkers.verdict import Anomaly, Validity
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.workloads.lock import FENCED, UNFENCED
 from raftkv.lab.workloads.port import Finding
@@ -411,9 +411,5 @@ def _cycle(anomaly: Anomaly) -> dict[str, Any]:
 
 def summary(record: Record) -> Mapping[str, Any]:
     """Return the machine-readable summary: the verdict, options, check results and statistics."""
-    verdicts: dict[str, str] = {one.model: _validity(one.verdict) for one in record.findings}
+    verdicts = {one.model: one.verdict.validity.value for one in record.findings}
     return {"verdict": record.verdict.value, **record.facts, "checks": verdicts, "figures": record.figures}
-
-
-def _validity(verdict: Verdict) -> str:
-    return verdict.validity.value
