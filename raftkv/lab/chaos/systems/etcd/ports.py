@@ -15,7 +15,6 @@ from types import TracebackType
 from typing import Any, NamedTuple, Self, TypeVar
 
 from raftkv.client import Watch, errors, results
-from raftkv.client import watch as client_watch
 from raftkv.client.endpoint import Endpoint
 from raftkv.client.errors import Compacted, NoAnswer, WatchCanceled
 from raftkv.client.http import Stream
@@ -394,7 +393,7 @@ async def _by_revision(watch: Watch) -> AsyncGenerator[WatchResponse, None]:
     events: list[Event] = []
     try:
         async for event in watch:
-            events.append(_event(event))
+            events.append(Event(type=event.type, kv=event.kv, prev_kv=event.prev_kv))
             if watch.next_revision > event.revision:  # this was the revision's last event
                 yield WatchResponse(header=_header(event.revision), events=events)
                 events = []
@@ -402,10 +401,6 @@ async def _by_revision(watch: Watch) -> AsyncGenerator[WatchResponse, None]:
         compacted = error.revision if isinstance(error, Compacted) else 0
         header = _header(max(watch.next_revision - 1, compacted))
         yield WatchResponse(header, canceled=True, compact_revision=compacted, cancel_reason=str(error))
-
-
-def _event(event: client_watch.Event) -> Event:
-    return Event(type=event.type, kv=event.kv, prev_kv=event.prev_kv)
 
 
 def _header(revision: int) -> kv.ResponseHeader:
