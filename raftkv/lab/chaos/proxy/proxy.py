@@ -117,12 +117,11 @@ class Proxy:
         self._probe_task = None
         self.regulate()
 
-    def reset(self, chosen: Callable[[Connection], bool]) -> int:
-        """Reset the connections for which ``chosen`` is true, and return their number."""
+    def reset(self, chosen: Callable[[Connection], bool]) -> None:
+        """Reset the connections for which ``chosen`` is true."""
         broken = [connection for connection in self.connections if chosen(connection)]
         for connection in broken:
             connection.abort()
-        return len(broken)
 
     async def _serve(self, accepted: socket.socket, port: int) -> None:
         """Serve a connection from ``port``, and return when both of its ends have closed."""
