@@ -38,6 +38,7 @@ invalid.
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Sequence
+from functools import partial
 from itertools import accumulate
 from typing import NamedTuple
 
@@ -212,7 +213,7 @@ class _Check:
                 )
         # In real time: no update may be called after an acquire with a higher token has returned.
         by_return = sorted(acquired, key=returned)
-        highest_so_far = list(accumulate(by_return, _newer))
+        highest_so_far = list(accumulate(by_return, partial(max, key=_token)))
         for update in updates:
             count = bisect_left(by_return, update.call, key=returned)
             holder = highest_so_far[count - 1] if count else None
@@ -306,7 +307,3 @@ def _succeeded(operation: Operation) -> bool:
 def _refused(operation: Operation) -> bool:
     update = operation.name == "update" and operation.outcome is Outcome.OK
     return update and not _succeeded(operation)
-
-
-def _newer(one: Operation, other: Operation) -> Operation:
-    return one if _token(one) >= _token(other) else other

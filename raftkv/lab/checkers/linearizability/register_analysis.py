@@ -3,7 +3,7 @@
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Sequence
-from functools import cached_property
+from functools import cached_property, partial
 from heapq import heapify, heappop, heappush
 from itertools import accumulate
 from typing import Any
@@ -140,11 +140,7 @@ class RegisterAnalysis(Analysis):
     @cached_property
     def _first_to_return(self) -> list[Operation]:
         """For each write, the one that returns first among it and those called later."""
-        return list(accumulate(reversed(self._writes), _first_returned))[::-1]
-
-
-def _first_returned(one: Operation, other: Operation) -> Operation:
-    return one if returned(one) <= returned(other) else other
+        return list(accumulate(reversed(self._writes), partial(min, key=returned)))[::-1]
 
 
 def _call(operation: Operation) -> float:
