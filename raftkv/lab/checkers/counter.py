@@ -3,9 +3,8 @@
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from raftkv.lab.checkers.etcd.revision_times import NEVER, returned
 from raftkv.lab.checkers.failed_operations import name_failed
-from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.history import NEVER, Operation, Outcome, returned
 from raftkv.lab.checkers.values import show
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict, one_of_each
 

@@ -17,6 +17,8 @@ from typing import Any, NamedTuple, Self
 
 from raftkv.errors import RaftKvError
 
+NEVER = float("inf")
+
 
 class HistoryError(RaftKvError):
     """A history cannot be read. ``place`` is the file and line, and ``reason`` the problem."""
@@ -80,6 +82,13 @@ class Operation(NamedTuple):
     def key(self) -> Any:
         """The second item of ``input``. Meaningful only for an operation on one key, lock or election."""
         return self.input[1]
+
+
+def returned(operation: Operation) -> float:
+    """Return when the operation returned, or ``NEVER`` if its outcome is unknown."""
+    if operation.returned is None or operation.outcome is Outcome.UNKNOWN:
+        return NEVER
+    return operation.returned
 
 
 class Event(NamedTuple):

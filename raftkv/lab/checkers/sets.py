@@ -5,11 +5,9 @@ from collections.abc import Hashable, Iterator, Sequence
 from itertools import pairwise
 from typing import Any, NamedTuple
 
-from raftkv.lab.checkers.history import HistoryError, Operation, Outcome
+from raftkv.lab.checkers.history import HistoryError, Operation, Outcome, returned
 from raftkv.lab.checkers.values import show
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict, one_of_each
-
-_NEVER = float("inf")
 
 
 class _Read(NamedTuple):
@@ -113,7 +111,7 @@ def _duplicated(found: _Set) -> Iterator[Anomaly]:
 def _unexpected(found: _Set) -> Iterator[Anomaly]:
     """Yield reads of elements that were never added, were added later, or whose add failed."""
     checked: set[Hashable] = set()  # only the first read to return with an element needs the check
-    for read in sorted(found.reads, key=lambda read: _returned(read.operation)):
+    for read in sorted(found.reads, key=lambda read: returned(read.operation)):
         output: Any = read.operation.output or ()
         new = read.elements - checked
         for element in filter(new.__contains__, output):  # the new elements, in the read's order
@@ -124,17 +122,10 @@ def _unexpected(found: _Set) -> Iterator[Anomaly]:
             elif add.outcome is Outcome.FAIL:
                 text = f"{_describe(read.operation)} saw {show(element)}, but {_describe(add)} failed"
                 yield Anomaly("unexpected", text, (read.operation, add))
-            elif add.call > _returned(read.operation):
+            elif add.call > returned(read.operation):
                 text = f"{_describe(read.operation)} saw {show(element)} before {_describe(add)}"
                 yield Anomaly("unexpected", text, (read.operation, add))
         checked |= new
-
-
-def _returned(operation: Operation) -> float:
-    """Return when an operation succeeded, or infinity if it did not."""
-    if operation.returned is None or operation.outcome is not Outcome.OK:
-        return _NEVER
-    return operation.returned
 
 
 def _missed(found: _Set) -> Iterator[Anomaly]:
@@ -161,7 +152,7 @@ def _first_witnesses(found: _Set) -> dict[Hashable, Operation]:
     ]
     witnesses += found.reads
     known: dict[Hashable, Operation] = {}
-    for operation, elements in sorted(witnesses, key=lambda witness: _returned(witness.operation)):
+    for operation, elements in sorted(witnesses, key=lambda witness: returned(witness.operation)):
         for element in elements:
             known.setdefault(element, operation)
     return known
@@ -178,7 +169,7 @@ def _last_misses(found: _Set, known: dict[Hashable, Operation]) -> dict[Hashable
     required = set(known)  # known before the current read began, and in all later reads
     missed: dict[Hashable, _Read] = {}
     for read in reversed(found.reads):
-        while by_time and _returned(known[by_time[-1]]) >= read.operation.call:
+        while by_time and returned(known[by_time[-1]]) >= read.operation.call:
             required.discard(by_time.pop())
         missed.update(dict.fromkeys(required - read.elements, read))
         required &= read.elements
@@ -210,7 +201,7 @@ def _out_of_order(found: _Set) -> Iterator[Anomaly]:
     for read in [*sorted(found.reads, key=lambda read: len(read.elements)), final_read]:
         added = [found.adds[element] for element in sorted(read.elements - seen, key=numbers.__getitem__)]
         for add in added:
-            if latest is not None and _returned(add) < latest.call:
+            if latest is not None and returned(add) < latest.call:
                 text = f"a read saw {_describe(latest)}, but missed {_describe(add)}, which came first"
                 yield Anomaly("out-of-order", text, (add, latest))
                 return

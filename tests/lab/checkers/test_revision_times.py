@@ -5,7 +5,8 @@ from random import Random
 import pytest
 
 from raftkv.lab.checkers import Outcome
-from raftkv.lab.checkers.etcd.revision_times import NEVER, Answered, RevisionTimes, returned
+from raftkv.lab.checkers.etcd.revision_times import Answered, RevisionTimes
+from raftkv.lab.checkers.history import NEVER, returned
 from tests.lab.checkers.shorthands import ok, unknown
 
 

@@ -23,7 +23,7 @@ from math import inf
 from raftkv.lab.checkers.elle.dependencies import PROCESS, REALTIME, RW, WR, WW, Edge, Graph, Targets
 from raftkv.lab.checkers.elle.transactions import Labels, Transactions, requested_steps
 from raftkv.lab.checkers.elle.write_orders import Versions
-from raftkv.lab.checkers.history import Outcome
+from raftkv.lab.checkers.history import Outcome, returned
 from raftkv.lab.checkers.values import show
 
 _INITIAL = -1
@@ -98,9 +98,7 @@ class RegisterOrder:
             self._spans[key][version] = min(first_return, end), max(last_call, call)
 
     def _end_of(self, number: int) -> float:
-        operation = self._transactions.operations[number]
-        returned = operation.returned
-        return returned if operation.outcome is Outcome.OK and returned is not None else inf
+        return returned(self._transactions.operations[number])
 
     def _value(self, key: Hashable, version: int) -> Hashable:
         return None if version == _INITIAL else self._transactions.writes[version][key][-1]

@@ -34,8 +34,8 @@ from itertools import accumulate, chain, pairwise
 from typing import NamedTuple
 
 from raftkv.lab.checkers.etcd.queues import Queue, queues_of
-from raftkv.lab.checkers.etcd.revision_times import NEVER, Answered, RevisionTimes, returned, revision_of
-from raftkv.lab.checkers.history import Change, Operation, Outcome
+from raftkv.lab.checkers.etcd.revision_times import Answered, RevisionTimes, revision_of
+from raftkv.lab.checkers.history import NEVER, Change, Operation, Outcome, returned
 from raftkv.lab.checkers.values import Many, Maybe, Shapes
 from raftkv.lab.checkers.verdict import Findings, Verdict, as_display, describe, output_of
 

@@ -38,8 +38,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import accumulate, groupby, pairwise
 from typing import NamedTuple
 
-from raftkv.lab.checkers.etcd.revision_times import NEVER, Answered, RevisionTimes, returned, revision_of
-from raftkv.lab.checkers.history import Change, HistoryError, Operation, Outcome
+from raftkv.lab.checkers.etcd.revision_times import Answered, RevisionTimes, revision_of
+from raftkv.lab.checkers.history import NEVER, Change, HistoryError, Operation, Outcome, returned
 from raftkv.lab.checkers.values import Maybe, Shapes
 from raftkv.lab.checkers.verdict import Findings, Verdict, as_display, describe, output_of
 

@@ -43,8 +43,8 @@ from itertools import accumulate
 from typing import NamedTuple
 
 from raftkv.lab.checkers.etcd.queues import Queue, queues_of
-from raftkv.lab.checkers.etcd.revision_times import NEVER, returned, revision_of
-from raftkv.lab.checkers.history import Change, Operation, Outcome
+from raftkv.lab.checkers.etcd.revision_times import revision_of
+from raftkv.lab.checkers.history import NEVER, Change, Operation, Outcome, returned
 from raftkv.lab.checkers.values import Shapes
 from raftkv.lab.checkers.verdict import Anomaly, Findings, Verdict, as_display, describe, output_of
 

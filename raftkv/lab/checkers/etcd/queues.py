@@ -7,8 +7,7 @@ revision is at the front.
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from raftkv.lab.checkers.etcd.revision_times import NEVER
-from raftkv.lab.checkers.history import Change
+from raftkv.lab.checkers.history import NEVER, Change
 
 
 class Candidate(NamedTuple):

@@ -5,10 +5,8 @@ from collections.abc import Iterable
 from itertools import accumulate
 from typing import NamedTuple
 
-from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.history import Operation, returned
 from raftkv.lab.checkers.verdict import output_of
-
-NEVER = float("inf")
 
 
 class Answered(NamedTuple):
@@ -46,13 +44,6 @@ class RevisionTimes:
         """
         position = bisect_right(self._calls, time)
         return self._lowest[position] if position < len(self._lowest) else None
-
-
-def returned(operation: Operation) -> float:
-    """Return when the operation returned, or ``NEVER`` if its outcome is unknown."""
-    if operation.returned is None or operation.outcome is Outcome.UNKNOWN:
-        return NEVER
-    return operation.returned
 
 
 def revision_of(operation: Operation) -> int:

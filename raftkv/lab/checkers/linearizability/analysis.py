@@ -3,10 +3,8 @@
 from collections.abc import Hashable, Iterable, Sequence
 from typing import NamedTuple
 
-from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.history import NEVER, Operation, Outcome
 from raftkv.lab.checkers.linearizability.models import Model
-
-NEVER = float("inf")
 
 
 class Refutation(NamedTuple):

@@ -9,9 +9,8 @@ same verdict in the same number of steps on every machine.
 from collections.abc import Callable, Hashable, Sequence
 
 from raftkv.errors import RaftKvError
-from raftkv.lab.checkers.etcd.revision_times import returned
 from raftkv.lab.checkers.failed_operations import name_failed
-from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.history import Operation, Outcome, returned
 from raftkv.lab.checkers.linearizability.analysis import Analysis, Refutation
 from raftkv.lab.checkers.linearizability.append_analysis import AppendAnalysis
 from raftkv.lab.checkers.linearizability.models import CasRegister, KvAppend, Model

@@ -8,9 +8,8 @@ It also makes the check stricter, because the change log must agree with the res
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 
-from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.history import NEVER, Operation, Outcome
 from raftkv.lab.checkers.linearizability.mvcc_kv import Request, could_change, puts_in
-from raftkv.lab.checkers.linearizability.timeline import NEVER
 
 Write = tuple[Hashable, Hashable | None]
 """A key and the value written to it; None is a deletion."""

@@ -8,9 +8,8 @@ from heapq import heapify, heappop, heappush
 from itertools import accumulate
 from typing import Any
 
-from raftkv.lab.checkers.etcd.revision_times import returned
-from raftkv.lab.checkers.history import Operation, Outcome
-from raftkv.lab.checkers.linearizability.analysis import NEVER, Analysis, Refutation
+from raftkv.lab.checkers.history import NEVER, Operation, Outcome, returned
+from raftkv.lab.checkers.linearizability.analysis import Analysis, Refutation
 from raftkv.lab.checkers.linearizability.models import Model
 from raftkv.lab.checkers.values import show
 

@@ -28,8 +28,8 @@ from collections.abc import Hashable, Sequence
 from hashlib import blake2b
 from typing import NamedTuple, TypeAlias
 
-from raftkv.lab.checkers.history import Operation, Outcome
-from raftkv.lab.checkers.linearizability.analysis import NEVER, Analysis
+from raftkv.lab.checkers.history import NEVER, Operation, Outcome
+from raftkv.lab.checkers.linearizability.analysis import Analysis
 from raftkv.lab.checkers.linearizability.models import REFUSED, Model
 
 _HEAD = 0

@@ -4,7 +4,7 @@ from collections.abc import Hashable, Sequence
 from itertools import takewhile
 from typing import Any, NamedTuple
 
-from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.history import NEVER, Operation, Outcome
 from raftkv.lab.checkers.linearizability.mvcc_kv import (
     Kv,
     MvccKv,
@@ -15,8 +15,6 @@ from raftkv.lab.checkers.linearizability.mvcc_kv import (
     revision_of,
 )
 from raftkv.lab.checkers.verdict import Validity, Verdict
-
-NEVER = float("inf")
 
 
 class Slot(NamedTuple):

@@ -8,9 +8,9 @@ from math import inf
 from raftkv.lab.checkers.assumptions import is_observation
 from raftkv.lab.checkers.elle.explanations import CycleAnomaly
 from raftkv.lab.checkers.elle.transactions import describe_transaction
-from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.history import Operation, Outcome, returned
 from raftkv.lab.checkers.picture.svg import BLUE, RED, box, figure, shortened, tag, text, width_of
-from raftkv.lab.checkers.picture.timeline import PictureTimeline, end_of, label
+from raftkv.lab.checkers.picture.timeline import PictureTimeline, label
 from raftkv.lab.checkers.report import Report
 from raftkv.lab.checkers.verdict import Anomaly, Validity
 
@@ -103,7 +103,7 @@ def _dead_end(report: Report) -> Iterator[str]:
     # The search looks ahead, so it may stop before it has placed the read that rules out every other order.
     first_call = min((one.call for one in refused), default=-inf)
     unplaced_reads = [one for one in history if one not in order and is_observation(one)]
-    earlier = [one for one in unplaced_reads if end_of(one) < first_call][:1]
+    earlier = [one for one in unplaced_reads if returned(one) < first_call][:1]
     amber_legend = "Amber: must come before the red one. " if earlier else ""
     for one in earlier:
         reason = "returned before that call, so it must come first"
@@ -137,7 +137,7 @@ def _close_up(
     shows fewer operations until the picture is narrow enough.
     """
     placed = list(order)
-    until = min(map(end_of, wrong), default=-inf)
+    until = min(map(returned, wrong), default=-inf)
     unordered = [one for one in history if one not in order and one not in wrong]
     next_read = [one for one in unordered if is_observation(one)][:1]
     for count in range(MAX_CLOSE_UP, 1, -1):

@@ -6,7 +6,7 @@ The horizontal axis keeps the order of events but not their distances, so that e
 from collections.abc import Mapping, Sequence
 from math import inf
 
-from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.history import Operation, Outcome, returned
 from raftkv.lab.checkers.picture.svg import (
     AMBER,
     BLUE,
@@ -40,11 +40,6 @@ def label(operation: Operation) -> str:
         return f"{request} ({'failed' if operation.outcome is Outcome.FAIL else 'indeterminate'})"
     has_result = operation.output is not None or name in ("read", "get")
     return f"{request} → {show(operation.output)}" if has_result else request
-
-
-def end_of(operation: Operation) -> float:
-    """Return the time of the response, or infinity if there was none."""
-    return inf if operation.outcome is Outcome.UNKNOWN or operation.returned is None else operation.returned
 
 
 class PictureTimeline:
@@ -81,7 +76,7 @@ class PictureTimeline:
         previous = None
         for one in self._operations:
             same_client = previous is not None and str(previous.process) == str(one.process)
-            overlaps = previous is not None and end_of(previous) > one.call
+            overlaps = previous is not None and returned(previous) > one.call
             if not same_client or overlaps:
                 self._rows.append(shortened(f"process {one.process}", limit=20))
             self._y[one] = len(self._rows) * ROW - BAR - 2
@@ -95,12 +90,12 @@ class PictureTimeline:
         """
         moments: list[tuple[float, int, int, Operation]] = []  # time, kind, tie-breaker, operation
         for number, one in enumerate(self._operations):
-            moments += [(one.call, _CALL, number, one), (end_of(one), _RETURN, number, one)]
+            moments += [(one.call, _CALL, number, one), (returned(one), _RETURN, number, one)]
         # A linearization point goes at the latest call among its operation and those before it in the order.
         earliest = -inf
         for number, one in enumerate(self._placed):
             earliest = max(earliest, one.call)
-            moments.append((min(earliest, end_of(one)), _POINT, number, one))
+            moments.append((min(earliest, returned(one)), _POINT, number, one))
         x = max(map(width_of, self._rows), default=0)
         for _time, kind, _tie_breaker, one in sorted(moments):
             x += STEP
@@ -129,7 +124,7 @@ class PictureTimeline:
         left, y = self._x[_CALL, one], self._y[one]
         kind, color = self._style_of(one)
         width = self._x[_RETURN, one] - left
-        is_open = end_of(one) == inf
+        is_open = returned(one) == inf
         outline = {
             "stroke_width": 2 if kind == "wrong" else 1,
             "stroke_dasharray": "4 3" if is_open else "none",
