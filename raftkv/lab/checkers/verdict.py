@@ -65,12 +65,12 @@ class Findings:
         self._first.setdefault(name, Anomaly(name, text, operations))
         self._counts[name] = self._counts.get(name, 0) + 1
 
-    def verdict(self, steps: int, note: str = "") -> Verdict:
-        """Return the verdict after ``steps`` steps. ``note`` is appended to the reason of an invalid one."""
+    def verdict(self, steps: int) -> Verdict:
+        """Return the verdict after ``steps`` steps."""
         if not self._first:
             return Verdict(Validity.VALID, steps)
         counted = (f"{name} ({count} times)" if count > 1 else name for name, count in self._counts.items())
-        reason = ", ".join(counted) + (f"; {note}" if note else "")
+        reason = ", ".join(counted)
         return Verdict(Validity.INVALID, steps, reason, anomalies=tuple(self._first.values()))
 
 
