@@ -434,10 +434,10 @@ def read_chaos_run(directory):
 def write_scenarios(directory):
     """Generated scenarios, with all their faults and a sample of their requests."""
     from raftkv.lab.sim.scenario import format_scenario
-    from raftkv.lab.sim.search.generate import generate_scenario, profile_named
+    from raftkv.lab.sim.search.generate import PROFILES, generate_scenario
 
     for seed, profile in enumerate(("kv", "kv", "kv", "beyond", "lease-reads", "mixed")):
-        scenario = generate_scenario(seed, profile_named(profile))
+        scenario = generate_scenario(seed, PROFILES[profile])
         scenario = dataclasses.replace(scenario, operations=scenario.operations[::20])
         (directory / f"{seed}-{profile}.txt").write_text(format_scenario(scenario), encoding="utf-8")
 

@@ -9,7 +9,7 @@ import pytest
 from raftkv.lab.sim.faults.driver import Driver
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import Fault
-from raftkv.lab.sim.search.generate import DEFAULT_KINDS, generate_scenario, profile_named
+from raftkv.lab.sim.search.generate import DEFAULT_KINDS, PROFILES, generate_scenario
 from raftkv.lab.sim.search.patterns.timed import FaultGenerator
 from tests.lab.sim.search.test_generate import test_each_kind_generates_faults_on_its_own as each_kind_happens
 
@@ -18,7 +18,7 @@ SOME = {kind: 1.0 for kind in DEFAULT_KINDS if kind in ("weather", "pause", "slo
 
 def every_fault_that_is_drawn_is_fired() -> None:
     """Check the fault counters of a run. It has no clients, which would make it ten times slower."""
-    scenario = generate_scenario(1, replace(profile_named("default"), kinds=SOME))
+    scenario = generate_scenario(1, replace(PROFILES["default"], kinds=SOME))
     result = run_scenario(replace(scenario, operations=()))
     fired = {name: count for name, count in result.marks.items() if name.startswith("drawn ")}
     assert fired == Counter(f"drawn {fault.kind}" for fault in scenario.faults)

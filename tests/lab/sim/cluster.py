@@ -9,7 +9,7 @@ import pytest
 from raftkv.lab.sim.clients import SimClients
 from raftkv.lab.sim.faults.driver import Driver
 from raftkv.lab.sim.scenario import Operation, Scenario, parse_scenario
-from raftkv.lab.sim.search.generate import generate_scenario, profile_named
+from raftkv.lab.sim.search.generate import PROFILES, generate_scenario
 from raftkv.lab.sim.search.tiers import lightened
 from raftkv.lab.sim.world.handlers import on
 from raftkv.lab.sim.world.loop import SimLoop
@@ -77,7 +77,7 @@ def diverging_at_healing(world: World) -> None:
 
 def light(seed: int, profile: str = "default") -> Scenario:
     """Return a seed's scenario with a tenth of the load, which runs several times faster."""
-    return generate_scenario(seed, lightened(profile_named(profile)))
+    return generate_scenario(seed, lightened(PROFILES[profile]))
 
 
 def one_for_each_check(bugs: Iterable[Any], check_of: Callable[[Any], str]) -> list[Any]:

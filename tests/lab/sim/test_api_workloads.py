@@ -12,7 +12,7 @@ from raftkv.lab.sim.api.text import REQUESTS, parse_request, simpler_requests
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import format_scenario, parse_scenario
 from raftkv.lab.sim.search import shrink
-from raftkv.lab.sim.search.generate import generate_scenario, profile_named
+from raftkv.lab.sim.search.generate import PROFILES, generate_scenario
 from raftkv.lab.sim.search.state_tier import generate_state_scenario
 from raftkv.lab.sim.search.tiers import lightened
 from raftkv.lab.sim.world.world import World
@@ -89,7 +89,7 @@ def test_every_request_of_the_simulated_services_has_a_verb():
 
 @pytest.mark.parametrize("name", API_WORKLOADS)
 def test_light_run_has_sessions_and_round_trips_through_its_script(name):
-    scenario = generate_scenario(1, lightened(profile_named(name)))
+    scenario = generate_scenario(1, lightened(PROFILES[name]))
     assert parse_scenario(format_scenario(scenario)) == scenario
     verbs = {operation.words[0] for operation in scenario.operations}
     assert verbs >= ({"watch", "hold", "observe", "stall"} if name == "sessions" else {"watch"})
@@ -370,7 +370,7 @@ def test_state_tier_passes_and_round_trips_through_its_script(nodes, long):
 @pytest.mark.parametrize("name", API_WORKLOADS)
 @pytest.mark.parametrize("seed", range(10))
 def test_correct_cluster_passes(name, seed):
-    result = run_scenario(generate_scenario(seed, lightened(profile_named(name))))
+    result = run_scenario(generate_scenario(seed, lightened(PROFILES[name])))
     assert result.passed, result.detail
 
 

@@ -15,7 +15,7 @@ from raftkv.lab.sim.clients import SimPort
 from raftkv.lab.sim.faults.driver import Driver
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Fault, Heal, Operation, Scenario, parse_scenario
-from raftkv.lab.sim.search.generate import generate_scenario, profile_named
+from raftkv.lab.sim.search.generate import PROFILES, generate_scenario
 from raftkv.lab.sim.world.disk import SimFile
 from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads.kv import filled
@@ -70,7 +70,7 @@ def test_failure_during_a_watch_raises_no_unraisable_exception(
     told: list[object] = []
     monkeypatch.setattr("sys.unraisablehook", told.append)
     for seed in (0, 1, 8):
-        result = run_scenario(generate_scenario(seed, profile_named("watch")), Tired)
+        result = run_scenario(generate_scenario(seed, PROFILES["watch"]), Tired)
         assert failed(result, "ArithmeticError in ") and "tired (at test_run.py:" in result.detail
     gc.collect()
     assert told == []

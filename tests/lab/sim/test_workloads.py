@@ -10,7 +10,7 @@ from raftkv.lab.sim.clients import with_clock_faults
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Fault, Heal, Operation, Scenario, format_scenario, parse_scenario
 from raftkv.lab.sim.search import shrink
-from raftkv.lab.sim.search.generate import generate_scenario, profile_named
+from raftkv.lab.sim.search.generate import PROFILES, generate_scenario
 from raftkv.lab.workloads import NAMES
 from raftkv.lab.workloads.port import ChangeHistory
 from raftkv.schema.kv import TxnRequest
@@ -27,7 +27,7 @@ SHORT = 5.0
 
 def short(seed: int, name: str, *, faults: bool = True) -> Scenario:
     """Return the first seconds of a seed's scenario."""
-    scenario = generate_scenario(seed, profile_named(name))
+    scenario = generate_scenario(seed, PROFILES[name])
     assert scenario.heal is not None
     return replace(
         scenario,

@@ -15,7 +15,6 @@ from dataclasses import dataclass, field, replace
 from math import ceil
 from random import Random
 
-from raftkv.errors import ConfigError
 from raftkv.lab.sim.api.generate import API, API_WORKLOADS, generate_operations
 from raftkv.lab.sim.scenario import (
     OFF,
@@ -165,13 +164,6 @@ PROFILES: dict[str, Profile] = {
         *(Profile(name, DEFAULT_KINDS, workloads=(name,)) for name in (*NAMES, *API_WORKLOADS)),
     )
 }
-
-
-def profile_named(name: str) -> Profile:
-    """Return the profile with this name. Raises ConfigError."""
-    if name not in PROFILES:
-        raise ConfigError(f"unknown profile {name!r}; use one of {', '.join(PROFILES)}")
-    return PROFILES[name]
 
 
 def generate_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:

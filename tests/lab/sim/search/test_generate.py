@@ -12,16 +12,17 @@ from raftkv.errors import ConfigError
 from raftkv.lab.sim.faults.damage import DAMAGE_KINDS
 from raftkv.lab.sim.faults.driver import Driver, check_fault
 from raftkv.lab.sim.scenario import OFF, OTHERS, SAFETY_END, Scenario, format_scenario, parse_scenario
-from raftkv.lab.sim.search.generate import DEFAULT_KINDS, generate_scenario, profile_named
+from raftkv.lab.sim.search.generate import DEFAULT_KINDS, PROFILES, generate_scenario
 from raftkv.lab.sim.search.patterns.overlays import READS
 from raftkv.lab.sim.search.patterns.timed import PARTITIONS
+from raftkv.lab.sim.search.tiers import plan_of
 from raftkv.lab.sim.world.loop import SimLoop
 from raftkv.lab.sim.world.world import World
 
 pytestmark = pytest.mark.slow
 
-DEFAULT = profile_named("kv")  # it has the default faults, and its requests are quicker to draw
-BEYOND = profile_named("beyond")
+DEFAULT = PROFILES["kv"]  # it has the default faults, and its requests are quicker to draw
+BEYOND = PROFILES["beyond"]
 QUIET = replace(DEFAULT, pause_seconds=60.0)
 """A profile with almost no operations. It generates quickly and has the same faults."""
 
@@ -103,14 +104,14 @@ def test_faults_come_during_the_first_election() -> None:
 
 
 def test_without_kinds_there_are_no_faults() -> None:
-    assert all(generate_scenario(seed, profile_named("calm")).faults == () for seed in range(20))
+    assert all(generate_scenario(seed, PROFILES["calm"]).faults == () for seed in range(20))
 
 
 def test_disabling_fault_kinds_changes_only_the_faults() -> None:
     """Each aspect has its own random stream. A few patterns also change or add operations, on purpose."""
-    default = profile_named("default")
+    default = PROFILES["default"]
     faulty = generate_scenario(5, replace(default, kinds={**default.kinds, "long fault": 0.0, "pairs": 0.0}))
-    calm = generate_scenario(5, profile_named("calm"))
+    calm = generate_scenario(5, PROFILES["calm"])
     assert (calm.operations, calm.network, calm.disk, calm.heal) == (
         tuple(one for one in faulty.operations if one.via in faulty.members),
         faulty.network,
@@ -173,7 +174,7 @@ def test_clients_come_in_bursts_in_some_runs() -> None:
 @pytest.mark.long
 def test_some_runs_have_read_only_periods_even_past_healing() -> None:
     """While nobody writes, an isolated member stays up to date and can become leader."""
-    scenarios = [generate_scenario(seed, profile_named("kv")) for seed in range(100)]
+    scenarios = [generate_scenario(seed, PROFILES["kv"]) for seed in range(100)]
     writes = [[one.at for one in found.operations if one.words[0] not in READS] for found in scenarios]
     longest = [max(end - begin for begin, end in pairwise(times)) for times in writes]
     assert 10 < sum(length > 2.0 for length in longest) < 40
@@ -182,5 +183,5 @@ def test_some_runs_have_read_only_periods_even_past_healing() -> None:
 
 
 def test_unknown_profile_is_rejected() -> None:
-    with pytest.raises(ConfigError, match="use one of default, calm"):
-        profile_named("wild")
+    with pytest.raises(ConfigError, match=r"unknown profile 'wild'; use one of default, .*calm"):
+        plan_of(0, "wild")

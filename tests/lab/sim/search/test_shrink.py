@@ -17,7 +17,7 @@ from raftkv.lab.sim.scenario import (
     format_scenario,
     parse_scenario,
 )
-from raftkv.lab.sim.search.generate import generate_scenario, profile_named
+from raftkv.lab.sim.search.generate import PROFILES, generate_scenario
 from raftkv.lab.sim.search.shrink import (
     Limits,
     NothingToShrink,
@@ -41,7 +41,7 @@ NEEDED_OPERATION = Operation(9.456, "c2", "n1", ("put", "k3", "c2.7"))
 
 def large() -> Scenario:
     """Return a large scenario that includes the needed fault and operation."""
-    scenario = generate_scenario(3, profile_named("kv"), 5)
+    scenario = generate_scenario(3, PROFILES["kv"], 5)
     faults = (*scenario.faults, NEEDED_FAULT)
     operations = (*scenario.operations, NEEDED_OPERATION)
     network = Conditions(0.001, 0.02, loss=0.01)
@@ -157,7 +157,7 @@ def test_candidate_that_fails_another_check_is_rejected() -> None:
 
 
 def test_check_name_includes_the_invariant_name() -> None:
-    result = run_scenario(generate_scenario(0, profile_named("calm")), AnswersAtOnce)
+    result = run_scenario(generate_scenario(0, PROFILES["calm"]), AnswersAtOnce)
     assert result.check == "rule sent_term_is_durable"
 
 
@@ -214,7 +214,7 @@ def test_other_seeds_are_tried_to_remove_a_large_part() -> None:
 
 def test_a_planted_bug_becomes_a_script_that_replays_bit_for_bit() -> None:
     run = partial(run_scenario, make=AnswersAtOnce)
-    shrunk = shrink(generate_scenario(0, profile_named("default")), run)
+    shrunk = shrink(generate_scenario(0, PROFILES["default"]), run)
     script = script_of(shrunk, "seed 0")
     assert len(script.splitlines()) <= 8
     assert script.splitlines()[1].startswith("# rule sent_term_is_durable: ")
