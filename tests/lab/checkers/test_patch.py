@@ -8,9 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftkv.lab.checkers import MvccKv, Operation, Outcome, Validity, check
+from raftkv.lab.checkers.history import NEVER
 from raftkv.lab.checkers.linearizability.mvcc_kv import apply
 from raftkv.lab.checkers.linearizability.patch import patch_history
-from raftkv.lab.checkers.linearizability.timeline import NEVER
 from tests.lab.checkers.generated import LAGS, REQUESTS
 
 MODEL = MvccKv()
