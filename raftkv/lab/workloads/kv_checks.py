@@ -4,7 +4,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from raftkv.lab.checkers.history import Change, Operation, Outcome
+from raftkv.lab.checkers.history import NEVER, Change, Operation, Outcome
 from raftkv.lab.checkers.linearizability.check import check
 from raftkv.lab.checkers.linearizability.mvcc_kv import (
     MvccKv,
@@ -14,7 +14,7 @@ from raftkv.lab.checkers.linearizability.mvcc_kv import (
     revision_of,
 )
 from raftkv.lab.checkers.linearizability.patch import Write, patch_history, puts_of
-from raftkv.lab.checkers.linearizability.timeline import NEVER, done_with_results
+from raftkv.lab.checkers.linearizability.timeline import done_with_results
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.port import ChangeHistory
 from raftkv.text.values import plain

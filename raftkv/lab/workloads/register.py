@@ -11,10 +11,9 @@ from random import Random
 from typing import Any, NamedTuple
 
 from raftkv.lab.checkers.formats.history_jsonl import write_history
-from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.history import NEVER, Operation, Outcome
 from raftkv.lab.checkers.linearizability.check import check
 from raftkv.lab.checkers.linearizability.models import CasRegister
-from raftkv.lab.checkers.linearizability.timeline import NEVER
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.kv_checks import MAX_CHECK_STEPS, text
 from raftkv.lab.workloads.messages import absent, clear, get, has_value, put, txn
