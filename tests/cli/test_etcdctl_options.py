@@ -139,7 +139,7 @@ def test_revision_filters_and_range_deletion(member):
 
 @pytest.mark.e2e
 def test_a_streamed_get_prints_the_same_as_a_plain_one(member, monkeypatch):
-    monkeypatch.setattr("raftkv.cli.kv.keys.PAGE_KEYS", 2)
+    monkeypatch.setattr("raftkv.cli.kv.ranges.PAGE_KEYS", 2)
     for number in range(5):
         member("put", f"s/{number}", "v")
     for words in ("s/ --prefix", "s/ --prefix --limit 3", "s/ --prefix --count-only", "s/1", "s/9"):

@@ -6,12 +6,12 @@ import sys
 from typing import Any
 
 from raftkv.cli.connection import connect
-from raftkv.cli.encoding import from_base64, revision_of, to_base64
+from raftkv.cli.encoding import revision_of, to_base64
 from raftkv.cli.exits import Exit
 from raftkv.cli.kv.printers import DeletePrinter, PutPrinter, RangePrinter
-from raftkv.cli.kv.ranges import PAGE_KEYS
+from raftkv.cli.kv.ranges import responses
 from raftkv.cli.output import print_result, print_stderr
-from raftkv.client import SyncClient, WrongAnswer
+from raftkv.client import SyncClient
 from raftkv.client.keys import prefix_of, range_of
 from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.cluster.errors import command_hint
@@ -54,27 +54,9 @@ def _read_in_pages(client: SyncClient, body: dict[str, Any]) -> dict[str, Any]:
     """Return the response to a RangeRequest, merged from pages at one revision. Raises ConfigError."""
     if body["sort_target"] != "KEY" or body["sort_order"] == "DESCEND" or body.keys() & _FILTERS.values():
         raise ConfigError("--stream returns keys in ascending order, without revision filters, as in etcd")
-    limit, merged, found = body["limit"], None, list[dict[str, str]]()
-    page_keys = PAGE_KEYS
-    while True:
-        wanted = min(page_keys, limit - len(found)) if limit > 0 else page_keys
-        try:
-            page = client.read("/v3/kv/range", {**body, "limit": wanted})
-        except WrongAnswer:  # the response may have been too long
-            if page_keys == 1:
-                raise
-            page_keys //= 10
-            continue
-        merged = merged or page
-        found += page.get("kvs", [])
-        if not page.get("more") or len(found) == limit or not page.get("kvs"):
-            return {**merged, "kvs": found, "more": bool(page.get("more"))}
-        start = to_base64(from_base64(found[-1]["key"]) + b"\0")
-        body = {
-            **body,
-            "key": start,
-            "revision": body["revision"] if body["revision"] > 0 else revision_of(merged),
-        }
+    pages = list(responses(client, body))
+    pairs = [pair for page in pages for pair in page.get("kvs", [])]
+    return {**pages[0], "kvs": pairs, "more": bool(pages[-1].get("more"))}
 
 
 def put(arguments: argparse.Namespace) -> int:

@@ -1,9 +1,9 @@
 """Paginated reads of large ranges at a fixed revision."""
 
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from raftkv.cli.encoding import KeyValue, revision_of, to_base64
+from raftkv.cli.encoding import KeyValue, from_base64, revision_of, to_base64
 from raftkv.client import SyncClient, WrongAnswer
 
 PAGE_KEYS = 1000
@@ -21,24 +21,36 @@ class Page(NamedTuple):
     pairs: list[KeyValue]
 
 
+def responses(client: SyncClient, request: dict[str, Any]) -> Iterator[dict[str, Any]]:
+    """Send a RangeRequest in pages at one revision, and yield the response to each."""
+    request, page_keys = dict(request), PAGE_KEYS
+    limit, count = request.get("limit", 0), 0
+    while True:
+        request["limit"] = min(page_keys, limit - count) if limit > 0 else page_keys
+        try:
+            response = client.read("/v3/kv/range", request)
+        except WrongAnswer:  # the response may have been too long
+            if page_keys == 1:
+                raise
+            page_keys //= 10
+            continue
+        yield response
+        pairs = response.get("kvs", [])
+        count += len(pairs)
+        if not response.get("more") or not pairs or count == limit:
+            return
+        request["key"] = to_base64(from_base64(pairs[-1]["key"]) + b"\0")
+        if request["revision"] <= 0:
+            request["revision"] = revision_of(response)
+
+
 def pages(client: SyncClient, bounds: tuple[bytes, bytes], revision: int = 0) -> Iterator[Page]:
     """Yield at least one page of the keys in ``bounds`` at ``revision`` (0 for the current one)."""
-    (start, end), limit = bounds, PAGE_KEYS
-    while True:
-        body = {"key": to_base64(start), "range_end": to_base64(end), "limit": limit, "revision": revision}
-        try:
-            response = client.read("/v3/kv/range", body)
-        except WrongAnswer:  # the response may have been too long
-            if limit == 1:
-                raise
-            limit //= 10
-            continue
+    start, end = map(to_base64, bounds)
+    for response in responses(client, {"key": start, "range_end": end, "revision": revision}):
         revision = revision or revision_of(response)
         pairs = [KeyValue.read(raw) for raw in response.get("kvs", [])]
         yield Page(revision, int(response.get("count", 0)), pairs)
-        if not response.get("more"):
-            return
-        start = pairs[-1].key + b"\0"
 
 
 def pairs_in(client: SyncClient, bounds: tuple[bytes, bytes], revision: int) -> Iterator[KeyValue]:
