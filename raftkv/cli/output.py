@@ -99,7 +99,7 @@ def print_result(result: Printable, arguments: argparse.Namespace) -> None:
         case "table":
             print_table(*result.table())
         case "fields":
-            _write(f'"{name}" : {_plain(value)}'.encode() if name else b"" for name, value in result.fields())
+            _write(f'"{name}" : {plain(value)}'.encode() if name else b"" for name, value in result.fields())
         case _:
             _write(result.simple())
 
@@ -120,7 +120,8 @@ def _write(lines: Iterable[bytes]) -> None:
     sys.stdout.buffer.flush()
 
 
-def _plain(value: object) -> str:
+def plain(value: object) -> str:
+    """Format a value as etcdctl does, with booleans in lower case."""
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 

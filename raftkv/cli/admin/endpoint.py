@@ -8,7 +8,7 @@ from typing import Any
 from raftkv.cli.connection import connect, endpoints
 from raftkv.cli.encoding import revision_of, to_base64
 from raftkv.cli.exits import Exit, exit_for
-from raftkv.cli.output import Summary, format_size, print_result, print_stderr
+from raftkv.cli.output import Summary, format_size, plain, print_result, print_stderr
 from raftkv.client import Refused
 from raftkv.errors import RaftKvError
 
@@ -68,8 +68,9 @@ def status(arguments: argparse.Namespace) -> int:
         one["lag"] = newest - one["raft_applied_index"]
     names = ["endpoint", "id", "version", "db_size", "is_leader", "is_learner"]
     names += ["raft_term", "raft_index", "raft_applied_index", "errors"]
-    lines = [", ".join(_plain(name, one[name]) for name in names) for one in found]
-    print_result(Summary(lines, found, {"db_size": format_size, "errors": ", ".join}), arguments)
+    cells: dict[str, Callable[[Any], str]] = {"db_size": format_size, "errors": ", ".join}
+    lines = [", ".join(cells.get(name, plain)(one[name]) for name in names) for one in found]
+    print_result(Summary(lines, found, cells), arguments)
     return code
 
 
@@ -88,18 +89,6 @@ def _status(response: Response) -> Response:
         "raft_applied_index": int(response.get("raftAppliedIndex", 0)),
         "errors": [str(error).strip() for error in response.get("errors", [])],
     }
-
-
-def _plain(name: str, value: Any) -> str:
-    if name == "db_size":
-        return format_size(value)
-    return (
-        ", ".join(value)
-        if name == "errors"
-        else str(value).lower()
-        if isinstance(value, bool)
-        else str(value)
-    )
 
 
 def hash_kv(arguments: argparse.Namespace) -> int:
