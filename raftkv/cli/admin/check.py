@@ -9,6 +9,7 @@ import statistics
 import sys
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import Future, ProcessPoolExecutor, wait
 from multiprocessing.synchronize import Event
@@ -73,7 +74,7 @@ class LoadResult(NamedTuple):
     """The result of a load: each write's latency in seconds, and a count for each error message."""
 
     latencies: list[float]
-    errors: dict[str, int]
+    errors: Counter[str]
 
 
 def perf(arguments: argparse.Namespace) -> int:
@@ -111,7 +112,7 @@ def perf(arguments: argparse.Namespace) -> int:
         "writes_per_second": round(rate, 1),
         "slowest_seconds": slowest,
         "deviation_seconds": deviation,
-        "errors": sum(writes.errors.values()),
+        "errors": writes.errors.total(),
     }
     print_result(Summary([*lines, VERDICTS[passed]], values), arguments)
     return Exit.OK if passed else Exit.FAILED
@@ -219,10 +220,7 @@ def run_load(load: Load, progress: Callable[[float], object]) -> tuple[LoadResul
             elapsed = time.perf_counter() - started_at
         finally:
             stop.set()  # after an interrupt, do not wait for the load to finish
-    errors: dict[str, int] = {}
-    for part in parts:
-        for text, count in part.errors.items():
-            errors[text] = errors.get(text, 0) + count
+    errors = sum((part.errors for part in parts), Counter[str]())
     return LoadResult([seconds for part in parts for seconds in part.latencies], errors), elapsed
 
 
@@ -254,7 +252,7 @@ def _share(load: Load, number: int, workers: int) -> Load:
 
 
 def _write_all(worker: int, load: Load) -> LoadResult:
-    writes, numbers, lock = LoadResult([], {}), iter(range(load.keys or 1 << 62)), threading.Lock()
+    writes, numbers, lock = LoadResult([], Counter()), iter(range(load.keys or 1 << 62)), threading.Lock()
     started_at = time.perf_counter()
 
     def run(client: int) -> None:
@@ -271,7 +269,7 @@ def _write_all(worker: int, load: Load) -> LoadResult:
             with lock:
                 writes.latencies.append(time.perf_counter() - start)
                 if error:
-                    writes.errors[error] = writes.errors.get(error, 0) + 1
+                    writes.errors[error] += 1
 
     threads = [threading.Thread(target=run, args=(client,)) for client in range(load.clients)]
     for thread in threads:
