@@ -10,8 +10,9 @@ import sys
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ProcessPoolExecutor, wait
+from contextlib import contextmanager
 from multiprocessing.synchronize import Event
 from typing import NamedTuple
 
@@ -83,7 +84,7 @@ def perf(arguments: argparse.Namespace) -> int:
     load = Load(
         _urls(arguments), arguments.prefix, 256, 1024, load_size.clients, rate=load_size.rate, seconds=seconds
     )._replace(tls=tls_settings(arguments), token=connection_options(arguments).token)
-    with _ScratchPrefix(arguments), Progress(sys.stderr, None, seconds) as bar:
+    with _scratch_prefix(arguments), Progress(sys.stderr, None, seconds) as bar:
         writes, elapsed = run_load(load, lambda _elapsed: bar.show(0, "writing"))
     rate = len(writes.latencies) / elapsed
     slowest, deviation = max(writes.latencies), statistics.pstdev(writes.latencies)
@@ -123,7 +124,7 @@ def data_scale(arguments: argparse.Namespace) -> int:
     load_size, urls = LOAD_SIZES[arguments.load], _urls(arguments)
     keys = arguments.keys or load_size.keys
     print_stderr(f"writing {keys} key-value pairs of 1024 bytes from {load_size.clients} clients")
-    with _ScratchPrefix(arguments), Progress(sys.stderr, None, None) as bar:
+    with _scratch_prefix(arguments), Progress(sys.stderr, None, None) as bar:
         before = _memory(connect(arguments, [urls[0]]))
         load = Load(urls, arguments.prefix, 512, 512, min(load_size.clients, keys), keys=keys)
         load = load._replace(tls=tls_settings(arguments), token=connection_options(arguments).token)
@@ -157,34 +158,28 @@ def _memory(client: SyncClient) -> int:
     raise RaftKvError(f"the member does not report {MEMORY_METRIC} at /metrics")
 
 
-class _ScratchPrefix:
+@contextmanager
+def _scratch_prefix(arguments: argparse.Namespace) -> Iterator[None]:
     """Context manager for a check's key prefix: it must be empty on entry, and is emptied on exit."""
-
-    def __init__(self, arguments: argparse.Namespace) -> None:
-        self._arguments = arguments
-        self._client = connect(arguments, slow=True)
-        start, end = prefix_of(arguments.prefix)
-        self._range = {"key": to_base64(start), "range_end": to_base64(end)}
-
-    def __enter__(self) -> None:
-        prefix = self._arguments.prefix
-        if not prefix:
-            raise ConfigError(
-                "--prefix must not be empty: all keys with the prefix are deleted after the check"
-            )
-        if self._client.read("/v3/kv/range", {**self._range, "limit": 1}).get("kvs"):
-            raise ConfigError(
-                f"keys with the prefix {prefix} exist; delete them with: raftkv del --prefix {prefix}"
-            )
-
-    def __exit__(self, *_: object) -> None:
-        response = self._client.write("/v3/kv/deleterange", self._range)
-        if self._arguments.auto_compact:
-            self._client.compact(revision_of(response), physical=True)
+    client, prefix = connect(arguments, slow=True), arguments.prefix
+    if not prefix:
+        raise ConfigError("--prefix must not be empty: all keys with the prefix are deleted after the check")
+    start, end = prefix_of(prefix)
+    keys = {"key": to_base64(start), "range_end": to_base64(end)}
+    if client.read("/v3/kv/range", {**keys, "limit": 1}).get("kvs"):
+        raise ConfigError(
+            f"keys with the prefix {prefix} exist; delete them with: raftkv del --prefix {prefix}"
+        )
+    try:
+        yield
+    finally:
+        response = client.write("/v3/kv/deleterange", keys)
+        if arguments.auto_compact:
+            client.compact(revision_of(response), physical=True)
             print_stderr(f"compacted revision {revision_of(response)}")
-        if self._arguments.auto_defrag:
-            for url in endpoints(self._arguments):
-                connect(self._arguments, [url], slow=True).post_json("/v3/maintenance/defragment", {})
+        if arguments.auto_defrag:
+            for url in endpoints(arguments):
+                connect(arguments, [url], slow=True).post_json("/v3/maintenance/defragment", {})
                 print_stderr(f"Finished defragmenting etcd member[{url}]")
 
 
