@@ -53,11 +53,11 @@ class KeyValue(NamedTuple):
     def fields(self, prefix: str = "") -> list[Field]:
         """Return etcdctl's fields."""
         return [
-            (f"{prefix}Key", Quoted(self.key)),
+            (f"{prefix}Key", quote(self.key)),
             (f"{prefix}CreateRevision", self.create_revision),
             (f"{prefix}ModRevision", self.mod_revision),
             (f"{prefix}Version", self.version),
-            (f"{prefix}Value", Quoted(self.value)),
+            (f"{prefix}Value", quote(self.value)),
             (f"{prefix}Lease", self.lease),
         ]
 
@@ -144,14 +144,9 @@ QUOTED = r'"(?:[^"\\]|\\.)*"'
 _WORD = rf"{QUOTED}|'[^']*'|[^'\"\s]\S*"
 
 
-class Quoted:
-    """Bytes that ``str`` formats as a double-quoted Go string, as in etcdctl's ``fields`` format."""
-
-    def __init__(self, data: bytes) -> None:
-        self._data = data
-
-    def __str__(self) -> str:
-        return f'"{"".join(map(_escaped, self._data.decode("utf-8", "surrogateescape")))}"'
+def quote(data: bytes) -> str:
+    """Format bytes as a double-quoted Go string, as in etcdctl's ``fields`` format."""
+    return f'"{"".join(map(_escaped, data.decode("utf-8", "surrogateescape")))}"'
 
 
 def _escaped(letter: str) -> str:

@@ -4,12 +4,12 @@ import os
 
 import pytest
 
-from raftkv.cli.encoding import Quoted, bytes_from_json, bytes_to_json, split_words, unquote
+from raftkv.cli.encoding import bytes_from_json, bytes_to_json, quote, split_words, unquote
 
 
 @pytest.mark.parametrize("data", [b"", b'a"b\\', b"\n\t\x00\x7f", "ä€😀\u2028".encode(), b"\xff\xc3"])
 def test_quoting_and_json_encoding_round_trip(data: bytes) -> None:
-    assert os.fsencode(unquote(str(Quoted(data)))) == data
+    assert os.fsencode(unquote(quote(data))) == data
     assert bytes_from_json(bytes_to_json(data)) == data
 
 

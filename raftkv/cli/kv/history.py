@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
 from raftkv.cli.connection import connect
-from raftkv.cli.encoding import Field, KeyValue, Quoted, bytes_to_json, printable_text, revision_of, to_base64
+from raftkv.cli.encoding import Field, KeyValue, bytes_to_json, printable_text, quote, revision_of, to_base64
 from raftkv.cli.exits import Exit
 from raftkv.cli.kv.ranges import pairs_in
 from raftkv.cli.kv.watch import Event
@@ -130,10 +130,10 @@ class DiffPrinter:
 
     def fields(self) -> Iterable[Field]:
         for one in self._found:
-            yield "Key", Quoted(one.key)
+            yield "Key", quote(one.key)
             for name, pair in (("Before", one.before), ("After", one.after)):
                 if pair is not None:
-                    yield name, Quoted(pair.value)
+                    yield name, quote(pair.value)
 
     def as_json(self) -> dict[str, object]:
         changes = [

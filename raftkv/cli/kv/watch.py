@@ -15,9 +15,9 @@ from raftkv.cli.encoding import (
     KEY_VALUE_COLUMNS,
     Field,
     KeyValue,
-    Quoted,
     header_fields,
     header_json,
+    quote,
     revision_of,
     split_words,
     to_base64,
@@ -137,8 +137,8 @@ def _run_program(program: Sequence[str], change: Event, revision: int) -> None:
     variables = {
         "ETCD_WATCH_REVISION": str(revision),
         "ETCD_WATCH_EVENT_TYPE": f'"{change.type}"',
-        "ETCD_WATCH_KEY": str(Quoted(change.pair.key)),
-        "ETCD_WATCH_VALUE": str(Quoted(change.pair.value)),
+        "ETCD_WATCH_KEY": quote(change.pair.key),
+        "ETCD_WATCH_VALUE": quote(change.pair.value),
     }
     code = subprocess.run(program, env={**os.environ, **variables}, check=False).returncode
     if code:
