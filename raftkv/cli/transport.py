@@ -26,9 +26,6 @@ class ConnectionOptions(NamedTuple):
     max_response_bytes: int = 0
 
 
-NO_OPTIONS = ConnectionOptions()
-
-
 class UnixEndpoint(Endpoint):
     """A unix socket; ``host`` is its path."""
 
@@ -51,11 +48,7 @@ class Connection(http.client.HTTPConnection):
     """An HTTP connection to an endpoint, over TLS with ``context`` if its scheme is https."""
 
     def __init__(
-        self,
-        endpoint: Endpoint,
-        timeout: float,
-        context: "SSLContext | None",
-        options: ConnectionOptions = NO_OPTIONS,
+        self, endpoint: Endpoint, timeout: float, context: "SSLContext | None", options: ConnectionOptions
     ) -> None:
         self._path = endpoint.host if isinstance(endpoint, UnixEndpoint) else ""
         self.default_port = 443 if endpoint.scheme == "https" else 80
