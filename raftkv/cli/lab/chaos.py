@@ -54,12 +54,6 @@ EXITS = {
 }
 
 
-def run(action: str, arguments: argparse.Namespace) -> int:
-    """Run the ``chaos`` subcommand ``action`` and return its exit code."""
-    actions = {"run": _run, "matrix": _matrix, "check": _check, "failover": _failover}
-    return actions[action](arguments)
-
-
 def run_with_cleanup(work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine, and cancel it on SIGINT or SIGTERM so that it can clean up.
 
@@ -106,7 +100,8 @@ def _ignore_handshake_errors(loop: asyncio.AbstractEventLoop, context: dict[str,
 # ---------------------------------------------------------------- run
 
 
-def _run(arguments: argparse.Namespace) -> int:
+def run(arguments: argparse.Namespace) -> int:
+    """Run one workload under faults, ``--test-count`` times or until it fails."""
     check_junit_path(arguments.junit)
     verdicts = []
     for number in range(arguments.test_count):
@@ -168,7 +163,8 @@ def _as_object(record: Record, out: Path) -> dict[str, Any]:
 # ---------------------------------------------------------------- matrix
 
 
-def _matrix(arguments: argparse.Namespace) -> int:
+def run_matrix(arguments: argparse.Namespace) -> int:
+    """Run every workload under every fault group."""
     cells = matrix.cells(arguments.workloads, arguments.faults, arguments.system)
     if arguments.total:
         seconds = parse_seconds(arguments.total, "--total") / len(cells)
@@ -207,7 +203,8 @@ def _print_cell(progress: _RunsProgress, result: matrix.CellResult) -> None:
 # ---------------------------------------------------------------- check
 
 
-def _check(arguments: argparse.Namespace) -> int:
+def check(arguments: argparse.Namespace) -> int:
+    """Check recorded runs again."""
     verdicts, found = [], []
     for name in arguments.directories:
         directory = Path(name)
@@ -224,7 +221,8 @@ def _check(arguments: argparse.Namespace) -> int:
 # ---------------------------------------------------------------- failover
 
 
-def _failover(arguments: argparse.Namespace) -> int:
+def failover(arguments: argparse.Namespace) -> int:
+    """Measure how soon writes resume after the leader fails."""
     systems = arguments.systems.split(",")
     finished = count(1)
     with Progress(sys.stderr, arguments.runs * len(systems), None) as bar:

@@ -142,7 +142,7 @@ def _add_sim_mutants(sim: Any) -> None:
 
 def _add_chaos_run(chaos: Any) -> Any:
     text = "run one workload under faults"
-    parser = subcommand(chaos, "run", text, LazyHandler("lab.chaos.run", "run"), JSON, _CORE, _SEED)
+    parser = subcommand(chaos, "run", text, LazyHandler("lab.chaos.run"), JSON, _CORE, _SEED)
     add = parser.add_argument
     text = "test your own program: the command that starts one node, which speaks Maelstrom's protocol"
     add("--node", metavar="COMMAND", help=text)
@@ -155,7 +155,7 @@ def _add_chaos_run(chaos: Any) -> Any:
 
 def _add_maelstrom_test(subparsers: Any, chaos_run: Any) -> None:
     text = "an alias of `chaos run`, for command lines that were written for `maelstrom test`"
-    parser = subcommand(subparsers, "test", text, LazyHandler("lab.chaos.run", "run"), JSON, _SEED)
+    parser = subcommand(subparsers, "test", text, LazyHandler("lab.chaos.run"), JSON, _SEED)
     _add_test_options(parser)
     _add_maelstrom_options(parser, is_test=True)
     own = {action.dest for action in parser.arguments()}
@@ -248,7 +248,7 @@ def _fraction(text: str) -> float:
 def _add_chaos_matrix(chaos: Any) -> None:
     text = "run every workload under every fault group"
     parser = subcommand(
-        chaos, "matrix", text, LazyHandler("lab.chaos.run", "matrix"), JSON, _NODES, _CORE, _SEED
+        chaos, "matrix", text, LazyHandler("lab.chaos.run_matrix"), JSON, _NODES, _CORE, _SEED
     )
     add = parser.add_argument
     add("--workloads", default="all", metavar="LIST", help="run only these workloads (default: all)")
@@ -291,16 +291,14 @@ def _add_min_ops(parser: ArgumentParser, default: str) -> None:
 
 
 def _add_chaos_check(chaos: Any) -> None:
-    parser = subcommand(
-        chaos, "check", "check recorded runs again", LazyHandler("lab.chaos.run", "check"), JSON
-    )
+    parser = subcommand(chaos, "check", "check recorded runs again", LazyHandler("lab.chaos.check"), JSON)
     parser.add_argument("directories", nargs="+", metavar="DIR", help="result directory of a run")
     _add_min_ops(parser, "the run's value")
 
 
 def _add_chaos_failover(chaos: Any) -> None:
     text = "measure how soon writes resume after the leader is killed"
-    add = subcommand(chaos, "failover", text, LazyHandler("lab.chaos.run", "failover"), JSON).add_argument
+    add = subcommand(chaos, "failover", text, LazyHandler("lab.chaos.failover"), JSON).add_argument
     add("--runs", type=positive, default=20, metavar="N", help="measurements per system (default: 20)")
     add("--pause", action="store_true", help="pause the leader with SIGSTOP instead of killing it")
     text = "systems to measure, alternately (default: raftkv,etcd)"
