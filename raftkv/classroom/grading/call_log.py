@@ -5,14 +5,14 @@ It runs in the sandbox for a submission, and in the grader for the reference sol
 
 from collections.abc import Callable, Iterator, Sequence
 from enum import Enum
-from functools import wraps
+from functools import partial, wraps
+from random import Random
 from typing import Any, NamedTuple, get_args
 
 from raftkv.classroom.answer import Answer, CallTracer
 from raftkv.classroom.claims import cite
 from raftkv.classroom.grading.remote import ADDRESS
-from raftkv.classroom.grading.scripts import play_seed
-from raftkv.classroom.script import Stage
+from raftkv.classroom.script import Stage, play
 from raftkv.classroom.script_check import ScriptCheck
 from raftkv.lab.rafttest.describe import (
     describe_configuration,
@@ -61,7 +61,8 @@ class CallQuery(NamedTuple):
 def record_calls(check: ScriptCheck, answer: Answer, query: CallQuery) -> tuple[str, tuple[Call, ...]]:
     """Run a random script on a correct answer. Return the violated property or "", and the calls."""
     recorder = _Recorder(check, answer, query)
-    failure = play_seed(check, recorder.stage, query.seed, answer.path, on_command=recorder.end_step)
+    script, draw = (check.begin(query.seed),), partial(check.draw, Random(query.seed))
+    failure = play(recorder.stage, script, answer.path, on_command=recorder.end_step, draw=draw)
     broken = f"{failure.claim.name} ({cite(failure.claim.section)}): {failure.detail}" if failure else ""
     return broken, tuple(recorder.calls)
 

@@ -1,14 +1,13 @@
 """Runs all scripts of an exercise until one fails. The supervisor and the worker both run this code."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from random import Random
 from typing import NamedTuple
 
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.grading.remote import Channel, RemoteCoreFactory, RemoteObject
-from raftkv.classroom.script import Broken, Failure, Found, OnCommand, Stage, StatePosition, play
+from raftkv.classroom.script import Broken, Failure, Found, StatePosition, play
 from raftkv.classroom.script_check import Case, ScriptCheck
 from raftkv.classroom.spec_check import failure_in, judge, states_of
 from raftkv.errors import RaftKvError
@@ -88,17 +87,3 @@ def _first_mismatch(
             if judges and (failure := judge(spec, state, seen, check.properties)) is not None:
                 return Found(failure, stage=stage, position=StatePosition(spec_number, state_number))
     return None
-
-
-def play_seed(
-    check: ScriptCheck,
-    make: Callable[[str], Stage],
-    seed: int,
-    path: Path,
-    on_command: OnCommand = lambda command, lines: None,
-) -> Failure | None:
-    """Run a random script and return its failure, or None."""
-    rng = Random(seed)
-    return play(
-        make, (check.begin(seed),), path, on_command=on_command, draw=lambda stage: check.draw(rng, stage)
-    )
