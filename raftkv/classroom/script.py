@@ -20,7 +20,6 @@ from raftkv.classroom.claims import (
     NO_EXCEPTION,
     NO_VERDICT,
     RETURNS,
-    RIGHT_TYPE,
     WRITTEN,
     Claim,
 )
@@ -233,8 +232,3 @@ def _raised_in(error: BaseException, answer: Path) -> str:
     if not is_ours or frame.f_code.co_filename == str(answer):
         return ""
     return f" (raised in raftkv's {frame.f_code.co_qualname}, during a call from your code)"
-
-
-def wrong_type(text: str, place: str) -> Broken:
-    """Return the error for a method whose result does not have its declared type."""
-    return Broken(RIGHT_TYPE, text, place)

@@ -28,12 +28,13 @@ from raftkv.classroom.claims import (
     PURE,
     REPEATABLE,
     RETURNS,
+    RIGHT_TYPE,
     WRITTEN,
     Claim,
 )
 from raftkv.classroom.exercise import Effort, Lesson
 from raftkv.classroom.explain import card_of
-from raftkv.classroom.script import EXPECT, UNEXPECTED, Broken, Failure, Stage, play, wrong_type
+from raftkv.classroom.script import EXPECT, UNEXPECTED, Broken, Failure, Stage, play
 from raftkv.classroom.spec import Spec
 from raftkv.classroom.spec_check import Outcome, card_for, observe, run_spec, states_of
 from raftkv.lab.rafttest.shrink import MAX_TRIES, Script, shrink
@@ -484,7 +485,8 @@ def _checked(code: type, base: type, name: str) -> Callable[..., Any]:
         if return_type is not type(None) and not isinstance(result, return_type):
             body = getattr(inspect.unwrap(rule), "__code__", None)
             place = f"{Path(body.co_filename).name}:{body.co_firstlineno} {name}" if body else ""
-            raise wrong_type(f"{name} returned {result!r}, but must return {return_type.__name__}", place)
+            detail = f"{name} returned {result!r}, but must return {return_type.__name__}"
+            raise Broken(RIGHT_TYPE, detail, place)
         return result
 
     return call
