@@ -12,6 +12,7 @@ from raftkv.classroom.blame import Blame, field_of
 from raftkv.classroom.card import Card, CardStep, Line
 from raftkv.classroom.claims import CONTRACT, PURE
 from raftkv.classroom.script import CodeLine, Failure, Stage, play
+from raftkv.classroom.spec.states import common_prefix
 from raftkv.lab.rafttest.shrink import Script
 
 MakeStage = Callable[[str], Stage]
@@ -159,9 +160,7 @@ def _difference(step: CardStep, reference_step: CardStep) -> tuple[str, ...]:
     student's event never occurs in the reference.
     """
     student, reference = _events(step), _events(reference_step)
-    same = 0  # the number of events with which both runs begin
-    while same < min(len(student), len(reference)) and student[same] == reference[same]:
-        same += 1
+    same = common_prefix(student, reference)
     student_rest, reference_rest = student[same:], reference[same:]
     if reference_rest and reference_rest[0] not in student_rest:  # the student's run lacks an event
         has_extra_event = bool(student_rest) and student_rest[0] not in reference

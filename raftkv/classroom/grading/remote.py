@@ -20,6 +20,7 @@ from raftkv.classroom.claims import CONTRACT, PURE, Claim
 from raftkv.classroom.core_stage import as_claims
 from raftkv.classroom.grading.codec import unpack
 from raftkv.classroom.script import Broken
+from raftkv.classroom.spec.states import common_prefix
 from raftkv.errors import MemberRemoved, ProposalDropped, RaftKvError
 from raftkv.lab.cores.wrapper import CoreWrapper
 from raftkv.lab.rafttest.cluster import ELECTION_TICKS, LongestTimeouts
@@ -215,11 +216,7 @@ class StatusEncoder:
         if first == self._first_index and entries == self._entries:
             return None
         known = self._entries if first == self._first_index else []  # after a compaction, send all entries
-        same = 0
-        for old, new in zip(known, entries, strict=False):
-            if old != new:
-                break
-            same += 1
+        same = common_prefix(known, entries)
         self._first_index, self._entries = first, entries
         return LogChange(
             base_index=first - 1, base_term=log.term(first - 1) or 0, same=same, entries=tuple(entries[same:])

@@ -117,10 +117,10 @@ def logs(length: int, terms: Sequence[int]) -> list[Log]:
     return [(1, *rest) for count in range(length) for rest in combinations_with_replacement(terms, count)]
 
 
-def common_prefix(one: Log, other: Log) -> int:
-    """Return the number of leading entries that two logs share."""
-    for length, (term, other_term) in enumerate(zip(one, other, strict=False)):
-        if term != other_term:
+def common_prefix(one: Sequence[object], other: Sequence[object]) -> int:
+    """Return the number of leading items that two sequences, such as logs, share."""
+    for length, (item, other_item) in enumerate(zip(one, other, strict=False)):
+        if item != other_item:
             return length
     return min(len(one), len(other))
 
