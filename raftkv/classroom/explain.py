@@ -106,7 +106,6 @@ def _steps(
         shown = [event for event in events if " returned None" not in event.text]
         steps.append(CardStep(command, (*shown, *prints)))
         places.append(_deciding_place(events))
-        watch.place = ""
         printed.seek(0)
         printed.truncate()
 
