@@ -111,7 +111,7 @@ def _steps(
             arrived = True
             kept += _summaries(pending, full.since, min_weight)
         if not full.overlaps(step["t"], step["t"]) and step.get("weight", 1) < min_weight:
-            _collect(pending, step)
+            pending[step["lane"]] = _merged(pending.get(step["lane"]), step)
             continue
         if document["failure"] and document["failure"]["step"] == number:
             place = len(kept)
@@ -120,20 +120,15 @@ def _steps(
     return kept, failure
 
 
-def _collect(pending: dict[int | None, Item], step: Item) -> None:
-    lane = step["lane"]
-    pending[lane] = _merged(pending.get(lane), step)
-
-
 def _merged(before: Item | None, step: Item) -> Item:
     """Return ``step`` merged with the changes of an earlier step in the same lane."""
     if before is None:
         return step
     joined = dict(step)
-    for key, empty in (("set", {}), ("add", [])):
-        if key in before or key in step:
-            old, new = before.get(key, empty), step.get(key, empty)
-            joined[key] = {**old, **new} if key == "set" else [*old, *new]
+    if "set" in before:
+        joined["set"] = before["set"] | step.get("set", {})
+    if "add" in before:
+        joined["add"] = [*before["add"], *step.get("add", ())]
     return joined
 
 
