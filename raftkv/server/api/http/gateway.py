@@ -215,7 +215,7 @@ def _counted(chunks: Iterator[bytes], call: Call) -> Iterator[bytes]:
 
 async def _reply(request: web.BaseRequest, answer: Answer) -> web.StreamResponse:
     if answer.status != 200:
-        return replies.failed(answer.status, answer.body)
+        return replies.json(answer.body, answer.status)
     if answer.more is None:
         return replies.message(answer.body)
     reply = replies.message_stream()

@@ -80,12 +80,7 @@ def no_messages() -> web.StreamResponse:
 
 def error(status: Status) -> web.Response:
     """Return the response to a call that failed with ``status``."""
-    return failed(status.http, error_body(status))
-
-
-def failed(http: int, body: bytes) -> web.Response:
-    """Return the response to a failed call, with HTTP status ``http`` and a body from ``error_body``."""
-    return web.Response(status=http, body=body, headers=JSON_HEADERS)
+    return json(error_body(status), status.http)
 
 
 def error_body(status: Status) -> bytes:
