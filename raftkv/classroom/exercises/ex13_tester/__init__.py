@@ -11,11 +11,11 @@ from raftkv.classroom.claims import WRITTEN
 from raftkv.classroom.exercise import Effort, Exercise, Submission
 from raftkv.classroom.exercises.ex13_tester.boxed import Ledger, Step, rule, rules_in
 from raftkv.classroom.exercises.ex13_tester.scenarios import (
-    CORRECT_RUNS,
     DETECTS,
     NO_FALSE_ALARM,
     READABLE,
     false_alarm,
+    random_false_alarm,
     scenarios_in,
 )
 from raftkv.classroom.script import Found
@@ -38,7 +38,7 @@ def check(answer: Answer, effort: Effort) -> Card | None:
         for scenario in scenarios:
             if (card := false_alarm(rules, scenario, path)) is not None:
                 return card
-        return CORRECT_RUNS.false_alarm(rules, path, effort) or survivors(rules, scenarios, path, effort.seed)
+        return random_false_alarm(rules, path, effort) or survivors(rules, scenarios, path, effort.seed)
 
 
 def examine(submission: Submission) -> Found | None:

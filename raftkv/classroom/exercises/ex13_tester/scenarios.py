@@ -236,3 +236,6 @@ class CorrectRuns(CoreRules):
 
 
 CORRECT_RUNS = CorrectRuns()
+
+random_false_alarm = CORRECT_RUNS.false_alarm
+"""The package imports only this: ``checks_of`` would take ``CORRECT_RUNS`` for a check of a class."""
