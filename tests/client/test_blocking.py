@@ -99,7 +99,7 @@ def test_closing_an_idle_observation_ends_its_reader(client, name):
     leaders = client.election(name).observe()
     with ThreadPoolExecutor(1) as pool:
         reading = pool.submit(list, leaders)
-        assert wait_until(lambda: leaders._reading.locked(), SECONDS)
+        assert wait_until(lambda: leaders._session.thread._calls, SECONDS)
         leaders.close()
         assert reading.result(SECONDS) == []
 
