@@ -45,7 +45,7 @@ Found = dict[bytes, "KeyValue"]
 
 
 class Subject:
-    """What a wait is waiting for. Subclasses know how to read it; this class only tests the address."""
+    """The subject of a wait. Subclasses know how to read it; this class only tests the address."""
 
     queue = b""
     """The prefix of a lock's or an election's keys. Waits with the same one share a probe."""

@@ -334,7 +334,7 @@ async def test_the_threads_of_a_sync_client_share_their_probes(site):
 
 
 async def test_sync_client_does_not_copy_a_response_that_is_arriving(monkeypatch):
-    """The clock stands still, so each pause before a copy ends just after a part of the response."""
+    """The clock is frozen, so each pause before a copy ends just after a part of the response."""
     has_part, may_end = threading.Event(), asyncio.Event()
 
     async def trickles(_, reply):

@@ -51,7 +51,7 @@ def test_the_standard_cases_still_run_under_a_twist() -> None:
     plain = {case.claim.name for case in checks_of(CLUSTER)["CHECK"].all_cases()}
     for twist in CLUSTER.exercise.twists:
         (check,) = checks_of(CLUSTER.twisted(twist)).values()
-        # That case has a lone voter, and the twist does not say what a lone witness does.
+        # That case has a single voter, and the twist does not say what a lone witness does.
         left_out = {"committed_is_on_majority"} if twist == "witness" else set()
         assert plain - {case.claim.name for case in check.all_cases()} == left_out
 
