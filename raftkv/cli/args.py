@@ -144,8 +144,9 @@ class Parser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         """Report a usage error. If a flag is mistyped, report that instead, because it causes the others."""
-        lacks_value = message.endswith("expected one argument")  # then the word may be that value
-        self.fail(message if lacks_value else self._unknown_flag(self._words) or message)
+        # In these cases, a word that looks like an unknown flag may be a value, or a subcommand's flag.
+        is_clear = message.endswith(("expected one argument", "required: SUBCOMMAND"))
+        self.fail(message if is_clear else self._unknown_flag(self._words) or message)
 
     def fail(self, message: str) -> NoReturn:
         """Print the usage and the message, and exit with ``Exit.USAGE``."""

@@ -144,6 +144,11 @@ def test_a_missing_subcommand_is_reported_as_json_when_requested(cli, words, mon
     assert (code, json.loads(output)["kind"]) == (Exit.USAGE, "UsageError")
 
 
+def test_a_missing_subcommand_is_not_blamed_on_its_flag(cli):
+    _, _, errors = cli("snapshot", "--debug")
+    assert errors.endswith("required: SUBCOMMAND\n")
+
+
 def test_a_value_with_dashes_is_not_reported_as_a_flag(cli):
     _, _, errors = cli("user", "add", "u", "--new-user-password", "--secret")
     assert errors.endswith("argument --new-user-password: expected one argument\n")
