@@ -62,8 +62,9 @@ def program(name: str) -> str:
 def pip_install(requirement: str) -> str:
     """Return the command that installs a package for this interpreter."""
     from importlib.util import find_spec
+    from shutil import which
 
-    if find_spec("pip") is None:  # uv creates its environments without pip
+    if find_spec("pip") is None and which("uv"):  # uv creates its environments without pip
         return join(["uv", "pip", "install", "--python", sys.executable, requirement])
     return join([sys.executable, "-m", "pip", "install", requirement])
 
