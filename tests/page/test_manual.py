@@ -117,8 +117,8 @@ def test_manual_has_the_chapters_with_still_pictures_even_as_files(page, site):
     for chapter in read_chapters():
         page.goto((site / "chapters" / f"{chapter.name}.html").as_uri())
         expect(page.locator("article")).to_contain_text(chapter.screens[-1].title)
-        if all(one.programs for one in chapter.screens):
-            for one in chapter.screens:
+        if with_programs := [one for one in chapter.screens if one.programs]:
+            for one in with_programs:
                 expect(page.locator("article")).to_contain_text(one.programs.setup.source)
             continue
         rings = page.locator(".still .members")

@@ -9,6 +9,7 @@ import pytest
 from playwright.sync_api import expect
 
 from raftkv.classroom.site.builder import site_server
+from raftkv.classroom.site.chapter import read_chapters
 from tests.page.course import START_MILLISECONDS, click, visit
 from tests.page.tab import watch_errors
 from tests.release import FIXTURES, RELEASES
@@ -127,6 +128,12 @@ def test_a_teachers_chapters_build_a_site_with_all_their_screens(browser, kept, 
                 for address, title in titles.items() if isinstance(titles, dict) else enumerate(titles, 1):
                     visit(page, f"learn/{name}/{address}")
                     expect(page.locator("#screen-title")).to_have_text(title, timeout=START_MILLISECONDS)
+            chapters = read_chapters(tmp_path / "mine")
+            visit(page, f"learn/{chapters[-1].name}/99")  # the last summary lists all rules
+            rules = [
+                re.sub("[*`]", "", one.rule) for chapter in chapters for one in chapter.screens if one.rule
+            ]
+            expect(page.locator("#lesson ul").last.locator("li")).to_have_text(rules)
             assert errors == []
         finally:
             server.shutdown()
