@@ -96,6 +96,7 @@ class KeyedClients(ABC, Generic[C]):
         if CAS in plan.generator.results and plan.model is None:
             self.traffic.probes.append(CAS)  # a cas, like a read, can expose a stale leader
         self.calls: list[C] = []
+        self._completed: list[C] = []  # the calls whose client waited until the reply or the timeout
         self._unknown_to_idle: C | None = None  # the latest write that the nodes in ``read_only`` cannot have
         self._random = Random(f"{plan.seed}:clients")  # noqa: S311
         self._source = Source(self._random, plan.mix)
@@ -127,7 +128,7 @@ class KeyedClients(ABC, Generic[C]):
             node = next(next_nodes)
             for key in keys[worker :: self.count]:
                 deadline = self.system.clock() + FINAL_SECONDS
-                while not _succeeded(call := await self.call(worker + 1, node, read(key))):
+                while not _succeeded(call := await self._complete(worker + 1, node, read(key))):
                     if self.system.clock() > deadline:
                         raise ChaosViolation(
                             FINAL_OPERATIONS, f"a read failed for {FINAL_SECONDS:g} s: {call}"
@@ -201,13 +202,19 @@ class KeyedClients(ABC, Generic[C]):
                 request = self.generate(worker + 1, read_only=only_reads)
             if request is None:
                 return None
-            call = await self.call(worker + 1, node, request)  # clients are numbered from 1
+            call = await self._complete(worker + 1, node, request)  # clients are numbered from 1
             return call.outcome
 
         await together(
             self.traffic.run_client(self._random, keep_going, partial(operate, worker), self._pause)
             for worker in range(workers)
         )
+
+    async def _complete(self, worker: int, node: str, request: Request) -> C:
+        """Make a call, and add it to ``_completed`` unless the client is cancelled first."""
+        call = await self.call(worker, node, request)
+        self._completed.append(call)
+        return call
 
     def _cas_from_new_value(self) -> Request | None:
         """Return a cas that a stale node would refuse, and a current one accept, or None for now."""
@@ -252,13 +259,17 @@ class KeyedClients(ABC, Generic[C]):
         broken = [f"no {f} succeeded: {error}" for f, error in errors.items() if f not in worked]
         validity = Validity.UNKNOWN if broken else Validity.VALID
         found = [Finding(OPERATIONS, Verdict(validity, steps=0, reason="; ".join(broken)), count)]
-        succeeded = sum(map(_succeeded, self.calls))
-        if succeeded < self.plan.availability * count:
-            text = f"{succeeded} of {count} operations succeeded, which is under {self.plan.availability:.1%}"
-            found.append(violation(AVAILABILITY, AVAILABILITY, text)._replace(operations=count))
-        elif self.plan.availability:
-            found.append(Finding(AVAILABILITY, Verdict(Validity.VALID, steps=0), count))
+        if self.plan.availability:
+            found.append(self._check_availability())
         return found
+
+    def _check_availability(self) -> Finding:
+        """Check the share of successes. A request that was in flight when the run ended does not count."""
+        succeeded, count = sum(map(_succeeded, self._completed)), len(self._completed)
+        if succeeded >= self.plan.availability * count:
+            return Finding(AVAILABILITY, Verdict(Validity.VALID, steps=0), count)
+        text = f"{succeeded} of {count} operations succeeded, which is under {self.plan.availability:.1%}"
+        return violation(AVAILABILITY, AVAILABILITY, text)._replace(operations=count)
 
 
 def _succeeded(call: Call) -> bool:

@@ -1,0 +1,82 @@
+"""Which requests count for ``--availability``."""
+
+import asyncio
+from unittest.mock import Mock
+
+import pytest
+
+from raftkv.lab.chaos.clients.calls import Call
+from raftkv.lab.chaos.clients.generators import MAELSTROM_GENERATORS
+from raftkv.lab.chaos.clients.keyed import AVAILABILITY, KeyedClients, Plan
+from raftkv.lab.chaos.interface import cancel_and_wait
+from raftkv.lab.chaos.record import Record
+from raftkv.lab.checkers.history import Outcome
+
+OK, FAIL, UNKNOWN = Outcome.OK, Outcome.FAIL, Outcome.UNKNOWN
+
+
+class ScriptedClient(KeyedClients):
+    """One client, whose requests end with the given outcomes. The request after those stays in flight."""
+
+    def __init__(self, outcomes):
+        plan = Plan("lin-kv", MAELSTROM_GENERATORS["lin-kv"], seed=0, clients=1, availability=1.0)
+        super().__init__(Mock(nodes=["n1"], clock=lambda: 0.0), plan)
+        self.outcomes = list(outcomes)
+        self.is_waiting = asyncio.Event()
+
+    def generate(self, worker=0, *, read_only=False):
+        return {"type": "write", "key": 0, "value": len(self.calls)}
+
+    async def call(self, worker, node, request):
+        call = Call(worker, node, request, sent=len(self.calls))
+        self.calls.append(call)
+        if not self.outcomes:
+            self.is_waiting.set()
+            await asyncio.Future()
+        call.outcome = self.outcomes.pop(0)
+        if call.outcome is not UNKNOWN:
+            call.returned = call.sent + 0.5
+        return call
+
+    async def stop_during_a_request(self, work):
+        task = asyncio.create_task(work)
+        await self.is_waiting.wait()
+        await cancel_and_wait(task)
+        self.is_waiting.clear()
+
+    def complaint(self):
+        """Return why the run is not available enough, or an empty string."""
+        record = Record({})
+        self.conclude(record)
+        (finding,) = (one for one in record.findings if one.model == AVAILABILITY)
+        return finding.verdict.reason
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "expected"),
+    [
+        ([], ""),
+        ([OK, OK], ""),
+        ([OK, FAIL], "1 of 2 operations succeeded, which is under 100.0%"),
+        ([UNKNOWN, OK], "1 of 2 operations succeeded, which is under 100.0%"),
+    ],
+)
+async def test_a_request_counts_unless_it_is_in_flight_when_the_run_ends(outcomes, expected):
+    client = ScriptedClient(outcomes)
+    await client.stop_during_a_request(client.work(lambda: True))
+    assert client.calls[-1].outcome is UNKNOWN
+    assert client.complaint() == expected
+
+
+async def test_a_final_read_counts():
+    client = ScriptedClient([OK, FAIL])
+    await client.work(lambda: not client.calls)
+    await client.stop_during_a_request(client.finish())
+    assert client.complaint() == "1 of 2 operations succeeded, which is under 100.0%"
+
+
+async def test_a_reply_after_the_timeout_counts_as_a_success():
+    client = ScriptedClient([UNKNOWN])
+    await client.stop_during_a_request(client.work(lambda: True))
+    client.calls[0].outcome, client.calls[0].returned = OK, 5.0
+    assert client.complaint() == ""
