@@ -251,11 +251,14 @@ class KeyedClients(ABC, Generic[C]):
         return history_lines(self.calls, {"model": self.plan.generator.model, **claim})
 
     def _check_outcomes(self) -> list[Finding]:
-        """Check that each kind of operation has worked, and that enough operations have."""
+        """Check that each kind of operation has worked, and that enough operations have.
+
+        A request that was in flight when the run ended does not count against the system.
+        """
         count = len(self.calls)
         worked = {_kind(call) for call in self.calls if _had_effect(call)}
         # For each kind of operation, the error of its last call.
-        errors = {_kind(call): call.error or "it always returned False" for call in self.calls}
+        errors = {_kind(call): call.error or "it always returned False" for call in self._completed}
         broken = [f"no {f} succeeded: {error}" for f, error in errors.items() if f not in worked]
         validity = Validity.UNKNOWN if broken else Validity.VALID
         found = [Finding(OPERATIONS, Verdict(validity, steps=0, reason="; ".join(broken)), count)]
@@ -264,7 +267,7 @@ class KeyedClients(ABC, Generic[C]):
         return found
 
     def _check_availability(self) -> Finding:
-        """Check the share of successes. A request that was in flight when the run ended does not count."""
+        """Check the share of the completed calls that succeeded."""
         succeeded, count = sum(map(_succeeded, self._completed)), len(self._completed)
         if succeeded >= self.plan.availability * count:
             return Finding(AVAILABILITY, Verdict(Validity.VALID, steps=0), count)

@@ -1,4 +1,4 @@
-"""Which requests count for ``--availability``."""
+"""Which requests count for the checks of outcomes."""
 
 import asyncio
 from unittest.mock import Mock
@@ -7,7 +7,7 @@ import pytest
 
 from raftkv.lab.chaos.clients.calls import Call
 from raftkv.lab.chaos.clients.generators import MAELSTROM_GENERATORS
-from raftkv.lab.chaos.clients.keyed import AVAILABILITY, KeyedClients, Plan
+from raftkv.lab.chaos.clients.keyed import AVAILABILITY, OPERATIONS, KeyedClients, Plan
 from raftkv.lab.chaos.interface import cancel_and_wait
 from raftkv.lab.chaos.record import Record
 from raftkv.lab.checkers.history import Outcome
@@ -44,11 +44,11 @@ class ScriptedClient(KeyedClients):
         await cancel_and_wait(task)
         self.is_waiting.clear()
 
-    def complaint(self):
-        """Return why the run is not available enough, or an empty string."""
+    def complaint(self, check=AVAILABILITY):
+        """Return why a check does not pass, or an empty string."""
         record = Record({})
         self.conclude(record)
-        (finding,) = (one for one in record.findings if one.model == AVAILABILITY)
+        (finding,) = (one for one in record.findings if one.model == check)
         return finding.verdict.reason
 
 
@@ -66,6 +66,13 @@ async def test_a_request_counts_unless_it_is_in_flight_when_the_run_ends(outcome
     await client.stop_during_a_request(client.work(lambda: True))
     assert client.calls[-1].outcome is UNKNOWN
     assert client.complaint() == expected
+
+
+@pytest.mark.parametrize(("outcomes", "expected"), [([], ""), ([UNKNOWN], "no write succeeded: no reply")])
+async def test_a_request_in_flight_does_not_show_that_its_kind_is_broken(outcomes, expected):
+    client = ScriptedClient(outcomes)
+    await client.stop_during_a_request(client.work(lambda: True))
+    assert client.complaint(OPERATIONS) == expected
 
 
 async def test_a_final_read_counts():
