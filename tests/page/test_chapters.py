@@ -159,6 +159,15 @@ def test_entries_of_five_servers_show_their_commands_on_a_phone(page):
     expect(page.locator("#learn-cluster .slot .label", has_text="x=1")).to_have_count(2)
 
 
+def test_last_screen_lists_all_rules(page):
+    visit(page, f"learn/{CHAPTERS[-1].name}/99")
+    page.locator("#learn-notes summary", has_text="All the rules").click()
+    rules = [screen.rule for chapter in CHAPTERS for screen in chapter.screens if screen.rule]
+    expect(page.locator("#learn-notes details[open] li")).to_have_text(
+        [re.sub("[*`]", "", rule) for rule in rules]
+    )
+
+
 def test_chapter_and_exercise_lead_to_each_other(page):
     visit(page, "learn/committing/99")
     page.get_by_role("link", name="6. Advancing commitIndex").click()

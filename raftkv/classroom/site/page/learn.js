@@ -112,6 +112,8 @@ export function learnView(course) {
   }
 
   const rulesOf = ({ screens }) => screens.map((screen) => screen.rule).filter(Boolean);
+  // The course's last screen lists the rules of all chapters.
+  const recap = () => (isLast() && !neighbour(1) ? chapters.flatMap(rulesOf) : []);
 
   // Return the result of the chapter's self-test, if it has one. Only the first answer to a question counts.
   function score() {
@@ -137,7 +139,7 @@ export function learnView(course) {
 
   function summary() {
     const rules = rulesOf(chapter).map((rule) => markup("p", "box rule", rule));
-    const recap = neighbour(1) ? [] : chapters.flatMap(rulesOf).map((rule) => markup("span", "", rule));
+    const allRules = recap().map((rule) => markup("span", "", rule));
     const own = exercises.filter((exercise) => chapter.exercises.includes(exercise.number));
     return [
       ...score(),
@@ -157,13 +159,19 @@ export function learnView(course) {
         "Watch more",
         chapter.scenarios.map((name) => link(`#watch/${name}`, scenarios[name].title)),
       ),
-      ...section("All the rules", recap),
+      ...section("All the rules", allRules),
     ];
+  }
+
+  // A page that takes the place of the last summary has all rules as a note.
+  function recapNotes() {
+    const items = isSummary() ? [] : recap().map((rule) => `<li>${rule}</li>`);
+    return items.length ? [{ title: "All the rules", text: `<ul>${items.join("")}</ul>` }] : [];
   }
 
   // Write the second layer: the screen's notes, and links to the optional screens that Next skips.
   function writeNotes({ notes = [] }, open) {
-    const folded = notes.map(({ title, text }) =>
+    const folded = [...notes, ...recapNotes()].map(({ title, text }) =>
       Object.assign(make("details", "", markup("summary", "", title), markup("div", "", text)), { open }),
     );
     const skipped = chapter.screens.slice(number, onPath(1) - 1).map(linkTo);
