@@ -170,8 +170,9 @@ class Parser(argparse.ArgumentParser):
         Unknown words are an error here already, so that it comes with the subcommand's own usage.
         """
         words = list(sys.argv[1:] if args is None else args)
-        if not words and self.subcommands() and not self.get_default("run") and type(self) is Parser:
-            self.print_help()  # the subclasses have their own form of a usage error
+        lacks_subcommand = not words and self.subcommands() and not self.get_default("run")
+        if lacks_subcommand and type(self) is Parser:  # the subclasses report it as any other usage error
+            self.print_help()
             self.exit(Exit.USAGE)
         if words and words[0] in self.overrides:
             return self.overrides[words[0]].parse_known_args(words[1:], namespace)
@@ -217,7 +218,7 @@ class Parser(argparse.ArgumentParser):
 
 
 def _closest(word: str, names: Collection[str]) -> list[str]:
-    """Return a list of the name that is most similar to a mistyped word. It is empty if none is close."""
+    """Return the name that is most similar to a mistyped word, as a list of one; or [] if none is close."""
     from difflib import get_close_matches  # a correct command line never needs it
 
     word = word.lower()

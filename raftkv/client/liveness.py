@@ -45,7 +45,7 @@ Found = dict[bytes, "KeyValue"]
 
 
 class Subject:
-    """The subject of a wait. Subclasses know how to read it; this class only tests the address."""
+    """What a stream or a request waits for. The probe of this base class only tests the address."""
 
     queue = b""
     """The prefix of a lock's or an election's keys. Waits with the same one share a probe."""
@@ -64,7 +64,7 @@ class Subject:
         return RangeRequest(key=b"\0", count_only=True)
 
     def is_due(self, found: Found) -> bool:
-        """Return whether the result of a probe shows that a response should have arrived."""
+        """Record the result of a probe, and return whether it shows that a response should have arrived."""
         return False
 
 
@@ -112,7 +112,7 @@ class Wait:
         self.silent_since = clock.now()
         """When the last byte arrived, or infinity while a response waits for its reader."""
         self.has_heartbeats = False
-        """Then its silence is evidence enough, and it needs no probes."""
+        """Whether its stream carries heartbeats. If so, silence shows a fault, and it needs no probes."""
         self.due_since = math.inf
         """When a probe first showed that a response is due."""
         self.probed_at = self.silent_since
@@ -171,9 +171,9 @@ class Monitor:
         for wait in sorted(self.waits.copy(), key=lambda wait: (wait.due_since, wait.probed_at)):
             if wait.subject.started and not wait.has_heartbeats:
                 queues.setdefault(wait.subject.queue, []).append(wait)
-        streams = queues.pop(b"", [])
+        streams = queues.pop(b"", [])  # a watch has no queue
         for waits in [streams[:1], *list(queues.values())[:MAX_QUEUES]]:
-            if not self.waits.isdisjoint(waits):
+            if not self.waits.isdisjoint(waits):  # they may all have ended during an earlier probe
                 yield Probe(self._address, waits)
 
     def answered(self, probe: Probe, reply: "RangeResponse") -> None:
@@ -189,7 +189,7 @@ class Monitor:
                 wait.due_since = now
             else:
                 # The other streams of its member need not wait for their own probes.
-                frozen = wait.subject.member
+                frozen = wait.subject.member  # 0 if no response has named it
                 others = {other for other in self.waits.copy() if frozen and other.subject.member == frozen}
                 self._end({wait, *others}, silent_since=wait.due_since)
             wait.probed_at = now

@@ -206,7 +206,7 @@ class Position(Source[WatchResponse, Event]):
         self._last: Event | None = None
         self._is_checked = False
         self._probed_end = request.range_end
-        self._was_due_at = self._was_overdue_at = -1  # values of next_revision
+        self._was_due_at = self._was_overdue_at = -1  # next_revision when last due, and when reopened for it
         self.name = f"the watch of {shown(request.key)}"
         self.started = False
         self.next_revision = max(request.start_revision, 0)

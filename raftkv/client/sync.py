@@ -53,7 +53,7 @@ T = TypeVar("T")
 READ_BYTES = 256 * 1024
 
 _monitors: "WeakValueDictionary[tuple[int, int, Endpoint], _Monitor]" = WeakValueDictionary()
-"""By process, client and address. They are kept here because a fork or a pickle copies no thread."""
+"""The monitors by process id, client and address. A forked or pickled client must not inherit any."""
 
 
 def _no_clock() -> float:

@@ -179,11 +179,12 @@ class Session:
         self._lose(self.loss)
 
     def _await_deadline(self) -> None:
-        """Report a loss on time, even while a renewal is stuck. Waits are brief: none counts a suspend."""
+        """Report a loss on time, even while a renewal is stuck."""
         while not self.loss and not self.ended.is_set():
             with self._updating:
                 self._tenure.note_wall_clock(wall_offset(), now())
                 self._updating.notify()  # a renewal may be due now
+            # Wait only briefly, because the wait would not count the time for which the machine sleeps.
             self.ended.wait(min(self._tenure.deadline - now(), SUSPEND_CHECK_SECONDS))
         self._lose(self.loss)
 

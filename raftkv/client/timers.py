@@ -18,7 +18,7 @@ from raftkv.client.tenure import SUSPEND_CHECK_SECONDS
 from raftkv.platform import clock
 
 SILENCE_STEPS = 8
-"""The ``steps`` of a timer that waits for bytes. A request on a new connection needs about as many."""
+"""The ``steps`` of a timer that waits for bytes. A new connection needs about as many loop iterations."""
 
 
 class Timer:
