@@ -8,12 +8,10 @@ from raftkv.classroom.site.program_recording import challenge_of
 from raftkv.classroom.site.programs.attempts import attempt
 from tests.classroom.programs import CHALLENGES, LAST_SCREEN, SCREENS
 from tests.classroom.programs.unplanned import UNPLANNED
-from tests.page.course import START_MILLISECONDS, click, make_move, visit
+from tests.page.course import PHONE, START_MILLISECONDS, click, make_move, visit
 from tests.page.tab import PROJECTOR, assert_on_first_screen, watch_errors
 
 pytestmark = pytest.mark.e2e
-
-PHONE = {"width": 390, "height": 664}
 
 
 @pytest.fixture

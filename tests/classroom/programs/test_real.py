@@ -437,9 +437,8 @@ async def test_the_last_screens_file_serves_through_a_long_outage_and_registers_
 
         await relay.cut()
         assert (await watch.next(timeout=60)).is_delete
-        await asyncio.sleep(
-            2.5 * DEFAULT_TIMEOUT_SECONDS
-        )  # it revokes the lease, and then asks for a new one
+        # The outage outlasts the default timeouts of two calls: one revokes the lease, one asks for another.
+        await asyncio.sleep(2.5 * DEFAULT_TIMEOUT_SECONDS)
         assert web.returncode is None
         reader, writer = await asyncio.open_connection(*address.decode().split(":"))
         with closing(writer):
