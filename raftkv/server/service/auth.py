@@ -5,8 +5,10 @@ etcd appends a log entry for each.
 """
 
 import asyncio
+import re
 import secrets
 import string
+from base64 import b64decode
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -18,6 +20,7 @@ from raftkv.errors import (
     AuthNotEnabled,
     AuthOldRevision,
     InvalidAuthManagement,
+    InvalidRequest,
     PasswordNotWanted,
     PermissionDenied,
     RoleNotFound,
@@ -38,6 +41,8 @@ T = TypeVar("T")
 TOKEN_CHARS: Final = 16
 MAX_PASSWORD_BYTES: Final = 72
 """bcrypt ignores the bytes of a password beyond this length."""
+
+BCRYPT_HASH: Final = re.compile(r"\$2[abxy]\$\d\d\$[./A-Za-z0-9]{53}")
 
 
 class Secrets:
@@ -135,10 +140,15 @@ class AuthService:
         return await self.secrets.verify(password, hashed)
 
     async def user_add(self, request: schema.AuthUserAddRequest) -> schema.AuthUserAddResponse:
-        """Add a user."""
+        """Add a user. etcd ignores ``hashedPassword`` here, which leaves the user with an empty password."""
         await self._check_root()
         no_password = request.options is not None and request.options.no_password
-        hashed = "" if no_password or not request.name else await self._hash(request.password)
+        if no_password or not request.name:
+            hashed = ""
+        elif request.hashedPassword and not request.password:
+            hashed = _decode_hash(request.hashedPassword)
+        else:
+            hashed = await self._hash(request.password)
         logged = schema.AuthUserAddRequest(request.name, "", request.options, hashed)
         return schema.AuthUserAddResponse(await self._change(logged))
 
@@ -162,9 +172,12 @@ class AuthService:
     async def user_change_password(
         self, request: schema.AuthUserChangePasswordRequest
     ) -> schema.AuthUserChangePasswordResponse:
-        """Change a user's password."""
+        """Change a user's password. As in etcd, with neither a password nor a hash, none logs in any more."""
         await self._check_root()
-        hashed = await self._hash(request.password)
+        if request.password:
+            hashed = await self._hash(request.password)
+        else:
+            hashed = _decode_hash(request.hashedPassword) if request.hashedPassword else ""
         logged = schema.AuthUserChangePasswordRequest(request.name, "", hashed)
         return schema.AuthUserChangePasswordResponse(await self._change(logged))
 
@@ -250,12 +263,21 @@ def _is_valid_range(permission: schema.Permission) -> bool:
     return bool(start) and (end is None or start < end)
 
 
+def _decode_hash(encoded: str) -> str:
+    """Return the bcrypt hash in a request's ``hashedPassword``. Raises InvalidRequest."""
+    with suppress(ValueError):
+        hashed = b64decode("".join(encoded.split()), validate=True).decode("ascii").strip()
+        if BCRYPT_HASH.fullmatch(hashed):
+            return hashed
+    raise InvalidRequest("raftkv: hashedPassword must be a bcrypt hash, encoded in base64")
+
+
 def _verify(password: bytes, hashed: bytes) -> bool:
     import bcrypt  # imported late: the simulator runs without third-party packages
 
     try:
         return bcrypt.checkpw(password, hashed)
-    except ValueError:  # not a bcrypt hash, which a user imported from etcd can have: no password matches
+    except ValueError:  # no hash, or from etcd one that is not bcrypt's: no password matches
         return False
 
 

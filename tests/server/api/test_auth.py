@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from base64 import b64encode
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -90,6 +91,57 @@ async def tokens(port: int, node: FakeNode) -> dict[str, str]:
     node.tokens.tick()
     node.tokens._expires_at[found["expired"]] = 0.0
     return found
+
+
+HASH_OF_NEW = "$2a$04$U/gf1KWfrqjw2PDRKmuhkuFTt4DtZfvrOoJ/b7Cq5TEQroy9jESHu"
+ENCODED_HASH = b64encode(HASH_OF_NEW.encode()).decode()
+
+
+async def working_passwords(port, name):
+    attempts = ("", "s", "new", "plain")
+    answers = [await post(port, "auth/authenticate", {"name": name, "password": one}) for one in attempts]
+    return [password for password, answer in zip(attempts, answers, strict=True) if "token" in answer]
+
+
+@pytest.mark.parametrize(
+    ("path", "name", "fields", "working"),
+    [
+        ("changepw", "stranger", {"hashedPassword": ENCODED_HASH}, ["new"]),
+        (
+            "changepw",
+            "stranger",
+            {"hashedPassword": b64encode(f"{HASH_OF_NEW}\n".encode()).decode()},
+            ["new"],
+        ),
+        ("changepw", "stranger", {"hashedPassword": ENCODED_HASH, "password": "plain"}, ["plain"]),
+        ("changepw", "stranger", {}, []),
+        ("add", "ann", {"hashedPassword": ENCODED_HASH}, ["new"]),
+        ("add", "ann", {"hashedPassword": ENCODED_HASH, "password": "plain"}, ["plain"]),
+        ("add", "ann", {"hashedPassword": ENCODED_HASH, "options": {"no_password": True}}, []),
+        ("add", "ann", {}, [""]),  # as in etcd
+    ],
+)
+async def test_only_the_password_that_was_set_logs_in(port, node, path, name, fields, working):
+    root = (await tokens(port, node))["root"]
+    assert "header" in await post(port, f"auth/user/{path}", {"name": name, **fields}, root)
+    assert await working_passwords(port, name) == working
+
+
+@pytest.mark.parametrize("hashed", [HASH_OF_NEW, "bmV3", "/w==", "ä", " "])
+async def test_a_malformed_hash_is_refused_and_changes_nothing(port, node, hashed):
+    root = (await tokens(port, node))["root"]
+    for path, name, working in (("changepw", "stranger", ["s"]), ("add", "ann", [])):
+        answer = await post(port, f"auth/user/{path}", {"name": name, "hashedPassword": hashed}, root)
+        assert "must be a bcrypt hash" in answer["message"]
+        assert await working_passwords(port, name) == working
+
+
+async def test_a_password_is_cut_off_after_72_bytes(port, node):
+    root = (await tokens(port, node))["root"]
+    await post(port, "auth/user/add", {"name": "ann", "password": "p" * 80}, root)
+    for password, works in (("p" * 80, True), ("p" * 72 + "other", True), ("p" * 71, False)):
+        answer = await post(port, "auth/authenticate", {"name": "ann", "password": password})
+        assert ("token" in answer) is works
 
 
 async def test_sync_client_logs_in_again_when_its_token_expires(port: int, node: FakeNode) -> None:
