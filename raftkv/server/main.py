@@ -27,7 +27,7 @@ from raftkv.raft import Consensus
 from raftkv.server import api
 from raftkv.server.api.debug.message_tap import MessageTap
 from raftkv.server.auth.jwt import JwtTokens, parse_token_options
-from raftkv.server.config import Config, is_local_url
+from raftkv.server.config import Config
 from raftkv.server.datadir.bootstrap import began_empty, bootstrap_members
 from raftkv.server.datadir.drafts import remove_force_guard
 from raftkv.server.datadir.identity import recorded_members, update_peer_urls, warn_of_differences
@@ -36,6 +36,7 @@ from raftkv.server.datadir.monitor import FileMonitor
 from raftkv.server.datadir.opening import arrange_files, open_member, record_exclusion
 from raftkv.server.datadir.planning import Plan, advice_to_readmit, check_flags, plan_start
 from raftkv.server.datadir.records import WalIdentity
+from raftkv.server.exposure import open_ports, unsafe_flags
 from raftkv.server.hooks import LOG, SNAPSHOTS, Hooks
 from raftkv.server.logs.events import EventLog
 from raftkv.server.logs.sink import log_streams
@@ -53,20 +54,18 @@ from raftkv.server.storage.disk import Disk, FileDisk
 from raftkv.server.storage.records import Metadata
 from raftkv.server.storage.snapshots import SnapshotDirectory
 from raftkv.server.storage.wal import Recovered, Wal
-from raftkv.text.urls import UNIX_HOST, unix_path, uses_tls
+from raftkv.text.urls import UNIX_HOST, unix_path
 from raftkv.tls.config import TlsConfig, TlsContexts
 from raftkv.tls.contexts import Context, client_context
 from raftkv.tls.reload import ReloadingContext
 from raftkv.trace import (
     Emit,
     LooseEnd,
-    OpenToAll,
     PeerUrlsNotUpdated,
     ReadyToServe,
     Started,
     Stopped,
     SupervisorNotNotified,
-    UnsafeFlag,
 )
 
 __all__ = ["EventLog", "Server", "build", "run"]
@@ -126,8 +125,7 @@ class Server:
                 if not self.config.force_new_cluster:
                     remove_force_guard(self.directory)
                 self.log.emit(self._started())
-                self._warn_if_open()
-                self._warn_of_unsafe_flags()
+                self._warn_of_exposure()
                 if await self._unless_stopped(wait_until_ready(self.node, self.log.emit), node, stopping):
                     self._announce_readiness()
                 await asyncio.wait({node, stopping}, return_when=asyncio.FIRST_COMPLETED)
@@ -197,23 +195,13 @@ class Server:
         task.cancel()
         return False
 
-    def _warn_if_open(self) -> None:
-        """Warn if the client or peer port is reachable from the network without authentication."""
-        open_urls = [url for url in self.config.all_client_urls if not is_local_url(url)]
-        authenticates = self.node.machine.auth.enabled or self.config.client_side.requires_certificate
-        is_protected = authenticates and all(url.startswith("https:") for url in open_urls)
-        if open_urls and not is_protected:
-            self.log.emit(OpenToAll(",".join(open_urls)))
-        peer_urls = [url for url in self.config.listen_peer_urls if not is_local_url(url)]
-        if peer_urls and not self.config.peer_side.requires_certificate:
-            self.log.emit(OpenToAll(",".join(peer_urls), "members"))
-
-    def _warn_of_unsafe_flags(self) -> None:
-        if self.config.unsafe_no_fsync:
-            self.log.emit(UnsafeFlag("--unsafe-no-fsync: a power failure can lose or corrupt the data"))
-        plain = [url for url in self.config.all_client_urls if not uses_tls(url)]
-        if plain and self.config.client_side.requires_certificate:
-            self.log.emit(UnsafeFlag(f"clients of {','.join(plain)} are served without a certificate"))
+    def _warn_of_exposure(self) -> None:
+        is_auth_enabled = self.node.machine.auth.enabled
+        for warning in (
+            *open_ports(self.config, is_auth_enabled=is_auth_enabled),
+            *unsafe_flags(self.config),
+        ):
+            self.log.emit(warning)
 
     def _announce_readiness(self) -> None:
         self.log.emit(ReadyToServe(self.node.term, self.node.applied_index))

@@ -64,7 +64,7 @@ class TlsConfig(NamedTuple):
     @property
     def requires_certificate(self) -> bool:
         """Whether every client must present a certificate."""
-        return self.client_cert_auth or bool(self.files.certificate and self.files.authorities)
+        return self.client_cert_auth or (self.serves and bool(self.files.authorities))
 
     def check(self, urls: Sequence[str]) -> None:
         """Raise ConfigError for flags that appear to restrict access to ``urls`` but would not."""

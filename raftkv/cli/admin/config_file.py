@@ -14,6 +14,7 @@ from typing import Any
 import yaml
 
 from raftkv.cli.admin.etcd_flags import ALL_FLAGS, NOTICE, Warn
+from raftkv.cli.admin.flags import ALLOW_LISTS
 from raftkv.errors import ConfigError
 from raftkv.text.files import TextError, decode
 
@@ -155,7 +156,9 @@ def _flags(root: Any, warn: Warn) -> tuple[dict[str, str], dict[str, int]]:
     lines: dict[str, int] = {}
     for name, key, node in _settings(root, warn):
         flag = ALL_FLAGS[name]
-        if not (value := _value(name, key.value, node)):
+        value = _value(name, key.value, node)
+        is_allow_list = name in ALLOW_LISTS and isinstance(node, yaml.SequenceNode) and bool(node.value)
+        if not value and not is_allow_list:  # a list of one empty name gets a warning later
             continue  # as in etcd's sample file, a key without a value is not set
         has_effect = flag.row is None or flag.row.treatment is not NOTICE
         if flags.setdefault(flag.name, value) != value and has_effect:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from raftkv.cli.admin.flags import FLAGS
+from raftkv.cli.admin.flags import ALLOW_LISTS, FLAGS
 from raftkv.errors import ConfigError
 from raftkv.text.switches import parse_switch
 from raftkv.text.urls import unix_path
@@ -315,6 +315,7 @@ def usable_config(fields: Mapping[str, str], warn: Warn) -> "Config":
     fields = dict(fields)
     if fields.get("initial_cluster") == DEFAULT_CLUSTER and fields.get("name", "default") != "default":
         del fields["initial_cluster"]  # etcd cannot tell it from a flag that is not given
+    _warn_of_empty_lists(fields, warn)
     _drop_obsolete_suites(fields, warn)
     while True:
         try:
@@ -334,6 +335,14 @@ def usable_config(fields: Mapping[str, str], warn: Warn) -> "Config":
                 warn(f"{error}; using that")
             else:
                 warn(f"{error}; using the default")
+
+
+def _warn_of_empty_lists(fields: Mapping[str, str], warn: Warn) -> None:
+    """Warn of each allow list that is given without an entry. In etcd, such a list allows nothing."""
+    for name, allowed in ALLOW_LISTS.items():
+        value = fields.get(name.replace("-", "_"))
+        if value is not None and not value.strip(","):
+            warn(f"--{name} is empty, so it allows {allowed}: list those to allow, or remove the flag")
 
 
 def _drop_obsolete_suites(fields: dict[str, str], warn: Warn) -> None:

@@ -217,7 +217,9 @@ FLAGS = (
     Flag("listen-metrics-urls", "(none)", "additional URLs that serve only the metrics and health endpoints"),
     Flag("cors", "own", "origins (http://HOST:PORT,...) allowed for CORS; own: the members' URLs; *: any"),
     Flag(
-        "host-whitelist", "own", "Host header values accepted from browsers; own: the members' hosts; *: any"
+        "host-whitelist",
+        "own",
+        "Host header values accepted without TLS; own: from browsers only the members' hosts; *: any",
     ),
     Flag(
         "enable-raftkv-api",
@@ -307,6 +309,17 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         )
 
 
+ALLOW_LISTS = {
+    "client-cert-allowed-cn": "any common name",
+    "client-cert-allowed-hostname": "any host name",
+    "peer-cert-allowed-cn": "any common name",
+    "peer-cert-allowed-hostname": "any host name",
+    "host-whitelist": "any host name",
+    "cipher-suites": "all of the default suites",
+}
+"""The flags that list what is allowed, each with what it allows if the list is empty."""
+
+
 def settings(arguments: argparse.Namespace, environ: Mapping[str, str]) -> dict[str, str]:
     """Return the ``Config`` fields that are set on the command line or in the environment.
 
@@ -317,7 +330,10 @@ def settings(arguments: argparse.Namespace, environ: Mapping[str, str]) -> dict[
         value: str | None = getattr(arguments, flag.field)
         if value is not None and flag.variable in environ:
             raise given_twice(flag.name, flag.variable)
-        value = environ.get(flag.variable) if value is None else value
+        if value is None:
+            value = environ.get(flag.variable)
+            if value == "" and flag.name in ALLOW_LISTS and flag.name != "host-whitelist":
+                continue  # as in etcd, this means the default; only the default list of hosts is not empty
         if value is not None:
             given[flag.field] = value
     return given

@@ -21,6 +21,8 @@ METHODS: Final = (
 )
 DEFAULT_TTL: Final = "5m"
 
+BLANK_BYTES: Final = b" \t\r\n\0\xef\xbb\xbf\xff\xfe"
+"""The bytes of white space and byte order marks, in UTF-8 and UTF-16."""
 
 SIGNATURE_ONLY: Final[Any] = {
     f"verify_{claim}": False for claim in ("exp", "nbf", "iat", "aud", "iss", "sub", "jti")
@@ -69,6 +71,15 @@ def parse_token_options(text: str) -> JwtOptions | None:
     if not seconds:
         raise ConfigError(f"--auth-token: ttl {ttl!r}: use a duration such as 5m")
     return JwtOptions(method, public, private, seconds)
+
+
+def has_blank_secret(options: JwtOptions) -> bool:
+    """Return whether the secret of an HS method is only white space, as ``echo $UNSET`` writes it."""
+    try:
+        secret = Path(options.private).read_bytes() if options.method.startswith("HS") else None
+    except OSError:
+        return False
+    return secret is not None and not secret.strip(BLANK_BYTES)
 
 
 class JwtTokens:
@@ -162,6 +173,8 @@ class JwtTokens:
     def _read_key(self, algorithm: Any, name: str, path: str) -> Any:
         try:
             data = Path(path).read_bytes()
+            if not data:  # older versions of PyJWT would sign with it
+                raise ConfigError(f"--auth-token: {name} {path} is empty: write the key into it")
             key = algorithm.prepare_key(_public_key_in(data) if name == "pub-key" else data)
         except OSError as error:
             raise ConfigError(f"--auth-token: {name} {path}: {error.strerror or error}") from error

@@ -165,3 +165,9 @@ def test_a_missing_file_is_named(tmp_path):
 def test_a_windows_path_is_read_as_written_with_any_quotes(read, path):
     for text in (f'"{path}"', f"'{path}'", path, json.dumps(path)):
         assert read(f"data-dir: {text}\r\nname: a\r\n") == ({"data-dir": path, "name": "a"}, [])
+
+
+@pytest.mark.parametrize(("value", "is_set"), [('[""]', True), ("\n  -", True), ("[]", False), ("", False)])
+def test_an_allow_list_of_one_empty_name_is_set(read, value, is_set):
+    flags, _ = read(f"name: n1\npeer-transport-security:\n  allowed-cn: {value}\n")
+    assert flags.get("peer-cert-allowed-cn") == ("" if is_set else None)

@@ -16,7 +16,7 @@ from raftkv.cli.admin.etcd_flags import (
     flags_in,
     usable_config,
 )
-from raftkv.cli.admin.flags import FLAGS, settings
+from raftkv.cli.admin.flags import ALLOW_LISTS, FLAGS, settings
 from raftkv.cli.etcd import parse_flags
 from raftkv.cli.parser import build_parser
 from raftkv.errors import ConfigError
@@ -239,3 +239,18 @@ def test_the_documentation_has_the_same_table():
     table = page.partition("\n## All flags\n")[2]
     assert [line for line in table.splitlines() if line.startswith("| `--")] == list(documented_rows())
     assert [gate for gate in FEATURE_GATES if f"`{gate}`" not in page] == []
+
+
+@pytest.mark.parametrize("name", ALLOW_LISTS)
+@pytest.mark.parametrize("value", ["", ","])
+def test_an_empty_allow_list_gets_a_warning(name, value):
+    _, (notice,) = configured(f"--{name}={value}")
+    assert notice.startswith(f"--{name} is empty")
+
+
+@pytest.mark.parametrize("name", ALLOW_LISTS)
+def test_an_empty_variable_gets_a_warning_only_if_it_allows_more_than_the_default(name):
+    variable = f"RAFTKV_{name.upper().replace('-', '_')}"
+    notices = []
+    config = usable_config(settings(build_parser().parse_args(["serve"]), {variable: ""}), notices.append)
+    assert bool(notices) is (config != configured("")[0])

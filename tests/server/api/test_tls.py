@@ -106,6 +106,14 @@ async def test_grpc_is_served_on_the_same_port(port: int, authority: Authority) 
         assert (await call(channel, "etcdserverpb.KV/Put", PutRequest(b"a"))).header.revision == 2
 
 
+async def test_the_host_whitelist_does_not_apply(authority, files):
+    context = server_context(files._replace(authorities=""))
+    async with serving(FakeNode(Config(host_whitelist=("a.example",))), lambda: context) as port:
+        assert await put(port, authority.calling()) == b"HTTP/1.1 200 OK"
+        async with http2_client.connected(port, authority.calling(None, "h2")) as client:
+            assert (await client.call("/v3/kv/put", b'{"key":"YQ=="}')).status == "200"
+
+
 async def test_pending_handshake_counts_as_a_connection(files: Files) -> None:
     clients = api.ClientListener(unused_handler, limits=ConnectionLimits(2))
     await clients.start(["https://127.0.0.1:0"], tls=lambda: server_context(files))
@@ -357,6 +365,8 @@ async def test_common_name_authenticates_the_caller(authority: Authority, files:
         assert await read_error(port, shown("nobody"), b"a") == "etcdserver: permission denied"
         assert await read_error(port, shown("root"), b"a", token="x") == "etcdserver: invalid auth token"
         assert await read_error(port, shown(MEMBER.user[1:]), b"a") == "etcdserver: permission denied"
+        forwarded = {"grpcgateway-accept": "*/*"}
+        assert await read_error(port, shown("root"), b"a", **forwarded) == "etcdserver: user name is empty"
         assert await put(port, shown("alice")) == b"HTTP/1.1 200 OK"
         assert await put(port, shown("nobody")) == b"HTTP/1.1 403 Forbidden"
         page = PUT.replace(b"Host: localhost", b"Host: localhost\r\nOrigin: http://localhost")

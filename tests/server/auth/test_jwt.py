@@ -159,3 +159,10 @@ def test_missing_or_mismatched_keys_are_rejected(keys: Path, flag: str, reason: 
     (keys / "other.pub").write_bytes(other.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo))
     with pytest.raises(ConfigError, match=reason):
         tokens(flag.format(keys=keys))
+
+
+def test_an_empty_secret_is_rejected_whatever_pyjwt_thinks_of_it(tmp_path, monkeypatch):
+    monkeypatch.setattr(jwt.algorithms.HMACAlgorithm, "prepare_key", lambda _, key: key)
+    (tmp_path / "key").touch()
+    with pytest.raises(ConfigError, match=r"priv-key .* is empty"):
+        tokens(f"jwt,sign-method=HS256,priv-key={tmp_path / 'key'}")

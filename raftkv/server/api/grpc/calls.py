@@ -98,7 +98,8 @@ class GrpcCalls:
             options = _options_of(headers)
         except InvalidRequest as error:
             return _rejecting(Status(INTERNAL_CODE, 500, f"malformed grpc-timeout: {error}"))
-        if self._node.config.client_cert_auth:
+        # As in etcd, a gateway's certificate does not identify the clients whose calls it forwards.
+        if self._node.config.client_cert_auth and "grpcgateway-accept" not in headers:
             options = options._replace(name=name)
         reader = partial(MessageReader, limit=self._limit, encoding=encoding)
         if isinstance(route, Route):

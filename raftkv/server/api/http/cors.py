@@ -2,8 +2,9 @@
 
 Any page can make the browser send requests to a member. ``--cors`` lists the origins whose pages may send
 requests and read the responses. ``--host-whitelist`` prevents DNS rebinding, in which an attacker points a
-domain name of their own at the member (CVE-2018-5702). Both default to this cluster's own URLs, whereas etcd
-allows everything.
+domain name of their own at the member (CVE-2018-5702). As in etcd, it does not apply over TLS, where the
+browser checks the name against the certificate. Both default to this cluster's own URLs, whereas etcd allows
+everything.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -65,7 +66,7 @@ class OriginPolicy:
         Programs may address a member by any name, so this check is needed only where a browser may be the
         client. A browser sends no ``Origin`` when a page reads from what it considers the same origin.
         """
-        if self._any_host or (host := host_of(request)) in self._hosts:
+        if self._any_host or (host := host_of(request)) in self._hosts or _came_over_tls(request):
             return None
         if OWN in self._hosts and (_is_address(host) or host in self._own_names()):
             return None
@@ -86,6 +87,13 @@ class OriginPolicy:
         if origin.partition("://")[2] == request.headers.get("Host", ""):
             return True
         return OWN in self._origins and _site(origin) in map(_site, self._client_urls())
+
+
+def _came_over_tls(request: RequestHead) -> bool:
+    """Return whether a request is known to use TLS. The heads of the fast path belong to no connection."""
+    # Not ``request.secure``, which takes the scheme of an absolute URL at its word.
+    transport = request.transport if isinstance(request, web.BaseRequest) else None
+    return transport is not None and transport.get_extra_info("sslcontext") is not None
 
 
 def _site(url: str) -> tuple[str, int] | None:

@@ -72,6 +72,8 @@ async def test_host_in_an_absolute_url_takes_precedence() -> None:
     async with member(host_whitelist=("a.example",)) as (_, port):
         data = request("http://evil.example/version", host="a.example")
         assert parse(await exchange(port, data)).status.endswith("421 Misdirected Request")
+        data = request("https://evil.example/version", host="a.example")  # the connection is still plain
+        assert parse(await exchange(port, data)).status.endswith("421 Misdirected Request")
         data = request("http://a.example:1/version", host="evil.example")
         assert parse(await exchange(port, data)).status.endswith("200 OK")
 
