@@ -13,12 +13,13 @@ from raftkv.classroom.site.chapter import read_chapters
 from tests.page.course import START_MILLISECONDS, click, visit
 from tests.page.tab import watch_errors
 from tests.release import FIXTURES, RELEASES
-from tests.release.browser import DESCRIBE_RUN
+from tests.release.browser import DESCRIBE_RUN, second_layer
 from tests.release.harness import run
 
 WITH_A_SITE = [one for one in RELEASES if one not in ("0.1.0", "0.2.0")]
 WITH_CHAPTERS = [one for one in WITH_A_SITE if one != "0.3.0"]
 WITH_PROGRAMS = [one for one in WITH_CHAPTERS if one != "0.4.0"]
+WITH_NOTES = [one for one in WITH_PROGRAMS if one != "0.5.0"]
 
 pytestmark = pytest.mark.e2e
 
@@ -109,6 +110,13 @@ def test_saved_moves_and_repairs_are_still_there(page, kept):
     visit(page, f"learn/{kept['challenges']['repaired']}")
     click(page, "Edit the program")
     expect(page.locator("#repair-editor .cm-content")).to_contain_text("# Zoë's")
+
+
+@pytest.mark.parametrize("version", WITH_NOTES)
+def test_a_teachers_chapters_keep_their_notes_and_optional_screens(kept, version, tmp_path):
+    with ZipFile(FIXTURES / version / "browser-chapters.zip") as archive:
+        archive.extractall(tmp_path)
+    assert second_layer(tmp_path) == kept["second layer"]
 
 
 @pytest.mark.parametrize("version", WITH_CHAPTERS)

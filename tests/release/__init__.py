@@ -20,6 +20,7 @@ RELEASES = {
     "0.3.0": "f5c9f3db",
     "0.4.0": "003865b8",
     "0.5.0": "9c7fe0cc",
+    "0.6.0": "20bfb7e5",
 }
 """The commit of each released version."""
 

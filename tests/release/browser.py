@@ -99,6 +99,21 @@ def record_chapters(directory, archive):
     }
 
 
+def second_layer(directory):
+    """Return the titles of the notes by screen, and the optional screens, of a directory of chapters."""
+    from raftkv.classroom.site.chapter import read_chapters
+
+    screens = {
+        f"{chapter.name}/{screen.address}": screen
+        for chapter in read_chapters(directory)
+        for screen in chapter.screens
+    }
+    return {
+        "notes": {name: [note.title for note in one.notes] for name, one in screens.items() if one.notes},
+        "optional": [name for name, one in screens.items() if one.is_optional],
+    }
+
+
 def record_challenges(page):
     """Make a move in a challenge of each part, and begin a repair. Return their addresses."""
     moved, repaired = ["elections/3", "etcd/2"], "watches/4"
@@ -142,6 +157,7 @@ def record(scratch, fixtures):
             "challenges": record_challenges(page),
             "progress": record_progress(page),
             "chapters": record_chapters(scratch, fixtures / "browser-chapters.zip"),
+            "second layer": second_layer(scratch / "chapters"),
             "storage": page.evaluate("({ ...localStorage })"),
         }
         server.shutdown()

@@ -8,6 +8,7 @@ import dataclasses
 import json
 import shutil
 import subprocess
+import sys
 from contextlib import ExitStack, contextmanager
 from enum import Enum
 from pathlib import Path
@@ -19,7 +20,18 @@ from raftkv.lab.replay.file import read_records
 from raftkv.lab.replay.recorder import replay
 from raftkv.lab.sim.scenario import parse_scenario
 from raftkv.raft import make_core
-from tests.release.harness import ALL_KEYS, Api, b64, free_urls, key_paths, poll, reserved, run, serving
+from tests.release.harness import (
+    ALL_KEYS,
+    Api,
+    b64,
+    environment,
+    free_urls,
+    key_paths,
+    poll,
+    reserved,
+    run,
+    serving,
+)
 
 PEER_URL = "http://127.0.0.1:9370"
 """Advertised by the single members here. Nobody connects to it, so they listen on any free port."""
@@ -523,6 +535,30 @@ def read_course(directory):
     return {"states": states, "progress": json.loads((directory / "learn.json").read_text(encoding="utf-8"))}
 
 
+def write_kit(directory):
+    """A student's copy of a kit for GitHub, with one of two exercises solved. The wheel is left out."""
+    from raftkv.classroom.exercise import lessons
+
+    run(directory, "grade", ".", "--kit", "classroom", "--exercise", 2, "--exercise", 3)
+    shutil.copyfile(lessons()[2].solution, directory / "ex02_vote.py")
+    for wheel in directory.glob(".github/*.whl"):
+        wheel.unlink()
+
+
+def read_kit(directory):
+    """Grade the copy as its workflow does, and return the score."""
+    command = [
+        sys.executable,
+        "-P",
+        "-m",
+        "raftkv.classroom.grading.autograder",
+        ".github/settings.json",
+        ".",
+    ]
+    done = subprocess.run(command, cwd=directory, env=environment(), capture_output=True, check=False)
+    return {"exit code": done.returncode, "score": done.stderr.decode().splitlines()[-1].partition(";")[0]}
+
+
 KINDS = {
     "data-directory": (write_data_directory, read_data_directory),
     "backup": (write_backup, read_backup),
@@ -540,4 +576,5 @@ KINDS = {
     "schedules": (write_schedules, read_schedules),
     "core-records": (write_core_records, read_core_records),
     "course": (write_course, read_course),
+    "kit": (write_kit, read_kit),
 }

@@ -23,6 +23,7 @@ UNCHANGED = {
         *("backup", "core-records", "course", "data-directory", "etcd-backup", "export"),
         *("local-cluster", "restored-directory", "schedules", "separate-wal"),
     ),
+    "0.6.0": tuple(files.KINDS.keys() - {"kit"}),
 }
 """Kinds of files that have the format of the release before. Only ``--long`` reads both."""
 
@@ -31,8 +32,9 @@ BY_DEFAULT = files.KINDS.keys() - {
     "separate-wal",
     "imported-separate-wal",
     "excluded-directories",
+    "kit",
 }
-"""The kinds of files that the default tests open. The others are further arrangements of data directories."""
+"""The kinds of files that the default tests open. Most others are arrangements of data directories."""
 
 
 def fixtures(*kinds, by_default=()):
