@@ -114,6 +114,10 @@ class Member:
         }
         return Memory(kilobytes["VmRSS"] * 1024 / 1e6, kilobytes["RssAnon"] * 1024 / 1e6)
 
+    def descriptors(self) -> int:
+        """Return how many files and sockets the process has open."""
+        return len(list(Path(f"/proc/{self.pid}/fd").iterdir()))
+
     def cpu_seconds(self) -> float:
         """Return the CPU time that the process has used so far."""
         return cpu_seconds(self.pid)
