@@ -296,6 +296,10 @@ class TooManyStreams(RequestError):
     """This member already has ``--max-streams`` open streams."""
 
 
+class TooManyWatches(RequestError):
+    """The watches on this member use ``--max-watch-bytes``."""
+
+
 class MessageTooSlow(RequestError):
     """A request was not received completely within the timeout."""
 

@@ -47,6 +47,7 @@ POSITIVE = (
     "max_header_seconds",
     "max_message_seconds",
     "max_write_seconds",
+    "max_watch_bytes",
     "max_watch_queue_bytes",
     "max_uncommitted_bytes",
     "max_pending_writes",
@@ -156,6 +157,7 @@ class Config:
     max_header_seconds: float = 20
     max_message_seconds: float = 60
     max_write_seconds: float = 60
+    max_watch_bytes: int = 268_435_456
     max_watch_queue_bytes: int = 4_194_304
     max_uncommitted_bytes: int = 134_217_728
     max_pending_writes: int = 10_000

@@ -176,6 +176,7 @@ FLAGS = (
     Flag("max-header-seconds", "20", "timeout in seconds for receiving a request's headers"),
     Flag("max-message-seconds", "60", "timeout in seconds for receiving a request, from its first byte"),
     Flag("max-write-seconds", "60", "timeout in seconds for a client that has stopped reading its response"),
+    Flag("max-watch-bytes", "268435456", "maximum memory of all watches; each takes 1 KiB and its keys"),
     Flag(
         "max-watch-queue-bytes",
         "4194304",

@@ -8,6 +8,7 @@ from typing import Self
 from raftkv.errors import RaftKvError, TooManyBackups, TooManyRequests, TooManyStreams
 from raftkv.schema.methods import METHODS, Method
 from raftkv.server.api.status import DEADLINE_EXCEEDED, Status, status_of, unavailable
+from raftkv.server.runtime.gc import forget_frames
 from raftkv.server.runtime.metrics import LIMIT_OF_ERROR, Histogram, Metrics
 
 CODE_NAMES = (
@@ -50,6 +51,7 @@ COUNTED = tuple(method for method in METHODS if not method.is_concurrency)
 
 def _count_error(error: RaftKvError | TimeoutError, metrics: Metrics) -> Status:
     """Return the status for ``error``, and count a rejection if the error reports a limit."""
+    forget_frames(error)
     if isinstance(error, TimeoutError):
         return DEADLINE_EXCEEDED
     if (limit := LIMIT_OF_ERROR.get(type(error))) is not None:

@@ -1,10 +1,13 @@
 """Decoding of requests within limits on memory and time, shared by the JSON gateway and gRPC."""
 
-from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import NamedTuple, TypeVar
 
 from raftkv.errors import RaftKvError, TooManyCallBytes, TooManyOps, TooManyRequests, TooManyStreamBytes
+from raftkv.schema.auth import AuthenticateRequest, AuthUserAddRequest, AuthUserChangePasswordRequest
+from raftkv.schema.methods import BLOCKING_REQUESTS
+from raftkv.schema.size import encoded_size
 from raftkv.server.config import Config
 from raftkv.server.runtime.scheduler import Scheduler
 
@@ -19,6 +22,11 @@ FREE_BYTES = 4096
 
 The total stays bounded because the number of streams is limited.
 """
+
+WAITING_REQUESTS = frozenset(
+    {*BLOCKING_REQUESTS, AuthenticateRequest, AuthUserAddRequest, AuthUserChangePasswordRequest}
+)
+"""Requests that wait without a timeout of the member's: for a lock, an election, or their turn at hashing."""
 
 
 class BodyBudget:
@@ -50,6 +58,17 @@ class BodyBudget:
         if self.held + size > self.limit:
             raise self._error(f"{self.held} bytes of incomplete requests are already buffered")
         self.held += size
+
+    @contextmanager
+    def holding(self, size: int) -> Iterator[None]:
+        """Count a body of ``size`` bytes during the block. Raises TooManyRequests."""
+        counted = self.counted(size)
+        if counted:
+            self.reserve(counted)
+        try:
+            yield
+        finally:
+            self.held -= counted
 
 
 INLINE_DECODE_BYTES = 64 * 1024
@@ -123,6 +142,12 @@ class Budgets(NamedTuple):
 
     calls: BodyBudget
     streams: BodyBudget
+
+    def while_waiting(self, request: object) -> AbstractContextManager[None]:
+        """Return the block in which to serve a unary call. One that may wait long counts like a stream."""
+        if type(request) in WAITING_REQUESTS:
+            return self.streams.holding(encoded_size(request))
+        return nullcontext()
 
 
 def budgets_of(config: Config) -> Budgets:

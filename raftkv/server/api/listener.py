@@ -30,7 +30,8 @@ from raftkv.server.api.http.connection import HttpConnection
 from raftkv.server.api.http.fast_path import FastPathConnection, HeaderCache
 from raftkv.server.api.limits import DEFAULT, ConnectionLimits
 from raftkv.server.api.status import status_of
-from raftkv.server.runtime.sockets import Binder, listen_on_other_family, reserved_files
+from raftkv.server.runtime.gc import forget_frames
+from raftkv.server.runtime.sockets import Binder, enable_keepalive, listen_on_other_family, reserved_files
 from raftkv.text.urls import uses_tls
 from raftkv.tls.acceptor import HANDSHAKE_SECONDS, TlsAcceptor, stop_accepting
 from raftkv.tls.contexts import Context
@@ -98,7 +99,9 @@ class ProtocolDetector(asyncio.Protocol):
         """Register the connection, or abort it if there are too many."""
         # no isinstance: uvloop's transports do not derive from asyncio's
         self.transport = cast("asyncio.Transport", transport)
-        if not self._listener.admit(self):
+        if self._listener.admit(self):
+            enable_keepalive(self.transport)
+        else:
             self.transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -214,7 +217,7 @@ class ClientListener:
         for server, accept in bound:
             if other := await listen_on_other_family(server, accept, BACKLOG):
                 await self._add(other, accept)
-        self._sweeper = asyncio.create_task(self._sweep(), name="client-port-sweeper")
+        self._sweeper = asyncio.create_task(self._sweep_regularly(), name="client-port-sweeper")
 
     def _acceptor(self, serves: Serves, tls: Callable[[], SSLContext] | None) -> Accept:
         if tls is None:
@@ -359,24 +362,32 @@ class ClientListener:
         connection.waiting_since = None
         if request.version >= (1, 1) and "Host" not in request.headers:  # aiohttp checks this from 3.14
             return connection.handle_error(request, 400)
-        connection.serving = True
+        connection.serving = request.content
         try:
             return await self._handler(request)
+        except asyncio.CancelledError as error:  # the client has left
+            forget_frames(error)
+            raise
+        except ConnectionError:  # it left before the response began, which aiohttp would log as a bug
+            raise asyncio.CancelledError from None
         finally:
-            connection.serving = False
+            connection.serving = None
+            forget_frames(request.content.exception())
 
-    async def _sweep(self) -> None:
-        """Close connections that are idle or too slow to send their headers. Runs until cancelled."""
-        now = asyncio.get_running_loop().time
+    async def _sweep_regularly(self) -> None:
         while True:
             await asyncio.sleep(SWEEP_SECONDS)
-            for undecided in list(self._undecided):
-                if now() - undecided.opened > self._limits.header_seconds and undecided.transport is not None:
-                    self._limits.on_reject("max-header-seconds")
-                    undecided.transport.abort()
-            assert self._http is not None
-            for connection in self._http.connections:
-                assert isinstance(connection, HttpConnection)
-                connection.sweep(now())
-            for http2 in list(self._http2):
-                http2.sweep()
+            self._sweep(asyncio.get_running_loop().time())
+
+    def _sweep(self, now: float) -> None:
+        """Close connections that are idle, or too slow to send their headers or to read."""
+        for undecided in list(self._undecided):
+            if now - undecided.opened > self._limits.header_seconds and undecided.transport is not None:
+                self._limits.on_reject("max-header-seconds")
+                undecided.transport.abort()
+        assert self._http is not None
+        for connection in self._http.connections:
+            assert isinstance(connection, HttpConnection)
+            connection.sweep(now)
+        for http2 in list(self._http2):
+            http2.sweep()

@@ -6,6 +6,7 @@ cleaned as Go's multiplexer does it, and then matched, redirected or rejected.
 
 import posixpath
 from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 from typing import NamedTuple
 from urllib.parse import parse_qs, quote, unquote, urlsplit
 
@@ -13,6 +14,7 @@ from aiohttp import web
 
 from raftkv.errors import RaftKvError, RequestError
 from raftkv.server.api import openapi
+from raftkv.server.api.call_options import CallOptions
 from raftkv.server.api.debug.endpoints import PREFIX, DebugEndpoints, error_response
 from raftkv.server.api.debug.live import HomePage, LiveEndpoint, LiveFrames
 from raftkv.server.api.debug.trace import TraceEndpoint
@@ -168,26 +170,24 @@ class Router:
                 rejection = await self._reject_unless_root(request)
             if rejection is not None:
                 return rejection
-            still_authorized.set(lambda: self._is_root(request))
+            still_authorized.set(partial(self._is_root, self._json.options_of(request)))
         return await _serve_get(request, target, self._endpoints.get(target.path))
 
     async def _reject_unless_root(self, request: web.BaseRequest) -> web.Response | None:
         """Return an error response if auth is on and the caller is not root: these endpoints show data."""
         try:
-            await self._routes.wait_for_token(self._json.options_of(request))
-            self._check_root(request)
+            self._check_root(await self._routes.wait_for_token(self._json.options_of(request)))
         except (RaftKvError, TimeoutError) as error:
             status = self._routes.calls.reject(error)
             return error_response(status.http, status.text)
         return None
 
-    def _check_root(self, request: web.BaseRequest) -> None:
-        options = self._json.options_of(request)
+    def _check_root(self, options: CallOptions) -> None:
         self._node.machine.auth.check_root(self._routes.principal_of(options.token, options.name))
 
-    def _is_root(self, request: web.BaseRequest) -> bool:
+    def _is_root(self, options: CallOptions) -> bool:
         try:
-            self._check_root(request)
+            self._check_root(options)
         except RequestError:
             return False
         return True

@@ -81,6 +81,7 @@ _FIXED: dict[type[errors.RaftKvError], Status] = {
         ),
         Status(2, 500, "etcdserver: too many requests"),
     ),
+    errors.TooManyWatches: Status(8, 429, "raftkv: too many watches are open on this member"),
     errors.TooManyBackups: Status(8, 429, "raftkv: too many backups are being sent, try again later"),
     errors.MessageTooSlow: Status(13, 500, "timed out waiting for the rest of a message"),
     errors.RequestTimedOut: Status(14, 503, "etcdserver: request timed out"),

@@ -43,5 +43,5 @@ async def stream_scope(
                 node.streams.remove(end)
     except TimeoutError:
         if ended:
-            raise ended[0] from None
+            raise ended.pop(0) from None  # in the list, it would be in a cycle with this frame
         raise

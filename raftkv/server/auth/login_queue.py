@@ -49,7 +49,7 @@ class LoginQueue:
 
     @asynccontextmanager
     async def turn(self, address: str, user: str) -> AsyncIterator[None]:
-        """Wait for the mutex and hold it for the block. Raises TooManyLogins."""
+        """Wait for the mutex and hold it for the block."""
         if self._is_taken:
             await self._wait(address, user)
         self._is_taken = True
@@ -61,8 +61,6 @@ class LoginQueue:
     async def _wait(self, address: str, user: str) -> None:
         users = self._waiting.setdefault(address, {})
         queue = users.setdefault(user, deque())
-        if len(queue) >= self._max_waiting:
-            raise TooManyLogins
         turn = asyncio.get_running_loop().create_future()
         queue.append(turn)
         try:

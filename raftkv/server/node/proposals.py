@@ -87,13 +87,13 @@ class Proposals:
             del waiter
 
     def submit(self, waiter: "Waiter") -> None:
-        """Pass a proposal to the core. If there is no leader, it stays pending until there is one."""
+        """Pass a proposal to the core. While there is no leader, or the leader has no room, it is pending."""
         self.unbatched += 1
         try:
             waiter.submitted_at = self._loop.time()
             self._core.propose(waiter.data)
             waiter.proposed = True
-        except (NoLeader, LeaderMoving):
+        except (NoLeader, LeaderMoving, TooManyRequests):
             waiter.proposed = False  # resubmitted at the next leader change or tick
         self._wake()
 
@@ -101,7 +101,7 @@ class Proposals:
         """Resubmit all pending proposals, which a leader change or a broken connection may have lost."""
         for waiter in self._waiters:
             if waiter.data:
-                self._resubmit(waiter)
+                self.submit(waiter)
 
     def resubmit_stale(self, *, is_leader: bool) -> None:
         """Resubmit proposals that no leader has accepted, and forwarded ones older than ``retry_seconds``.
@@ -111,13 +111,7 @@ class Proposals:
         stale_before = 0.0 if is_leader else self._loop.time() - self._retry_seconds
         for waiter in self._waiters:
             if waiter.data and (not waiter.proposed or waiter.submitted_at < stale_before):
-                self._resubmit(waiter)
-
-    def _resubmit(self, waiter: "Waiter") -> None:
-        try:
-            self.submit(waiter)
-        except TooManyRequests:
-            waiter.proposed = False  # the next tick retries it
+                self.submit(waiter)
 
 
 class Waiter:

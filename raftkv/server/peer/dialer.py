@@ -8,6 +8,7 @@ import aiohttp
 from aiohttp.client_exceptions import UnixClientConnectorError
 from aiohttp.client_proto import ResponseHandler
 
+from raftkv.server.runtime.gc import forget_frames
 from raftkv.text.urls import UNIX_HOST, unix_path, uses_tls
 
 
@@ -27,7 +28,11 @@ class Dialer:
         if socket_file := unix_path(url):
             session = self._unix
             url = f"{'https' if uses_tls(url) else 'http'}://{socket_file.encode().hex()}.unix"
-        return await session.request(method, url + path, allow_redirects=False, **options)
+        try:
+            return await session.request(method, url + path, allow_redirects=False, **options)
+        except (aiohttp.ClientError, OSError, asyncio.CancelledError) as error:
+            forget_frames(error)  # aiohttp keeps a failure to connect in a variable, which makes a cycle
+            raise
 
     async def aclose(self) -> None:
         """Close all connections."""

@@ -40,7 +40,7 @@ class Listener(web.Server):
 
     def connection_made(self, handler: web.RequestHandler, transport: asyncio.Transport) -> None:
         """Accept a connection, or abort it if there are too many."""
-        self.forget(handler)
+        self._in_tls_handshake.pop(handler, None)
         super().connection_made(handler, transport)
         if len(self.connections) > self._max_connections:
             transport.abort()
@@ -57,8 +57,10 @@ class Listener(web.Server):
         return handler
 
     def forget(self, handler: web.RequestHandler) -> None:
-        """Release the reservation of a TLS handshake that has ended."""
-        self._in_tls_handshake.pop(handler, None)
+        """Release the reservation of a TLS handshake that has failed."""
+        if handler in self._in_tls_handshake:
+            del self._in_tls_handshake[handler]
+            handler.connection_lost(None)  # until then, it is in a cycle with its parser
 
     def connection_lost(self, handler: web.RequestHandler, exc: BaseException | None = None) -> None:
         """Cancel the timeout of a closed connection."""

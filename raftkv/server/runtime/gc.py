@@ -2,13 +2,17 @@
 
 A million loaded keys are a million tuples, none of which can be part of a cycle. Full collections would scan
 all of them repeatedly as their number grows, and block the member each time.
+
+So full collections are rare, and a cycle that is frozen is never freed. Whatever belongs to a connection or a
+call must therefore be freed by reference counting alone; ``tests/server/api/test_leftovers.py`` checks that.
 """
 
+import asyncio
 import gc
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
-from typing import Final, TypeVar
+from contextlib import contextmanager, suppress
+from typing import Any, Final, TypeVar
 
 from raftkv.server.state.mvcc.slicing import Pauses, Sliced
 
@@ -67,3 +71,24 @@ def collect_young() -> None:
     """
     if _may_tune():
         gc.collect(1)
+
+
+def forget_frames(error: BaseException | None) -> None:
+    """Drop the tracebacks of an error that has been handled, and of the errors that led to it.
+
+    An error that was stored before it was raised, as in a future, is in a cycle with the frames that it has
+    passed, and with all that their variables hold.
+    """
+    while error is not None:
+        error.__traceback__ = None
+        error = error.__context__
+
+
+def forget_cancellation(task: "asyncio.Task[Any]") -> None:
+    """Done callback that drops the frames of a cancelled task which nobody awaits.
+
+    The task keeps its CancelledError, and so these frames. An ``asyncio.timeout`` in them refers to the task.
+    """
+    if task.cancelled():
+        with suppress(asyncio.CancelledError):
+            task.result()  # hands the error over

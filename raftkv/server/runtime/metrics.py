@@ -42,6 +42,7 @@ LIMITS: Final = (
     Limit("max-stream-bytes", (errors.TooManyStreamBytes,)),
     Limit("max-backups", (errors.TooManyBackups,)),
     Limit("max-leases", (errors.TooManyLeases,)),
+    Limit("max-watch-bytes"),
     Limit("max-watch-queue-bytes"),
     Limit("max-streams", (errors.TooManyStreams,)),
     Limit("max-concurrent-streams"),

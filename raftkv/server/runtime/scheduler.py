@@ -59,6 +59,11 @@ async def give_way() -> None:
     await asyncio.sleep(0)
 
 
+def is_large_txn(cost: int) -> bool:
+    """Return whether a txn of ``cost`` operations has to queue."""
+    return cost > SMALL_COST
+
+
 class Scheduler:
     """The scheduler of one member. A large txn waits for at most ``timeout`` seconds."""
 
@@ -97,7 +102,7 @@ class Scheduler:
         ``is_local`` means that the txn needs no leader. Entering raises TooManyWrites if the queue is full or
         the wait times out.
         """
-        if cost <= SMALL_COST:
+        if not is_large_txn(cost):
             self._txns_yield_until = self._loop.time() + SMALL_REQUEST_SECONDS
             return _NO_WAIT
         return (self._local_txns if is_local else self._replicated_txns).admit(cost)

@@ -11,10 +11,22 @@ from urllib.parse import urlsplit
 
 from raftkv.errors import ConfigError
 from raftkv.platform.limits import open_file_limit
-from raftkv.platform.network import unix_socket
+from raftkv.platform.network import set_keepalive_times, unix_socket
 from raftkv.text.urls import HTTP_PORT, unix_path
 
 _OTHER_WILDCARD = {"0.0.0.0": "::", "::": "0.0.0.0"}  # noqa: S104 - only for a URL that names a wildcard
+
+KEEPALIVE_SECONDS = 30.0
+"""Silence after which the system probes a client, and the interval of its probes, as in etcd."""
+
+
+def enable_keepalive(transport: asyncio.BaseTransport) -> None:
+    """Let the system find out if a client vanishes without closing its connection."""
+    connected = transport.get_extra_info("socket")
+    if connected is not None and connected.family in (socket.AF_INET, socket.AF_INET6):
+        with suppress(OSError):  # the client may have left already
+            connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        set_keepalive_times(connected, KEEPALIVE_SECONDS, KEEPALIVE_SECONDS, probes=0)
 
 
 def reserved_files() -> int:

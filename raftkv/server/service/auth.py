@@ -31,6 +31,7 @@ from raftkv.schema.kv import ResponseHeader
 from raftkv.server.auth.login_queue import LoginQueue
 from raftkv.server.auth.principal import address, current_principal
 from raftkv.server.node.node import Node
+from raftkv.server.service.checks import check_message, check_proposal
 from raftkv.server.service.header import current_header, fill_header
 from raftkv.server.state.auth.store import AuthStore, Principal
 from raftkv.server.state.commands import GrantToken
@@ -243,6 +244,8 @@ class AuthService:
         return schema.AuthRoleRevokePermissionResponse(await self._change(request))
 
     async def _change(self, request: Any) -> ResponseHeader:
+        limit = self._node.config.max_request_bytes
+        check_proposal(check_message(request, limit), limit)
         header: ResponseHeader = await self._node.propose(request, current_principal())
         fill_header(header, self._node)
         return header

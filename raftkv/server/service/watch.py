@@ -20,6 +20,7 @@ from raftkv.errors import (
     NotSupportedForLearner,
     PermissionDenied,
     RequestError,
+    TooManyWatches,
     UserEmpty,
 )
 from raftkv.schema.kv import ResponseHeader
@@ -32,6 +33,7 @@ from raftkv.schema.watch import (
 )
 from raftkv.server.auth.principal import current_principal
 from raftkv.server.node.node import Node
+from raftkv.server.runtime.gc import forget_cancellation, forget_frames
 from raftkv.server.service.header import new_header
 from raftkv.server.service.watch_replies import WatchReply
 from raftkv.server.state.auth.store import ANONYMOUS, AuthStore, Principal
@@ -61,6 +63,12 @@ A slice also ends once it has found this many events, because encoding them take
 CLOSE_SLICE_WATCHES = 1000
 """Watches removed per slice when a stream closes, about 3 ms."""
 
+WATCH_OVERHEAD_BYTES = 1024
+"""Memory of a watch without its keys, as it counts against ``--max-watch-bytes``."""
+
+GUARANTEED_WATCH_BYTES = 4096
+"""A stream's only watch is never refused up to this size, so that one client cannot lock out all others."""
+
 NO_WATCH = -1
 """The watch id of a reply that concerns the whole stream, or a watch that was never created."""
 
@@ -75,6 +83,7 @@ AUTH_FAILURES: dict[type[RequestError], str] = {
 """etcd's reasons for refusing a watch whose caller is not authenticated."""
 
 DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStream"
+TOO_MANY = "raftkv: too many watches are open on this member"
 
 JITTER = 0.1
 """Fraction by which the progress intervals of streams differ, so that they do not all fire together."""
@@ -199,6 +208,7 @@ class WatchStream:
 
     def requests_ended(self, reader: "asyncio.Task[None]") -> None:
         """Fail the stream if reading its requests failed; otherwise leave it open."""
+        forget_cancellation(reader)
         if not reader.cancelled() and (error := reader.exception()) is not None:
             self._error = error
             self._wake()
@@ -223,6 +233,7 @@ class WatchStream:
         start = request.start_revision or revision + 1
         watch = Watch(self, request.watch_id or self._free_id(), request, start)
         self._watches[watch.id] = watch
+        self._node.watches.held_bytes += memory_of(watch.bounds)
         self._respond(revision, WatchResponse(watch_id=watch.id, created=True))
         self._node.watches.add(watch)
         if watch.notified and self._ticking is None:
@@ -246,7 +257,17 @@ class WatchStream:
             self._began_anonymous = True
         if end is not None and end <= start:
             return EMPTY_RANGE
-        return DUPLICATE_ID if request.watch_id and request.watch_id in self._watches else ""
+        if request.watch_id and request.watch_id in self._watches:
+            return DUPLICATE_ID
+        if not self._has_memory_for((start, end)):
+            self._node.metrics.refuse("max-watch-bytes")
+            return TOO_MANY
+        return ""
+
+    def _has_memory_for(self, keys: Bounds) -> bool:
+        size = memory_of(keys)
+        is_guaranteed = not self._watches and size <= GUARANTEED_WATCH_BYTES
+        return is_guaranteed or self._node.watches.held_bytes + size <= self._node.config.max_watch_bytes
 
     def _free_id(self) -> int:
         while self._next_id in self._watches:
@@ -255,12 +276,15 @@ class WatchStream:
         return self._next_id - 1
 
     def _cancel(self, request: WatchCancelRequest) -> None:
-        watch = self._watches.pop(request.watch_id, None)
-        if watch is None:
-            return
-        self._node.watches.remove(watch)
+        if watch := self._watches.get(request.watch_id):
+            self._drop(watch)
+            self._respond(self._store.revision, WatchResponse(watch_id=watch.id, canceled=True))
+
+    def _drop(self, watch: Watch) -> None:
+        del self._watches[watch.id]
         self._unsynced.pop(watch, None)
-        self._respond(self._store.revision, WatchResponse(watch_id=watch.id, canceled=True))
+        self._node.watches.remove(watch)
+        self._node.watches.held_bytes -= memory_of(watch.bounds)
 
     async def _report_progress(self) -> None:
         """Send a progress notification for the whole stream, unless one of its watches is not up to date."""
@@ -366,12 +390,12 @@ class WatchStream:
                 await asyncio.sleep(0)
         finally:
             self._remove(len(self._watches))
-            self._unsynced.clear()
             self._queue.clear()
+            forget_frames(self._error)
 
     def _remove(self, count: int) -> None:
-        for number in list(islice(reversed(self._watches), count)):
-            self._node.watches.remove(self._watches.pop(number))
+        for watch in list(islice(reversed(self._watches.values()), count)):
+            self._drop(watch)
 
     def _cancel_denied(self) -> None:
         """After an auth change, cancel the watches that the user may no longer read. etcd keeps them running.
@@ -397,8 +421,7 @@ class WatchStream:
             self._require_login()
             return
         for watch in denied:
-            self._node.watches.remove(self._watches.pop(watch.id))
-            self._unsynced.pop(watch, None)
+            self._drop(watch)
         self._withhold_unreadable(principal)
         for watch in denied:
             response = WatchResponse(watch_id=watch.id, canceled=True, cancel_reason=DENIED)
@@ -507,7 +530,15 @@ def error_of(canceled: WatchResponse) -> RequestError:
     for error, reason in AUTH_FAILURES.items():
         if canceled.cancel_reason == reason:
             return error()
+    if canceled.cancel_reason == TOO_MANY:
+        return TooManyWatches()
     return PermissionDenied() if canceled.cancel_reason == DENIED else Compacted()
+
+
+def memory_of(keys: Bounds) -> int:
+    """Estimate the bytes that a watch of this range holds."""
+    start, end = keys
+    return WATCH_OVERHEAD_BYTES + len(start) + len(end or b"")
 
 
 def _may_read(auth: AuthStore, principal: Principal, keys: Bounds) -> bool:

@@ -121,7 +121,7 @@ async def working_passwords(port, name):
         ("add", "ann", {}, [""]),  # as in etcd
     ],
 )
-async def test_only_the_password_that_was_set_logs_in(port, node, path, name, fields, working):
+async def test_only_the_password_that_was_set_logs_in(port, node, *, path, name, fields, working):
     root = (await tokens(port, node))["root"]
     assert "header" in await post(port, f"auth/user/{path}", {"name": name, **fields}, root)
     assert await working_passwords(port, name) == working

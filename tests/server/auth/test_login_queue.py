@@ -65,12 +65,17 @@ async def test_a_waiter_cancelled_at_its_turn_passes_the_mutex_on() -> None:
 
 async def test_the_limit_applies_per_user_and_address() -> None:
     queue = LoginQueue(2)
+
+    def log_in(address: str, user: str, password: int) -> "asyncio.Task[bool]":
+        return asyncio.create_task(
+            queue.check(address, user, password, lambda: asyncio.sleep(0, result=True))
+        )
+
     async with queue.turn("a", "x"):
-        waiting = [asyncio.create_task(take(queue)) for _ in range(2)]
-        await asyncio.sleep(0)
+        waiting = [log_in("a", "x", password) for password in range(2)]
         with pytest.raises(TooManyLogins):
-            await take(queue)
-        waiting += [asyncio.create_task(take(queue, "b")), asyncio.create_task(take(queue, "a", "y"))]
+            await log_in("a", "x", 2)
+        waiting += [log_in("b", "x", 2), log_in("a", "y", 2)]
         await asyncio.sleep(0)
     await asyncio.gather(*waiting)
 

@@ -373,6 +373,14 @@ async def test_pending_proposals_are_bounded_in_bytes(tmp_path: Path) -> None:
         assert node._waiters.waiting_bytes < 1000
 
 
+async def test_proposals_beyond_the_cores_own_limit_wait(tmp_path, monkeypatch):
+    monkeypatch.setattr("raftkv.raft.core.MAX_UNCOMMITTED_BYTES", 1000)
+    async with LoopbackCluster(tmp_path) as cluster:
+        leader = cluster.node(await cluster.leader())
+        responses = await asyncio.gather(*(leader.propose(PutRequest(b"k", bytes(600))) for _ in range(3)))
+        assert sorted(response.header.revision for response in responses) == [2, 3, 4]
+
+
 async def test_a_refused_proposal_leaves_no_data_behind(tmp_path: Path) -> None:
     """No reference cycle may keep its bytes until the next collection."""
     async with LoopbackCluster(tmp_path, size=1) as cluster:

@@ -19,8 +19,11 @@ from raftkv.schema.election import (
 from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
 from raftkv.schema.lock import LockRequest, UnlockRequest
+from raftkv.server.config import Config
+from raftkv.server.runtime import scheduler
 from raftkv.server.service import ElectionService, Events, KvService, LeaseService, LockService
 from tests.server.service.fake_node import FakeNode
+from tests.server.state.requests import read
 
 pytestmark = pytest.mark.quick
 
@@ -78,6 +81,31 @@ async def test_the_key_of_a_lock_is_its_name_and_the_lease_in_hexadecimal(servic
     found = (await services.kv.range(RangeRequest(b"L2/309"))).kvs[0]
     assert (found.value, found.lease) == (b"", 777)
     assert (await services.lock.lock(LockRequest(b"other", -5))).key == b"other/-5"
+
+
+async def test_a_long_queue_refuses_neither_its_waiters_nor_other_large_txns(monkeypatch):
+    monkeypatch.setattr(scheduler, "SMALL_COST", 3)
+    monkeypatch.setattr(scheduler, "MAX_IN_FLIGHT_COST", 1)
+    node = FakeNode(Config(max_pending_writes=5))  # so the queue of large txns holds 50 operations
+    node.read_barrier = lambda: asyncio.sleep(0)
+    services, leases = Services(node), range(1, 101)
+    await services.grant(*leases)
+    holder, *waiters = (asyncio.create_task(services.lock.lock(LockRequest(b"L", one))) for one in leases)
+    await holder
+    while len(node.metrics.watch_streams) < len(waiters):
+        assert not any(waiter.done() for waiter in waiters)
+        await services.kv.txn(TxnRequest(success=[read(b"a")] * 5))
+    for waiter in waiters:
+        await cancel(waiter)
+
+
+async def test_a_wait_whose_watch_is_refused_fails_and_leaves_the_queue():
+    services, name = Services(FakeNode(Config(max_watch_bytes=1))), bytes(5000)
+    await services.grant(1, 2)
+    held = await services.lock.lock(LockRequest(name, 1))
+    with pytest.raises(errors.TooManyWatches):
+        await services.lock.lock(LockRequest(name, 2))
+    assert await services.keys(name) == [held.key]
 
 
 async def test_lock_without_a_lease_gets_a_60_second_lease(services: Services) -> None:

@@ -1,6 +1,7 @@
 """Watch streams. The expected replies were observed on etcd 3.5.1."""
 
 import asyncio
+import tracemalloc
 from collections.abc import AsyncIterator
 
 import pytest
@@ -24,7 +25,13 @@ from raftkv.schema.watch import (
 from raftkv.server.config import Config
 from raftkv.server.runtime.streams import OpenStreams
 from raftkv.server.service import WatchService
-from raftkv.server.service.watch import CLOSE_SLICE_WATCHES, DUPLICATE_ID, EMPTY_RANGE, MAX_QUEUED_REPLIES
+from raftkv.server.service.watch import (
+    CLOSE_SLICE_WATCHES,
+    DUPLICATE_ID,
+    EMPTY_RANGE,
+    MAX_QUEUED_REPLIES,
+    TOO_MANY,
+)
 from raftkv.server.service.watch_replies import FragmentSizes, WatchReply
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.mvcc.versions import MOD
@@ -473,3 +480,32 @@ def test_a_stream_that_needs_a_leader_ends_after_three_election_timeouts() -> No
     streams.stop()
     assert ended == [("needs", errors.NoLeader), ("other", errors.NodeStopped)]
     assert len(streams) == 0
+
+
+async def test_beyond_the_memory_of_watches_only_the_new_watch_is_refused():
+    node = FakeNode(Config(max_watch_bytes=2500))
+    greedy, other = Client(node), Client(node)
+    greedy.send(create(b"a"), create(b"b"), create(b"c"), cancel(1), create(bytes(500)), create(b"d"))
+    assert [reply.cancel_reason for reply in await greedy.replies(6)] == ["", "", TOO_MANY, "", TOO_MANY, ""]
+    other.send(create(bytes(2000)), create(b"a"), create(b"b"))
+    assert [reply.cancel_reason for reply in await other.replies(3)] == [TOO_MANY, "", TOO_MANY]
+    await write(node, b"a")
+    assert (await greedy.reply()).events and (await other.reply()).events
+    assert node.metrics.refused["max-watch-bytes"] == 4
+    await greedy.close()
+    await other.close()
+    assert node.watches.held_bytes == 0
+
+
+@pytest.mark.long
+async def test_100_000_watches_fit_on_one_stream_and_their_estimate_is_fair(client, node):
+    tracemalloc.start()
+    try:
+        for number in range(100_000):
+            key = b"/registry/pods/default/%040d" % number
+            client.send(create(key, key + b"z" if number % 2 else b""))
+            assert not (await client.reply()).canceled
+        used, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert node.watches.held_bytes / 2 < used < node.watches.held_bytes

@@ -211,4 +211,4 @@ async def test_every_watch_receives_every_event_exactly_once(
     taking.cancel()
     await asyncio.wait({taking})
     await scenario.client.close()
-    assert scenario.node.watches.synced == 0
+    assert scenario.node.watches.synced == scenario.node.watches.held_bytes == 0

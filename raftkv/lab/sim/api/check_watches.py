@@ -237,7 +237,9 @@ class StreamCheck:
         if response.canceled:
             # The member may have forgotten a valid token since the stream began.
             blames_token = self._token and response.cancel_reason.endswith("invalid auth token")
-            may_refuse = must_refuse or blames_token or not all(permitted)
+            # A small limit on the memory of watches is soon reached, but never refuses a stream's only watch.
+            is_overloaded = response.cancel_reason == watch_limits.TOO_MANY and bool(self._watches)
+            may_refuse = must_refuse or blames_token or is_overloaded or not all(permitted)
             self._require(may_refuse, f"was refused: {response.cancel_reason}", watch)
             return
         self._require(not must_refuse and any(permitted), "was not refused", watch)

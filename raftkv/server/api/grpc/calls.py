@@ -160,7 +160,8 @@ class GrpcCalls:
             if route.request is AuthenticateRequest:
                 options = options._replace(address=address_of(stream.transport))
             try:
-                response = await self._routes.answer(route, request, options)
+                with self._budgets.while_waiting(request):
+                    response = await self._routes.answer(route, request, options)
             except (RaftKvError, TimeoutError) as error:
                 stream.end(replies.trailers_only(call.reject(error)))
                 return

@@ -28,7 +28,7 @@ from raftkv.server.api.grpc.frames import (
 )
 from raftkv.server.api.grpc.headers import HeaderDecoder, Headers
 from raftkv.server.api.grpc.keepalive import Keepalive
-from raftkv.server.api.grpc.stream import STREAM_WINDOW, StartCall, Stream
+from raftkv.server.api.grpc.stream import CLOSED, STREAM_WINDOW, StartCall, Stream
 from raftkv.server.api.limits import DEFAULT, ConnectionLimits
 from raftkv.server.api.status import Status, unavailable
 
@@ -108,6 +108,9 @@ class Http2Connection(asyncio.Protocol):
         self._resets = 0
         self._last_swept_stream = 0  # highest stream id at the previous sweep
         self._is_draining = False
+        self._abort_timer: asyncio.TimerHandle | None = None
+        self._now = now
+        self._headers_began = now()  # when the connection, or the latest incomplete header block, began
         self._keepalive = Keepalive(now, limits.keepalive)
         self._handlers: dict[int, Callable[[int, int, bytes], None]] = {
             FrameType.DATA: self._on_data,
@@ -147,11 +150,14 @@ class Http2Connection(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Cancel all calls."""
+        self._handlers.clear()  # they refer to this connection, so only the collector could free it
+        if self._abort_timer is not None:
+            self._abort_timer.cancel()
         streams, self._streams = self._streams, {}
         self._outgoing.clear()  # uvloop raises on a write to a closed transport
         self._charge(-self._cost)
         for stream in streams.values():
-            stream.receiver.lost()
+            stream.lose()
         self._lost(self)
         self.closed.set()
 
@@ -262,6 +268,8 @@ class Http2Connection(asyncio.Protocol):
     def _add_header_fragment(self, flags: int, stream_id: int, payload: bytes) -> None:
         """Collect a fragment of a header block, and open the stream once the block is complete."""
         if not flags & Flag.END_HEADERS:
+            if not self._block:
+                self._headers_began = self._now()
             self._block.append(payload)
             self._block_of = stream_id, flags
             if len(self._block) > MAX_HEADER_FRAMES or sum(map(len, self._block)) > self._limits.header_bytes:
@@ -341,10 +349,9 @@ class Http2Connection(asyncio.Protocol):
         if stream is None:
             return
         self._charge(-stream.cost)
-        stream.receiver.lost()
-        self._resets += (
-            stream_id > self._last_swept_stream
-        )  # only new streams count: old ones may well end together
+        stream.lose()
+        if stream_id > self._last_swept_stream:  # only new streams count: old ones may well end together
+            self._resets += 1
         if self._resets > MAX_RESETS_PER_SECOND:
             raise Http2Error(ErrorCode.ENHANCE_YOUR_CALM, "too many streams were opened and reset")
 
@@ -443,6 +450,7 @@ class Http2Connection(asyncio.Protocol):
         """Send a stream's last frames, and close the stream."""
         if self._streams.pop(stream.id, None) is None:
             return
+        stream.receiver = CLOSED
         self._charge(-stream.cost)
         if not stream.is_ended and not is_reset:
             data += frames.reset(stream.id, ErrorCode.NO_ERROR)  # asks the client to stop sending (§8.1)
@@ -463,12 +471,22 @@ class Http2Connection(asyncio.Protocol):
     # ---------------------------------------------------------------- keepalive and shutdown
 
     def sweep(self) -> None:
-        """Send a keepalive ping, or drop a client that did not answer one. Called once a second."""
+        """Send a keepalive ping, or drop a client that is too slow. Called once a second."""
         self._resets, self._last_swept_stream = 0, self._last_stream
-        if self._keepalive.is_dead():
+        if self._are_headers_overdue():
+            self._limits.on_reject("max-header-seconds")
+            self.transport.abort()
+        elif self._keepalive.is_dead():
             self.transport.abort()
         elif self._keepalive.is_due():
             self.transport.write(frames.frame(FrameType.PING, 0, CONNECTION, b"raftkv\0\0"))
+
+    def _are_headers_overdue(self) -> bool:
+        """Return whether the client's settings, or the rest of a header block, have taken too long."""
+        if self._queued_calls or self.is_paused:  # the member may not be reading
+            self._headers_began = self._now()
+        is_incomplete = bool(self._block) or not self._has_settings
+        return is_incomplete and self._now() - self._headers_began > self._limits.header_seconds
 
     def drain(self) -> None:
         """Send GOAWAY, and close once the open streams have ended."""
@@ -501,4 +519,5 @@ class Http2Connection(asyncio.Protocol):
         """Flush and close. A client that does not read is aborted after ``CLOSE_SECONDS``."""
         self._flush()
         self.transport.close()
-        self._loop.call_later(CLOSE_SECONDS, self.transport.abort)
+        if self._abort_timer is None:
+            self._abort_timer = self._loop.call_later(CLOSE_SECONDS, self.transport.abort)

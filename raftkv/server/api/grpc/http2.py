@@ -28,6 +28,7 @@ from raftkv.server.api.http import replies
 from raftkv.server.api.limits import ConnectionLimits
 from raftkv.server.api.status import Status
 from raftkv.server.api.stream_scope import ClientGone
+from raftkv.server.runtime.gc import forget_cancellation, forget_frames
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
@@ -332,8 +333,10 @@ class Exchange:
         self._writer.reset(code)
         self._task.cancel()
 
-    def _clean_up(self, _: object) -> None:
+    def _clean_up(self, task: "asyncio.Task[None]") -> None:
+        forget_cancellation(task)
         self._body.release()
+        forget_frames(self._body.exception())
         self._writer.reset(ErrorCode.INTERNAL_ERROR)  # does nothing to a stream that has ended
 
     async def _run(self, handler: Handler, message: RawRequestMessage, slot: Slot) -> None:

@@ -81,6 +81,7 @@ class MessageReader:
         if self._error is not None:
             return
         self._unacknowledged += len(data)
+        messages = len(self._queue)
         try:
             if self._partial:
                 self._partial += data
@@ -88,8 +89,10 @@ class MessageReader:
             elif (taken := self._split(data)) < len(data):
                 self._partial += data[taken:]
             self._charge(len(self._partial) + self._queued)
-            if self._partial or self._timer is not None:
-                self._update_timer()
+            if self._timer is not None and len(self._queue) > messages:
+                self._stop_timer()  # the timed message is complete
+            if self._partial:
+                self._start_timer()
         except RaftKvError as error:
             self._fail(error)
         self._open_window()
@@ -126,11 +129,9 @@ class MessageReader:
         self._budget.reserve(size)
         self._held = size
 
-    def _update_timer(self) -> None:
-        """Run a timer while a message is incomplete, since it occupies the shared budget."""
-        if not self._partial:
-            self._stop_timer()
-        elif self._timer is None:
+    def _start_timer(self) -> None:
+        """Time an incomplete message, which occupies the shared budget, unless the window is kept closed."""
+        if self._timer is None and self._queued < MAX_QUEUED_BYTES:
             self._timer = self._loop.call_later(self._budget.seconds, self._on_timeout)
 
     def _on_timeout(self) -> None:
@@ -146,7 +147,7 @@ class MessageReader:
 
     def _fail(self, error: RaftKvError) -> None:
         """Stop accepting data. ``next`` raises ``error`` once the queued messages have been read."""
-        self._error = error
+        self._error = error.with_traceback(None)  # its frames refer to this reader
         self._partial.clear()
         self._stop_timer()
         self._wake()
@@ -183,6 +184,8 @@ class MessageReader:
             self._queued -= len(message) + MESSAGE_OVERHEAD_BYTES
             if self._held:
                 self._charge(len(self._partial) + self._queued)
+            if self._partial:
+                self._start_timer()
             self._open_window()
             return message
         if self._error is not None:

@@ -14,6 +14,7 @@ from raftkv.server.api.grpc.message_reader import PREFIX_BYTES, MessageReader, i
 from raftkv.server.api.grpc.stream import Stream
 from raftkv.server.api.status import CallFailed, Status
 from raftkv.server.api.stream_scope import ClientGone
+from raftkv.server.runtime.gc import forget_cancellation
 
 _log = logging.getLogger("raftkv.api")
 
@@ -88,7 +89,7 @@ class UnaryCall:
         try:
             request = reader.next()
         except RaftKvError as error:
-            request = error
+            request = error.with_traceback(None)  # this frame would be in a cycle with it
         if request is not None:
             self._begin(request)
 
@@ -133,7 +134,9 @@ def _fail(stream: Stream, status: Status) -> None:
 
 def start_task(answer: Answer[T], stream: Stream, given: T) -> asyncio.Task[None]:
     """Serve a call in a task of its own."""
-    return asyncio.get_running_loop().create_task(_guarded(answer, stream, given))
+    task = asyncio.get_running_loop().create_task(_guarded(answer, stream, given))
+    task.add_done_callback(forget_cancellation)
+    return task
 
 
 async def _guarded(answer: Answer[T], stream: Stream, given: T) -> None:

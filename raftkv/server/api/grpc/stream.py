@@ -52,7 +52,8 @@ class DiscardReceiver:
         """See ``Receiver``."""
 
 
-_ANSWERED: Final = DiscardReceiver()
+CLOSED: Final = DiscardReceiver()
+"""The receiver of a stream that has closed. Its own receiver refers to the stream, which would be a cycle."""
 
 
 class StreamConnection(Protocol):
@@ -151,7 +152,6 @@ class Stream:
             return False
         connection.window -= size  # the stream's own window no longer matters
         connection.end(self, frames.response(self.id, headers, data, trailers))
-        self.receiver = _ANSWERED  # breaks a cycle, which would leave work for the collector
         return True
 
     def begin(self, headers: bytes) -> None:
@@ -219,6 +219,11 @@ class Stream:
     def reset(self, code: ErrorCode) -> None:
         """End the stream with RST_STREAM."""
         self._connection.end(self, frames.reset(self.id, code), is_reset=True)
+
+    def lose(self) -> None:
+        """Cancel the call, because the client has reset the stream or disconnected."""
+        receiver, self.receiver = self.receiver, CLOSED
+        receiver.lost()
 
     def wake(self) -> None:
         """Wake a blocked ``send`` if the stream's window is open."""

@@ -27,6 +27,7 @@ class PartialMessage:
 
     def __init__(self, limit: int, message_limit: int, budget: BodyBudget) -> None:
         self.deadline: float | None = None
+        self.size = 0
         self._limit = limit
         self._message_limit = message_limit
         self._budget = budget
@@ -36,7 +37,12 @@ class PartialMessage:
         """Record that ``size`` bytes are now buffered. Raises MessageTooLarge or TooManyRequests."""
         if size > self._limit:
             raise MessageTooLarge(size, self._message_limit)
+        self.count(size)
+
+    def count(self, size: int) -> None:
+        """Like ``update``, for bytes whose number is limited elsewhere. Raises TooManyRequests."""
         self.release()
+        self.size = size
         counted = self._budget.counted(size)
         self._budget.reserve(counted)
         self._held = counted

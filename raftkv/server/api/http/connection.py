@@ -1,20 +1,23 @@
 """A client's HTTP/1.1 connection: aiohttp's request handler, with the limits that aiohttp lacks.
 
 aiohttp parses each request and passes it to the listener's handler. This module limits the total size of a
-request's head (its request line and headers) and the time to receive it, and it paces the reading of large
-bodies so that they do not starve other clients.
+request's head (its request line and headers) and the time to receive it, the requests that are pipelined, and
+the time for which a response may stay unread. It also paces the reading of large bodies, so that they do not
+starve other clients.
 """
 
 import asyncio
 import logging
-from collections.abc import Mapping
-from typing import Any, Protocol
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import Any, Protocol, cast
 
 from aiohttp import StreamReader, web
 from aiohttp.http_exceptions import LineTooLong
 
 from raftkv.server.api.http import replies
 from raftkv.server.api.limits import ConnectionLimits
+from raftkv.server.runtime.gc import forget_frames
 
 IDLE_SECONDS = 3600.0
 """A connection without requests is closed after this long."""
@@ -30,6 +33,9 @@ This covers an oversized head too: if it were left unread, its client would neve
 
 PACED_CHUNK_BYTES = 32 * 1024
 """Beyond ``UNPACED_BYTES``, reading pauses after each chunk of at least this size until a time slice."""
+
+MAX_PIPELINED_BYTES = 1024 * 1024
+"""Bytes of further requests that are read while one is served. Beyond this, reading waits for its end."""
 
 END_OF_HEAD = b"\r\n\r\n"
 INVALID_HEAD = b"\0\r\n\r\n"
@@ -54,7 +60,8 @@ class HttpConnection(web.RequestHandler):
     """An HTTP/1.1 connection on which aiohttp serves every request.
 
     ``waiting_since`` is the time at which an incomplete head began to arrive. The listener clears it, and
-    sets ``serving``, while it runs the handler.
+    sets ``serving`` to the request's body, while it runs the handler. The handler of a WebSocket may set
+    ``on_data``, which gets the size of all data that arrives.
     """
 
     def __init__(
@@ -74,7 +81,12 @@ class HttpConnection(web.RequestHandler):
         self.limits = limits
         self.now = loop.time
         self.waiting_since: float | None = None
-        self.serving = False
+        self.serving: StreamReader | None = None
+        self.on_data: Callable[[int], None] | None = None
+        self._is_websocket = False
+        self._pipelined_bytes = 0
+        self._output: asyncio.Transport | None = None  # aiohttp forgets its transport when it starts to close
+        self._unsent = (0, 0.0)  # the size of the write buffer, and since when it has had that size
         self._pending_bytes = 0  # passed to aiohttp since it was last known to be idle
         self._head = b""  # the head at the start of those bytes
         self._head_size: int | None = 0  # bytes of the current head so far; None once it has ended
@@ -82,9 +94,20 @@ class HttpConnection(web.RequestHandler):
         self._unread: StreamReader | None = None  # a body that was still arriving when it was answered
         self._is_paced = False  # reading is paused until the next time slice
 
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Start to serve requests."""
+        self._output = cast("asyncio.Transport", transport)
+        super().connection_made(transport)
+
     def data_received(self, data: bytes) -> None:
         """Check the head's size, pass the data to aiohttp's parser, and pace a large body."""
-        is_body = self.serving or (self._unread is not None and not self._unread.is_eof())
+        if self.on_data is not None:
+            self.on_data(len(data))
+        elif self.serving is not None and self.serving.is_eof() and not self._is_websocket:
+            self._pipelined_bytes += len(data)
+            if self._pipelined_bytes > MAX_PIPELINED_BYTES:
+                self._pause()
+        is_body = self.serving is not None or (self._unread is not None and not self._unread.is_eof())
         if data and not is_body:  # aiohttp calls this without data to resume parsing
             if self._is_head_too_long(data):
                 self.limits.on_reject("max-header-bytes")
@@ -103,17 +126,38 @@ class HttpConnection(web.RequestHandler):
             scheduler.charge(self.now() - begin)
             scheduler.turn().add_done_callback(self._end_pause)
 
+    def set_parser(self, *args: Any, **kwargs: Any) -> None:
+        """Note that aiohttp turns the connection into a WebSocket."""
+        self._is_websocket = True
+        super().set_parser(*args, **kwargs)  # the arguments differ between aiohttp versions
+
     def sweep(self, now: float) -> None:
-        """Abort the connection if its client is too slow to send a head. Called once a second."""
+        """Abort the connection if its client is too slow to send a head, or to read. Called once a second."""
         if self.waiting_since is not None and now - self.waiting_since > self.limits.header_seconds:
             self.limits.on_reject("max-header-seconds")
             self._abort()
+        elif self._output is not None and self._is_response_unread(self._output, now):
+            self.limits.on_reject("max-write-seconds")
+            self._output.abort()
+
+    def _is_response_unread(self, output: asyncio.Transport, now: float) -> bool:
+        """Return whether the rest of a response has been stuck too long. A handler times its own writes."""
+        size = 0
+        if self.serving is None:
+            with suppress(AttributeError):  # asyncio's TLS transport, if it was closed twice
+                size = output.get_write_buffer_size()
+        if size != self._unsent[0]:
+            self._unsent = size, now
+        return size > 0 and now - self._unsent[1] > self.limits.write_seconds
 
     async def finish_response(
         self, request: web.BaseRequest, resp: web.StreamResponse, start_time: float | None
     ) -> tuple[web.StreamResponse, bool]:
         """Send a response, and reset ``_pending_bytes`` if aiohttp holds nothing of a further request."""
         self._unread = None if request.content.is_eof() else request.content
+        if self._pipelined_bytes > MAX_PIPELINED_BYTES:
+            self._end_pause(None)
+        self._pipelined_bytes = 0
         finished = await super().finish_response(request, resp, start_time)
         line = f"{request.method} {request.raw_path} HTTP/1.1\r\n".encode("utf-8", "surrogateescape")
         is_complete = request.content.is_eof() and self._head.startswith(line)
@@ -134,6 +178,7 @@ class HttpConnection(web.RequestHandler):
             self.limits.on_reject("max-header-bytes")
         if status >= 500:
             return super().handle_error(request, status, exc, message)
+        forget_frames(exc)
         return replies.bare_error(status, "Bad Request")
 
     def resume_reading(self, *args: Any, **kwargs: Any) -> None:
@@ -157,7 +202,7 @@ class HttpConnection(web.RequestHandler):
         return is_too_long
 
     def _end_pause(self, _: object) -> None:
-        """Resume reading in a time slice, unless aiohttp has paused it too."""
+        """Resume reading, unless aiohttp has paused it too."""
         self._is_paced = False
         if self.transport is not None and not getattr(self, "_reading_paused", False):
             self.transport.resume_reading()

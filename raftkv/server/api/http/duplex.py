@@ -11,15 +11,17 @@ from contextlib import aclosing
 from functools import partial
 from typing import Any
 
-from aiohttp import WSMsgType, web
+from aiohttp import WSMessage, WSMsgType, web
 
-from raftkv.errors import InvalidRequest, MessageTooSlow, RaftKvError
+from raftkv.errors import InvalidRequest, MessageTooSlow, RaftKvError, TooManyRequests
 from raftkv.schema import json_decode
+from raftkv.schema.watch import WatchRequest
 from raftkv.server.api.call_metrics import Call, CallMetrics
 from raftkv.server.api.call_options import CallOptions, check_deadline
 from raftkv.server.api.decoding import BodyBudget
 from raftkv.server.api.http import replies, streams
 from raftkv.server.api.http.body import BodyTooSlow, PartialMessage, body_values
+from raftkv.server.api.http.connection import HttpConnection
 from raftkv.server.api.http.heartbeats import Heartbeats
 from raftkv.server.api.http.json_stream import JsonSplitter
 from raftkv.server.api.routes import DuplexRoute
@@ -27,6 +29,7 @@ from raftkv.server.api.status import CANCELED, UNKNOWN_CODE, Status
 from raftkv.server.api.stream_scope import ClientGone, StreamScope, stream_scope
 from raftkv.server.auth.principal import Caller, acting_as
 from raftkv.server.node.node import Node
+from raftkv.server.service.checks import check_message
 
 BEARER = "Bearer"
 """WebSocket subprotocol that marks the next subprotocol in the list as an auth token."""
@@ -40,6 +43,9 @@ Encode = Callable[[Any], Iterable[bytes]]
 
 An empty piece tells the sender to yield to the event loop. No piece spans two lines.
 """
+
+Send = Callable[[bytes], Awaitable[None]]
+"""Sends one message over a WebSocket."""
 
 
 def is_upgrade(request: web.BaseRequest) -> bool:
@@ -117,7 +123,7 @@ class DuplexCalls:
                     call,
                     self._heartbeats,
                     encode=self._encode(route),
-                    no_write_timeout=True,
+                    no_write_timeout=route.request is WatchRequest,
                 )
         except Undecodable as error:
             return replies.error(call.fail(Status(UNKNOWN_CODE, 500, str(error))))
@@ -156,6 +162,8 @@ class DuplexCalls:
 
     def _decode(self, route: DuplexRoute, value: bytes, call: Call) -> Any:
         request: Any = json_decode.decode(route.request, value, self._max_parts)
+        if len(value) > self._message_limit:  # its JSON may be longer than the message itself
+            check_message(request, self._node.config.max_request_bytes)
         call.count_request(len(value))
         return request
 
@@ -174,31 +182,35 @@ class DuplexCalls:
             await socket.prepare(request)
         except web.HTTPException:
             return replies.text_error(400, "Bad Request", **{"Sec-WebSocket-Version": "13"})
-        transport = request.transport
         try:
-            last = await self._send_responses(socket, route, scope, call)
+            last = await self._send_responses(request, socket, route, scope, call)
             if last is not None:
                 await streams.write_chunk(request, partial(socket.send_frame, opcode=WSMsgType.TEXT), last)
             await streams.write_chunk(request, lambda _: socket.close(), b"")
         except (ClientGone, ConnectionError):
             call.fail(CANCELED)
             streams.drop(request)
-        except asyncio.CancelledError:
-            streams.drop_later(request, transport)
-            raise
         return socket
 
     async def _send_responses(
-        self, socket: web.WebSocketResponse, route: DuplexRoute, scope: StreamScope, call: Call
+        self,
+        request: web.BaseRequest,
+        socket: web.WebSocketResponse,
+        route: DuplexRoute,
+        scope: StreamScope,
+        call: Call,
     ) -> bytes | None:
         """Send responses until the call ends, and return its error body, if any. Raises ClientGone."""
         encode = self._encode(route)
+        send: Send = partial(socket.send_frame, opcode=WSMsgType.TEXT)
+        if route.request is not WatchRequest:
+            send = partial(streams.write_chunk, request, send)
         try:
             async with scope as end:
-                values = self._messages(socket, end)
+                values = self._messages(request, socket, end)
                 async with aclosing(values), aclosing(self._responses(route, values, call)) as responses:
                     async for response in responses:
-                        await _send_messages(socket, encode(response), call)
+                        await _send_messages(send, encode(response), call)
         except Undecodable as error:
             return replies.error_body(call.fail(Status(UNKNOWN_CODE, 500, str(error))))
         except (RaftKvError, TimeoutError) as error:
@@ -206,15 +218,17 @@ class DuplexCalls:
         return None
 
     async def _messages(
-        self, socket: web.WebSocketResponse, end: Callable[[Exception], None]
+        self, request: web.BaseRequest, socket: web.WebSocketResponse, end: Callable[[Exception], None]
     ) -> AsyncGenerator[bytes, None]:
         """Yield the JSON values in the client's messages.
 
         End the call if the client leaves or is too slow.
         """
         values, pending = JsonSplitter(), PartialMessage(self._limit, self._message_limit, self._budget)
+        connection = request.protocol
+        assert isinstance(connection, HttpConnection), "only HTTP/1.1 has upgrades"
         try:
-            while (data := await _next_message(socket, pending.deadline)) is not None:
+            while (data := await _next_message(connection, socket, pending)) is not None:
                 # etcd's proxy appends a newline to each message, so a number ends with its message
                 values.feed(data + b"\n")
                 while (value := values.next()) is not None:
@@ -229,36 +243,62 @@ class DuplexCalls:
             pending.release()
 
 
-async def _next_message(socket: web.WebSocketResponse, deadline: float | None) -> bytes | None:
-    """Return the next message, or None if the client has left. Raises BodyTooSlow at ``deadline``."""
+async def _next_message(
+    connection: HttpConnection, socket: web.WebSocketResponse, pending: PartialMessage
+) -> bytes | None:
+    """Return the next message, or None if the client has left. Raises BodyTooSlow, TooManyRequests."""
+    while True:
+        await asyncio.sleep(0)  # receive() does not suspend for buffered messages, so yield between them
+        message = await _receive(connection, socket, pending)
+        match message.type:
+            case WSMsgType.PING:
+                await socket.pong(message.data)
+            case WSMsgType.PONG:
+                pass
+            case WSMsgType.TEXT | WSMsgType.BINARY:
+                data: str | bytes = message.data
+                return data.encode() if isinstance(data, str) else data
+            case _:
+                return None
+
+
+async def _receive(
+    connection: HttpConnection, socket: web.WebSocketResponse, pending: PartialMessage
+) -> WSMessage:
+    """Receive a message. aiohttp shows none until it is complete, so count its bytes as they arrive."""
+    buffered_before = pending.size
+    failures: list[RaftKvError] = []
+
+    def on_data(size: int) -> None:
+        if failures or limit.expired():
+            return
+        try:
+            pending.count(pending.size + size)
+            limit.reschedule(pending.deadline)
+        except TooManyRequests as error:
+            failures.append(error)
+            limit.reschedule(0.0)
+
     try:
-        async with asyncio.timeout_at(deadline):
-            while True:
-                # receive() does not suspend for buffered messages, so yield between them
-                await asyncio.sleep(0)
-                message = await socket.receive()
-                match message.type:
-                    case WSMsgType.PING:
-                        await socket.pong(message.data)
-                    case WSMsgType.PONG:
-                        pass
-                    case WSMsgType.TEXT | WSMsgType.BINARY:
-                        data: str | bytes = message.data
-                        return data.encode() if isinstance(data, str) else data
-                    case _:
-                        return None
+        async with asyncio.timeout_at(pending.deadline) as limit:
+            connection.on_data = on_data
+            message = await socket.receive()
     except TimeoutError:
-        raise BodyTooSlow from None
+        raise failures.pop() if failures else BodyTooSlow from None
+    finally:
+        connection.on_data = None
+    pending.count(buffered_before)
+    return message
 
 
-async def _send_messages(socket: web.WebSocketResponse, pieces: Iterable[bytes], call: Call) -> None:
+async def _send_messages(send: Send, pieces: Iterable[bytes], call: Call) -> None:
     """Join the pieces into lines, and send each line as one message."""
     line: list[bytes] = []
     for piece in pieces:
         line.append(piece)
         call.count_line(piece)
         if piece.endswith(b"\n"):
-            await socket.send_frame(b"".join(line).rstrip(b"\n"), WSMsgType.TEXT)
+            await send(b"".join(line).rstrip(b"\n"))
             line.clear()
         elif not piece:
             await asyncio.sleep(0)

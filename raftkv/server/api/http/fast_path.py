@@ -36,6 +36,7 @@ from raftkv.server.api.routes import DuplexRoute, Route, StreamRoute
 from raftkv.server.api.status import CANCELED, INTERNAL_ERROR, UNKNOWN_CODE, Status
 from raftkv.server.api.stream_scope import ClientGone
 from raftkv.server.auth.principal import acting_as
+from raftkv.server.runtime.gc import forget_cancellation
 
 TESTED_VERSIONS: Final = re.compile(r"3\.14\.([4-9]|\d\d+)")
 """The versions of aiohttp whose undocumented parts this module was tested with: 3.14, from 3.14.4."""
@@ -261,6 +262,8 @@ class FastPathConnection(HttpConnection):
         """Cancel the request in flight."""
         if self._call is not None:
             self._call.cancel()
+            if isinstance(self._call, asyncio.Task):
+                self._call.add_done_callback(forget_cancellation)
             self._release()  # a task that has not started yet would never do so
         super().connection_lost(exc)
 

@@ -70,7 +70,7 @@ class JsonGateway:
         self._calls = routes.calls
         self._heartbeats = Heartbeats(node)
         self.routes = routes
-        self._bodies = budgets.calls
+        self._budgets = budgets
         self._message_limit = node.config.max_request_bytes + MESSAGE_OVERHEAD_BYTES
         # base64 adds a third; the rest allows for field names, escapes and white space
         self._body_limit = 2 * self._message_limit
@@ -110,7 +110,7 @@ class JsonGateway:
                 return await self._duplex.answer(request, route)
             options = self.options_of(request)
             caller, options = await self.routes.caller_of(options)
-            body = await read_body(request, self._body_limit, self._message_limit, self._bodies)
+            body = await read_body(request, self._body_limit, self._message_limit, self._budgets.calls)
             message: Any = await self._decoder.read(json_decode.decode, route.request, body)
         except (RaftKvError, TimeoutError) as error:
             return replies.error(self._calls.reject(error))
@@ -138,7 +138,7 @@ class JsonGateway:
             options = self.options_of(request)
             if route.request is AuthenticateRequest:
                 options = options._replace(address=address_of(request.transport))
-            body = await read_body(request, self._body_limit, self._message_limit, self._bodies)
+            body = await read_body(request, self._body_limit, self._message_limit, self._budgets.calls)
         except RaftKvError as error:
             return replies.error(self._calls.reject(error))
         except BodyTooSlow:
@@ -156,7 +156,8 @@ class JsonGateway:
         with self._calls.begin(route.counts, options.headers) as call:
             call.count_request(len(body))
             try:
-                response = await self.routes.answer(route, message, options)
+                with self._budgets.while_waiting(message):
+                    response = await self.routes.answer(route, message, options)
             except (RaftKvError, TimeoutError) as error:
                 return Answer.failure(call.reject(error))
             return self.encode(response, call, is_small=is_small)

@@ -67,23 +67,6 @@ def drop(request: web.BaseRequest) -> None:
         request.transport.abort()
 
 
-def drop_later(request: web.BaseRequest, transport: asyncio.Transport | None) -> None:
-    """Abort a closing connection if the client has not read the buffered output within the write timeout.
-
-    If a call ends while a write is blocked, aiohttp treats the next write as cancelled and closes the
-    connection once everything is sent, which may be never.
-    """
-    limits = _limits_of(request)
-
-    def drop_what_is_left() -> None:
-        if transport is not None and transport.is_closing():
-            if transport.get_write_buffer_size():
-                limits.on_reject("max-write-seconds")
-            transport.abort()
-
-    asyncio.get_running_loop().call_later(limits.write_seconds, drop_what_is_left)
-
-
 def one_line(response: Any) -> Iterable[bytes]:
     """Encode a response as one ``{"result":...}`` line."""
     return (b'{"result":%s}\n' % json_encode.encode(response),)
@@ -123,7 +106,6 @@ async def answer_stream(
         if error is not None and not reply.prepared:
             return error_response(call.reject(error))
         if error is not None:
-            drop_later(request, request.transport)
             await write_chunk(request, reply.write, error_body(call.interrupt(error)))
             await write_chunk(request, reply.write_eof, b"")  # before 3.14, aiohttp would wait for ever
     except (ClientGone, ConnectionError):

@@ -89,20 +89,6 @@ class AuthStore:
         self._ranges: dict[str, Ranges] = {}
         """Cache of each user's merged permissions, cleared on every change."""
 
-        self._changes: dict[type, Callable[[Any], None]] = {
-            AuthEnableRequest: self._enable,
-            AuthDisableRequest: self._disable,
-            AuthUserAddRequest: self._add_user,
-            AuthUserDeleteRequest: self._delete_user,
-            AuthUserChangePasswordRequest: self._change_password,
-            AuthUserGrantRoleRequest: self._grant_role,
-            AuthUserRevokeRoleRequest: self._revoke_role,
-            AuthRoleAddRequest: self._add_role,
-            AuthRoleDeleteRequest: self._delete_role,
-            AuthRoleGrantPermissionRequest: self._grant_permission,
-            AuthRoleRevokePermissionRequest: self._revoke_permission,
-        }
-
     # ---------------------------------------------------------------- authorization
 
     def check_user(self, principal: Principal) -> None:
@@ -164,7 +150,20 @@ class AuthStore:
 
     def change(self, request: AuthChange) -> None:
         """Apply a change. Raises RequestError before anything is modified."""
-        self._changes[type(request)](request)
+        changes: dict[type, Callable[[Any], None]] = {
+            AuthEnableRequest: self._enable,
+            AuthDisableRequest: self._disable,
+            AuthUserAddRequest: self._add_user,
+            AuthUserDeleteRequest: self._delete_user,
+            AuthUserChangePasswordRequest: self._change_password,
+            AuthUserGrantRoleRequest: self._grant_role,
+            AuthUserRevokeRoleRequest: self._revoke_role,
+            AuthRoleAddRequest: self._add_role,
+            AuthRoleDeleteRequest: self._delete_role,
+            AuthRoleGrantPermissionRequest: self._grant_permission,
+            AuthRoleRevokePermissionRequest: self._revoke_permission,
+        }
+        changes[type(request)](request)
 
     def add_token(self, token: str, user: str) -> None:
         """Register a token, unless its user was deleted or authentication was disabled meanwhile."""

@@ -118,10 +118,12 @@ class Watches:
     """All watchers of the store in ``state``.
 
     ``_seen`` is the last revision scanned for synced watchers. The position after it stays pinned, so that
-    compaction cannot remove changes that they have not received.
+    compaction cannot remove changes that they have not received. The watchers' owners keep the estimate
+    of their memory in ``held_bytes``.
     """
 
     def __init__(self, state: State) -> None:
+        self.held_bytes = 0
         self._state = state
         self._store = state.store
         self._synced = 0

@@ -44,6 +44,7 @@ EXCUSED = {
         state.commands:_MAX_RECORD_BYTES service.maintenance:SECTOR_BYTES""",
     "part of the API, so the workloads' models depend on it": """
         state.mvcc.validate:* service.txn_cost:* service.checks:* service.auth:* raft.membership:*
+        service.watch:GUARANTEED_WATCH_BYTES
         service.maintenance:_MAX_INT64 Config:max_request_bytes Config:max_txn_ops""",
     "limits an operator's requests, not a client's": "Config:max_learners Config:max_backups",
     "derived from the flag quota_backend_bytes": "Config:quota_bytes",
@@ -51,6 +52,7 @@ EXCUSED = {
         node.snapshots.retention:ENTRY_BYTES state.leases:LEASE_BYTES state.alarms:PUT_OVERHEAD_BYTES
         state.mvcc.versions:VERSION_OVERHEAD_BYTES state.mvcc.txn:READ_OVERHEAD_KEYS
         service.maintenance:EMPTY_BYTES service.watch:OVERSIZED_BYTES service.watch:JITTER
+        service.watch:WATCH_OVERHEAD_BYTES
         service.watch_replies:* runtime.scheduler:BACKOFF_FACTOR runtime.scheduler:SECONDS_PER_OPERATION""",
     "a tag, a field position or a special value": """
         state.mvcc.versions:MOD state.mvcc.versions:SUB state.mvcc.versions:CREATE state.mvcc.versions:LEASE
