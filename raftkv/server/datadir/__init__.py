@@ -9,4 +9,6 @@ A start has two phases, so that one that is refused changes nothing.
 
 A start is refused only if it could lose data or serve wrong data. The first sentence of a refusal says what
 is wrong, and the second what to do.
+
+``earlier_releases.py`` has the cases that only a directory of release 0.3.0 or 0.4.0 needs.
 """

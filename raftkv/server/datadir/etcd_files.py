@@ -8,7 +8,7 @@ from pathlib import Path
 
 from raftkv.errors import DataDirMismatch, FormatTooNew, RaftKvError
 from raftkv.platform import console
-from raftkv.server.config import cluster_id
+from raftkv.server.datadir import earlier_releases
 from raftkv.server.datadir.bootstrap import NewCluster
 from raftkv.server.datadir.layout import (
     IMPORT,
@@ -25,10 +25,6 @@ from raftkv.server.datadir.layout import (
 from raftkv.server.etcd_format.restored import RestoredCluster, read_restored
 from raftkv.server.state.machine import Machine
 from raftkv.server.storage.records import Metadata
-
-OLD_IMPORT_RECORD = "import.json"
-_OLD_RECORD_BESIDE_DATABASE = "raftkv-import.json"
-"""Release 0.4.0 wrote these into ``member/raftkv`` and ``member/snap``. A restore deletes the second."""
 
 DATABASE_IS_ASIDE = "database-is-aside"
 """Empty file in ``member/raftkv`` of an import that cannot be finished. A database is a new restore then."""
@@ -115,8 +111,7 @@ class EtcdFiles:
             )
         was_set_aside = exists(f"{imported.path}/{DATABASE_IS_ASIDE}")
         was_replaced_by_snapshots = exists(imported.wal) and not exists(imported.snap)
-        old_record = self.database.with_name(_OLD_RECORD_BESIDE_DATABASE)
-        was_deleted_with_record = exists(f"{imported.path}/{OLD_IMPORT_RECORD}") and not exists(old_record)
+        was_deleted_with_record = earlier_releases.was_restored_since_import(self._directory)
         # In each of these cases the imported database has left its path.
         is_another_database = was_set_aside or was_replaced_by_snapshots or was_deleted_with_record
         if is_another_database and self._has_keys:
@@ -127,8 +122,7 @@ class EtcdFiles:
         has_old_member = any(
             name.startswith(OLD_MEMBER_PREFIX) for name in names_in(self._directory.of_import.path)
         )
-        was_forced_by_release = metadata.cluster_id == cluster_id([metadata.member_id])
-        if has_old_member or was_forced_by_release or not self.restored_cluster():
+        if has_old_member or earlier_releases.has_forced_cluster_id(metadata) or not self.restored_cluster():
             return  # its cluster id says nothing
         with suppress(OSError):  # a tool that ran as root has made it unreadable
             if self._has_keys and self.read_new_cluster().metadata.cluster_id != metadata.cluster_id:

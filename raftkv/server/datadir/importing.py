@@ -13,8 +13,8 @@ from itertools import count
 from pathlib import Path
 
 from raftkv.errors import StorageError
-from raftkv.server.datadir import drafts
-from raftkv.server.datadir.etcd_files import DATABASE_IS_ASIDE, OLD_IMPORT_RECORD, EtcdFiles
+from raftkv.server.datadir import drafts, earlier_releases
+from raftkv.server.datadir.etcd_files import DATABASE_IS_ASIDE, EtcdFiles
 from raftkv.server.datadir.layout import FORCE_GUARD, DataDir, exists, is_link, resolved
 from raftkv.server.datadir.wal_move import replace_link
 from raftkv.server.storage.disk import Disk
@@ -62,8 +62,8 @@ async def set_database_aside(disk: Disk, directory: DataDir) -> None:
 def remove_leftovers(directory: DataDir) -> None:
     """Delete ``member/raftkv`` once the member has left it. Files that a user may want stay there."""
     imported = directory.of_import
-    leftovers = [f"{imported.path}/{name}" for name in (OLD_IMPORT_RECORD, DATABASE_IS_ASIDE)]
-    leftovers += [imported.force_guard, imported.exclusion, imported.old_wal_owner]
+    leftovers = [earlier_releases.import_record(directory), f"{imported.path}/{DATABASE_IS_ASIDE}"]
+    leftovers += [imported.force_guard, imported.exclusion, earlier_releases.wal_owner_file(imported)]
     with suppress(OSError):
         for path in leftovers:
             Path(path).unlink(missing_ok=True)

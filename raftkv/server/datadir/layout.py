@@ -40,8 +40,6 @@ class DataDir:
         """The WAL's directory, or the link to it."""
         self.moving_wal = f"{self.wal}.moving"
         """The WAL while it is moved to ``--wal-dir``; see ``wal_move.py``."""
-        self.old_wal_owner = f"{self.wal}.owner"
-        """The file in which release 0.3.0 kept the path of a data directory with ``--wal-dir``."""
         self.identity = f"{self.snap}/identity.json"
         """The ``IdentityRecord``. It is among the snapshots, so that it is replaced together with them."""
         self.exclusion = f"{self.member}/excluded.json"

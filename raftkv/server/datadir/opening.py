@@ -9,7 +9,7 @@ from contextlib import AsyncExitStack, suppress
 from raftkv.errors import MemberRemoved, MemberReplaced, StorageError
 from raftkv.platform import files
 from raftkv.server.config import Config
-from raftkv.server.datadir import drafts, importing
+from raftkv.server.datadir import drafts, earlier_releases, importing
 from raftkv.server.datadir.layout import FORCE_GUARD, WAL_OWNER, DataDir, exists, is_link, resolved
 from raftkv.server.datadir.planning import Create, Force, Import, Plan
 from raftkv.server.datadir.records import (
@@ -150,5 +150,5 @@ async def _write_records(directory: DataDir, disk: Disk, identity: WalIdentity, 
         owner, path = OwnerRecord(str(resolved(directory.path))), f"{directory.wal}/{WAL_OWNER}"
         if read_record(OwnerRecord, path) != owner:
             await write_record(disk, path, owner)
-        await disk.remove(directory.old_wal_owner)
+        await disk.remove(earlier_releases.wal_owner_file(directory))
     await disk.remove(directory.exclusion)  # the first phase has found that it does not apply

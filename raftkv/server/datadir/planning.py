@@ -21,7 +21,8 @@ from raftkv.errors import (
 )
 from raftkv.raft import Entry, HardState, bootstrap_entry
 from raftkv.server.config import Config, cluster_id, member_id
-from raftkv.server.datadir.bootstrap import NewCluster, began_empty, bootstrap_members
+from raftkv.server.datadir import earlier_releases
+from raftkv.server.datadir.bootstrap import NewCluster, bootstrap_members
 from raftkv.server.datadir.etcd_files import EtcdFiles
 from raftkv.server.datadir.identity import (
     check_not_another_member,
@@ -49,7 +50,6 @@ from raftkv.server.datadir.wal_dir import (
 )
 from raftkv.server.node.transport import REJOIN
 from raftkv.server.peer.bootstrap import Tls, discover_ids, started_before
-from raftkv.server.peer.handshake import OTHER_CLUSTER
 from raftkv.server.state.membership import MemberInfo, encode_bootstrap
 from raftkv.server.storage.disk import ReadOnlyDisk
 from raftkv.server.storage.records import Metadata
@@ -249,10 +249,8 @@ def _check_not_excluded(config: Config, directory: DataDir, stored: StoredMember
             f"{record.reason}. To add it again, use raftkv member add, then start with an empty data "
             f"directory and --initial-cluster-state existing"
         )
-    # Release 0.4.0 also stored refusals after which a member may try again.
-    was_by_other_cluster = OTHER_CLUSTER in record.reason
-    has_snapshot = bool(stored.log.replay.snapshots)
-    if began_empty(config, stored.log.metadata, has_snapshot=has_snapshot) and not was_by_other_cluster:
+    metadata, has_snapshot = stored.log.metadata, bool(stored.log.replay.snapshots)
+    if not earlier_releases.is_temporary_refusal(config, record.reason, metadata, has_snapshot=has_snapshot):
         raise MemberRefused(
             f"this member was refused before: {record.reason}. {advice_to_readmit(directory)}"
         )

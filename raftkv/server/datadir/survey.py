@@ -3,9 +3,9 @@
 from enum import Enum, auto
 from typing import NamedTuple
 
+from raftkv.server.datadir import earlier_releases
 from raftkv.server.datadir.etcd_files import EtcdFiles
 from raftkv.server.datadir.layout import (
-    IMPORT,
     DataDir,
     exists,
     has_segments,
@@ -86,7 +86,7 @@ def _shows_a_member(directory: DataDir) -> bool:
         has_segments(directory.wal)
         or has_segments(directory.moving_wal)
         or exists(directory.identity)
-        or exists(directory.old_wal_owner)
+        or exists(earlier_releases.wal_owner_file(directory))
         or bool(snapshots_that_start_with(MAGIC, directory.snap))
     )
 
@@ -118,9 +118,4 @@ def _unfinished_import(directory: DataDir) -> DataDir | None:
 def _wal_dir(directory: DataDir, flag: str) -> str:
     if not flag or resolved(flag) == resolved(directory.member) / "wal":
         return ""
-    # Releases 0.3.0 and 0.4.0 put an import's WAL into a subdirectory of the flag's, and it stays there.
-    subdirectory = f"{flag}/{IMPORT}"
-    if not has_segments(subdirectory):
-        return flag
-    is_linked = resolved(subdirectory) in (resolved(directory.wal), resolved(directory.of_import.wal))
-    return subdirectory if is_linked or not has_segments(flag) else flag
+    return earlier_releases.wal_dir_within(directory, flag)

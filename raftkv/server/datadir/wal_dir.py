@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftkv.errors import ConfigError, DataDirMismatch, StorageCorrupt, StorageError
+from raftkv.server.datadir import earlier_releases
 from raftkv.server.datadir.etcd_files import etcd_segments
 from raftkv.server.datadir.layout import (
     IMPORT,
@@ -182,8 +183,9 @@ async def _is_older(disk: ReadableDisk, wal: str, other: str) -> bool:
 def _other_owner(directory: DataDir, wal: str) -> str:
     """Return the path of another data directory that used the WAL last and still links to it; else ""."""
     record = read_record(OwnerRecord, f"{wal}/{WAL_OWNER}")
+    old_record = Path(earlier_releases.wal_owner_file(directory))
     with suppress(OSError, StorageError):  # a directory that this user cannot read is not this member's
-        last_path = record.data_dir if record else os.fsdecode(Path(directory.old_wal_owner).read_bytes())
+        last_path = record.data_dir if record else os.fsdecode(old_record.read_bytes())
         other = DataDir(last_path)
         links_to_it = is_link(other.wal) and resolved(other.wal) == resolved(wal)
         if links_to_it and not Path(other.path).samefile(directory.path):
