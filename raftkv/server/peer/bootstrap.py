@@ -128,7 +128,9 @@ def _ids_in(response: MembersResponse, config: Config) -> JoinIds:
     """Find this member in one peer's member list. Raises as ``discover_ids`` does."""
     named = {tuple(sorted(urls)): name for name, urls in config.initial_cluster.items()}
     own: Any = next((one for one in response.members if named.get(_peer_urls(one)) == config.name), {})
-    if own.get("name"):  # first: a member's flags list the cluster as it was when that member joined
+    # Only a member that has run has a name in the list. Check that before comparing the lists: a wiped
+    # member's --initial-cluster is often out of date too, and advice to correct the flag would mislead.
+    if own.get("name"):
         raise DataDirMismatch(
             f"member {config.name!r} has been started before, but {config.data_folder} is empty: a member "
             f"that forgot its votes and its log could lose acknowledged writes. Put its own directory back. "
