@@ -23,7 +23,7 @@ from raftkv.lab.sim.failure import Facts
 from raftkv.lab.sim.run import Result
 from raftkv.lab.sim.search.shrink import LimitReached, Limits
 from raftkv.lab.sim.world.endless import interrupting_endless_loops
-from raftkv.lab.sim.world.limits import applied
+from raftkv.lab.sim.world.limits import RUN_LOCK, applied
 from raftkv.lab.sim.world.world import check_of, describe_error, facts_of
 from raftkv.raft import make_core
 
@@ -78,23 +78,24 @@ def run_schedule(
     """
     begun = time.perf_counter()
     result = Result(seed=0)
-    commands = [first]
     playback: Playback | None = None  # stays None if the cluster cannot be created
     try:
-        with (
-            applied({}),  # sets no limit, but takes the lock that keeps other threads from setting any
-            interrupting_endless_loops(lambda: len(commands)),
-            ExitStack() as limits,
-        ):
-            # A limit that the schedule sets stays in force until the end of this block.
-            playback = Playback(first, make, lambda name, value: limits.enter_context(applied({name: value})))
-            commands = playback.commands  # it grows with each executed command
-            play(playback)
+        with RUN_LOCK, ExitStack() as limits:
+
+            def set_limit(name: str, value: str) -> None:
+                """Keep a limit in force until the schedule ends."""
+                limits.enter_context(applied({name: value}))
+
+            with interrupting_endless_loops(lambda: first):
+                playback = Playback(first, make, set_limit)
+            with interrupting_endless_loops(partial(len, playback.commands)):
+                play(playback)
     except NotLive as error:
         result.check, result.detail = LIVENESS, str(error)
     except Exception as error:  # noqa: BLE001 - any exception of a core is a finding
         result.check, result.detail = check_of(error), describe_error(error)
         result.facts = Facts(**facts_of(error))
+    commands = playback.commands if playback is not None else [first]
     members = playback.group.members if playback is not None else {}
     states = [(*member.disk.hard_state, len(member.applied)) for member in members.values()]
     result.step = 0 if result.passed else len(commands)

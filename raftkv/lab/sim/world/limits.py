@@ -139,7 +139,7 @@ LIMITS = {
 
 _Values = dict[tuple[ModuleType, str], object]
 
-_RUN_LOCK = threading.RLock()
+RUN_LOCK = threading.RLock()
 """Held during a run: constants belong to the process, and a Dask worker may have several threads."""
 
 _defaults: _Values = {}
@@ -196,7 +196,7 @@ def applied(options: Mapping[str, str]) -> Iterator[None]:
     # A place is a (module, name) pair. Save the original values of the limits that must not affect the
     # replicated state, so that ``default_sizes`` can restore them for a reference replay.
     restorable = [place for limit, _ in limits if not limit.replicated for place in constants_of(limit)]
-    with _RUN_LOCK:
+    with RUN_LOCK:
         _defaults.update({(module, name): getattr(module, name) for module, name in restorable})
         _forget_encoded_windows()
         try:
