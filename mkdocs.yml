@@ -78,6 +78,7 @@ nav:
   - Operate a cluster:
       - deployment/index.md
       - deployment/maintenance.md
+      - upgrading.md
       - deployment/tls.md
       - deployment/backups.md
       - deployment/disaster-recovery.md
