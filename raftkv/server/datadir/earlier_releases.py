@@ -1,4 +1,4 @@
-"""What releases 0.3.0 and 0.4.0 left in a data directory, and how a start reads it. Nothing here writes.
+"""Data directories of releases 0.3.0 and 0.4.0: the cases that only they need. Nothing here writes.
 
 Their imports stayed in ``member/raftkv``. A start treats such a member as an import that is not finished.
 docs/upgrading.md describes these directories for operators.

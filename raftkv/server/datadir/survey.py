@@ -18,7 +18,7 @@ from raftkv.server.storage.snapshots import SUFFIX
 
 
 class State(Enum):
-    """The state of a data directory. docs/guide/storage.md has the table of these states."""
+    """The state of a data directory. ``planning.plan_start`` says what a start does in each."""
 
     EMPTY = auto()
     """Nothing of a member, neither of raftkv nor of etcd."""
