@@ -83,7 +83,7 @@ DEFAULT_IF_ZERO = frozenset(
         "snapshot_count",
     }
 )
-"""Fields for which etcd takes an empty value, or 0, to mean the default."""
+"""Fields for which an empty value, or 0, means the default. So it does in etcd, except for the tokens."""
 
 ETCD_SPELLINGS = {
     "log_level": {"warn": "warning", "dpanic": "error", "panic": "error", "fatal": "error"},

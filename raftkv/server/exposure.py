@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from raftkv.server.auth.jwt import has_blank_secret, parse_token_options
-from raftkv.server.config import Config, is_local_url
+from raftkv.server.config import OWN, Config, is_local_url
 from raftkv.text.urls import uses_tls
 from raftkv.tls.config import TlsConfig
 from raftkv.trace import OpenToAll, UnsafeFlag
@@ -28,6 +28,9 @@ def unsafe_flags(config: Config) -> Iterator[UnsafeFlag]:
         yield UnsafeFlag("--unsafe-no-fsync: a power failure can lose or corrupt the data")
     yield from _tls_gaps(config.client_side, "clients", config.all_client_urls, config.listen_metrics_urls)
     yield from _tls_gaps(config.peer_side, "peers", config.listen_peer_urls)
+    lists_hosts = bool(set(config.host_whitelist) - {OWN, "*"})
+    if lists_hosts and all(map(uses_tls, config.all_client_urls)):
+        yield UnsafeFlag("--host-whitelist has no effect: as in etcd, it applies only to http")
     yield from _token_gaps(config)
 
 

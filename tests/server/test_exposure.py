@@ -30,6 +30,7 @@ def warnings_of(line):
         (f"{CLIENT_HTTPS} listen_client_http_urls=http://127.0.0.1:3 trusted_ca_file=a", "--trusted-ca-file"),
         ("trusted_ca_file=a", "--trusted-ca-file"),
         (CLIENT_FILES, "--cert-file"),
+        (f"{CLIENT_HTTPS} host_whitelist=a.example", "--host-whitelist"),
         (PEER_FILES, "--peer-cert-file"),
         ("auto_tls=true", "--auto-tls"),
         ("peer_auto_tls=true", "--peer-auto-tls"),

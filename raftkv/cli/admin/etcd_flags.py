@@ -315,7 +315,7 @@ def usable_config(fields: Mapping[str, str], warn: Warn) -> "Config":
     fields = dict(fields)
     if fields.get("initial_cluster") == DEFAULT_CLUSTER and fields.get("name", "default") != "default":
         del fields["initial_cluster"]  # etcd cannot tell it from a flag that is not given
-    _warn_of_empty_lists(fields, warn)
+    _warn_of_empty_values(fields, warn)
     _drop_obsolete_suites(fields, warn)
     while True:
         try:
@@ -337,12 +337,14 @@ def usable_config(fields: Mapping[str, str], warn: Warn) -> "Config":
                 warn(f"{error}; using the default")
 
 
-def _warn_of_empty_lists(fields: Mapping[str, str], warn: Warn) -> None:
-    """Warn of each allow list that is given without an entry. In etcd, such a list allows nothing."""
+def _warn_of_empty_values(fields: Mapping[str, str], warn: Warn) -> None:
+    """Warn of the flags whose empty value allows nothing in etcd, but much here."""
     for name, allowed in ALLOW_LISTS.items():
         value = fields.get(name.replace("-", "_"))
         if value is not None and not value.strip(","):
             warn(f"--{name} is empty, so it allows {allowed}: list those to allow, or remove the flag")
+    if fields.get("auth_token") == "":
+        warn("--auth-token is empty, so passwords get simple tokens; etcd would refuse every password")
 
 
 def _drop_obsolete_suites(fields: dict[str, str], warn: Warn) -> None:

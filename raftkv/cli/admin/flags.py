@@ -320,6 +320,9 @@ ALLOW_LISTS = {
 }
 """The flags that list what is allowed, each with what it allows if the list is empty."""
 
+UNSET_IF_EMPTY = {*ALLOW_LISTS, "auth-token"} - {"host-whitelist"}
+"""Flags that get no warning for an empty variable, because that means their default, here as in etcd."""
+
 
 def settings(arguments: argparse.Namespace, environ: Mapping[str, str]) -> dict[str, str]:
     """Return the ``Config`` fields that are set on the command line or in the environment.
@@ -333,8 +336,8 @@ def settings(arguments: argparse.Namespace, environ: Mapping[str, str]) -> dict[
             raise given_twice(flag.name, flag.variable)
         if value is None:
             value = environ.get(flag.variable)
-            if value == "" and flag.name in ALLOW_LISTS and flag.name != "host-whitelist":
-                continue  # as in etcd, this means the default; only the default list of hosts is not empty
+            if value == "" and flag.name in UNSET_IF_EMPTY:
+                continue
         if value is not None:
             given[flag.field] = value
     return given

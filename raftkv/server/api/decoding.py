@@ -30,7 +30,7 @@ WAITING_REQUESTS = frozenset(
 
 
 class BodyBudget:
-    """Memory budget for partly received request bodies, shared by all connections.
+    """Memory budget for requests that are partly received or waiting, shared by all connections.
 
     The first ``free`` bytes of each body are not counted. A request fails if its body is incomplete after
     ``seconds``. Exceeding ``limit`` bytes raises ``error``.
@@ -56,7 +56,7 @@ class BodyBudget:
     def reserve(self, size: int) -> None:
         """Reserve ``size`` more bytes. Raises TooManyRequests if that would exceed the limit."""
         if self.held + size > self.limit:
-            raise self._error(f"{self.held} bytes of incomplete requests are already buffered")
+            raise self._error(f"{self.held} bytes of requests are already buffered")
         self.held += size
 
     @contextmanager

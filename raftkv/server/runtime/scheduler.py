@@ -17,6 +17,7 @@ import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from math import inf
 from typing import Final, TypeVar
 
 from raftkv.errors import TooManyWrites
@@ -59,11 +60,6 @@ async def give_way() -> None:
     await asyncio.sleep(0)
 
 
-def is_large_txn(cost: int) -> bool:
-    """Return whether a txn of ``cost`` operations has to queue."""
-    return cost > SMALL_COST
-
-
 class Scheduler:
     """The scheduler of one member. A large txn waits for at most ``timeout`` seconds."""
 
@@ -83,6 +79,9 @@ class Scheduler:
             _TxnQueue(loop, QUEUED_COST_PER_WRITE * max_pending_writes, timeout, self._had_small_request)
             for _ in range(2)
         )
+        # Each waiter for a lock reads all the others' keys. Thousands of them must neither be refused, nor
+        # fill the queue of the clients' txns. Their number is limited like that of all calls.
+        self._txns_of_waiters = _TxnQueue(loop, inf, None, self._had_small_request)
 
     def record_small_request(self, response: object = None) -> None:
         """Record that a short request got the short ``response``.
@@ -96,15 +95,19 @@ class Scheduler:
 
     # ---------------------------------------------------------------- large txns
 
-    def admit(self, cost: int, *, is_local: bool = False) -> AbstractAsyncContextManager[None]:
+    def admit(
+        self, cost: int, *, is_local: bool = False, of_waiter: bool = False
+    ) -> AbstractAsyncContextManager[None]:
         """Return a context manager that waits until a txn of ``cost`` operations may run in its block.
 
         ``is_local`` means that the txn needs no leader. Entering raises TooManyWrites if the queue is full or
-        the wait times out.
+        the wait times out, unless the txn is the read ``of_waiter`` for a lock or an election.
         """
-        if not is_large_txn(cost):
+        if cost <= SMALL_COST:
             self._txns_yield_until = self._loop.time() + SMALL_REQUEST_SECONDS
             return _NO_WAIT
+        if of_waiter:
+            return self._txns_of_waiters.admit(cost)
         return (self._local_txns if is_local else self._replicated_txns).admit(cost)
 
     def _had_small_request(self, since: float) -> bool:
@@ -186,8 +189,8 @@ class _TxnQueue:
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        max_queued_cost: int,
-        timeout: float,
+        max_queued_cost: float,
+        timeout: float | None,
         had_small_request: Callable[[float], bool],
     ) -> None:
         self._loop = loop
@@ -220,7 +223,8 @@ class _TxnQueue:
         self._waiting.append((cost, turn))
         self._queued_cost += cost
         self._dispatch()
-        timer = self._loop.call_later(self._timeout, _give_up, turn)  # a batched call has no task to cancel
+        # A timer, because a batched call has no task to cancel.
+        timer = None if self._timeout is None else self._loop.call_later(self._timeout, _give_up, turn)
         try:
             await turn
         except asyncio.CancelledError:
@@ -228,7 +232,8 @@ class _TxnQueue:
                 self._release(cost)  # cancelled just after it was admitted
             raise
         finally:
-            timer.cancel()
+            if timer is not None:
+                timer.cancel()
 
     def _release(self, cost: int) -> None:
         self._in_flight_cost -= cost

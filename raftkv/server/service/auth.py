@@ -173,7 +173,7 @@ class AuthService:
     async def user_change_password(
         self, request: schema.AuthUserChangePasswordRequest
     ) -> schema.AuthUserChangePasswordResponse:
-        """Change a user's password. As in etcd, with neither a password nor a hash, none logs in any more."""
+        """Change a user's password. As in etcd, a request without password or hash locks the user out."""
         await self._check_root()
         if request.password:
             hashed = await self._hash(request.password)

@@ -177,7 +177,7 @@ class WaitQueue:
         before = self._by_age(SortOrder.DESCEND)
         before.max_create_revision = ticket.revision - 1
         reads = [RequestOp(request_range=before), RequestOp(request_range=RangeRequest(ticket.key))]
-        response = await self._kv.own_txn(TxnRequest(success=reads))
+        response = await self._kv.txn(TxnRequest(success=reads), of_waiter=True)
         older, own = (op.response_range.kvs if op.response_range else [] for op in response.responses)
         is_queued = bool(own) and own[0].create_revision == ticket.revision
         return QueueView(header_of(response), older[0] if older else None, is_queued)

@@ -13,7 +13,7 @@ No request blocks the event loop for long: a large range is read in slices, all 
 
 import asyncio
 from collections.abc import AsyncGenerator
-from contextlib import ExitStack, nullcontext
+from contextlib import ExitStack
 from dataclasses import replace
 
 from raftkv.errors import NotSupportedForLearner
@@ -34,7 +34,6 @@ from raftkv.schema.kv import (
 )
 from raftkv.server.auth.principal import current_principal
 from raftkv.server.node.node import Node
-from raftkv.server.runtime.scheduler import is_large_txn
 from raftkv.server.service.checks import MESSAGE_OVERHEAD_BYTES, check_message, check_proposal
 from raftkv.server.service.header import fill_header, new_header
 from raftkv.server.service.txn_cost import check_keys, estimate_cost
@@ -50,9 +49,6 @@ RANGE_SLICE_KEYS = 1000
 
 RANGE_CHUNK_BYTES = 256 * 1024
 """A chunk of a streamed range ends once its keys and values reach this size."""
-
-MAX_OWN_LARGE_TXNS = 4
-"""Large txns of locks and elections that may be in the scheduler's queue together. Further ones wait."""
 
 COMPACTION_POLL_SECONDS = 0.005
 """Interval at which a physical compaction checks whether the old versions have been removed."""
@@ -72,7 +68,6 @@ class KvService:
         self._node = node
         self._max_request_bytes = node.config.max_request_bytes
         self._max_txn_ops = node.config.max_txn_ops
-        self._own_large_txns = asyncio.Semaphore(MAX_OWN_LARGE_TXNS)
 
     @property
     def _store(self) -> Store:
@@ -152,8 +147,11 @@ class KvService:
         fill_header(response.header, self._node)
         return response
 
-    async def txn(self, request: TxnRequest) -> TxnResponse:
-        """Run a transaction. A read-only one is served like a range and does not go through the log."""
+    async def txn(self, request: TxnRequest, *, of_waiter: bool = False) -> TxnResponse:
+        """Run a transaction. A read-only one is served like a range and does not go through the log.
+
+        ``of_waiter`` marks the read that the member makes for the waiter of a lock or an election.
+        """
         size = check_message(request, self._max_request_bytes)
         if not self._node.quota.admits(request):
             await self._node.quota.refuse()
@@ -161,7 +159,8 @@ class KvService:
         cost = estimate_cost(request, self._store.table, self._max_txn_ops)
         read_only = is_read_only(request)
         is_local = read_only and is_serializable(request)
-        async with self._node.scheduler.admit(cost.total, is_local=is_local):  # only large txns wait here
+        # Only large txns wait here.
+        async with self._node.scheduler.admit(cost.total, is_local=is_local, of_waiter=of_waiter):
             check_keys(cost, self._store.table)
             if read_only:
                 if not is_local:
@@ -172,16 +171,6 @@ class KvService:
                 response = await self._write_txn(request)
         fill_header(response.header, self._node)
         return response
-
-    async def own_txn(self, request: TxnRequest) -> TxnResponse:
-        """Run a txn of a lock or an election. A large one waits, however many there are.
-
-        Each waiter reads the whole queue. Thousands of them would fill the scheduler's queue of large txns,
-        which would then refuse both them and other clients.
-        """
-        cost = estimate_cost(request, self._store.table, self._max_txn_ops)
-        async with self._own_large_txns if is_large_txn(cost.total) else nullcontext():
-            return await self.txn(request)
 
     async def compact(self, request: CompactionRequest) -> CompactionResponse:
         """Discard the history below a revision. ``physical`` waits until this member has freed it."""

@@ -19,6 +19,7 @@ from raftkv.errors import (
     LoginRequired,
     NotSupportedForLearner,
     PermissionDenied,
+    RaftKvError,
     RequestError,
     TooManyWatches,
     UserEmpty,
@@ -391,7 +392,8 @@ class WatchStream:
         finally:
             self._remove(len(self._watches))
             self._queue.clear()
-            forget_frames(self._error)
+            if isinstance(self._error, RaftKvError):  # any other error is still to be logged
+                forget_frames(self._error)
 
     def _remove(self, count: int) -> None:
         for watch in list(islice(reversed(self._watches.values()), count)):

@@ -248,7 +248,12 @@ def test_an_empty_allow_list_gets_a_warning(name, value):
     assert notice.startswith(f"--{name} is empty")
 
 
-@pytest.mark.parametrize("name", ALLOW_LISTS)
+def test_an_empty_kind_of_token_gets_a_warning():
+    config, (notice,) = configured("--auth-token=")
+    assert config.auth_token == "simple" and notice.startswith("--auth-token is empty")
+
+
+@pytest.mark.parametrize("name", [*ALLOW_LISTS, "auth-token"])
 def test_an_empty_variable_gets_a_warning_only_if_it_allows_more_than_the_default(name):
     variable = f"RAFTKV_{name.upper().replace('-', '_')}"
     notices = []

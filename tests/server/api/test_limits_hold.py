@@ -23,7 +23,7 @@ from raftkv.server.config import Config
 from tests.server.api.grpc.http2_client import connected
 from tests.server.api.grpc.raw import HEADERS, framed
 from tests.server.api.http.client import call, encode, exchange
-from tests.server.api.http.websocket import Socket
+from tests.server.api.http.websocket import PING, PONG, Socket
 from tests.server.service.fake_node import FakeFile
 from tests.virtual_time import skip_waits
 from tests.waiting import until
@@ -107,6 +107,10 @@ async def test_calls_that_wait_count_against_the_memory_of_streams(port, node, p
         await until(lambda: len(node.metrics.watch_streams) == 2)
 
 
+FIRST_FRAGMENT = b"\x01\xfe" + (50_000).to_bytes(2) + bytes(4) + b" " * 50_000
+PING_FRAME = b"\x89\x82" + bytes(4) + b"hi"
+
+
 def half_a_frame(size):
     return b"\x81\xff" + (2 * size).to_bytes(8) + bytes(4) + b" " * size
 
@@ -118,12 +122,28 @@ def half_a_frame(size):
         (Config(max_message_seconds=0.01), "max-message-seconds"),
     ],
 )
-async def test_half_a_websocket_message_is_limited(port, node, limit):
+@pytest.mark.parametrize(
+    "sent", [half_a_frame(50_000), FIRST_FRAGMENT + PING_FRAME], ids=["frame", "fragments"]
+)
+async def test_half_a_websocket_message_is_limited(port, node, limit, sent):
     client = await Socket.open(port, "/v3/watch")
     client.send(b'{"create_request":{"key":"YQ=="}}')
     assert b"created" in await client.text()
-    client._writer.write(half_a_frame(50_000))
+    client._writer.write(sent)
     await until(lambda: node.metrics.refused[limit] and not node.watches.synced)
+    client.abort()
+
+
+@with_config(max_message_seconds=0.01)
+async def test_a_ping_starts_no_timeout(port, node):
+    client = await Socket.open(port, "/v3/watch")
+    for _ in range(2):
+        client.send(b'{"create_request":{"key":"YQ=="}}')
+        assert b"created" in await client.text()
+        client.send(b"hi", PING)
+        assert await client.receive() == (PONG, b"hi")
+        await asyncio.sleep(0.05)  # longer than the timeout
+    assert not node.metrics.refused["max-message-seconds"]
     client.abort()
 
 
@@ -147,7 +167,9 @@ async def test_pipelined_requests_wait_unread_and_are_then_served(clients, port,
     writer.write(padded * count + last)
     (connection,) = clients._http.connections
     await until(lambda: not connection.transport.is_reading())
-    assert connection._pending_bytes < len(padded) * count
+    for _ in range(10):
+        await node.scheduler.next()  # the pacing of large bodies resumes reading in its turn
+    assert not connection.transport.is_reading() and connection._pending_bytes < len(padded) * count
     node.hold.set()
     assert (await reader.read()).count(b"HTTP/1.1 200") == count + 2
     writer.close()

@@ -134,9 +134,8 @@ LIMITS = {
     "lease-check-keys": Limit((1, 2), "service.lease:CHECK_SLICE_KEYS service.lease:KEYS_PER_SLICE"),
     "lease-denials": Limit((1, 2), "service.lease:MAX_DENIALS"),
     "lease-permission-cache": Limit((1, 2), "state.auth.permissions:MAX_CACHED_LEASES"),
-    # A seed draws the limits in this order, so a new one goes here.
+    # A seed draws the limits in this order, so add new ones at the end.
     "watch-bytes": Limit((2000, 8000), flag="max_watch_bytes"),
-    "own-large-txns": Limit((1, 2), "service.kv:MAX_OWN_LARGE_TXNS"),
 }
 """The limits by the name of their scenario option. The value 0 keeps the default."""
 

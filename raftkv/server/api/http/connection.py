@@ -9,7 +9,6 @@ starve other clients.
 import asyncio
 import logging
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from typing import Any, Protocol, cast
 
 from aiohttp import StreamReader, web
@@ -96,7 +95,8 @@ class HttpConnection(web.RequestHandler):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Start to serve requests."""
-        self._output = cast("asyncio.Transport", transport)
+        if transport.get_extra_info("sslcontext") is None:  # the buffer of TLS does not show the progress
+            self._output = cast("asyncio.Transport", transport)
         super().connection_made(transport)
 
     def data_received(self, data: bytes) -> None:
@@ -142,10 +142,7 @@ class HttpConnection(web.RequestHandler):
 
     def _is_response_unread(self, output: asyncio.Transport, now: float) -> bool:
         """Return whether the rest of a response has been stuck too long. A handler times its own writes."""
-        size = 0
-        if self.serving is None:
-            with suppress(AttributeError):  # asyncio's TLS transport, if it was closed twice
-                size = output.get_write_buffer_size()
+        size = output.get_write_buffer_size() if self.serving is None else 0
         if size != self._unsent[0]:
             self._unsent = size, now
         return size > 0 and now - self._unsent[1] > self.limits.write_seconds
@@ -155,9 +152,9 @@ class HttpConnection(web.RequestHandler):
     ) -> tuple[web.StreamResponse, bool]:
         """Send a response, and reset ``_pending_bytes`` if aiohttp holds nothing of a further request."""
         self._unread = None if request.content.is_eof() else request.content
-        if self._pipelined_bytes > MAX_PIPELINED_BYTES:
+        pipelined_bytes, self._pipelined_bytes = self._pipelined_bytes, 0
+        if pipelined_bytes > MAX_PIPELINED_BYTES:
             self._end_pause(None)
-        self._pipelined_bytes = 0
         finished = await super().finish_response(request, resp, start_time)
         line = f"{request.method} {request.raw_path} HTTP/1.1\r\n".encode("utf-8", "surrogateescape")
         is_complete = request.content.is_eof() and self._head.startswith(line)
@@ -202,9 +199,10 @@ class HttpConnection(web.RequestHandler):
         return is_too_long
 
     def _end_pause(self, _: object) -> None:
-        """Resume reading, unless aiohttp has paused it too."""
+        """Resume reading, unless too much is pipelined, or aiohttp has paused it too."""
         self._is_paced = False
-        if self.transport is not None and not getattr(self, "_reading_paused", False):
+        is_paused = getattr(self, "_reading_paused", False) or getattr(self, "_buffer_paused", False)
+        if self.transport is not None and not is_paused and self._pipelined_bytes <= MAX_PIPELINED_BYTES:
             self.transport.resume_reading()
 
     def _pause(self) -> None:

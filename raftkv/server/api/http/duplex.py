@@ -37,6 +37,9 @@ BEARER = "Bearer"
 CLOSE_SECONDS = 1.0
 """Time that a WebSocket client gets to complete the closing handshake."""
 
+CONTROL_HEADER_BYTES = 6
+"""Size of a client's ping or pong without its data (RFC 6455 §5.2)."""
+
 
 Encode = Callable[[Any], Iterable[bytes]]
 """Encodes a response as pieces of text that form lines, each line a ``{"result":...}``.
@@ -247,15 +250,17 @@ async def _next_message(
     connection: HttpConnection, socket: web.WebSocketResponse, pending: PartialMessage
 ) -> bytes | None:
     """Return the next message, or None if the client has left. Raises BodyTooSlow, TooManyRequests."""
+    buffered_before = pending.size
     while True:
         await asyncio.sleep(0)  # receive() does not suspend for buffered messages, so yield between them
         message = await _receive(connection, socket, pending)
         match message.type:
-            case WSMsgType.PING:
-                await socket.pong(message.data)
-            case WSMsgType.PONG:
-                pass
+            case WSMsgType.PING | WSMsgType.PONG:  # these may come between the fragments of a message
+                pending.count(max(buffered_before, pending.size - CONTROL_HEADER_BYTES - len(message.data)))
+                if message.type is WSMsgType.PING:
+                    await socket.pong(message.data)
             case WSMsgType.TEXT | WSMsgType.BINARY:
+                pending.count(buffered_before)
                 data: str | bytes = message.data
                 return data.encode() if isinstance(data, str) else data
             case _:
@@ -266,7 +271,6 @@ async def _receive(
     connection: HttpConnection, socket: web.WebSocketResponse, pending: PartialMessage
 ) -> WSMessage:
     """Receive a message. aiohttp shows none until it is complete, so count its bytes as they arrive."""
-    buffered_before = pending.size
     failures: list[RaftKvError] = []
 
     def on_data(size: int) -> None:
@@ -282,13 +286,11 @@ async def _receive(
     try:
         async with asyncio.timeout_at(pending.deadline) as limit:
             connection.on_data = on_data
-            message = await socket.receive()
+            return await socket.receive()
     except TimeoutError:
         raise failures.pop() if failures else BodyTooSlow from None
     finally:
         connection.on_data = None
-    pending.count(buffered_before)
-    return message
 
 
 async def _send_messages(send: Send, pieces: Iterable[bytes], call: Call) -> None:
