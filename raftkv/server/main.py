@@ -196,12 +196,10 @@ class Server:
         return False
 
     def _warn_of_exposure(self) -> None:
-        is_auth_enabled = self.node.machine.auth.enabled
-        for warning in (
-            *open_ports(self.config, is_auth_enabled=is_auth_enabled),
-            *unsafe_flags(self.config),
-        ):
-            self.log.emit(warning)
+        for port in open_ports(self.config, is_auth_enabled=self.node.machine.auth.enabled):
+            self.log.emit(port)
+        for flag in unsafe_flags(self.config):
+            self.log.emit(flag)
 
     def _announce_readiness(self) -> None:
         self.log.emit(ReadyToServe(self.node.term, self.node.applied_index))

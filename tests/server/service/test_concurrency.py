@@ -184,8 +184,8 @@ async def test_lock_header_has_the_revision_at_which_the_predecessor_left(servic
     await services.lock.lock(LockRequest(b"L", 1))
     txn_of = services.kv.txn
 
-    async def late(request: TxnRequest) -> Any:
-        response = await txn_of(request)
+    async def late(request: TxnRequest, **options: bool) -> Any:
+        response = await txn_of(request, **options)
         services.kv.txn = txn_of  # type: ignore[method-assign]
         await services.lock.unlock(UnlockRequest(b"L/1"))
         return response
@@ -200,8 +200,8 @@ def after_first_read(services: Services, happen: Callable[[], Awaitable[None]]) 
     """Run ``happen`` once, between a waiter's read of the queue and its watch on the predecessor."""
     txn_of = services.kv.txn
 
-    async def late(request: TxnRequest) -> Any:
-        found = await txn_of(request)
+    async def late(request: TxnRequest, **options: bool) -> Any:
+        found = await txn_of(request, **options)
         if not request.compare:  # the txn with a compare is the put, not the read
             services.kv.txn = txn_of  # type: ignore[method-assign]
             await happen()
@@ -223,9 +223,9 @@ async def test_a_waiter_does_not_spin_when_its_predecessors_history_is_compacted
     txns: list[TxnRequest] = []
     txn = services.kv.txn
 
-    async def counted(request: TxnRequest) -> Any:
+    async def counted(request: TxnRequest, **options: bool) -> Any:
         txns.append(request)
-        return await txn(request)
+        return await txn(request, **options)
 
     monkeypatch.setattr(services.kv, "txn", counted)
     second = await waiting(services.lock.lock(LockRequest(b"L", 2)))
@@ -261,8 +261,8 @@ async def test_a_lease_that_ends_before_the_first_read_does_not_acquire(services
     await services.lock.lock(LockRequest(b"L", 1))
     txn_of = services.kv.txn
 
-    async def late(request: TxnRequest) -> Any:
-        found = await txn_of(request)
+    async def late(request: TxnRequest, **options: bool) -> Any:
+        found = await txn_of(request, **options)
         services.kv.txn = txn_of  # type: ignore[method-assign]
         await services.leases.revoke(LeaseRevokeRequest(2))
         await services.lock.unlock(UnlockRequest(b"L/1"))

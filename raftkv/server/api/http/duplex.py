@@ -204,13 +204,15 @@ class DuplexCalls:
         call: Call,
     ) -> bytes | None:
         """Send responses until the call ends, and return its error body, if any. Raises ClientGone."""
+        connection = request.protocol
+        assert isinstance(connection, HttpConnection), "only HTTP/1.1 has upgrades"
         encode = self._encode(route)
         send: Send = partial(socket.send_frame, opcode=WSMsgType.TEXT)
         if route.request is not WatchRequest:
-            send = partial(streams.write_chunk, request, send)
+            send = partial(streams.timed_write, connection.limits, send)
         try:
             async with scope as end:
-                values = self._messages(request, socket, end)
+                values = self._messages(connection, socket, end)
                 async with aclosing(values), aclosing(self._responses(route, values, call)) as responses:
                     async for response in responses:
                         await _send_messages(send, encode(response), call)
@@ -221,15 +223,13 @@ class DuplexCalls:
         return None
 
     async def _messages(
-        self, request: web.BaseRequest, socket: web.WebSocketResponse, end: Callable[[Exception], None]
+        self, connection: HttpConnection, socket: web.WebSocketResponse, end: Callable[[Exception], None]
     ) -> AsyncGenerator[bytes, None]:
         """Yield the JSON values in the client's messages.
 
         End the call if the client leaves or is too slow.
         """
         values, pending = JsonSplitter(), PartialMessage(self._limit, self._message_limit, self._budget)
-        connection = request.protocol
-        assert isinstance(connection, HttpConnection), "only HTTP/1.1 has upgrades"
         try:
             while (data := await _next_message(connection, socket, pending)) is not None:
                 # etcd's proxy appends a newline to each message, so a number ends with its message

@@ -45,7 +45,15 @@ async def write_chunk(
 async def write_in_time(
     limits: ConnectionLimits, write: Callable[[bytes], Awaitable[object]], chunk: bytes
 ) -> None:
-    """Write part of a response, then yield to the event loop.
+    """Call ``timed_write``, then yield to the event loop: the write never blocks for a fast reader."""
+    await timed_write(limits, write, chunk)
+    await asyncio.sleep(0)
+
+
+async def timed_write(
+    limits: ConnectionLimits, write: Callable[[bytes], Awaitable[object]], chunk: bytes
+) -> None:
+    """Write part of a response.
 
     Raises ClientGone if the connection is lost or the write takes longer than ``limits.write_seconds``.
     """
@@ -57,8 +65,6 @@ async def write_in_time(
         raise ClientGone from None
     except ConnectionError:
         raise ClientGone from None
-    # the write never blocks for a fast reader, so yield to the event loop explicitly
-    await asyncio.sleep(0)
 
 
 def drop(request: web.BaseRequest) -> None:

@@ -5,6 +5,7 @@ import base64
 import json
 from collections.abc import AsyncIterator
 from contextlib import aclosing
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -469,7 +470,7 @@ async def test_flood_of_messages_yields_to_the_event_loop(kind: int, node: FakeN
     router = api.Router(node, lambda: 1e9)  # type: ignore[arg-type]
     running = asyncio.create_task(others())
     ended: list[Exception] = []
-    messages = router._json._duplex._messages(Flooded(), ended.append)  # type: ignore[arg-type]
+    messages = router._json._duplex._messages(SimpleNamespace(), Flooded(), ended.append)  # type: ignore[arg-type]
     assert [message async for message in messages] == []
     running.cancel()
     assert len(ended) == 1
