@@ -5,7 +5,7 @@ import os
 import re
 import sys
 import time
-from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -17,7 +17,7 @@ from raftkv.tls.trust import Tls
 if TYPE_CHECKING:
     from raftkv.cli.transport import ConnectionOptions
     from raftkv.client import SyncClient
-    from raftkv.lab.cluster.layout import MemberPlace
+    from raftkv.lab.cluster.layout import Layout
 
 MAINTENANCE_TIMEOUT_SECONDS = 300.0
 """Default timeout of maintenance calls, some of which process the whole store."""
@@ -46,8 +46,19 @@ def connect(
     Raises ConfigError for an invalid URL or duration.
     """
     urls, options = urls or endpoints(arguments), connection_options(arguments)
+    if layout := local_layout(arguments):
+        options = options._replace(check_server=partial(_check_own_member, layout))
     login, tls = credentials(arguments), tls_settings(arguments)
     return _client(arguments, urls, options, login, tls, slow=slow)
+
+
+def _check_own_member(layout: "Layout", url: str) -> None:
+    """Raise OSError if the program that has accepted a connection at a member's URL is not that member."""
+    from raftkv.lab.cluster.serving import serving_pid
+
+    for member in layout.members:
+        if member.client_url == url and serving_pid(layout, member) is None:
+            raise ConnectionError(f"the program there is not your {member.name}")
 
 
 def _client(
@@ -117,11 +128,10 @@ def connection_options(arguments: argparse.Namespace) -> "ConnectionOptions":
 
 def tls_settings(arguments: argparse.Namespace) -> Tls | None:
     """Return the TLS settings from the flags and environment, or else those of the local cluster."""
-    found = _given_tls(arguments)
-    if found is not None or _given_endpoints(arguments):
-        return found
-    members = _local_members(arguments.data)
-    return members[0].tls if members else None
+    if (given := _given_tls(arguments)) is not None:
+        return given
+    layout = local_layout(arguments)
+    return layout.members[0].tls if layout else None
 
 
 def _given_tls(arguments: argparse.Namespace) -> Tls | None:
@@ -169,10 +179,13 @@ def endpoints(arguments: argparse.Namespace) -> list[str]:
     if arguments.discovery:
         raise ConfigError("--discovery-srv is not supported: list the members in --endpoints")
     urls = _chosen_endpoints(arguments)
+    harmless = {"ETCDCTL_API": "3"}
+    if layout := local_layout(arguments):
+        harmless |= etcdctl_variables(layout)
     ignored = sorted(
         name
         for name, value in os.environ.items()
-        if name.startswith("ETCDCTL_") and value and (name, value) != ("ETCDCTL_API", "3")
+        if name.startswith("ETCDCTL_") and value not in ("", harmless.get(name))
     )
     if ignored and not getattr(arguments, "has_warned", False):
         arguments.has_warned = True
@@ -184,11 +197,19 @@ def endpoints(arguments: argparse.Namespace) -> list[str]:
     return urls
 
 
+def etcdctl_variables(layout: "Layout") -> dict[str, str]:
+    """Return the environment variables that point etcdctl at a local cluster."""
+    variables = {"ETCDCTL_ENDPOINTS": ",".join(member.client_url for member in layout.members)}
+    if tls := layout.members[0].tls:
+        variables["ETCDCTL_CACERT"] = str(Path(tls.cacert).resolve())
+    return variables
+
+
 def _chosen_endpoints(arguments: argparse.Namespace) -> list[str]:
     if given := _given_endpoints(arguments):
         return given
-    if members := _local_members(arguments.data):
-        return [member.client_url for member in members]
+    if layout := local_layout(arguments):
+        return [member.client_url for member in layout.members]
     from raftkv.lab.cluster.layout import DEFAULT_PORTS, HOST
 
     scheme = "http" if _given_tls(arguments) is None else "https"
@@ -200,20 +221,22 @@ def _given_endpoints(arguments: argparse.Namespace) -> list[str]:
     return [url.strip() for text in texts for url in text.split(",") if url.strip()]
 
 
-def _local_members(data: str | None) -> "Sequence[MemberPlace]":
-    """Return the local cluster's members, if any.
+def local_layout(arguments: argparse.Namespace) -> "Layout | None":
+    """Return the local cluster from which a client command takes its addresses, if any.
 
-    Raises NoCluster if ``data`` is given and has no cluster.
+    Raises NoCluster if ``--data`` is given and has no cluster.
     """
+    if _given_endpoints(arguments):
+        return None
     from raftkv.lab.cluster.errors import NoCluster
     from raftkv.lab.cluster.layout import default_root, load
 
     try:
-        return load(Path(data or default_root(os.environ, Path.cwd()))).members
+        return load(Path(arguments.data or default_root(os.environ, Path.cwd())))
     except NoCluster:
-        if data:
+        if arguments.data:
             raise
-        return []
+        return None
 
 
 def _timeout_seconds(arguments: argparse.Namespace, name: str, *, allow_zero: bool = False) -> float:

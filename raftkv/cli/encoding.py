@@ -1,6 +1,7 @@
 """Encodings of keys, values and response headers: the API's base64, JSON output and Go-style quoting."""
 
 import base64
+import json
 import os
 import re
 import sys
@@ -10,6 +11,11 @@ from raftkv.errors import ConfigError
 
 Field = tuple[str, object]
 """A name and its value in etcdctl's ``-w fields`` format."""
+
+_HIGH_CONTROLS = r"\x7f-\x9f\u2028-\u202e\u2066-\u2069"
+"""DEL, the C1 controls, Unicode's line separators, and the characters that reorder the rest of a line."""
+
+_CONTROL = rf"[\x00-\x1f{_HIGH_CONTROLS}]"
 
 
 class KeyValue(NamedTuple):
@@ -120,8 +126,21 @@ def bytes_from_json(text: object) -> bytes:
 
 
 def printable_text(data: bytes) -> str:
-    """Format bytes as one line of text, with escapes for newlines and invalid UTF-8."""
-    return data.decode("utf-8", "backslashreplace").replace("\n", "\\n")
+    """Format bytes as one line of text, with escapes for control characters and invalid UTF-8."""
+    return escape_controls(data.decode("utf-8", "backslashreplace"))
+
+
+def escape_controls(text: str) -> str:
+    """Escape the characters that a terminal would act on, such as a newline or ESC."""
+    return text if text.isprintable() else re.sub(_CONTROL, lambda found: ascii(found[0])[1:-1], text)
+
+
+def json_text(value: object, indent: int | None = None) -> str:
+    """Return JSON with readable text. ``json`` escapes only the control characters below the space."""
+    text = json.dumps(value, indent=indent, ensure_ascii=False)
+    if text.isascii() and "\x7f" not in text:
+        return text
+    return re.sub(f"[{_HIGH_CONTROLS}]", lambda found: f"\\u{ord(found[0]):04x}", text)
 
 
 def format_lease_id(number: int) -> str:

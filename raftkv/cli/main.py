@@ -6,9 +6,11 @@ import re
 import signal
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from itertools import pairwise
 
-from raftkv.cli.connection import resolve_output_options
+from raftkv.cli.connection import local_layout, resolve_output_options
+from raftkv.cli.encoding import escape_controls
 from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.output import discard_stdout, print_json
 from raftkv.cli.parser import build_parser
@@ -77,17 +79,33 @@ def run_command_line(parser: argparse.ArgumentParser, words: Sequence[str]) -> i
         print("interrupted", file=sys.stderr)
         return Exit.INTERRUPTED
     except (RaftKvError, OSError) as error:
-        return _report(error, as_json=arguments.json)
+        return _report(error, arguments)
 
 
-def _report(error: Exception, *, as_json: bool) -> int:
-    code, advice = exit_for(error), advice_for(error)
-    if as_json:
+def _report(error: Exception, arguments: argparse.Namespace) -> int:
+    code, advice = exit_for(error), _local_advice(error, arguments) or advice_for(error)
+    if arguments.json:
         report = {"error": str(error), "kind": type(error).__name__, "code": int(code)}
         print_json({**report, "advice": advice} if advice else report)
     else:
-        print(f"raftkv: {error}" + (f"\n  {advice}" if advice else ""), file=sys.stderr)
+        lines = [*f"raftkv: {error}".split("\n"), *(f"  {line}" for line in advice.splitlines())]
+        print(*map(escape_controls, lines), sep="\n", file=sys.stderr)
     return code
+
+
+def _local_advice(error: Exception, arguments: argparse.Namespace) -> str:
+    """Return advice that depends on the local clusters of this machine, or ""."""
+    kind = type(error).__name__
+    if kind not in ("NoCluster", "Unreachable"):
+        return ""
+    from raftkv.lab.cluster import advice  # imported late, as in ``advice_for``
+
+    if kind == "NoCluster":
+        return advice.for_missing_cluster()
+    with suppress(RaftKvError, OSError):  # the cluster's directory has changed meanwhile
+        if hasattr(arguments, "endpoint") and (layout := local_layout(arguments)):
+            return advice.for_stopped_cluster(layout)
+    return ""
 
 
 def advice_for(error: Exception) -> str:

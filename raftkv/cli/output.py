@@ -1,13 +1,12 @@
 """Terminal output, and the ``--write-out`` formats: ``simple``, ``json``, ``table`` and ``fields``."""
 
 import argparse
-import json
 import os
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
-from raftkv.cli.encoding import Field
+from raftkv.cli.encoding import Field, escape_controls, json_text
 
 
 def print_stderr(text: str) -> None:
@@ -30,7 +29,7 @@ def discard_stdout() -> None:
 
 def print_json(value: object) -> None:
     """Print one JSON document."""
-    print(json.dumps(value, indent=2, ensure_ascii=False))
+    print(json_text(value, indent=2))
 
 
 def print_table(header: Sequence[str], rows: Sequence[Sequence[object]]) -> None:
@@ -42,7 +41,7 @@ def print_table(header: Sequence[str], rows: Sequence[Sequence[object]]) -> None
 
 
 def _cell(value: object) -> str:
-    return "-" if value is None or value == "" else str(value)
+    return "-" if value is None or value == "" else escape_controls(str(value))
 
 
 def format_duration(seconds: float | None) -> str:
@@ -99,7 +98,8 @@ def print_result(result: Printable, arguments: argparse.Namespace) -> None:
         case "table":
             print_table(*result.table())
         case "fields":
-            _write(f'"{name}" : {plain(value)}'.encode() if name else b"" for name, value in result.fields())
+            lines = (f'"{name}" : {plain(value)}' if name else "" for name, value in result.fields())
+            _write(escape_controls(line).encode() for line in lines)
         case _:
             _write(result.simple())
 
@@ -107,7 +107,7 @@ def print_result(result: Printable, arguments: argparse.Namespace) -> None:
 def print_streamed(result: Printable, arguments: argparse.Namespace) -> None:
     """Print and flush one result of a stream. In JSON format each result is one line."""
     if arguments.write_out == "json":
-        print(json.dumps(result.as_json(), ensure_ascii=False))
+        print(json_text(result.as_json()))
     else:
         print_result(result, arguments)
     sys.stdout.flush()

@@ -10,7 +10,7 @@ from pathlib import Path
 from raftkv.cli.args import Parser, client_option_words
 from raftkv.cli.completion import candidates, subcommand_at
 from raftkv.cli.connection import connect
-from raftkv.cli.encoding import from_base64, to_base64
+from raftkv.cli.encoding import escape_controls, from_base64, to_base64
 from raftkv.cli.exits import Exit
 from raftkv.cli.main import run_command_line
 from raftkv.cli.output import print_stderr
@@ -142,4 +142,5 @@ class Completer:
             response = connect(self._arguments).read("/v3/kv/range", {**wanted, "serializable": True})
         except RaftKvError:
             return []  # offer nothing; the subcommand will report the error
-        return [console.quote(os.fsdecode(from_base64(raw["key"]))) for raw in response.get("kvs", [])]
+        keys = [os.fsdecode(from_base64(raw["key"])) for raw in response.get("kvs", [])]
+        return [console.quote(key) for key in keys if key == escape_controls(key)]

@@ -2,7 +2,7 @@
 
 import http.client
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from raftkv.client import SyncClient, WrongAnswer
@@ -17,13 +17,17 @@ if TYPE_CHECKING:
 
 
 class ConnectionOptions(NamedTuple):
-    """etcdctl's connection options. 0 means no limit, or the system's keepalive times, in seconds."""
+    """etcdctl's connection options. 0 means no limit, or the system's keepalive times, in seconds.
+
+    ``check_server`` gets the URL of each new connection before anything is sent, and can raise OSError.
+    """
 
     token: str = ""
     keepalive_time: float = 0
     keepalive_timeout: float = 0
     max_request_bytes: int = 0
     max_response_bytes: int = 0
+    check_server: Callable[[str], None] | None = None
 
 
 class UnixEndpoint(Endpoint):
@@ -66,6 +70,8 @@ class Connection(http.client.HTTPConnection):
             self.sock.connect(self._path)
         else:
             super().connect()
+            if self._options.check_server is not None:
+                self._options.check_server(self._url)
             timeout = self._options.keepalive_timeout  # the client enables keepalive while it waits for long
             set_keepalive_times(self.sock, self._options.keepalive_time, timeout, probes=1 if timeout else 0)
         if self._tls is not None:

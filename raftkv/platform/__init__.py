@@ -40,6 +40,16 @@ def require_unix(feature: str) -> None:
         raise ConfigError(f"{feature} needs Linux or macOS; on Windows, run it in WSL")
 
 
+def may_be_own_process(pid: int) -> bool:
+    """Return False if this user has no process with this pid. It needs no psutil, so Windows cannot tell."""
+    if sys.platform != "win32":
+        try:
+            os.kill(pid, 0)
+        except (OSError, OverflowError):
+            return False
+    return pid > 0
+
+
 def usable_cores() -> int:
     """Return the number of cores that this process can keep busy, given its CPU affinity and CPU quotas."""
     allowed = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1

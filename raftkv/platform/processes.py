@@ -258,6 +258,17 @@ def command_line(pid: int) -> str | None:
     return None
 
 
+def command_lines() -> dict[int, tuple[str, ...]]:
+    """Return the arguments of all visible processes, by pid."""
+    import psutil
+
+    found = {}
+    for pid in psutil.pids():
+        with _if_visible():
+            found[pid] = _arguments(psutil.Process(pid))
+    return found
+
+
 def port_holder(port: int, pids: Iterable[int] | None = None) -> int | None:
     """Return which of ``pids``, or of all visible processes, has a TCP socket with this local port.
 

@@ -523,16 +523,17 @@ def _check_tcp_url(flag: str, url: str) -> None:
 
 
 def check_origin(text: str) -> None:
-    """Raise ConfigError unless ``text`` is ``*``, ``own``, or a web origin with an explicit port."""
+    """Raise ConfigError unless ``text`` is ``*``, ``own``, or a web origin."""
     try:
         parts = urlsplit(text)
-        fits = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port is not None
+        _ = parts.port  # raises ValueError unless it is a number or missing
+        fits = parts.scheme in ("http", "https") and bool(parts.hostname)
     except ValueError:
         fits = False
     else:
         fits = fits and not (parts.path or parts.query or parts.fragment)
     if text not in ("*", OWN) and not fits:
-        raise ConfigError(f"--cors {text!r}: it must be *, own, or http(s)://HOST:PORT, without a path")
+        raise ConfigError(f"--cors {text!r}: it must be *, own, or http(s)://HOST[:PORT], without a path")
 
 
 def parse_urls(text: str) -> tuple[str, ...]:

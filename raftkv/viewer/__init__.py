@@ -25,12 +25,12 @@ Times are seconds from the start of the run. A *lane* is a position in ``lanes``
 step
     ``t``, ``lane`` (null if it concerns no member) and ``text``. ``weight``? is 2 for an important step such
     as a role change or a crash, 0 for a heartbeat, and 1 by default. ``message``? is the message that the
-    step receives. ``set``? has the fields that changed: ``state`` (up, paused, down), ``role``, ``term``,
-    ``vote`` and ``leader`` (names, or "" for none), and the indexes ``commit``, ``applied``, ``durable``,
-    ``first``, ``snapshot`` and ``last``. It may also have the election timer in ticks (``elapsed`` and
-    ``timeout``, which is 0 if unknown), a leader's ``progress`` (name -> [matchIndex, nextIndex]), and the
-    ``voters`` and ``learners`` of the member's configuration (names, separated by spaces).
-    ``add``? lists entries that are now in the log, each replacing any
+    step receives. ``set``? has the fields that changed: ``state`` (up, paused, down, unseen), ``role``,
+    ``term``, ``vote`` and ``leader`` (names, or "" for none), and the indexes ``commit``, ``applied``,
+    ``durable``, ``first``, ``snapshot`` and ``last``. It may also have the election timer in ticks
+    (``elapsed`` and ``timeout``, which is 0 if unknown), a leader's ``progress`` (name -> [matchIndex,
+    nextIndex]), and the ``voters`` and ``learners`` of the member's configuration (names, separated by
+    spaces). ``add``? lists entries that are now in the log, each replacing any
     entry at its index. Entries below ``first`` and above ``last`` are removed. ``rule``? describes the Raft
     rule behind the step. Steps are in the order in which they happened.
 message

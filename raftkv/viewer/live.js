@@ -17,7 +17,7 @@
   };
 
   const recording = new Recording();
-  const cluster = new Map(); // name -> { name, urls, about, seen, source }
+  const cluster = new Map(); // name -> { name, urls, about, seen, source, isUnseen }
   const pendingUpdates = []; // applied at the next redraw, so that the document is constant between redraws
   let view;
   let faults;
@@ -42,14 +42,14 @@
 
   // The member that served this page. Its member list decides which others the page may connect to; see HomePage in
   // raftkv/server/api/debug/live.py.
-  const home = { name: "", urls: [location.origin], about: null, seen: -Infinity, source: null };
+  const home = { name: "", urls: [HOME_URL], about: null, seen: -Infinity, source: null };
 
   // Open an iframe whose policy allows connections to the current members. Older iframes stay, because they own open
   // streams.
   function openWindow(then) {
     const frame = make("iframe", "");
     frame.hidden = true;
-    frame.src = "/raftkv/v1/window";
+    frame.src = `${HOME_URL}/raftkv/v1/window`;
     frame.addEventListener("load", () => {
       if (frame.contentDocument) {
         requestWindow = frame.contentWindow;
@@ -73,16 +73,37 @@
       source.close();
       one.source = null;
       one.urls.push(one.urls.shift());
-      if (one.name) queueUpdate(() => recording.markUnreachable(one.name, "down", UNREACHABLE));
+      if (one.name) markUnreachable(one);
+      else explainRefusal();
       if (at("asked").value === one.name && wasOpen) at("asked").value = members.reachable()[0] ?? one.name;
       setTimeout(() => listen(one), RETRY_MILLISECONDS);
     };
+  }
+
+  // Return whether a member runs although this page has never reached it, as behind a proxy for a single port.
+  const isUnseen = (one) => one.about === null && isReachable(home) && home.about.sees.includes(one.name);
+
+  function markUnreachable(one) {
+    one.isUnseen = isUnseen(one);
+    queueUpdate(() => recording.markUnreachable(one.name, one.isUnseen ? "unseen" : "down", UNREACHABLE));
+  }
+
+  // An EventSource does not say why it failed, so ask whether the member refuses this page's host name.
+  async function explainRefusal() {
+    const answer = await fetch(`${HOME_URL}/raftkv/v1/window`).catch(() => null);
+    if (answer?.status === MISDIRECTED) showNotice(PROXY_ADVICE);
+  }
+
+  function showNotice(text) {
+    if (at("notice").textContent !== text) at("notice").textContent = text;
+    at("notice").hidden = !text;
   }
 
   function onFrame(one, frame) {
     one.about = { ...one.about, ...frame.about };
     if (frame.about?.begun) one.about.upFrom = frame.t - frame.about.begun - now();
     one.seen = now();
+    one.isUnseen = false;
     if (!one.name) {
       one.name = one.about.name;
       cluster.set(one.name, one);
@@ -178,22 +199,24 @@
     const isUp = state?.state === "up";
     let status = "unreachable";
     if (isUp) status = state.role;
+    else if (state?.state === "unseen") status = "unseen";
     else if (!isPaused && one.about) status = `last seen ${time(now() - one.seen)} ago`;
     const about = isPaused ? null : one.about;
-    const texts = state?.state
-      ? [
-          status,
-          state.term,
-          state.leader || "none",
-          state.last,
-          state.commit,
-          state.applied,
-          isUp ? maxCommit - state.applied : "",
-          about ? bytes(about.disk) : "",
-          isUp && about ? time(about.upFrom + now()) : "",
-          isUp ? state.sees || "none" : "",
-        ]
-      : [status, ...Array(9).fill("")];
+    const texts =
+      state?.state && one.about
+        ? [
+            status,
+            state.term,
+            state.leader || "none",
+            state.last,
+            state.commit,
+            state.applied,
+            isUp ? maxCommit - state.applied : "",
+            about ? bytes(about.disk) : "",
+            isUp && about ? time(about.upFrom + now()) : "",
+            isUp ? state.sees || "none" : "",
+          ]
+        : [status, ...Array(9).fill("")];
     texts.forEach((text, place) => {
       if (row.children[place + 1].textContent !== String(text)) row.children[place + 1].textContent = text;
     });
@@ -256,7 +279,16 @@
       `${lanes[won.lane]} has won an election.${shortcut}`;
   }
 
+  function writeUnseen() {
+    const unseen = members.names().filter((name) => cluster.get(name).isUnseen);
+    const text =
+      `This is the view of ${members.reachable().join(", ")} only. ${home.name} is connected to ` +
+      `${unseen.join(", ")}, which this page cannot reach.`;
+    if (home.about) showNotice(unseen.length ? text : "");
+  }
+
   function onPaint(states, step) {
+    writeUnseen();
     writeTable(states);
     if (!isPaused) writeElection();
     if (!isPaused) return store.showRevisions(null);

@@ -283,7 +283,8 @@ class Recording {
     const set = this.#different(lane, { state });
     if (!set) return;
     if (state === "down") this.#clocks.delete(name);
-    this.#unreachableSince[lane] = now();
+    // An "unseen" member runs out of this page's reach, so the messages to it are not lost.
+    this.#unreachableSince[lane] = state === "unseen" ? Infinity : now();
     this.#add({ t: this.#lastFrame[lane] ?? now(), lane, text, weight: 2, set });
     for (const [key, fault] of this.#faults) {
       // a fault ends with its process

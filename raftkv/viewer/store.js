@@ -6,6 +6,15 @@ const MAX_EVENTS = 50;
 const MAX_VALUE_CHARS = 60;
 const LEASE_REFRESH_SECONDS = 5;
 
+// The member that served this page. It does so only at its root, so any path is the prefix of a proxy.
+const HOME_URL = location.origin + location.pathname.replace(/\/+$/, "");
+
+const FORBIDDEN = 403;
+const MISDIRECTED = 421;
+const PROXY_ADVICE =
+  "The member refuses pages at this address. Start the cluster with " +
+  `--host-whitelist own,${location.hostname} --cors own,${location.origin}`;
+
 let requestWindow = window; // the window that makes requests; live.js replaces it with an iframe that may reach all members
 
 const encoded = (text) => btoa(String.fromCharCode(...new TextEncoder().encode(text)));
@@ -36,6 +45,8 @@ async function call(url, path, body) {
     .catch(() => {
       throw new Error("no response");
     });
+  const isText = answer.headers.get("Content-Type")?.startsWith("text/plain"); // the API's own errors are JSON
+  if (isText && [FORBIDDEN, MISDIRECTED].includes(answer.status)) throw new Error(PROXY_ADVICE);
   const found = await answer.json();
   if (!answer.ok) throw new Error(found.message ?? found.error ?? answer.statusText);
   return found;

@@ -17,7 +17,7 @@ from multiprocessing.synchronize import Event
 from typing import NamedTuple
 
 from raftkv.cli.args import parse_seconds
-from raftkv.cli.connection import connect, connection_options, endpoints, tls_settings
+from raftkv.cli.connection import connect, connection_options, endpoints, local_layout, tls_settings
 from raftkv.cli.encoding import revision_of, to_base64
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import Summary, print_result, print_stderr
@@ -26,6 +26,7 @@ from raftkv.cli.transport import Connection, ConnectionOptions, parse_endpoint
 from raftkv.client import SyncClient
 from raftkv.client.keys import prefix_of
 from raftkv.errors import ConfigError, RaftKvError
+from raftkv.lab.cluster.serving import serving_pid
 from raftkv.platform.workers import context as worker_context
 from raftkv.tls.trust import Tls
 
@@ -147,7 +148,10 @@ def _errors(writes: LoadResult) -> list[str]:
 
 
 def _urls(arguments: argparse.Namespace) -> tuple[str, ...]:
-    return tuple(endpoints(arguments))
+    """Return the URLs for the load generator, which does not check who has a stopped member's port."""
+    urls, layout = endpoints(arguments), local_layout(arguments)
+    running = [one.client_url for one in layout.members if serving_pid(layout, one)] if layout else []
+    return tuple(running or urls)  # if no member runs, the first read fails before the load begins
 
 
 def _memory(client: SyncClient) -> int:

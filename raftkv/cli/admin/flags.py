@@ -216,7 +216,7 @@ FLAGS = (
     ),
     Flag("metrics", "basic", "basic, or extensive to add request latency histograms"),
     Flag("listen-metrics-urls", "(none)", "additional URLs that serve only the metrics and health endpoints"),
-    Flag("cors", "own", "origins (http://HOST:PORT,...) allowed for CORS; own: the members' URLs; *: any"),
+    Flag("cors", "own", "origins (http://HOST[:PORT],...) allowed for CORS; own: the members' URLs; *: any"),
     Flag(
         "host-whitelist",
         "own",

@@ -6,7 +6,7 @@ import platform
 import shutil
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,17 +15,18 @@ from raftkv.cli.admin.flags import unknown_variables
 from raftkv.cli.cluster.lifecycle import clients_of, cluster_directory
 from raftkv.cli.cluster.logs import lines_of
 from raftkv.cli.cluster.view import ClusterStatus
-from raftkv.cli.exits import Exit
+from raftkv.cli.encoding import escape_controls, revision_of
+from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.output import format_size, print_json
 from raftkv.client import Refused
 from raftkv.errors import RaftKvError
-from raftkv.lab.cluster import LocalCluster, NoCluster
+from raftkv.lab.cluster import LocalCluster, NoCluster, advice
 from raftkv.lab.cluster.clients import Clients
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.fault_text import in_one_line
 from raftkv.lab.cluster.launcher import tail
-from raftkv.lab.cluster.layout import MemberPlace, plan
-from raftkv.lab.cluster.ports import is_free, owner
+from raftkv.lab.cluster.layout import plan
+from raftkv.lab.cluster.serving import serving_pid
 
 MIN_FREE_BYTES = 1_000_000_000
 """Less free disk space than this is a problem. A member's WAL alone preallocates two 64 MiB segments."""
@@ -56,10 +57,10 @@ def run(arguments: argparse.Namespace) -> int:
     if arguments.json:
         print_json({"well": not problems, "findings": [finding._asdict() for finding in found]})
         return Exit.FAILED if problems else Exit.OK
-    for text, advice in found:
-        print(f"{'BAD ' if advice else 'ok  '} {text}")
-        if advice:
-            print(f"     {advice}")
+    for finding in found:
+        print(f"{'BAD ' if finding.advice else 'ok  '} {escape_controls(finding.text)}")
+        for line in finding.advice.splitlines():
+            print(f"     {line}")
     print(f"\n{len(problems)} of {len(found)} checks found a problem" if problems else "\nno problems found")
     return Exit.FAILED if problems else Exit.OK
 
@@ -71,13 +72,16 @@ def examine(root: Path, clients: Clients) -> Iterator[Finding]:
         cluster = LocalCluster.open(root, clients=clients)
     except NoCluster:
         yield Finding(f"no cluster in {root}; start one with: {command_hint('up')}")
-        yield from _ports(plan(root, 3).members)
+        yield from map(Finding, advice.for_missing_cluster().splitlines())
+        usual = plan(root, 3)
+        if taken := advice.taken_ports(usual.members):
+            yield Finding(taken[0], advice.for_ports_of_new_cluster(usual))
         return
     status = ClusterStatus(cluster, with_connectivity=True)
     yield from _processes(cluster, status)
-    if any(process.pid for process in status.processes):
-        yield from _replication(status)
+    if len(cluster.stopped_members()) < len(cluster.layout.members):
         yield from _alarms(cluster, status)
+        yield from _replication(status)
     yield from _logs(cluster)
 
 
@@ -102,8 +106,8 @@ def _machine(root: Path) -> Iterator[Finding]:
         )
         return
     slow = seconds > SLOW_FSYNC_SECONDS
-    advice = "every write waits for an fsync; choose a faster disk with --data" if slow else ""
-    yield Finding(f"an fsync there takes {seconds * 1000:.1f} ms", advice)
+    remedy = "every write waits for an fsync; choose a faster disk with --data" if slow else ""
+    yield Finding(f"an fsync there takes {seconds * 1000:.1f} ms", remedy)
 
 
 def _fsync_seconds(directory: Path) -> float:
@@ -119,33 +123,41 @@ def _fsync_seconds(directory: Path) -> float:
     return sorted(taken)[FSYNC_SAMPLES // 2]
 
 
-def _ports(members: Sequence[MemberPlace]) -> Iterator[Finding]:
-    """Report the ports of these stopped members that other processes are using."""
-    for member in members:
-        for port in (member.client_port, member.peer_port):
-            if not is_free(port):
-                yield Finding(
-                    f"port {port}, which {member.name} needs, is used by {owner(port)}",
-                    "stop that process, or choose other ports with up --ports",
-                )
-
-
 # ---------------------------------------------------------------- the cluster
 
 
 def _processes(cluster: LocalCluster, status: ClusterStatus) -> Iterator[Finding]:
-    for member, process in zip(cluster.layout.members, status.processes, strict=True):
-        if not process.pid:
-            yield Finding(
-                f"{member.name} is not running", f"start it with: {command_hint(f'restart {member.name}')}"
-            )
-            yield from _ports((member,))
-        elif process.paused:
+    """Report each member's process. Stopped members that need the same cure share one finding."""
+    layout, stopped = cluster.layout, cluster.stopped_members()
+    for member, process, view in zip(layout.members, status.processes, status.view.members, strict=True):
+        if process.paused:
             yield Finding(
                 f"{member.name} is paused", f"resume it with: {command_hint(f'resume {member.name}')}"
             )
+        elif view.is_learner:
+            yield Finding(
+                f"{member.name} is a learner, which has no vote",
+                f"promote it with: {command_hint(f'member promote {member.name}')}",
+            )
+        elif member not in stopped:
+            yield Finding(f"{member.name} is running (pid {process.pid or serving_pid(layout, member)})")
+
+    listed = cluster.member_list() if stopped else []
+    problems_by_cure: dict[str, list[str]] = {}
+    for member in stopped:
+        problem = f"{member.name} is not running"
+        if layout.has_lost_data(member):
+            problem += ", and its data is missing"
+        if listed and member.peer_url not in [one.peer_url for one in listed]:
+            problem += ", and it is no longer a member"
+        if taken := advice.taken_ports([member]):
+            problem += f", and {taken[0]}"
+            cure = advice.for_ports_of_existing_cluster(layout)
         else:
-            yield Finding(f"{member.name} is running (pid {process.pid})")
+            cure = advice.for_stopped_member(layout, member, listed)
+        problems_by_cure.setdefault(cure, []).append(problem)
+    for cure, problems in problems_by_cure.items():
+        yield Finding("; ".join(problems), cure)
 
 
 def _replication(status: ClusterStatus) -> Iterator[Finding]:
@@ -181,19 +193,24 @@ def _replication(status: ClusterStatus) -> Iterator[Finding]:
 
 def _alarms(cluster: LocalCluster, status: ClusterStatus) -> Iterator[Finding]:
     names = {member.member_id: member.name for member in status.view.members}
+    if not status.view.leader:
+        return  # alarms cannot be read without one, and that is already reported
+    client = cluster.clients.of([cluster.layout.member(status.view.leader)], 2.0)
     try:
-        alarms = cluster.clients.of(cluster.layout.members, 2.0).alarms()
+        alarms, revision = client.alarms(), revision_of(client.status())
     except Refused as error:
-        yield Finding(f"listing alarms needs authentication ({error}); give --user")
+        if exit_for(error) != Exit.NO_LEADER:
+            yield Finding(f"listing alarms needs authentication ({error}); give --user")
         return
     except RaftKvError:
-        return  # alarms cannot be read without a leader, which is already reported
+        return  # the leader has no majority, so it is already reported as unhealthy
+    steps = (f"compaction --physical {revision}", "defrag --cluster", "alarm disarm")
     for member, alarm in alarms:
-        advice = (
-            f"free space ({command_hint('compaction')}, {command_hint('defrag')}), "
-            f"then: {command_hint('alarm disarm')}"
-        )
-        yield Finding(f"alarm {alarm} on {names.get(member, f'{member:x}')} blocks writes", advice)
+        if alarm == "NOSPACE":
+            cure = f"discard the history, unless you just did, and disarm it: {advice.commands(steps)}"
+        else:
+            cure = f"replace the member whose data differs: {command_hint('endpoint hashkv --cluster')}"
+        yield Finding(f"alarm {alarm} on {names.get(member, f'{member:x}')} blocks writes", cure)
 
 
 def _logs(cluster: LocalCluster) -> Iterator[Finding]:

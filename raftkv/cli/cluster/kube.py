@@ -6,7 +6,7 @@ import shutil
 import sys
 from contextlib import redirect_stdout
 
-from raftkv.cli.cluster.lifecycle import cluster_directory, requested_ports
+from raftkv.cli.cluster.lifecycle import cluster_directory, requested_ports, wants_any_ports
 from raftkv.cli.cluster.view import ClusterStatus
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_json, print_stderr
@@ -33,7 +33,13 @@ def up(arguments: argparse.Namespace) -> int:
     size = len(ports) // 2 if ports else None
     try:
         cluster = LocalCluster.open_or_create(
-            root, size, ports, say=print_stderr, note=StatusLine(), chaos=True
+            root,
+            size,
+            ports,
+            say=print_stderr,
+            note=StatusLine(),
+            chaos=True,
+            any_ports=wants_any_ports(arguments),
         )
     except ClusterRunning:
         cluster = LocalCluster.open(root, print_stderr, StatusLine())

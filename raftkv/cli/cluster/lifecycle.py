@@ -10,21 +10,27 @@ from pathlib import Path
 
 from raftkv.cli.admin.flags import FLAGS
 from raftkv.cli.cluster.view import ClusterStatus, process_json
-from raftkv.cli.connection import credentials
+from raftkv.cli.connection import credentials, etcdctl_variables
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import format_duration, print_json, print_stderr, print_table
 from raftkv.cli.progress import StatusLine
 from raftkv.errors import ConfigError
-from raftkv.lab.cluster import LocalCluster, default_root
+from raftkv.lab.cluster import Layout, LocalCluster, advice, default_root
 from raftkv.lab.cluster.clients import Clients
 from raftkv.lab.cluster.errors import command_hint
-from raftkv.lab.cluster.layout import parse_ports
+from raftkv.lab.cluster.layout import DEFAULT_PORTS, parse_ports
 from raftkv.platform import console
 
 WATCH_SECONDS = 1.0
 
 RESTART_FLAGS = ("force-new-cluster", "initial-cluster-state", "initial-cluster", "quota-backend-bytes")
 """The flags of ``serve`` that ``restart`` passes on."""
+
+PROXY_FLAGS = ("host-whitelist", "cors")
+"""The flags of ``serve`` that ``up`` passes on, and that the cluster remembers."""
+
+AUTO = "auto"
+"""The value of ``--ports`` that asks for any free ports."""
 
 
 def run(name: str, arguments: argparse.Namespace) -> int:
@@ -49,9 +55,10 @@ def run(name: str, arguments: argparse.Namespace) -> int:
 
 def _warn_of_variables() -> None:
     """Name the variables of ``serve`` that are set. They would give every member the same value."""
+    takers = dict.fromkeys(RESTART_FLAGS, "restart NAME") | dict.fromkeys(PROXY_FLAGS, "up")
     for flag in FLAGS:
         if os.environ.get(flag.variable):
-            hint = f"; give its flag to: {command_hint('restart NAME')}" if flag.name in RESTART_FLAGS else ""
+            hint = f"; give its flag to: {command_hint(takers[flag.name])}" if flag.name in takers else ""
             print_stderr(f"raftkv: warning: the local cluster ignores {flag.variable}{hint}")
 
 
@@ -61,9 +68,18 @@ def cluster_directory(arguments: argparse.Namespace) -> Path:
 
 
 def requested_ports(arguments: argparse.Namespace) -> tuple[int, ...]:
-    """Return the members' ports from ``--ports`` or ``RAFTKV_PORTS``, or () for the default ones."""
-    text = arguments.ports or os.environ.get("RAFTKV_PORTS", "")
-    return parse_ports(text) if text else ()
+    """Return the members' ports from ``--ports`` or ``RAFTKV_PORTS``, or () if none are listed."""
+    text = _ports_option(arguments)
+    return () if text in ("", AUTO) else parse_ports(text)
+
+
+def wants_any_ports(arguments: argparse.Namespace) -> bool:
+    """Return whether ``--ports`` or ``RAFTKV_PORTS`` asks for free ports."""
+    return _ports_option(arguments) == AUTO
+
+
+def _ports_option(arguments: argparse.Namespace) -> str:
+    return str(arguments.ports or os.environ.get("RAFTKV_PORTS", ""))
 
 
 def open_cluster(arguments: argparse.Namespace) -> LocalCluster:
@@ -110,6 +126,8 @@ def _up(root: Path, arguments: argparse.Namespace) -> int:
         core_on=arguments.core_on.split(",") if arguments.core_on else (),
         temporary=arguments.tmp,
         tls=arguments.tls,
+        any_ports=wants_any_ports(arguments),
+        settings=_proxy_settings(arguments),
     )
     started = cluster.up()
     status = ClusterStatus(cluster, with_connectivity=False)
@@ -123,7 +141,39 @@ def _up(root: Path, arguments: argparse.Namespace) -> int:
         print(f"the data is temporary and is deleted by: {command_hint('down')}")
     print()
     print("try:", *_examples(cluster), f"open {_live_page_url(cluster)} in a browser", sep="\n  ")
+    if all(member.client_port not in DEFAULT_PORTS for member in cluster.layout.members):
+        _print_addresses(cluster.layout)
     return Exit.OK
+
+
+def _proxy_settings(arguments: argparse.Namespace) -> dict[str, str]:
+    """Return the given ``PROXY_FLAGS``. Raises ConfigError.
+
+    Each list keeps ``own``, without which the members would refuse these commands and each other's pages.
+    """
+    settings = {}
+    for flag in PROXY_FLAGS:
+        field = flag.replace("-", "_")
+        if (text := getattr(arguments, field)) is not None:
+            from raftkv.server.config import OWN, Config  # imported late: it is rarely needed here
+
+            added = [item for item in getattr(Config.from_flags({field: text}), field) if item != OWN]
+            settings[flag] = ",".join([OWN, *added]) if added else ""
+    return settings
+
+
+def _print_addresses(layout: Layout) -> None:
+    """Print the lines that point other clients at a cluster that does not have the usual ports."""
+    urls, tls = [member.client_url for member in layout.members], layout.members[0].tls
+    print(f"\nport {DEFAULT_PORTS[0]} is not this cluster's, and may be someone else's.")
+    print("for etcdctl, and for raftkv in another directory:")
+    for name, value in etcdctl_variables(layout).items():
+        print(f"  {console.set_variable(name, value)}")
+    print(f"  {advice.selecting(Path(layout.temporary or layout.root))}")
+    print("for Python:")
+    print(f"  from raftkv.client import BlockingClient{', Tls' if tls else ''}")
+    trust = f", tls=Tls(cacert={tls.cacert!r})" if tls else ""
+    print(f"  client = BlockingClient({urls!r}{trust})")
 
 
 def _examples(cluster: LocalCluster) -> list[str]:
@@ -201,11 +251,12 @@ def _status(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     view = status.view
     if view.healthy:
         return Exit.OK
-    print_stderr(
-        "the cluster has no leader"
-        if not view.leader
-        else f"{view.leader} is the leader, but some members are unhealthy"
+    problem = (
+        f"{view.leader} is the leader, but some members are unhealthy"
+        if view.leader
+        else "the cluster has no leader"
     )
+    print_stderr(advice.for_stopped_cluster(cluster.layout) or f"{problem}; see: {command_hint('doctor')}")
     return Exit.UNREACHABLE if view.leader else Exit.NO_LEADER
 
 

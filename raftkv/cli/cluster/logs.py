@@ -1,7 +1,6 @@
 """``raftkv logs``: print or follow one member's log file, or all of them merged by time."""
 
 import argparse
-import json
 import re
 import sys
 import time
@@ -10,6 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftkv.cli.cluster.lifecycle import open_cluster
+from raftkv.cli.encoding import escape_controls, json_text
 from raftkv.cli.exits import Exit
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.launcher import tail
@@ -41,7 +41,7 @@ class LinePrinter(NamedTuple):
         """Print a line if it matches the filter."""
         if self.pattern is not None and not self.pattern.search(line.text):
             return
-        print(json.dumps(_fields(line), ensure_ascii=False) if self.as_json else line.text)
+        print(json_text(_fields(line)) if self.as_json else escape_controls(line.text))
 
 
 class LogFollower:

@@ -2,7 +2,7 @@
 
 import argparse
 
-from raftkv.cli.cluster.lifecycle import open_cluster, report
+from raftkv.cli.cluster.lifecycle import AUTO, open_cluster, report
 from raftkv.cli.connection import MAINTENANCE_TIMEOUT_SECONDS
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import format_size, print_stderr
@@ -53,7 +53,7 @@ def _leader(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
 
 
 def _add(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
-    member = cluster.add(parse_ports(arguments.ports) if arguments.ports else ())
+    member = cluster.add(parse_ports(arguments.ports) if arguments.ports not in (None, "", AUTO) else ())
     names = [other.name for other in cluster.layout.members]
     text = (
         f"added {member.name} as a voter at {member.client_url}; the members are {', '.join(names)}; "
@@ -83,7 +83,9 @@ def _remove(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
 def _take_snapshot(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     """Make a member take a snapshot, by requesting a defragmentation, which ends with one."""
     member = cluster.layout.member(arguments.name)
-    client = cluster.clients.of([member], response_timeout=MAINTENANCE_TIMEOUT_SECONDS)
+    client = cluster.clients.of(
+        cluster.require_running([member]), response_timeout=MAINTENANCE_TIMEOUT_SECONDS
+    )
     client.post_json("/v3/maintenance/defragment", {})
     taken = client.get_json("/raftkv/v1/snapshots")["snapshots"][-1]
     text = (

@@ -23,7 +23,8 @@ _CLUSTER = (DATA, JSON)
 _CLUSTER_WITH_LOGIN = (USER, PASSWORD, DATA, JSON)
 _ONE_MEMBER = (MEMBER_NAME, DATA, JSON)
 _PORTS_HELP = (
-    "client port and peer port of each member of a new cluster "
+    "client port and peer port of each member of a new cluster, or auto for free ones; "
+    "also moves a stopped cluster whose ports are taken "
     "(default: $RAFTKV_PORTS, else 2379,2380,22379,22380,32379,32380)"
 )
 _NEGATIVE_OFFSET = re.compile(r"-\.?\d")
@@ -67,6 +68,10 @@ def _add_up(subparsers: Any) -> None:
     add("--core", metavar="FILE:CLASS", help="run this consensus core; '' switches back to the built-in one")
     text = "run --core only on these members, and the built-in core on the others (default: all)"
     add("--core-on", metavar="NAME,...", help=text)
+    text = "further host names under which a proxy may serve the live page; '' removes them"
+    add("--host-whitelist", metavar="HOST,...", help=text)
+    text = "further origins whose pages may call the members, such as https://hub.example; '' removes them"
+    add("--cors", metavar="ORIGIN,...", help=text)
 
 
 def _add_kube(subparsers: Any) -> None:

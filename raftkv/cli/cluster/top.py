@@ -12,7 +12,8 @@ from rich.text import Text
 
 from raftkv.cli.cluster.lifecycle import clients_of, cluster_directory
 from raftkv.cli.cluster.logs import Line, by_time, lines_of
-from raftkv.cli.cluster.view import ClusterStatus, health
+from raftkv.cli.cluster.view import ClusterStatus
+from raftkv.cli.encoding import escape_controls
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import format_duration, format_size
 from raftkv.errors import ConfigError
@@ -69,7 +70,10 @@ def draw(status: ClusterStatus, writes: float | None, events: Sequence[Line]) ->
         ("  q: quit", "dim"),
     )
     faults = [Text(f"faults: {in_one_line(sight.faults)}", "yellow")] if sight.faults else []
-    lines = [Text(line.text, _style(line.text), no_wrap=True, overflow="ellipsis") for line in events]
+    lines = [
+        Text(escape_controls(line.text), _style(line.text), no_wrap=True, overflow="ellipsis")
+        for line in events
+    ]
     return Group(title, Text(), _table(status), *faults, Text(), *lines)
 
 
@@ -89,7 +93,7 @@ def _table(status: ClusterStatus) -> Table:
             format_size(seen.size) if known else "-",
             " ".join(seen.sees or ()) or "-",
             format_duration(process.uptime),
-            health(member.reason, process),
+            status.health(member),
         ]
         style = "red" if member.reason else "bold" if member.name == status.view.leader else ""
         table.add_row(*map(Text, cells), style=style)  # Text, so that rich does not parse a reason as markup

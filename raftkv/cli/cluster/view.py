@@ -4,11 +4,11 @@ from pathlib import Path
 from typing import Any
 
 from raftkv.cli.output import print_table
-from raftkv.lab.cluster import ClusterView, LocalCluster, MemberProcess
+from raftkv.lab.cluster import ClusterView, LocalCluster, MemberProcess, MemberView
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.fault_text import in_one_line
 from raftkv.lab.cluster.kube import ApiServer
-from raftkv.lab.cluster.status import PAUSED, ClusterDetails, fetch_details
+from raftkv.lab.cluster.status import ClusterDetails, fetch_details
 
 POLL_TIMEOUT_SECONDS = 2.0
 
@@ -22,6 +22,7 @@ class ClusterStatus:
     def __init__(self, cluster: LocalCluster, *, with_connectivity: bool) -> None:
         self.view: ClusterView = cluster.look()
         self.processes = cluster.processes()
+        self._without_data = [one.name for one in cluster.layout.members if cluster.layout.has_lost_data(one)]
         self._api_server = cluster.api_server
         self._core = Path(cluster.layout.core).name
         self.cores = [member.name for member in cluster.layout.members if cluster.layout.core_of(member)]
@@ -32,6 +33,12 @@ class ClusterStatus:
             else None
         )
 
+    def health(self, member: MemberView) -> str:
+        """Return the text of the HEALTH column: "healthy", or a short reason."""
+        if member.name in self._without_data:
+            return f"{member.reason or 'running'}, no data"
+        return member.reason or "healthy"
+
     def print(self) -> None:
         """Print the member table, then any custom core, active faults and API server."""
         header = ["NAME", "ROLE", "TERM", "COMMIT", "APPLIED", "LAG", "HEALTH"]
@@ -41,7 +48,7 @@ class ClusterStatus:
             known = bool(member.member_id)
             row: list[object] = [member.name, member.role]
             row += [member.term, member.commit, member.applied] if known else [None] * 3
-            row += [self.view.lag(member), health(member.reason, process)]
+            row += [self.view.lag(member), self.health(member)]
             if self.sight is not None:
                 sees = self.sight.members[member.name].sees
                 row.append("?" if known and sees is None else " ".join(sees or ()))
@@ -98,15 +105,6 @@ def _api_server_json(server: ApiServer) -> dict[str, Any] | None:
         "kubeconfig": str(server.kubeconfig),
         "log": str(server.log),
     }
-
-
-def health(reason: str, process: MemberProcess) -> str:
-    """Return the text of the HEALTH column: "healthy", or a short reason."""
-    if not reason:
-        return "healthy"
-    if not process.pid:
-        return "not running"
-    return PAUSED if process.paused else reason
 
 
 def process_json(process: MemberProcess) -> dict[str, Any]:

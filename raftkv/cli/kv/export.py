@@ -15,7 +15,14 @@ from pathlib import Path
 from typing import IO, Any, NamedTuple
 
 from raftkv.cli.connection import connect
-from raftkv.cli.encoding import bytes_from_json, bytes_to_json, format_lease_id, printable_text, to_base64
+from raftkv.cli.encoding import (
+    bytes_from_json,
+    bytes_to_json,
+    format_lease_id,
+    json_text,
+    printable_text,
+    to_base64,
+)
 from raftkv.cli.exits import Exit
 from raftkv.cli.kv.ranges import pages
 from raftkv.cli.output import Summary, print_result, print_stderr
@@ -59,7 +66,7 @@ def export_keys(arguments: argparse.Namespace) -> int:
 
 
 def _print_line(value: dict[str, object]) -> None:
-    sys.stdout.write(json.dumps(value, ensure_ascii=False) + "\n")
+    sys.stdout.write(json_text(value) + "\n")
 
 
 # ---------------------------------------------------------------- reading an export

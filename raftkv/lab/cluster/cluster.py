@@ -6,9 +6,9 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from raftkv.client import OutcomeUnknown
+from raftkv.client import OutcomeUnknown, SyncClient
 from raftkv.errors import NoLeader, RaftKvError
-from raftkv.lab.cluster import launcher, processes
+from raftkv.lab.cluster import advice, launcher, processes
 from raftkv.lab.cluster import layout as layouts
 from raftkv.lab.cluster.clients import Clients
 from raftkv.lab.cluster.errors import (
@@ -25,15 +25,19 @@ from raftkv.lab.cluster.errors import (
 )
 from raftkv.lab.cluster.fault_client import ClusterFaults
 from raftkv.lab.cluster.kube import ApiServer
-from raftkv.lab.cluster.layout import API_SERVER, Layout, MemberPlace
-from raftkv.lab.cluster.lock import exclusive, is_locked
+from raftkv.lab.cluster.layout import API_SERVER, Layout, MemberPlace, names_of
+from raftkv.lab.cluster.lock import exclusive
 from raftkv.lab.cluster.membership import Membership
-from raftkv.lab.cluster.ports import free_ports, is_free, owner
+from raftkv.lab.cluster.ports import free_ports, is_free
+from raftkv.lab.cluster.serving import is_data_in_use, serving_pid
 from raftkv.lab.cluster.status import (
+    NOT_RUNNING,
+    PAUSED,
     ClusterView,
+    ListedMember,
     fetch_cluster_status,
+    fetch_member_list,
     fetch_member_status,
-    fetch_voters,
     not_listening,
 )
 from raftkv.lab.faults.spec import TOKEN_VARIABLE
@@ -87,13 +91,16 @@ class LocalCluster:
         self.api_server = ApiServer(layout.root)
         self._say = say
         self._note = note
+        self._is_behind_link = False
 
     @classmethod
     def open(
         cls, root: Path, say: Reporter = discard, note: Reporter = discard, clients: Clients | None = None
     ) -> "LocalCluster":
         """Open the cluster in ``root``. Raises ``NoCluster``."""
-        return cls(layouts.load(root.resolve()), say, note, clients)
+        cluster = cls(layouts.load(root.resolve()), say, note, clients)
+        cluster._is_behind_link = root.is_symlink()
+        return cluster
 
     @classmethod
     def open_or_create(
@@ -110,16 +117,20 @@ class LocalCluster:
         core_on: Sequence[str] = (),
         temporary: bool = False,
         tls: bool = False,
+        any_ports: bool = False,
+        settings: Mapping[str, str] | None = None,
     ) -> "LocalCluster":
         """Open the cluster in ``root``, or create one there, without starting it.
 
-        ``ports`` lists each member's client port and peer port; the default is etcd's usual ones. With
+        ``ports`` lists each member's client port and peer port; the default is etcd's usual ones, or with
+        ``any_ports`` free ones. An existing cluster moves to other ports only if its own are taken. With
         ``temporary``, the data lives in a temporary directory and ``down`` deletes it. With ``tls``, a new
         cluster uses TLS with generated certificates. ``core`` runs on the members in ``core_on``, or on all.
+        ``settings`` has new values for flags of ``raftkv serve``, by name.
 
         Raises ``WrongArguments`` if an existing cluster does not match the arguments, ``ClusterRunning`` if
-        ``chaos`` or ``core`` would change while a member is running, and ``UnknownMember`` for an unknown
-        name in ``core_on``.
+        ``chaos``, ``core`` or a setting would change while a member is running, and ``UnknownMember`` for an
+        unknown name in ``core_on``.
         """
         if root.is_symlink() and not root.exists():
             if not layouts.is_temporary(root.readlink()):
@@ -132,14 +143,19 @@ class LocalCluster:
         except NoCluster:
             directory = layouts.temporary_directory() if temporary else root.resolve()
             layout = layouts.plan(directory, 3 if size is None else size, ports, flags)
+            if any_ports:
+                layout = layout.with_ports(free_ports(len(layout.ports)))
             link = str(root.absolute()) if temporary else ""
             layout = layout._replace(chaos=bool(chaos), temporary=link)
             layout = _with_core(layout, core, core_on)
             layout = _create(layout.with_tls() if tls else layout)
-        _check_matches(layout, size, ports, temporary=temporary, tls=tls)
+        _check_matches(layout, size, temporary=temporary, tls=tls)
         cluster = cls(layout, say, note)
-        wanted = layout if chaos is None else layout._replace(chaos=chaos)
-        cluster._change_options(_with_core(wanted, core, core_on))
+        cluster._is_behind_link = root.is_symlink()
+        if any_ports or (ports and tuple(ports) != layout.ports):
+            cluster._leave_taken_ports(ports)
+        wanted = cluster.layout if chaos is None else cluster.layout._replace(chaos=chaos)
+        cluster._change_options(_with_core(wanted, core, core_on).with_flags(settings or {}))
         return cluster
 
     def up(self, seconds: float = START_SECONDS) -> list[str]:
@@ -153,17 +169,17 @@ class LocalCluster:
             for member in self.layout.members:
                 if self.resume(member.name):
                     self._say(f"resumed {member.name}, which was paused")
-            stopped = [member for member in self.layout.members if self._process(member) is None]
+            stopped = self.stopped_members()
             if not stopped:
                 return []
-            _check_ports(stopped)
+            self._check_own_ports(stopped)
             self._check_data(stopped)
             started: list[MemberPlace] = []
             try:
                 for member in stopped:
                     started.append(member)
                     self._start(member)
-                self._say(f"started {_names(stopped)}, waiting for a leader")
+                self._say(f"started {names_of(stopped)}, waiting for a leader")
                 is_partitioned = self._restore_partitions(started, seconds)
                 if not is_partitioned:
                     self._wait(started, lambda: not_listening(started) or self._why_not_up(), seconds)
@@ -267,11 +283,13 @@ class LocalCluster:
             others = [one for one in self.layout.members if one != member and self.layout.has_data(one)]
             if "force-new-cluster" in flags and len(others) > len(self.layout.members) // 2:
                 raise WrongArguments(
-                    f"--force-new-cluster: {_names(others)} still have their data, and would go on as a "
+                    f"--force-new-cluster: {names_of(others)} still have their data, and would go on as a "
                     f"second cluster. Keep them with {command_hint('up')}; or kill them and delete their data"
                 )
             self._stop_members([member])
-            _check_ports([member])
+            if pid := serving_pid(self.layout, member):
+                raise PortsInUse(f"{member.name} was started by hand, as pid {pid}; stop that process first")
+            self._check_own_ports([member])
             self._start(member, [f"--{flag}={value}" for flag, value in flags.items()])
             try:
                 self._wait([member], lambda: _why_not_ready(member, quorum=False), seconds)
@@ -291,7 +309,9 @@ class LocalCluster:
 
     def has_quorum(self, name: str) -> bool:
         """Return whether a majority of a member's voters is running. A forced cluster has fewer of them."""
-        voters = fetch_voters(self.layout.member(name), _STATUS_SECONDS)
+        member = self.layout.member(name)
+        listed = fetch_member_list(SyncClient([member.client_url], _STATUS_SECONDS, tls=member.tls))
+        voters = [one.peer_url for one in listed if not one.is_learner]
         voters = voters or [member.peer_url for member in self.layout.members]
         running = [one for one in self.processes() if one.pid and not one.paused and one.peer_url in voters]
         return len(running) > len(voters) // 2
@@ -310,7 +330,7 @@ class LocalCluster:
                 raise NotHealthy(
                     f"{target.name} does not respond, so it cannot lead; see: {command_hint('status')}"
                 )
-            leader = self._own_running([self.layout.member(view.leader)])
+            leader = self.require_running([self.layout.member(view.leader)])
             body = {"targetID": str(member_id)}
             self.clients.of(leader).post_json("/v3/maintenance/transfer-leadership", body)
         return view.leader
@@ -325,11 +345,11 @@ class LocalCluster:
         with exclusive(self.layout.root):
             before = layouts.load(self.layout.root)
             member = layouts.next_member(before, ports)
-            if not member.client_port:
+            if not ports and not (member.client_port and _are_free([member])):
                 client, peer = free_ports(2)
                 member = member._replace(client_port=client, peer_port=peer)
-            _check_ports([member])
-            membership = Membership(self._own_running(before.members), self._note, self.clients)
+            _check_ports([member], lambda: "stop that process, or choose other ports with --ports")
+            membership = Membership(self.require_running(before.members), self._note, self.clients)
             try:
                 member_id = membership.add_learner(member)
             except OutcomeUnknown:
@@ -355,7 +375,7 @@ class LocalCluster:
             others = [other for other in self.layout.members if other != member]
             if not others:
                 raise WrongArguments(f"{member.name} is the only member; to stop it: {command_hint('down')}")
-            Membership(self._own_running(others), self._note, self.clients).remove(member)
+            Membership(self.require_running(others), self._note, self.clients).remove(member)
             process = self._process(member)
             if process is not None and not process.wait_gone(STOP_SECONDS):
                 self._stop_members([member])  # it has not learned of its removal, or it would have exited
@@ -396,8 +416,7 @@ class LocalCluster:
         """Raise ``ClusterRunning`` if any member or the API server is running."""
         running = []
         for member in self.layout.members:
-            wal_lock = self.layout.data(member) / "member/wal/lock"  # also shows a member started by hand
-            if self._process(member) is not None or is_locked(wal_lock):
+            if self._process(member) is not None or is_data_in_use(self.layout, member):
                 running.append(member.name)
         if self.api_server.process():
             running.append(API_SERVER)
@@ -435,7 +454,9 @@ class LocalCluster:
             link.unlink()
         # Files such as .DS_Store do not keep the directory alive.
         left = sorted(path for path in root.iterdir() if not (path.name in DESKTOP_FILES and path.is_file()))
-        if not left and self.layout.made_folder:
+        # A user's link keeps its target, since ``up`` would take a broken link for a missing disk.
+        is_needed = self._is_behind_link and not self.layout.temporary
+        if not left and self.layout.made_folder and not is_needed:
             for path in root.iterdir():
                 path.unlink()
             root.rmdir()
@@ -447,16 +468,31 @@ class LocalCluster:
 
     def look(self, timeout: float = _STATUS_SECONDS) -> ClusterView:
         """Fetch every member's status, waiting at most ``timeout`` seconds for each request."""
-        return fetch_cluster_status(self.layout.members, timeout, self._paused())
+        # Another program may have taken a stopped member's port.
+        silent = {member.name: NOT_RUNNING for member in self.stopped_members()}
+        silent |= {process.name: PAUSED for process in self.processes() if process.paused}
+        return fetch_cluster_status(self.layout.members, timeout, silent)
+
+    def stopped_members(self) -> list[MemberPlace]:
+        """Return the members that have no process, not even one that was started by hand."""
+        return [
+            member
+            for member in self.layout.members
+            if self._process(member) is None and serving_pid(self.layout, member) is None
+        ]
+
+    def member_list(self) -> list[ListedMember]:
+        """Return the membership as the leader knows it, or else another member; none if nobody tells."""
+        view = self.look()
+        names = [view.leader] if view.leader else [one.name for one in view.members if one.member_id]
+        asked = [self.layout.member(name) for name in names]
+        return fetch_member_list(self.clients.of(asked, _STATUS_SECONDS)) if asked else []
 
     def faults(self) -> ClusterFaults:
         """Return the fault-injection client. Raises ``WrongArguments`` without ``--chaos``."""
         unreachable = [process.name for process in self.processes() if process.paused or process.pid is None]
         # Another program may have taken a stopped member's port, and must not receive the token.
         return ClusterFaults(self.layout, unreachable)
-
-    def _paused(self) -> list[str]:
-        return [process.name for process in self.processes() if process.paused]
 
     def wait_healthy(self, seconds: float = START_SECONDS) -> ClusterView:
         """Wait until all members are healthy and follow one leader. Raises ``NotHealthy``."""
@@ -520,33 +556,64 @@ class LocalCluster:
                 f"inject faults; to prevent that, choose a directory on another disk with --data"
             )
 
-    def _own_running(self, members: Sequence[MemberPlace]) -> Sequence[MemberPlace]:
+    def require_running(self, members: Sequence[MemberPlace]) -> Sequence[MemberPlace]:
         """Return those of ``members`` whose process is running. Raises ``NotHealthy`` if there is none.
 
         Requests must go only to these, because another cluster may have taken a stopped member's ports.
         """
-        if running := [member for member in members if self._process(member) is not None]:
+        stopped = self.stopped_members()
+        if running := [member for member in members if member not in stopped]:
             return running
         raise NotHealthy(
-            f"{_names(members)} of the cluster in {self.layout.root} must be running; "
+            f"{names_of(members)} of the cluster in {self.layout.root} must be running; "
             f"see: {command_hint('ps')}"
         )
 
     def _check_data(self, members: Sequence[MemberPlace]) -> None:
         """Raise ``DataLost`` if one of these members has lost its data while others still have theirs."""
         layout = self.layout
-        with_data = [member for member in layout.members if layout.has_data(member)]
-        for member in members:
-            has_lost_data = member not in with_data and layout.answered_file(member).exists()
-            if has_lost_data and with_data:
-                first, gone = with_data[0].name, member.name
-                raise DataLost(
-                    f"the data of {gone} is missing from {layout.data(member)}, and an empty member with "
-                    f"that name might vote twice. Start the others ({command_hint(f'restart {first}')}), "
-                    f"remove it with {command_hint(f'remove {gone}')}, and add a new one with "
-                    f"{command_hint('add')}. If you have run `member remove` and `member add` yourself: "
-                    f"{command_hint(f'restart {gone} --initial-cluster-state existing')}"
-                )
+        lost = next(filter(layout.has_lost_data, members), None)
+        if lost is None:
+            return
+        if not any(map(layout.has_data, layout.members)):
+            self._say("the data of all members is missing, so the cluster starts empty")
+            return
+        listed = self.member_list()
+        lines = [
+            f"the data of {lost.name} is missing from {layout.data(lost)}, and an empty member with that "
+            f"name might vote twice",
+            advice.for_stopped_member(layout, lost, listed),
+        ]
+        if not listed:
+            joining = command_hint(f"restart {lost.name} --initial-cluster-state existing")
+            lines.append(f"or, if you have run `member remove` and `member add` yourself: {joining}")
+        raise DataLost("\n".join(lines))
+
+    def _check_own_ports(self, members: Sequence[MemberPlace]) -> None:
+        _check_ports(members, lambda: advice.for_ports_of_existing_cluster(self.layout))
+
+    def _leave_taken_ports(self, ports: Sequence[int]) -> None:
+        """Move the cluster to ``ports``, or to any free ones, if another program has one of its own.
+
+        Raises ``WrongArguments`` if ``ports`` are given and the cluster does not have to move.
+        """
+        with exclusive(self.layout.root):
+            layout = self.layout = layouts.load(self.layout.root)
+            must_move = not _are_free(self.stopped_members())
+            if ports and (not must_move or len(ports) != len(layout.ports)):
+                raise _mismatch(layout, f"uses the ports {','.join(map(str, layout.ports))}")
+            if not must_move:
+                return
+            self.check_stopped()
+            moved = layout.with_ports(ports or free_ports(len(layout.ports)))
+            _check_ports(moved.members, lambda: f"choose free ports with: {command_hint('up --ports auto')}")
+            with uninterrupted():
+                if any(map(layout.has_data, layout.members)):
+                    from raftkv.lab.cluster.moving import move_data  # imports the whole server
+
+                    move_data(moved)
+                self._save(moved)
+        self._say("the cluster's ports were taken, so it has moved to others, with its data")
 
     def _wait(self, started: Sequence[MemberPlace], missing: Callable[[], str], seconds: float) -> None:
         """Wait until ``missing`` returns "". Raises ``MemberDied`` if a started member exits."""
@@ -582,7 +649,7 @@ class LocalCluster:
         return self.faults().restore_cuts([member.name for member in started])
 
     def _change_options(self, wanted: Layout) -> None:
-        """Save changed ``--chaos`` and ``--core`` options. No member may be running."""
+        """Save the changed options of ``up``. No member may be running."""
         if wanted != self.layout:
             self.check_stopped()
             with exclusive(self.layout.root):
@@ -649,7 +716,7 @@ def _with_core(layout: Layout, core: str | None, names: Sequence[str]) -> Layout
 
 def _create(layout: Layout) -> Layout:
     """Create a cluster's directory and return its layout, which a concurrent command may have written."""
-    _check_ports(layout.members)
+    _check_ports(layout.members, lambda: advice.for_ports_of_new_cluster(layout))
     if layout.tls:
         from raftkv.lab.cluster import certs  # noqa: F401 - fails early if cryptography is missing
     if layout.temporary:
@@ -661,37 +728,27 @@ def _create(layout: Layout) -> Layout:
         return layouts.load(layout.root)
 
 
-def _check_ports(members: Sequence[MemberPlace]) -> None:
-    taken = [
-        f"port {port} ({member.name}, {use}) is used by {owner(port)}"
-        for member in members
-        for use, port in (("clients", member.client_port), ("peers", member.peer_port))
-        if not is_free(port)
-    ]
-    if taken:
-        raise PortsInUse("\n".join([*taken, "stop that process, or choose other ports with --ports"]))
+def _are_free(members: Sequence[MemberPlace]) -> bool:
+    return all(is_free(member.client_port) and is_free(member.peer_port) for member in members)
 
 
-def _check_matches(
-    layout: Layout, size: int | None, ports: Sequence[int], *, temporary: bool, tls: bool
-) -> None:
+def _check_ports(members: Sequence[MemberPlace], advise: Callable[[], str]) -> None:
+    if taken := advice.taken_ports(members):
+        raise PortsInUse("\n".join([*taken, advise()]))
+
+
+def _check_matches(layout: Layout, size: int | None, *, temporary: bool, tls: bool) -> None:
     """Raise ``WrongArguments`` if an existing cluster differs from what the arguments ask for."""
-    found = tuple(port for member in layout.members for port in (member.client_port, member.peer_port))
     if size is not None and size != len(layout.members):
-        difference = f"has {len(layout.members)} members, not {size}"
-    elif temporary and not layout.temporary:
-        difference = "is not temporary"
-    elif ports and tuple(ports) != found:
-        difference = f"uses the ports {','.join(map(str, found))}"
-    elif tls and not layout.tls:
-        difference = "was created without TLS"
-    else:
-        return
-    raise WrongArguments(
+        raise _mismatch(layout, f"has {len(layout.members)} members, not {size}")
+    if temporary and not layout.temporary:
+        raise _mismatch(layout, "is not temporary")
+    if tls and not layout.tls:
+        raise _mismatch(layout, "was created without TLS")
+
+
+def _mismatch(layout: Layout, difference: str) -> WrongArguments:
+    return WrongArguments(
         f"the cluster in {layout.root} {difference}; to create another one, choose a directory with --data "
         f"or remove this one: {command_hint('clean')}"
     )
-
-
-def _names(members: Sequence[MemberPlace]) -> str:
-    return ", ".join(member.name for member in members)

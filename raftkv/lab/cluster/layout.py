@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import secrets
 import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -95,6 +94,10 @@ class Layout(NamedTuple):
         """Return whether the member has written a WAL."""
         return (self.data(member) / "member").exists()
 
+    def has_lost_data(self, member: MemberPlace) -> bool:
+        """Return whether the member once had data, and has none now."""
+        return not self.has_data(member) and self.answered_file(member).exists()
+
     def answered_file(self, member: MemberPlace) -> Path:
         """Return the file that marks that the member has once responded, and so must have data."""
         return self.folder(member) / "answered"
@@ -115,6 +118,26 @@ class Layout(NamedTuple):
     def certs(self) -> Path:
         """The certificate directory, which exists only with ``tls``."""
         return self.root / CERTS
+
+    @property
+    def ports(self) -> tuple[int, ...]:
+        """Each member's client port and peer port, in the order of ``--ports``."""
+        return tuple(port for member in self.members for port in (member.client_port, member.peer_port))
+
+    def with_ports(self, ports: Sequence[int]) -> "Layout":
+        """Return this layout with other ports, given in the order of ``--ports``."""
+        members = tuple(
+            member._replace(client_port=client, peer_port=peer)
+            for member, client, peer in zip(self.members, ports[::2], ports[1::2], strict=True)
+        )
+        return self._replace(members=members)
+
+    def with_flags(self, values: Mapping[str, str]) -> "Layout":
+        """Return this layout with these values for flags of ``serve``, by name. "" removes a flag."""
+        wanted = [f"--{name}={value}" for name, value in values.items() if value]
+        replaced = tuple(f"--{name}=" for name in values)
+        kept = [word for word in self.flags if word in wanted or not word.startswith(replaced)]
+        return self._replace(flags=(*kept, *(word for word in wanted if word not in kept)))
 
     def with_tls(self) -> "Layout":
         """Return this layout with TLS enabled. ``make_certificates`` creates the files it needs."""
@@ -149,7 +172,7 @@ def parse_ports(text: str) -> tuple[int, ...]:
     """Parse ``CLIENT,PEER,CLIENT,PEER,...``. Raises ``WrongArguments``."""
     parts = [part.strip() for part in text.split(",")]
     if not all(part.isascii() and part.isdigit() and 0 < int(part) < 65536 for part in parts):
-        raise WrongArguments(f"--ports {text}: expected comma-separated numbers from 1 to 65535")
+        raise WrongArguments(f"--ports {text}: expected comma-separated numbers from 1 to 65535, or auto")
     ports = tuple(int(part) for part in parts)
     if len(set(ports)) != len(ports):
         raise WrongArguments(f"--ports {text}: a port is named twice")
@@ -168,7 +191,7 @@ def plan(root: Path, size: int, ports: Sequence[int] = (), flags: Sequence[str] 
     members = tuple(MemberPlace(f"n{i + 1}", ports[2 * i], ports[2 * i + 1]) for i in range(size))
     # The token is part of the cluster id, so the members reject a leftover member of an earlier cluster on
     # the same ports instead of mixing two histories.
-    token = f"local-{secrets.token_hex(6)}"
+    token = f"local-{_random_hex(6)}"
     return Layout(root, members, token, tuple(flags), made_folder=not root.exists())
 
 
@@ -190,6 +213,17 @@ def next_member(layout: Layout, ports: Sequence[int] = ()) -> MemberPlace:
     return MemberPlace(f"n{number}", client, peer, layout.members[0].certs)
 
 
+def names_of(members: Sequence[MemberPlace]) -> str:
+    """Return the members' names for a message."""
+    return ", ".join(member.name for member in members)
+
+
+def _random_hex(size: int) -> str:
+    import secrets  # imported late: every client command imports this module
+
+    return secrets.token_hex(size)
+
+
 def make_token(layout: Layout) -> None:
     """Create the fault-injection token file, readable only by its owner, unless it exists."""
     if layout.token_file.is_file() and not layout.token_file.stat().st_size:
@@ -199,7 +233,7 @@ def make_token(layout: Layout) -> None:
     except FileExistsError:
         return
     with os.fdopen(descriptor, "w", encoding="ascii") as file:
-        file.write(f"{secrets.token_hex(16)}\n")
+        file.write(f"{_random_hex(16)}\n")
 
 
 def is_token_private(layout: Layout) -> bool:
@@ -220,7 +254,7 @@ def make_certificates(layout: Layout) -> None:
 
 def temporary_directory() -> Path:
     """Return an unused path in the system's temporary directory."""
-    return Path(tempfile.gettempdir()).resolve() / f"{TEMPORARY_PREFIX}{secrets.token_hex(6)}"
+    return Path(tempfile.gettempdir()).resolve() / f"{TEMPORARY_PREFIX}{_random_hex(6)}"
 
 
 def is_temporary(folder: Path) -> bool:

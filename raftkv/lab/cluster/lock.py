@@ -45,15 +45,3 @@ def _is_current(path: Path, descriptor: int) -> bool:
         return os.path.samestat(path.stat(), os.fstat(descriptor))
     except FileNotFoundError:
         return False
-
-
-def is_locked(path: Path) -> bool:
-    """Return whether any process holds the lock on a member's WAL lock file."""
-    try:
-        descriptor = files.open_file(path, os.O_RDWR | files.NO_FOLLOW)
-    except OSError:
-        return False
-    try:
-        return not files.try_lock(descriptor)
-    finally:
-        os.close(descriptor)

@@ -6,6 +6,7 @@ from collections import deque
 from random import SystemRandom
 
 from raftkv.lab.cluster.layout import DEFAULT_PORTS, HOST
+from raftkv.lab.cluster.processes import running_clusters
 from raftkv.platform.network import reuse_address
 from raftkv.platform.processes import command_line, is_port_closing, port_holder
 
@@ -94,6 +95,8 @@ def owner(port: int) -> str:
         return "a connection that is closing; try again in a minute"
     if pid is None:
         return "a process that this user cannot see"
+    if root := running_clusters().get(pid):
+        return f"pid {pid} (your local cluster in {root})"
     command = command_line(pid) or "command not visible"
     if len(command) > _COMMAND_WIDTH:
         command = command[: _COMMAND_WIDTH - 3] + "..."

@@ -2,13 +2,15 @@
 
 import json
 from collections.abc import Sequence
+from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
 
+from raftkv.lab.cluster.layout import MARKER
 from raftkv.platform import files
-from raftkv.platform.processes import MARK_PREFIX, Process, command_line, wait_until
+from raftkv.platform.processes import MARK_PREFIX, Process, command_line, command_lines, wait_until
 
-__all__ = ["Process", "command_line", "load", "save", "wait_until"]
+__all__ = ["Process", "command_line", "load", "running_clusters", "save", "wait_until"]
 
 
 def save(process: Process, path: Path) -> None:
@@ -37,8 +39,19 @@ def load(path: Path) -> Process | None:
     return Process(pid, started, words, _mark(fields.get("mark")))
 
 
+def running_clusters() -> dict[int, Path]:
+    """Return the directories of this user's running local clusters, by the pids of their members."""
+    found = {}
+    for pid, command in command_lines().items():
+        root = Path(_directory_in(command)).parent
+        with suppress(OSError):
+            if root.is_absolute() and files.is_own((root / MARKER).stat()):
+                found[pid] = root
+    return found
+
+
 def _directory_in(command: Sequence[str]) -> str:
-    """Return the directory of a member that a release up to 0.3.0 started, which did not record it."""
+    """Return a member's directory as its command line shows it. Releases up to 0.3.0 did not record it."""
     data_dirs = [value for flag, value in pairwise(command) if flag == "--data-dir"]
     return str(Path(data_dirs[0]).parent) if data_dirs else ""
 

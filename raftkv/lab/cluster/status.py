@@ -1,11 +1,12 @@
 """Cluster status as the members report it: leader, health, lag, connectivity and data size."""
 
 import socket
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from http import HTTPStatus
 from typing import Any, NamedTuple
 
-from raftkv.client import Refused, SyncClient
+from raftkv.client import Refused, SyncClient, WrongAnswer
 from raftkv.errors import RaftKvError
 from raftkv.lab.cluster.clients import Clients
 from raftkv.lab.cluster.errors import LocalError
@@ -18,6 +19,8 @@ STATUS_PATH = "/raftkv/v1/status"
 PAUSED = "paused"
 """The reason reported for a member that is paused with SIGSTOP."""
 
+NOT_RUNNING = "not running"
+"""The reason reported for a member without a process."""
 
 NO_USER = "etcdserver: user name is empty"
 """etcd's error text for an unauthenticated request."""
@@ -34,6 +37,7 @@ class MemberView(NamedTuple):
     commit: int
     applied: int
     reason: str
+    is_learner: bool = False
 
     @property
     def healthy(self) -> bool:
@@ -47,7 +51,9 @@ class MemberView(NamedTuple):
 
     @property
     def role(self) -> str:
-        """The member's role: "leader", "follower", or "-" if it knows no leader."""
+        """The member's role: "leader", "follower", "learner", or "-" for a voter that knows no leader."""
+        if self.is_learner:
+            return "learner"
         if not self.leader:
             return "-"
         return "leader" if self.leader == self.member_id else "follower"
@@ -86,15 +92,18 @@ class ClusterView(NamedTuple):
 
 
 def fetch_cluster_status(
-    members: Sequence[MemberPlace], timeout: float, paused: Collection[str] = ()
+    members: Sequence[MemberPlace], timeout: float, silent: Mapping[str, str]
 ) -> ClusterView:
     """Fetch the status of all members concurrently, so that a hung one does not hide the others.
 
-    A hung member costs ``timeout`` seconds. Members named in ``paused`` are not contacted.
+    A hung member costs ``timeout`` seconds. ``silent`` names the members that are not to be contacted, each
+    with the reason.
     """
 
     def fetch(member: MemberPlace) -> MemberView:
-        return _no_status(member, PAUSED) if member.name in paused else fetch_member_status(member, timeout)
+        if member.name in silent:
+            return _no_status(member, silent[member.name])
+        return fetch_member_status(member, timeout)
 
     with ThreadPoolExecutor(max_workers=len(members)) as pool:
         return ClusterView(tuple(pool.map(fetch, members)))
@@ -133,17 +142,32 @@ def fetch_member_status(member: MemberPlace, timeout: float) -> MemberView:
     return view if healthy else view._replace(reason=reason or "not healthy")
 
 
-def fetch_voters(member: MemberPlace, timeout: float) -> list[str]:
-    """Return the voters' peer URLs as a member knows them; none if it does not tell."""
+class ListedMember(NamedTuple):
+    """An entry of the cluster's member list. ``name`` is "" until the member has run with a leader."""
+
+    name: str
+    peer_url: str
+    is_learner: bool
+
+    @property
+    def is_new(self) -> bool:
+        """Whether it is a learner that has yet to join. A voter without a name can also be a restored one."""
+        return self.is_learner and not self.name
+
+
+def fetch_member_list(client: SyncClient) -> list[ListedMember]:
+    """Return the members as the first voter that answers knows them; none if no voter tells."""
     try:
-        members = SyncClient([member.client_url], timeout, tls=member.tls).members(serializable=True)
+        members = client.members(serializable=True)
     except RaftKvError:
         return []
-    return [one["peerURLs"][0] for one in members if not one.get("isLearner")]
+    return [
+        ListedMember(one.get("name", ""), one["peerURLs"][0], bool(one.get("isLearner"))) for one in members
+    ]
 
 
 def _status(client: SyncClient) -> dict[str, Any]:
-    """Return a member's status. If authentication is enabled, rebuild it from the public ``/debug/vars``."""
+    """Return a member's status. If authentication is enabled, rebuild it from the public endpoints."""
     try:
         return client.status()
     except Refused as refusal:
@@ -156,7 +180,16 @@ def _status(client: SyncClient) -> dict[str, Any]:
         "raftTerm": raft["term"],
         "raftIndex": raft["commit"],
         "raftAppliedIndex": raft["applied"],
+        "isLearner": _is_learner(client),
     }
+
+
+def _is_learner(client: SyncClient) -> bool:
+    try:
+        client.get_text("/readyz/non_learner")
+    except WrongAnswer as error:
+        return error.status == HTTPStatus.SERVICE_UNAVAILABLE
+    return False
 
 
 def _no_status(member: MemberPlace, reason: str) -> MemberView:
@@ -176,6 +209,7 @@ def _view(member: MemberPlace, status: dict[str, Any], reason: str) -> MemberVie
         commit=int(status.get("raftIndex", 0)),
         applied=int(status.get("raftAppliedIndex", 0)),
         reason=reason,
+        is_learner=bool(status.get("isLearner")),
     )
 
 

@@ -121,7 +121,9 @@ def test_down_keeps_the_data_and_clean_asks_for_confirmation(command: Command, o
     for subcommand in ("status", "ps", "down", "clean"):
         done = command(subcommand)
         assert done.returncode == Exit.NOT_FOUND
-        assert done.stderr == f"raftkv: there is no cluster in {command.root}; start one with: raftkv up\n"
+        first, *others = done.stderr.splitlines()
+        assert first == f"raftkv: there is no cluster in {command.root}; start one with: raftkv up"
+        assert all(line.startswith("  your cluster in ") for line in others)  # those of other tests
 
 
 def test_clean_keeps_files_that_raftkv_did_not_create(command: Command, one_port: str) -> None:

@@ -46,7 +46,7 @@ class OriginPolicy:
         self, hosts: Sequence[str], origins: Sequence[str], client_urls: Callable[[], Iterable[str]] = tuple
     ) -> None:
         self._hosts = frozenset(hosts)
-        self._origins = frozenset(origins)
+        self._origins = frozenset([*origins, *map(_as_browsers_send, origins)])
         self._client_urls = client_urls
         self._any_host = WILDCARD in hosts or not hosts
         self._any_origin = WILDCARD in origins
@@ -87,6 +87,13 @@ class OriginPolicy:
         if origin.partition("://")[2] == request.headers.get("Host", ""):
             return True
         return OWN in self._origins and _site(origin) in map(_site, self._client_urls())
+
+
+def _as_browsers_send(origin: str) -> str:
+    """Return an origin in lower case, and without its scheme's default port."""
+    origin = origin.lower()
+    port = DEFAULT_PORTS.get(origin.partition(":")[0])
+    return origin.removesuffix(f":{port}") if port else origin
 
 
 def _came_over_tls(request: RequestHead) -> bool:

@@ -31,11 +31,13 @@ class Heartbeats:
         self, request: web.BaseRequest, reply: web.StreamResponse, is_idle: Callable[[], bool]
     ) -> AsyncIterator[None]:
         """Send heartbeats during the block, if they were requested, whenever no other line is being sent."""
+        is_from_page = "Origin" in request.headers
+        if is_from_page or HEARTBEAT_HEADER in request.headers:
+            reply.headers["X-Accel-Buffering"] = "no"  # nginx would hold the lines back
         if HEARTBEAT_HEADER not in request.headers:
             yield
             return
         reply.headers[HEARTBEAT_HEADER] = "true"
-        reply.headers["X-Accel-Buffering"] = "no"  # nginx would hold the lines back
         beating = asyncio.create_task(self._beat(reply, is_idle), name="heartbeats")
         try:
             yield

@@ -41,7 +41,11 @@ _TEXT = CIMultiDict(_COMMON | {"Content-Type": "text/plain; charset=utf-8"})
 _TEXT_ERROR = CIMultiDict(
     _COMMON | {"Content-Type": "text/plain; charset=utf-8", "X-Content-Type-Options": "nosniff"}
 )
-_EVENTS = CIMultiDict(_COMMON | {"Content-Type": "text/event-stream", "Cache-Control": "no-store"})
+_EVENTS = CIMultiDict(
+    _COMMON
+    | {"Content-Type": "text/event-stream", "Cache-Control": "no-store"}
+    | {"X-Accel-Buffering": "no"}  # nginx would hold the events back
+)
 _HTML = CIMultiDict(_COMMON | {"Content-Type": "text/html; charset=utf-8"})
 _HTML_ESCAPES = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&#34;", "'": "&#39;"})
 

@@ -195,3 +195,10 @@ async def test_wildcard_allows_every_host_and_origin() -> None:
         data = request("/v3/kv/put", headers, method="POST", body=b'{"key":"YQ=="}', host="evil.example")
         assert "Access-Control-Allow-Origin: *" in parse(await exchange(port, data)).headers
         assert len(node.proposed) == 1
+
+
+@pytest.mark.parametrize("listed", ["https://hub.example", "https://hub.example:443", "https://Hub.Example"])
+async def test_origin_on_a_default_port_matches_as_browsers_send_it(listed: str) -> None:
+    async with member(cors=(listed,)) as (_, port):
+        for origin, status in (("https://hub.example", "200"), ("https://hub.example:444", "403")):
+            assert status in parse(await exchange(port, request("/version", f"Origin: {origin}"))).status

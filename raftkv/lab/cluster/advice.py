@@ -1,0 +1,148 @@
+"""Advice for members whose ports are taken, whose data is gone, or that were removed.
+
+``up``, ``restart``, ``doctor`` and the client commands share it, so that they never disagree.
+"""
+
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+
+from raftkv.lab.cluster.errors import command_hint
+from raftkv.lab.cluster.layout import DEFAULT_PORTS, Layout, MemberPlace, names_of
+from raftkv.lab.cluster.ports import is_free, owner
+from raftkv.lab.cluster.processes import running_clusters
+from raftkv.lab.cluster.serving import serving_pid
+from raftkv.lab.cluster.status import ListedMember
+from raftkv.platform import console
+from raftkv.platform.processes import port_holder
+
+MAX_OTHER_CLUSTERS = 3
+"""How many of a user's other clusters a message names."""
+
+# ---------------------------------------------------------------- ports and other clusters
+
+
+def taken_ports(members: Sequence[MemberPlace]) -> list[str]:
+    """Return one line for each port of these members that is in use."""
+    return [
+        f"port {port} ({member.name}, {use}) is used by {owner(port)}"
+        for member in members
+        for use, port in (("clients", member.client_port), ("peers", member.peer_port))
+        if not is_free(port)
+    ]
+
+
+def for_ports_of_new_cluster(layout: Layout) -> str:
+    """Return the advice for a cluster that cannot be created, because some of its ports are taken."""
+    lines = []
+    if not is_free(DEFAULT_PORTS[0]):
+        lines.append(
+            f"there is no cluster here, so commands without --endpoints, such as put, would reach the "
+            f"program on port {DEFAULT_PORTS[0]}"
+        )
+    if other := running_clusters().get(port_holder(layout.members[0].client_port) or 0):
+        lines.append(f"to use that cluster from here: {selecting(other)}")
+    return "\n".join([*lines, f"to start a cluster on free ports: {command_hint('up --ports auto')}"])
+
+
+def for_ports_of_existing_cluster(layout: Layout) -> str:
+    """Return the advice for members that cannot start again, because some of their ports are taken."""
+    is_running = any(serving_pid(layout, member) for member in layout.members)
+    steps = ["down"] if is_running else []
+    if layout.temporary:  # `down` would delete its data
+        steps = [f"stop {member.name}" for member in layout.members if serving_pid(layout, member)]
+    return (
+        "etcdctl and other clients of these ports would reach that program. Stop it if it is yours, or move "
+        f"this cluster and its data to free ports: {commands([*steps, 'up --ports auto'])}"
+    )
+
+
+def for_stopped_cluster(layout: Layout) -> str:
+    """Return the advice for a command that has reached no member, or "" if a member is running."""
+    if any(serving_pid(layout, member) for member in layout.members):
+        return ""
+    stopped = f"the cluster in {layout.root} is stopped"
+    if taken := taken_ports(layout.members):
+        return "\n".join([stopped, *taken, for_ports_of_existing_cluster(layout)])
+    if lost := [member for member in layout.members if layout.has_lost_data(member)]:
+        return f"{stopped}, and the data of {names_of(lost)} is missing; see: {command_hint('doctor')}"
+    return f"{stopped}; start it with: {command_hint('up')}"
+
+
+def for_missing_cluster() -> str:
+    """Return a line for each cluster that this user runs in another directory."""
+    roots = list(dict.fromkeys(running_clusters().values()))[:MAX_OTHER_CLUSTERS]
+    return "\n".join(
+        f"your cluster in {root} is running; to use it from here: {selecting(root)}" for root in roots
+    )
+
+
+def selecting(root: Path) -> str:
+    """Return the shell command after which all subcommands use the cluster in ``root``."""
+    return console.set_variable("RAFTKV_DATA", str(root))
+
+
+# ---------------------------------------------------------------- data and membership
+
+
+def for_stopped_member(layout: Layout, member: MemberPlace, listed: Sequence[ListedMember]) -> str:
+    """Return how to bring back a member that is not running.
+
+    ``listed`` is the membership as a running member reports it, and is empty if none does.
+    """
+    if not any(map(layout.has_data, layout.members)) and layout.has_lost_data(member):
+        return f"restore a backup for each member first, or else {command_hint('up')} starts an empty cluster"
+    outside = [one for one in layout.members if _is_outside(layout, one, listed)]
+    if not outside and not any(serving_pid(layout, one) for one in layout.members):
+        return f"start the cluster with: {command_hint('up')}"
+    if member not in outside:
+        return f"start it with: {command_hint(f'restart {member.name}')}"
+
+    has_never_joined = any(one.peer_url == member.peer_url and not one.name for one in listed)
+    if has_never_joined and any(one.name for one in listed):
+        return _for_added_member(layout, member, listed)
+
+    voter_urls = [one.peer_url for one in listed if not one.is_learner]
+    voters = [one for one in layout.members if one.peer_url in voter_urls or not listed]
+    survivors = [one for one in voters if layout.has_data(one)]
+    if survivors and len(survivors) <= len(voters) // 2:
+        return _for_lost_majority(layout, survivors[0])
+    steps = [f"restart {one.name}" for one in survivors if not serving_pid(layout, one)]
+    return f"replace {names_of(outside)}: {commands([*steps, *_replacing(outside)])}"
+
+
+def _is_outside(layout: Layout, member: MemberPlace, listed: Sequence[ListedMember]) -> bool:
+    """Return whether a member lacks the data with which it could take its place in the cluster again."""
+    is_listed = any(one.peer_url == member.peer_url and not one.is_new for one in listed)
+    return layout.has_lost_data(member) or (bool(listed) and not is_listed)
+
+
+def _for_added_member(layout: Layout, member: MemberPlace, listed: Sequence[ListedMember]) -> str:
+    names = {one.peer_url: one.name for one in layout.members}
+    words = f"restart {member.name} --initial-cluster-state existing"
+    if names.keys() != {one.peer_url for one in listed}:
+        peers = sorted(f"{names.get(one.peer_url, one.name)}={one.peer_url}" for one in listed)
+        words += f" --initial-cluster {','.join(peers)}"
+    old_data = f"delete its old data in {layout.data(member)} and " if layout.has_data(member) else ""
+    return f"the cluster is waiting for it, so {old_data}let it join: {command_hint(words)}"
+
+
+def _for_lost_majority(layout: Layout, survivor: MemberPlace) -> str:
+    lost = [member for member in layout.members if layout.has_lost_data(member)]
+    others = [member for member in layout.members if member != survivor]
+    # A member ignores the flag unless it has run without it since it was forced or restored.
+    restart = f"restart {survivor.name}"
+    steps = [restart, f"{restart} --force-new-cluster", *_replacing(others)]
+    return (
+        f"too few members have their data for a majority. If you are restoring a backup, restore it for "
+        f"{names_of(lost)} too. Otherwise make {survivor.name} a new cluster: {commands(steps)}"
+    )
+
+
+def _replacing(members: Sequence[MemberPlace]) -> list[str]:
+    """Return the subcommands that replace members. ``add`` works only once all of them are removed."""
+    return [f"remove {member.name}" for member in members] + ["add"] * len(members)
+
+
+def commands(subcommands: Iterable[str]) -> str:
+    """Return subcommands as one line to paste. Each runs even if the one before it has no leader yet."""
+    return "; ".join(map(command_hint, subcommands))

@@ -1,0 +1,98 @@
+"""``status`` and ``doctor`` where a step of a drill was left out. Their advice heals the cluster."""
+
+import re
+import shutil
+
+import pytest
+
+from raftkv.cli.exits import Exit
+from raftkv.lab.cluster import LocalCluster, advice, free_ports
+from raftkv.lab.cluster.layout import load, plan
+from raftkv.lab.cluster.status import ListedMember
+from tests.cli.command import Here
+
+
+@pytest.fixture
+def command(tmp_path):
+    command = Here(tmp_path)
+    # Without this flag, each change of the membership would wait for five seconds.
+    LocalCluster.open_or_create(command.root, 3, free_ports(6), ["--strict-reconfig-check=false"]).up()
+    assert command("put", "colour", "red").returncode == Exit.OK
+    yield command
+    command.end()
+
+
+def lose(command, *names):
+    for name in names:
+        command("kill", name)
+        shutil.rmtree(command.root / name / "data")
+
+
+def follow(command, problem):
+    """Run the commands that ``doctor`` advises for a problem. The last one must succeed."""
+    (cure,) = {one["advice"] for one in command.json("doctor")["findings"] if problem in one["text"]}
+    results = [command(*line.split()) for line in re.findall(r"[:;] raftkv ([^;]+)", cure)]
+    assert results[-1].returncode == Exit.OK, results
+
+
+def assert_healed(command):
+    view = LocalCluster.open(command.root).wait_healthy()
+    assert sorted(member.role for member in view.members) == ["follower", "follower", "leader"]
+    assert command("get", "colour").stdout == "colour\nred\n"
+
+
+@pytest.mark.e2e
+def test_lost_majority(command):
+    lose(command, "n2", "n3")
+    assert command("status").stdout.count("not running, no data") == 2
+    assert "restart n1 --force-new-cluster" in command("up").stderr
+    follow(command, "its data is missing")
+    assert_healed(command)
+
+
+@pytest.mark.e2e
+def test_member_that_is_added_but_neither_started_nor_promoted(command):
+    lose(command, "n2", "n3")
+    command("restart", "n1", "--force-new-cluster")
+    command("member", "add", "n2", "--peer-urls", load(command.root).member("n2").peer_url, "--learner")
+    follow(command, "n2 is not running")
+    assert command.json("status")["members"][1]["role"] == "learner"
+    for line in ("user add root:r", "auth enable"):
+        assert command(*line.split()).returncode == Exit.OK
+    assert command.json("status")["members"][1]["role"] == "learner"
+    assert command("auth", "disable", "--user", "root:r").returncode == Exit.OK
+    follow(command, "n2 is a learner")
+    follow(command, "no longer a member")
+    assert_healed(command)
+
+
+@pytest.mark.e2e
+def test_full_store(command):
+    command("restart", "n1", "--quota-backend-bytes", "500000")
+    assert any("space exceeded" in command("put", "report", "x" * 100_000).stderr for _ in range(20))
+    follow(command, "blocks writes")
+    assert command("put", "report", "short").returncode == Exit.OK
+
+
+@pytest.mark.parametrize(
+    ("with_data", "entry", "expected"),
+    [
+        ("", None, "restore a backup for each member first"),
+        ("n1 n2 n3", None, "start the cluster with: "),
+        ("n1", None, "restore it for n2, n3 too"),
+        ("n1 n2", None, "replace n3: "),
+        ("n1 n2 n3", "removed", "replace n3: "),
+        ("n1 n2 n3", "learner", "delete its old data"),
+        ("n1 n2", "voter", "so let it join: "),
+    ],
+)
+def test_advice_for_n3_depends_on_the_data_and_the_member_list(tmp_path, with_data, entry, expected):
+    layout = plan(tmp_path, 3)
+    for member in layout.members:
+        (layout.data(member) / ("member" if member.name in with_data else "")).mkdir(parents=True)
+        layout.answered_file(member).touch()
+    *others, n3 = layout.members
+    listed = [ListedMember(one.name, one.peer_url, is_learner=False) for one in others] if entry else []
+    if entry in ("learner", "voter"):
+        listed.append(ListedMember("", n3.peer_url, is_learner=entry == "learner"))
+    assert expected in advice.for_stopped_member(layout, n3, listed)

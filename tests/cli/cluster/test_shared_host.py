@@ -1,0 +1,211 @@
+"""Two local clusters on one host: a command reaches the one that its user means, or none."""
+
+import re
+import shlex
+import shutil
+import socket
+from contextlib import contextmanager
+
+import pytest
+
+from raftkv.cli.exits import Exit
+from raftkv.errors import StorageError
+from raftkv.lab.cluster import LocalCluster, advice, free_ports, launcher
+from raftkv.lab.cluster.cluster import member_command
+from raftkv.lab.cluster.layout import load
+from raftkv.server.datadir import drafts
+from tests.cli.command import SECONDS, Here, ports_text
+
+pytestmark = pytest.mark.e2e
+
+
+@pytest.fixture
+def mine(tmp_path):
+    yield from command_in(tmp_path / "mine")
+
+
+@pytest.fixture
+def theirs(tmp_path):
+    yield from command_in(tmp_path / "theirs")
+
+
+def command_in(directory):
+    directory.mkdir()
+    command = Here(directory)
+    yield command
+    command.end()
+
+
+def must(command, *words):
+    done = command(*words)
+    assert done.returncode == Exit.OK, done.stderr
+    return done.stdout
+
+
+@contextmanager
+def started_by_hand(command, ports=()):
+    layout = load(command.root)
+    layout = layout.with_ports(ports or layout.ports)
+    (member,) = layout.members
+    child = launcher.MemberChild("n1", member_command(layout, member), command.directory / "by-hand.log")
+    try:
+        child.wait_ready(lambda: launcher.is_healthy(member.client_url), SECONDS)
+        yield child
+    finally:
+        child.crash()
+
+
+def test_no_command_reaches_the_cluster_that_took_the_ports(mine, theirs, one_port):
+    must(mine, "up", "--ports", one_port)
+    must(mine, "down")
+    shutil.copytree(mine.root, theirs.root)  # even their cluster id is the same
+    must(theirs, "up")
+    must(theirs, "put", "thesis", "draft")
+    url = load(theirs.root).members[0].client_url
+
+    for line in (
+        "del thesis",
+        "get thesis",
+        "watch thesis",
+        "lock l",
+        "check perf",
+        "export",
+        "status",
+        "up",
+    ):
+        done = mine(*line.split())
+        assert done.returncode != Exit.OK, line
+        assert f"your local cluster in {theirs.root}" in done.stderr, line
+    for line in ("endpoint health", "endpoint status", "defrag", "leader", "snapshot take n1", "doctor"):
+        assert mine(*line.split()).returncode != Exit.OK, line
+    assert f"the cluster in {mine.root} is stopped" in mine("del", "thesis").stderr
+    with started_by_hand(mine, free_ports(2)):
+        assert mine("del", "thesis").returncode == Exit.UNREACHABLE
+    assert must(mine, "get", "thesis", "--endpoints", url) == "thesis\ndraft\n"
+
+
+def test_a_member_that_was_started_by_hand_is_served(mine, one_port):
+    LocalCluster.open_or_create(mine.root, 1, free_ports(2))
+    with started_by_hand(mine) as child:
+        must(mine, "put", "k", "v")
+        must(mine, "status")
+        assert "already running" in mine("up").stderr
+        assert f"n1 is running (pid {child.pid})" in mine("doctor").stdout
+        assert "started by hand" in mine("restart", "n1").stderr
+
+
+def test_a_watch_waits_for_its_own_cluster(mine, theirs, one_port):
+    must(mine, "up", "--ports", one_port)
+    must(mine, "put", "k", "first")
+    with mine.started("watch", "k", "--rev", "1") as watch:
+        watch.wait_for("first")
+        must(mine, "down")
+        must(theirs, "up", "--ports", one_port)
+        for value in ("first", "foreign"):
+            must(theirs, "put", "k", value)
+        must(theirs, "down")
+        must(mine, "up")
+        must(mine, "put", "k", "second")
+        watch.wait_for("second")
+        assert "foreign" not in watch.text()
+
+
+def test_a_second_terminal_is_told_where_the_cluster_is(mine, theirs, monkeypatch):
+    printed = must(theirs, "up", "-n", "1", "--ports", "auto")
+    ports = load(theirs.root).ports
+    monkeypatch.setattr(advice, "DEFAULT_PORTS", ports)
+    monkeypatch.setattr(advice, "MAX_OTHER_CLUSTERS", None)  # other tests run clusters too
+    refusal = mine("up", "--ports", ports_text(ports)).stderr
+    assert "commands without --endpoints, such as put, would reach" in refusal
+    assert "up --ports auto" in refusal
+    for text in (refusal, mine("kill", "n1").stderr):
+        assert f"export RAFTKV_DATA={theirs.root}\n" in text
+
+    variables = dict(shlex.split(one)[0].split("=") for one in re.findall("export (.*)", printed))
+    assert variables["ETCDCTL_ENDPOINTS"] == f"http://127.0.0.1:{ports[0]}"
+    done = mine("put", "k", "v", **variables)
+    assert (done.stdout, done.stderr) == ("OK\n", "")
+    names = {}
+    for line in printed.partition("for Python:\n")[2].splitlines():
+        exec(line.strip(), names)
+    with names["client"] as client:
+        assert client.get("k").value == b"v"
+
+
+def test_a_cluster_moves_with_all_its_data_even_after_a_failed_attempt(mine, monkeypatch):
+    must(mine, "up", "--ports", "auto")
+    ports = load(mine.root).ports
+    must(mine, "leader", "--transfer", "n2")
+    must(mine, "kill", "n1")  # so its log is not the one to keep
+    lease = mine.json("lease", "grant", "600")["id"]
+    must(mine, "put", "k", "old")
+    must(mine, "put", "k", "new", "--lease", lease)
+    must(mine, "role", "add", "reader")
+    history = must(mine, "history", "k")
+    replace_member = drafts.replace_member
+
+    async def fail_for_n2(disk, directory, cluster):
+        if cluster.metadata.name == "n2":
+            raise StorageError("the disk is full")
+        return await replace_member(disk, directory, cluster)
+
+    with socket.create_server(("127.0.0.1", ports[0])):
+        assert must(mine, "get", "k") == "k\nnew\n"
+        assert mine("up").stderr.endswith("raftkv down; raftkv up --ports auto\n")
+        assert "still running" in mine("up", "--ports", "auto").stderr
+        must(mine, "down")
+        with monkeypatch.context() as patch:
+            patch.setattr(drafts, "replace_member", fail_for_n2)
+            assert "the disk is full" in mine("up", "--ports", "auto").stderr
+        must(mine, "up", "--ports", "auto")
+    moved = load(mine.root).ports
+    assert ports[0] not in moved
+    assert must(mine, "history", "k") == history
+    assert mine.json("lease", "timetolive", lease, "--keys")["keys"] == ["k"]
+    assert must(mine, "role", "list") == "reader\n"
+    assert len({one["hash"] for one in mine.json("endpoint", "hashkv", "--cluster")}) == 1
+
+    must(mine, "down")
+    assert LocalCluster.open_or_create(mine.root, any_ports=True).layout.ports == moved
+    for name in ("n2", "n3"):
+        shutil.rmtree(mine.root / name / "data")
+    with socket.create_server(("127.0.0.1", moved[0])):
+        assert "cannot move" in mine("up", "--ports", "auto").stderr
+    assert load(mine.root).ports == moved
+
+
+def test_clean_through_a_link_leaves_a_place_for_a_new_cluster(mine, tmp_path):
+    LocalCluster.open_or_create(tmp_path / "disk", 1, free_ports(2))
+    mine.root.symlink_to(tmp_path / "disk")
+    must(mine, "clean", "--yes")
+    assert LocalCluster.open_or_create(mine.root, 1, free_ports(2)).layout.root == tmp_path / "disk"
+
+
+def test_flags_for_a_proxy_are_checked_remembered_and_removed(mine, one_port):
+    assert mine("up", "--ports", one_port, "--cors", "hub.test").returncode == Exit.USAGE
+    assert not mine.root.exists()
+    flags = ("--host-whitelist", "hub.test", "--cors", "https://hub.test")
+    must(mine, "up", "--ports", one_port, *flags)
+    for again in (flags, flags[:2], ()):
+        must(mine, "up", *again)
+    assert load(mine.root).flags == ("--host-whitelist=own,hub.test", "--cors=own,https://hub.test")
+    assert "stop the cluster first" in mine("up", "--cors", "").stderr
+    must(mine, "down")
+    must(mine, "up", "--cors", "")
+    assert load(mine.root).flags == ("--host-whitelist=own,hub.test",)
+
+
+def test_no_output_of_our_own_has_control_characters(mine, one_port):
+    text = "é\x1b[2J\r\x07\x7f\x9b\u202e"
+    must(mine, "up", "--ports", one_port)
+    lease = mine.json("lease", "grant", "600")["id"]
+    must(mine, "put", text, text, "--lease", lease)
+    must(mine, "role", "add", text)
+    of_etcdctl = [("get", text), ("role", "list"), ("lease", "timetolive", lease, "--keys")]
+    own = [("history", text), ("diff", "1")]
+    lines = [(*words, "-w", form) for words in of_etcdctl + own for form in ("table", "fields", "json")]
+    for words in [*lines, *own, ("export",), ("logs",), ("wal", "dump", str(mine.root / "n1/data"))]:
+        assert must(mine, *words).replace("\n", "").isprintable(), words
+    assert must(mine, "history", text) == r"revision 2: é\x1b[2J\r\x07\x7f\x9b\u202e" + "\n"
+    assert mine.json("get", text)["kvs"][0]["value"] == text
+    assert "\x1b[2J" in must(mine, "get", text)
