@@ -102,8 +102,10 @@ async def churn(members: Sequence[Member], rate: float, seconds: float, seed: in
         except (aiohttp.ClientError, OSError, EOFError) as error:
             outcomes[type(error).__name__] += 1
 
+    clock = asyncio.get_running_loop().time
+    began = clock()
     async with asyncio.TaskGroup() as clients:
-        for _ in range(round(rate * seconds)):
+        for number in range(round(rate * seconds)):
+            await asyncio.sleep(began + number / rate - clock())
             clients.create_task(visit())
-            await asyncio.sleep(1 / rate)
     return outcomes
