@@ -95,16 +95,17 @@ def _report(error: Exception, arguments: argparse.Namespace) -> int:
 
 def _local_advice(error: Exception, arguments: argparse.Namespace) -> str:
     """Return advice that depends on the local clusters of this machine, or ""."""
-    kind = type(error).__name__
-    if kind not in ("NoCluster", "Unreachable"):
-        return ""
-    from raftkv.lab.cluster import advice  # imported late, as in ``advice_for``
+    match type(error).__name__:
+        case "NoCluster":
+            from raftkv.lab.cluster.advice import for_missing_cluster  # slow to import
 
-    if kind == "NoCluster":
-        return advice.for_missing_cluster()
-    with suppress(RaftKvError, OSError):  # the cluster's directory has changed meanwhile
-        if hasattr(arguments, "endpoint") and (layout := local_layout(arguments)):
-            return advice.for_stopped_cluster(layout)
+            return for_missing_cluster()
+        case "Unreachable" if hasattr(arguments, "endpoint"):
+            with suppress(RaftKvError, OSError):  # the cluster's directory has changed meanwhile
+                if layout := local_layout(arguments):
+                    from raftkv.lab.cluster.advice import for_stopped_cluster
+
+                    return for_stopped_cluster(layout)
     return ""
 
 
@@ -120,6 +121,8 @@ def advice_for(error: Exception) -> str:
             return ""  # a server is listening, so starting a cluster would not help
         case "Unreachable":
             return f"start a cluster with {command_hint('up')}, or give --endpoints or $RAFTKV_ENDPOINTS"
+        case "MemberDied":
+            return ""  # the patterns below would match old lines of the quoted log
         case "NoAnswer":
             return f"the member may be busy or paused: {commands['status']}; or raise --command-timeout"
         case "OutcomeUnknown":

@@ -6,7 +6,8 @@ import shutil
 import pytest
 
 from raftkv.cli.exits import Exit
-from raftkv.lab.cluster import LocalCluster, advice, free_ports
+from raftkv.cli.main import advice_for
+from raftkv.lab.cluster import LocalCluster, MemberDied, advice, free_ports
 from raftkv.lab.cluster.layout import load, plan
 from raftkv.lab.cluster.status import ListedMember
 from tests.cli.command import Here
@@ -96,3 +97,7 @@ def test_advice_for_n3_depends_on_the_data_and_the_member_list(tmp_path, with_da
     if entry in ("learner", "voter"):
         listed.append(ListedMember("", n3.peer_url, is_learner=entry == "learner"))
     assert expected in advice.for_stopped_member(layout, n3, listed)
+
+
+def test_an_old_line_of_a_quoted_log_causes_no_advice():
+    assert advice_for(MemberDied("n3 exited during startup\n  n3: no leader")) == ""

@@ -121,9 +121,9 @@ async def test_streamed_responses_have_the_cors_origin_too(path: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "text", ["http://a.example", "a.example:80", "http://a.example:80/", "http://a:x", "ftp://a:1"]
+    "text", ["http://", "a.example:80", "http://a.example:80/", "http://a:x", "ftp://a:1"]
 )
-def test_an_origin_needs_scheme_and_port(text: str) -> None:
+def test_an_origin_needs_scheme_and_host(text: str) -> None:
     """As in etcd, such an origin prevents startup."""
     with pytest.raises(ConfigError, match="--cors"):
         Config.from_flags({"cors": f"{ORIGIN},{text}"})
