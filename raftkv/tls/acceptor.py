@@ -116,8 +116,8 @@ class TlsAcceptor(Generic[P]):
                 lambda: protocol, client, ssl=self._context(), ssl_handshake_timeout=self._seconds
             )
             succeeded = True
-        except OSError:  # includes SSL errors: not TLS, no common version, timeout or disconnect
-            pass
+        except OSError as error:  # includes SSL errors: not TLS, no common version, timeout or disconnect
+            error.__traceback__ = None  # asyncio's frames hold the future that holds this error
         finally:
             if not succeeded:
                 self._failed(protocol)

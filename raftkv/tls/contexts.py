@@ -88,11 +88,11 @@ class _Handshake(ssl.SSLObject):
 
     outgoing: ssl.MemoryBIO
     untimely_lists: Revocations | None = None
-    _failure: ssl.SSLError | None = None
+    _failure: tuple[Any, ...] | None = None  # the error's arguments: its frames would refer to this object
 
     def do_handshake(self) -> None:
         if self._failure is not None:
-            raise self._failure
+            raise ssl.SSLError(*self._failure)
         context = self.context
         assert isinstance(context, Context)
         try:
@@ -105,7 +105,7 @@ class _Handshake(ssl.SSLObject):
                 self.outgoing.write(PLAIN_HTTP)
             if not (self.server_side and self.outgoing.pending):
                 raise
-            self._failure = error
+            self._failure = error.args
             raise ssl.SSLWantReadError(ssl.SSL_ERROR_WANT_READ, "sending the alert to the client") from None
         if rejection := self._revocation() or context.allowed.rejection(self.getpeercert() or {}):
             context.on_failure(rejection)

@@ -7,6 +7,7 @@ from typing import Final
 
 from aiohttp import web
 
+from raftkv.server.runtime.gc import forget_cancellation
 from raftkv.server.runtime.sockets import reserved_files
 
 KEEP_ALIVE_SECONDS: Final = 10.0
@@ -75,6 +76,8 @@ class Listener(web.Server):
         """Wrap a handler so that an internal error reaches the event loop's exception handler."""
 
         async def reporting(request: web.BaseRequest) -> web.StreamResponse:
+            if request.protocol in self._timeouts:  # the first request; its task serves the whole connection
+                request.task.add_done_callback(forget_cancellation)
             self._cancel_timeout(request.protocol)
             try:
                 return await handler(request)

@@ -25,6 +25,7 @@ from raftkv.schema.watch import WatchCreateRequest, WatchRequest
 from raftkv.server.api.grpc import frames
 from raftkv.server.api.grpc.frames import ErrorCode, Flag, FrameType
 from raftkv.server.config import Config
+from raftkv.server.peer.handshake import STREAM_PATH
 from raftkv.text.headers import HEARTBEAT_HEADER
 from tests.authority import Authority
 from tests.server.api.grpc.raw import HEADERS, framed
@@ -118,6 +119,7 @@ CALLS = {
     "JSON time to live": (post("lease/timetolive", ID=HOLDER), b"TTL"),
     "JSON malformed": (encode("/v3/kv/put", b"{,"), b"error"),
     "JSON half a body": (post("kv/put", key=b64("p"))[:-3], b""),
+    "JSON refused before its body ends": (post("nothing", key=b64("p"))[:-3], b"Not Found"),
     "JSON login": (post("auth/authenticate", name="ann"), b"not enabled"),
     "JSON watch": (post("watch", **JSON_WATCH), b"created"),
     "JSON watch with heartbeats": (post("watch", f"{HEARTBEAT_HEADER}: true\r\n", **JSON_WATCH), b"created"),
@@ -217,14 +219,15 @@ class Member:
     def __init__(self, server, context):
         self._node = server.node
         self._context = context
-        self._ports = [urlsplit(url).port for url in server.config.listen_client_urls]
+        self.peer_port = urlsplit(server.config.listen_peer_urls[0]).port
+        self.ports = [urlsplit(url).port for url in server.config.listen_client_urls]
         requests = [post("lease/grant", ID=lease, TTL=3600) for lease in (HOLDER, WAITER)]
         requests += [post("kv/put", key=b64(f"large{number}"), value=b64("v" * 9000)) for number in range(20)]
         for request in [*requests, post("lock/lock", name=b64("lock"), lease=HOLDER)]:
             self._send(request)
 
     def connect(self, *, uses_tls):
-        client = socket.create_connection(("127.0.0.1", self._ports[uses_tls]), timeout=60)
+        client = socket.create_connection(("127.0.0.1", self.ports[uses_tls]), timeout=60)
         return self._context.wrap_socket(client, server_hostname="localhost") if uses_tls else client
 
     def visit(self, call, leave, *, uses_tls):
@@ -270,6 +273,7 @@ def leftovers():
 BY_DEFAULT = (
     "JSON duplex watch",
     "JSON failed put",
+    "JSON refused before its body ends",
     "WebSocket watch",
     "HTTP/2 lock",
     "gRPC watch",
@@ -300,6 +304,30 @@ def test_a_client_leaves_nothing_behind(member, call, uses_tls):
             wait_until(lambda: not leftovers(), lambda leave=leave: f"after {leave.__name__}: {leftovers()}")
             assert cycles_of("raftkv.", "aiohttp.") == {}, leave.__name__
         wait_until(lambda most=open_before: descriptors() <= most, lambda: "a descriptor is still open")
+
+
+@pytest.mark.parametrize(
+    "member", ["fastest", pytest.param("asyncio", marks=pytest.mark.long)], indirect=True
+)
+@pytest.mark.parametrize("afterwards", [b"", b"more"])
+def test_a_refused_tls_handshake_leaves_nothing_behind(member, afterwards):
+    _, tls_port = member.ports
+    with collector_off():
+        with socket.create_connection(("127.0.0.1", tls_port), timeout=60) as client:
+            client.sendall(encode("/version", method="GET"))
+            read_until(client, b"use https")
+            client.sendall(afterwards)
+        wait_until(lambda: not leftovers(), leftovers)
+        assert cycles_of("raftkv.") == {}
+
+
+@pytest.mark.parametrize("member", ["fastest"], indirect=True)
+def test_a_peer_that_is_refused_before_its_body_ends_leaves_nothing_behind(member):
+    with collector_off():
+        with socket.create_connection(("127.0.0.1", member.peer_port), timeout=60) as peer:
+            peer.sendall(encode(STREAM_PATH, bytes(10))[:-3])
+            read_until(peer, b"not a raftkv peer")
+        wait_until(lambda: not leftovers(), leftovers)
 
 
 @pytest.mark.parametrize("member", ["fastest"], indirect=True)

@@ -16,7 +16,7 @@ from aiohttp.http_exceptions import LineTooLong
 
 from raftkv.server.api.http import replies
 from raftkv.server.api.limits import ConnectionLimits
-from raftkv.server.runtime.gc import forget_frames
+from raftkv.server.runtime.gc import forget_cancellation, forget_frames
 
 IDLE_SECONDS = 3600.0
 """A connection without requests is closed after this long."""
@@ -99,6 +99,11 @@ class HttpConnection(web.RequestHandler):
             self._output = cast("asyncio.Transport", transport)
         super().connection_made(transport)
 
+    def connection_lost(self, exc: BaseException | None) -> None:
+        """Drop an unread body, which refers to this connection."""
+        self._unread = None
+        super().connection_lost(exc)
+
     def data_received(self, data: bytes) -> None:
         """Check the head's size, pass the data to aiohttp's parser, and pace a large body."""
         if self.on_data is not None:
@@ -151,7 +156,10 @@ class HttpConnection(web.RequestHandler):
         self, request: web.BaseRequest, resp: web.StreamResponse, start_time: float | None
     ) -> tuple[web.StreamResponse, bool]:
         """Send a response, and reset ``_pending_bytes`` if aiohttp holds nothing of a further request."""
-        self._unread = None if request.content.is_eof() else request.content
+        self._unread = None if request.content.is_eof() or self.transport is None else request.content
+        if self._unread is not None:  # aiohttp waits for the rest, and is cancelled if the client leaves
+            request.task.remove_done_callback(forget_cancellation)  # the task serves the whole connection
+            request.task.add_done_callback(forget_cancellation)
         pipelined_bytes, self._pipelined_bytes = self._pipelined_bytes, 0
         if pipelined_bytes > MAX_PIPELINED_BYTES:
             self._end_pause(None)
