@@ -154,11 +154,12 @@ def _root(text: str) -> Any:
 def _flags(root: Any, warn: Warn) -> tuple[dict[str, str], dict[str, int]]:
     flags: dict[str, str] = {}
     lines: dict[str, int] = {}
+    empty: dict[str, int] = {}  # the flags that are passed on empty, to get their warning
     for name, key, node in _settings(root, warn):
         flag = ALL_FLAGS[name]
-        value = _value(name, key.value, node)
-        is_allow_list = name in ALLOW_LISTS and isinstance(node, yaml.SequenceNode) and bool(node.value)
-        if not value and not is_allow_list:  # a list of one empty name gets a warning later
+        if not (value := _value(name, key.value, node)):
+            if _allows_nothing_in_etcd(name, node):
+                empty[name] = key.start_mark.line + 1
             continue  # as in etcd's sample file, a key without a value is not set
         has_effect = flag.row is None or flag.row.treatment is not NOTICE
         if flags.setdefault(flag.name, value) != value and has_effect:
@@ -166,7 +167,16 @@ def _flags(root: Any, warn: Warn) -> tuple[dict[str, str], dict[str, int]]:
                 key, f"{key.value} already has another value at line {lines[flag.name]}; remove one"
             )
         lines[flag.name] = key.start_mark.line + 1
-    return flags, lines
+    if line := empty.pop("host-whitelist", 0):  # as an empty flag, it would allow more than its default
+        warn(f"line {line}: --host-whitelist names no host, so this line is ignored")
+    return dict.fromkeys(empty, "") | flags, empty | lines
+
+
+def _allows_nothing_in_etcd(name: str, node: Any) -> bool:
+    """Return whether an empty value is a list of one empty name, or an empty string as the kind of token."""
+    if isinstance(node, yaml.SequenceNode):
+        return name in ALLOW_LISTS and bool(node.value)
+    return name == "auth-token" and not _is_null(node)
 
 
 def _settings(root: Any, warn: Warn) -> Iterator[tuple[str, Any, Any]]:

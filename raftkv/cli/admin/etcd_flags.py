@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from raftkv.cli.admin.flags import ALLOW_LISTS, FLAGS
 from raftkv.errors import ConfigError
 from raftkv.text.switches import parse_switch
-from raftkv.text.urls import unix_path
+from raftkv.text.urls import unix_path, uses_tls
 
 if TYPE_CHECKING:
     from urllib.parse import SplitResult
@@ -315,11 +315,10 @@ def usable_config(fields: Mapping[str, str], warn: Warn) -> "Config":
     fields = dict(fields)
     if fields.get("initial_cluster") == DEFAULT_CLUSTER and fields.get("name", "default") != "default":
         del fields["initial_cluster"]  # etcd cannot tell it from a flag that is not given
-    _warn_of_empty_values(fields, warn)
     _drop_obsolete_suites(fields, warn)
     while True:
         try:
-            return _with_listed_peer_urls(Config.from_flags(fields), warn)
+            config = _with_listed_peer_urls(Config.from_flags(fields), warn)
         except ConfigError as error:
             name = str(error).removeprefix("--").partition(" ")[0]
             value = fields.pop(name.replace("-", "_"), None)
@@ -335,16 +334,29 @@ def usable_config(fields: Mapping[str, str], warn: Warn) -> "Config":
                 warn(f"{error}; using that")
             else:
                 warn(f"{error}; using the default")
+        else:
+            _warn_of_empty_values(fields, config, warn)
+            return config
 
 
-def _warn_of_empty_values(fields: Mapping[str, str], warn: Warn) -> None:
+def _warn_of_empty_values(fields: Mapping[str, str], config: "Config", warn: Warn) -> None:
     """Warn of the flags whose empty value allows nothing in etcd, but much here."""
     for name, allowed in ALLOW_LISTS.items():
         value = fields.get(name.replace("-", "_"))
-        if value is not None and not value.strip(","):
+        if value is not None and not value.strip(",") and _list_applies(name, config):
             warn(f"--{name} is empty, so it allows {allowed}: list those to allow, or remove the flag")
     if fields.get("auth_token") == "":
         warn("--auth-token is empty, so passwords get simple tokens; etcd would refuse every password")
+
+
+def _list_applies(name: str, config: "Config") -> bool:
+    """Return whether a member has connections of the kind that one of ``ALLOW_LISTS`` restricts."""
+    if name == "host-whitelist":
+        return not all(map(uses_tls, config.all_client_urls))
+    if name == "cipher-suites":
+        return config.client_side.serves or config.peer_side.serves
+    side = config.peer_side if name.startswith("peer-") else config.client_side
+    return side.serves
 
 
 def _drop_obsolete_suites(fields: dict[str, str], warn: Warn) -> None:

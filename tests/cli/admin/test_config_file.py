@@ -171,3 +171,20 @@ def test_a_windows_path_is_read_as_written_with_any_quotes(read, path):
 def test_an_allow_list_of_one_empty_name_is_set(read, value, is_set):
     flags, _ = read(f"name: n1\npeer-transport-security:\n  allowed-cn: {value}\n")
     assert flags.get("peer-cert-allowed-cn") == ("" if is_set else None)
+
+
+def test_a_list_of_one_empty_host_keeps_the_default_which_allows_less(read):
+    flags, (warning,) = read('name: n1\nhost-whitelist: [""]\n')
+    assert flags == {"name": "n1"} and "line 2: --host-whitelist" in warning
+
+
+@pytest.mark.parametrize("order", [list, reversed])
+def test_an_empty_allow_list_contradicts_no_other_line(read, order):
+    lines = order(["peer-cert-allowed-cn: a", 'peer-transport-security: {allowed-cn: [""]}'])
+    assert read("\n".join(lines)) == ({"peer-cert-allowed-cn": "a"}, [])
+
+
+@pytest.mark.parametrize(("value", "is_set"), [('""', True), ("", False)])
+def test_an_empty_string_as_the_kind_of_token_is_set(read, value, is_set):
+    flags, _ = read(f"name: n1\nauth-token: {value}\n")
+    assert flags.get("auth-token") == ("" if is_set else None)

@@ -241,11 +241,28 @@ def test_the_documentation_has_the_same_table():
     assert [gate for gate in FEATURE_GATES if f"`{gate}`" not in page] == []
 
 
+CLIENT_TLS = "--auto-tls --listen-client-urls=https://127.0.0.1:1"
+PEER_TLS = "--peer-auto-tls --listen-peer-urls=https://127.0.0.1:2"
+
+
 @pytest.mark.parametrize("name", ALLOW_LISTS)
 @pytest.mark.parametrize("value", ["", ","])
 def test_an_empty_allow_list_gets_a_warning(name, value):
-    _, (notice,) = configured(f"--{name}={value}")
+    _, (notice,) = configured(f"{CLIENT_TLS},http://127.0.0.1:3 {PEER_TLS} --{name}={value}")
     assert notice.startswith(f"--{name} is empty")
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        f"{PEER_TLS} --cert-file= --client-cert-allowed-cn= --client-cert-allowed-hostname=",
+        f"{CLIENT_TLS} --peer-cert-file= --peer-cert-allowed-cn= --peer-cert-allowed-hostname=",
+        f"{CLIENT_TLS} --host-whitelist=",
+        "--cipher-suites=",
+    ],
+)
+def test_an_empty_allow_list_that_applies_to_no_connection_gets_no_warning(line):
+    assert configured(line)[1] == []
 
 
 def test_an_empty_kind_of_token_gets_a_warning():
