@@ -28,6 +28,11 @@ def unsafe_flags(config: Config) -> Iterator[UnsafeFlag]:
         yield UnsafeFlag("--unsafe-no-fsync: a power failure can lose or corrupt the data")
     yield from _tls_gaps(config.client_side, "clients", config.all_client_urls, config.listen_metrics_urls)
     yield from _tls_gaps(config.peer_side, "peers", config.listen_peer_urls)
+    if config.peer_side.auto and config.peer_trusted_ca_file:
+        yield UnsafeFlag(
+            "--peer-auto-tls connects to peers without checking them against --peer-trusted-ca-file: "
+            "give --peer-cert-file and --peer-key-file instead"
+        )
     lists_hosts = bool(set(config.host_whitelist) - {OWN, "*"})
     if lists_hosts and all(map(uses_tls, config.all_client_urls)):
         yield UnsafeFlag("--host-whitelist has no effect: as in etcd, it applies only to http")

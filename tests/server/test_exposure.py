@@ -33,6 +33,10 @@ def warnings_of(line):
         (f"{CLIENT_HTTPS} host_whitelist=a.example", "--host-whitelist"),
         (PEER_FILES, "--peer-cert-file"),
         ("auto_tls=true", "--auto-tls"),
+        (
+            "peer_auto_tls=true listen_peer_urls=https://127.0.0.1:2 peer_trusted_ca_file=a",
+            "--peer-trusted-ca-file",
+        ),
         ("peer_auto_tls=true", "--peer-auto-tls"),
         (f"{CLIENT_HTTPS} client_cert_auth=true trusted_ca_file=", "--client-cert-auth"),
         (f"{PEER_HTTPS} peer_client_cert_auth=true", "--peer-client-cert-auth"),
