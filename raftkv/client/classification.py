@@ -58,6 +58,7 @@ _TEXTS = {
         "raftkv: too many backups are being sent, try again later",
         "raftkv: too many logins of this user are waiting, try again later",
         "raftkv: too many streams are open on this member",
+        "raftkv: too many watches are open on this member",
         "timed out waiting for the rest of a message",
         "auth: token signing attempted with verify-only key",  # another member has the private key
     ),
