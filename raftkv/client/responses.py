@@ -15,6 +15,9 @@ WITH_PASSWORD = frozenset({AUTHENTICATE, "/v3/auth/user/add", "/v3/auth/user/cha
 MAX_REPLY_BYTES = 64 * 1024 * 1024
 """Maximum bytes of a response or of one line of a stream; a larger one raises ResponseTooLarge."""
 
+MAX_REASON_BYTES = 200
+"""An error quotes this much of a response in plain text, and leaves out the rest."""
+
 
 def too_large(endpoint: Endpoint, status: int, limit: int) -> ResponseTooLarge:
     """Return the error for a response of more than ``limit`` bytes."""
@@ -29,9 +32,16 @@ def json_object(endpoint: Endpoint, status: int, raw: bytes, **options: Any) -> 
     except (ValueError, RecursionError):
         answer = None
     if not isinstance(answer, dict):
-        text = f"{endpoint.url}: HTTP {status} without a JSON object; is this a member of a cluster?"
-        raise WrongAnswer(text, status)
+        reason = "" if status == OK else _plain_reason(raw)
+        problem = f"with the text {reason!r}" if reason else "without a JSON object"
+        raise WrongAnswer(f"{endpoint.url}: HTTP {status} {problem}; is this a member of a cluster?", status)
     return answer
+
+
+def _plain_reason(raw: bytes) -> str:
+    """Return the start of an error's body, unless it is HTML. etcd refuses a certificate in plain text."""
+    text = raw[:MAX_REASON_BYTES].decode(errors="replace").strip()
+    return "" if text.startswith("<") else text
 
 
 def refusal(status: int, answer: dict[str, Any]) -> Refused:
