@@ -1,6 +1,26 @@
 """Clients for raftkv and etcd: ``Client`` for asyncio, and ``BlockingClient`` for all other code.
 
 ``SyncClient`` is the low-level client of the command line.
+
+The package has three parts. **The rules** decide, do no I/O, and serve both transports:
+
+- ``classification``: what a failure means; ``retry``: whether, where and when a request is sent again
+- ``liveness``: when a silent connection is given up. Its ``Monitor`` plans probes for each ``Wait``, whose
+  ``Subject`` says what to read. ``position`` and ``tenure`` have the subjects of streams.
+- ``position``: where a stream resumes; ``tenure``: when a lease is renewed, and when it is lost
+- ``endpoint``: the order of the members; ``credentials``: when to log in (it also loads the TLS files)
+- ``arguments``, ``keys``, ``ops``, ``compare`` and ``pages`` build requests.
+- ``responses``, ``decoding``, ``results`` and ``errors`` interpret responses.
+
+**The asyncio transport** applies them with aiohttp:
+
+- ``http`` sends requests and probes, with ``pool`` and ``timers``. ``subscription`` receives streams.
+- ``client`` is the API, with ``txn``, ``watch``, ``lease``, ``lock``, ``election`` and ``cluster``.
+- ``blocking`` runs that API on a thread, with ``loop_thread``, ``green`` and ``guarded_exit``.
+
+**The standard library's transport** applies them with ``http.client``, so that a command starts quickly:
+
+- ``sync`` sends requests and probes. ``sync_streams`` has watches, observations and held locks.
 """
 
 from typing import TYPE_CHECKING
@@ -23,6 +43,7 @@ from raftkv.client.errors import (
     WatchCanceled,
     WrongAnswer,
 )
+from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lazy import importing
 from raftkv.tls.trust import Tls
 
@@ -40,10 +61,12 @@ if TYPE_CHECKING:
     from raftkv.client.election import Election, Leadership
     from raftkv.client.lease import Lease
     from raftkv.client.lock import Held
-    from raftkv.client.results import Committed, Deleted, Found, Written
+    from raftkv.client.results import Committed, Deleted, Found, Result, Written
     from raftkv.client.sync import SyncClient
     from raftkv.client.txn import Txn
     from raftkv.client.watch import Event, Watch
+    from raftkv.schema.kv import Compare, KeyValue, RequestOp, SortOrder, SortTarget
+    from raftkv.schema.watch import EventType, FilterType
 else:
     # Imported on first use, so that the command line starts without aiohttp. Hidden from type checkers,
     # which would accept any misspelled name.
@@ -66,10 +89,18 @@ else:
             "Held": "lock",
             "Leadership": "election",
             "Lease": "lease",
+            "Result": "results",
             "SyncClient": "sync",
             "Txn": "txn",
             "Watch": "watch",
             "Written": "results",
+            "Compare": "raftkv.schema.kv",
+            "KeyValue": "raftkv.schema.kv",
+            "RequestOp": "raftkv.schema.kv",
+            "SortOrder": "raftkv.schema.kv",
+            "SortTarget": "raftkv.schema.kv",
+            "EventType": "raftkv.schema.watch",
+            "FilterType": "raftkv.schema.watch",
         },
     )
 
@@ -84,14 +115,19 @@ __all__ = [
     "Client",
     "Committed",
     "Compacted",
+    "Compare",
+    "ConfigError",
     "Deleted",
     "Election",
     "Endpoint",
     "Event",
+    "EventType",
+    "FilterType",
     "Found",
     "FutureRevision",
     "Held",
     "KeyNotFound",
+    "KeyValue",
     "Leadership",
     "Lease",
     "LeaseLost",
@@ -100,8 +136,13 @@ __all__ = [
     "NoAnswer",
     "NoSpace",
     "OutcomeUnknown",
+    "RaftKvError",
     "Refused",
+    "RequestOp",
     "ResponseTooLarge",
+    "Result",
+    "SortOrder",
+    "SortTarget",
     "StoreReplaced",
     "SyncClient",
     "Tls",

@@ -52,6 +52,11 @@ class Committed:
     succeeded: bool
     results: list["Result"]
 
+    @property
+    def reads(self) -> list[Found]:
+        """The results of only the reads, in their order. Those of a nested transaction are not included."""
+        return [result for result in self.results if isinstance(result, Found)]
+
 
 Result = Found | Written | Deleted | Committed
 

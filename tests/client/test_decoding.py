@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from raftkv.client import Endpoint, Refused, WrongAnswer
+from raftkv.client import Committed, Endpoint, Found, Refused, Written, WrongAnswer
 from raftkv.client.decoding import message, result_of
-from raftkv.client.responses import Lines, refusal
+from raftkv.client.responses import Lines, json_object, refusal
 from raftkv.schema.kv import PutResponse, RangeResponse
 
 HERE = Endpoint("127.0.0.1", 1)
@@ -78,3 +78,27 @@ def test_truncated_line_is_not_delivered() -> None:
         lines = Lines(HERE)
         found = [*lines.feed(STREAM[:cut]), *lines.end()]
         assert found == whole[: len(found)], cut
+
+
+@pytest.mark.parametrize(
+    ("status", "body", "shown"),
+    [
+        (400, b"CommonName will be ignored\n", "with the text 'CommonName will be ignored';"),
+        (400, b"a\x1b[2J\nb", r"with the text 'a\x1b[2J\nb';"),
+        (400, b"x" * 201, f"with the text '{'x' * 200}';"),
+        (502, b"\n<html>", "without a JSON object;"),
+        (200, b'{"value":"secret', "without a JSON object;"),
+    ],
+    ids=["plain", "control characters", "long", "html", "no error"],
+)
+def test_refusal_in_plain_text_is_quoted(status: int, body: bytes, shown: str) -> None:
+    with pytest.raises(WrongAnswer) as raised:
+        json_object(HERE, status, body)
+    assert shown in str(raised.value)
+
+
+def test_reads_of_a_transaction_leave_out_its_other_results() -> None:
+    first, second = Found(5, [], 1, more=False), Found(5, [], 2, more=False)
+    nested = Committed(5, succeeded=True, results=[first])
+    done = Committed(5, succeeded=True, results=[Written(5, None), first, nested, second])
+    assert done.reads == [first, second]

@@ -61,11 +61,14 @@ def test_recipes_run_and_pass_strict_mypy_with_the_installed_wheel(built, tmp_pa
 
 TYPES = """
 from typing import assert_type
-from raftkv.client import BlockingClient, BlockingHeld
+from raftkv.client import BlockingClient, BlockingHeld, KeyValue, SortTarget, ops
 from raftkv.server import EmbeddedMember
 
 with EmbeddedMember() as member, member.client() as client, client.try_lock("l") as held:
     assert_type(member.url, str)
     assert_type(client, BlockingClient)
     assert_type(held, BlockingHeld | None)
+    assert_type(client.get("k"), KeyValue | None)
+    done = client.txn().then(ops.get_prefix("k", sort_target=SortTarget.MOD)).commit()
+    assert_type(done.reads[0].kvs, list[KeyValue])
 """
