@@ -55,6 +55,7 @@ def pytest_addoption(parser):
     ):
         parser.addoption(level.option, action="store_true", help=text)
     parser.addoption("--beyond-default", action="store_true", help="leave out the tests of --default")
+    parser.addoption("--eager-tasks", action="store_true", help="use eager tasks in tests/client (3.12+)")
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -85,7 +85,10 @@ class Client:
         await self.close()
 
     async def close(self) -> None:
-        """Close all connections. Leases are no longer renewed, and expire by themselves."""
+        """Close all connections. Leases are no longer renewed, and expire by themselves.
+
+        Tasks that have been cancelled first get a few seconds to leave the blocks of their locks and leases.
+        """
         await self._http.close()
 
     async def get(self, key: Text, *, revision: int = 0, serializable: bool = False) -> KeyValue | None:

@@ -43,6 +43,12 @@ CLOSED = "the client is closed"
 MAX_LOGIN_SECONDS = 30.0
 """Longest timeout of a login. Other calls wait for it, so even a call without a timeout needs one."""
 
+CLEANUP_SECONDS = 5.0
+"""Seconds that ``close`` waits for cancelled tasks to leave their blocks. Then their leases must expire."""
+
+CANCEL_ITERATIONS = 8
+"""Loop iterations that ``close`` gives a cancellation to reach child tasks, one level in each."""
+
 
 class Http:
     """One client's connections to all members, from ``open`` or the first request until ``close``."""
@@ -68,6 +74,7 @@ class Http:
         self._monitors: dict[Endpoint, tuple[Monitor, asyncio.Task[None]]] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
         self._last_requests: set[asyncio.Task[Any]] = set()
+        self._blocks: dict[asyncio.Future[None], asyncio.Task[Any] | None] = {}
         self.closed = False
         """Whether the client was closed, and has not been opened again."""
 
@@ -99,10 +106,15 @@ class Http:
 
     async def close(self) -> None:
         """Close all connections. This goes on if the caller is cancelled."""
-        await asyncio.shield(self._close())
+        await asyncio.shield(self._close(asyncio.current_task()))
 
-    async def _close(self) -> None:
+    async def _close(self, caller: asyncio.Task[Any] | None) -> None:
         try:
+            for _ in range(CANCEL_ITERATIONS):
+                await asyncio.sleep(0)
+            ending = [end for end, task in self._blocks.items() if task is not caller and _is_ending(task)]
+            if ending:
+                await timers.wait(ending, CLEANUP_SECONDS)
             if self._last_requests:
                 await asyncio.wait(self._last_requests)
         finally:
@@ -113,6 +125,16 @@ class Http:
             if session is not None:
                 await session.close()
             await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def enter_block(self) -> Callable[[], object]:
+        """Record that this task enters the block of a lease or lock, and return the function that ends it.
+
+        If the task is cancelled, ``close`` waits for that end, so that the block can still revoke its lease.
+        """
+        end: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._blocks[end] = asyncio.current_task()
+        end.add_done_callback(self._blocks.pop)
+        return end.cancel
 
     def spawn(self, work: Coroutine[Any, Any, T], *, finish: bool = False) -> asyncio.Task[T]:
         """Start a task that ``close`` cancels, or with ``finish`` waits for."""
@@ -199,10 +221,10 @@ class Http:
         """Interrupt the block with NoAnswer if a probe shows that its connection is useless."""
         self._pool()
         monitor, checking = self._monitors.get(endpoint, (Monitor(self.endpoints.only(endpoint)), None))
+        block = timers.Timeout(math.inf)
+        monitor.waits.add(wait := Wait(subject, block.expire))  # first, since an eager task starts at once
         if checking is None or checking.done():
             self._monitors[endpoint] = monitor, self.spawn(self._run_checks(monitor))
-        block = timers.Timeout(math.inf)
-        monitor.waits.add(wait := Wait(subject, block.expire))
         try:
             async with block:
                 yield wait
@@ -428,6 +450,11 @@ class Stream(Generic[M]):
     def close(self) -> None:
         """Close the connection, which cancels the stream on the member."""
         self._response.close()
+
+
+def _is_ending(task: asyncio.Task[Any] | None) -> bool:
+    """Return whether a task has been cancelled, and still runs its cleanup."""
+    return task is not None and task.cancelling() > 0 and not task.done()
 
 
 def _reader(reply: type[M], *, streamed: bool = False) -> Read[M]:

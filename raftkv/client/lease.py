@@ -211,10 +211,12 @@ class PendingLease:
 
     async def __aenter__(self) -> Lease:
         self._lease = await self
+        self._leave_block = self._leases.http.enter_block()
         return self._lease
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         assert self._lease is not None
+        self._leave_block()
         await self._lease.release()

@@ -9,6 +9,9 @@ A wait ends only on evidence of a fault, and there are two kinds:
 
 Which member answers a probe is no evidence of a fault: behind a load balancer, that can be any member.
 
+etcd loads the values even for a read of keys only. So the probe of a watch first asks only for a header. It
+reads the keys if another member than the stream's has answered, and something has been written.
+
 This module does no I/O.
 """
 
@@ -40,32 +43,37 @@ PROBE_SECONDS = 5.0
 MAX_QUEUES = 10
 """Queues that one check reads. If a client waits in more, they take turns."""
 
-Found = dict[bytes, "KeyValue"]
+ProbedPairs = dict[bytes, "KeyValue"]
 """The pairs that a probe has read, by key and in the order of its response."""
 
 
 class Subject:
     """What a stream or a request waits for. The probe of this base class only tests the address."""
 
+    key = b"\0"
+    """A key that a stream's user may read. A refusal would have no header."""
     queue = b""
     """The prefix of a lock's or an election's keys. Waits with the same one share a probe."""
     started = True
     """Whether silence is normal. Until a member has confirmed a stream, it has a timeout instead."""
     member = 0
     """The id of the member that serves a stream, once a response has named it."""
+    is_due = False
+    """Whether the last probe that read keys showed that a response should have arrived."""
 
     def probe(self) -> "RangeRequest":
         """Return a linearizable read.
 
         It is no transaction, because a cancelled read-only one can crash etcd 3.5.1 (its issue 14110).
         """
-        from raftkv.schema.kv import RangeRequest  # slow to import for a command
+        return _header_only(self.key)
 
-        return RangeRequest(key=b"\0", count_only=True)
-
-    def is_due(self, found: Found) -> bool:
-        """Record the result of a probe, and return whether it shows that a response should have arrived."""
+    def may_be_due(self, revision: int) -> bool:
+        """Return whether a stream's ``probe`` could find something new in a store at ``revision``."""
         return False
+
+    def note_probe(self, pairs: ProbedPairs, revision: int) -> None:
+        """Set ``is_due`` from the pairs that a probe has read at ``revision``."""
 
 
 class Turn(Subject):
@@ -75,21 +83,32 @@ class Turn(Subject):
         self.queue = name + b"/"
         self._key = b"%s%x" % (self.queue, lease)
         self._joined_at = 0  # the revision, once a probe has found the key
-        self._was_missing = False
+        self._was_probed = False
 
     def probe(self) -> "RangeRequest":
-        """Return the read of the whole queue until the key has been found, and then of the oldest key."""
-        return oldest_keys(self.queue, limit=1 if self._joined_at else 0)
+        """Return the read of the key and the one ahead of it, or of the whole queue until it is found."""
+        from raftkv.schema.kv import SortOrder
 
-    def is_due(self, found: Found) -> bool:
-        """Return whether nobody is ahead in the queue, or the request has still not reached it."""
-        if self._key in found:
-            self._joined_at = found[self._key].create_revision
-        if not self._joined_at:
-            was_missing, self._was_missing = self._was_missing, True  # it may only just have been sent
-            return was_missing
-        holder = next(iter(found.values()), None)
-        return holder is None or holder.create_revision >= self._joined_at
+        read = oldest_keys(self.queue, limit=0)
+        if self._joined_at:
+            read.max_create_revision, read.sort_order, read.limit = self._joined_at, SortOrder.DESCEND, 2
+        return read
+
+    def note_probe(self, pairs: ProbedPairs, revision: int) -> None:
+        """Record that a response is due if the key is at the front of the queue, or not in it."""
+        if self._key in pairs:
+            self._joined_at = pairs[self._key].create_revision
+            self.is_due = all(pair.create_revision >= self._joined_at for pair in pairs.values())
+        else:
+            self.is_due = self._was_probed  # at the first probe, the request may only just have been sent
+        self._was_probed = True
+
+
+def _header_only(key: bytes) -> "RangeRequest":
+    """Return a read that loads no value. Its response names the member and the store's revision."""
+    from raftkv.schema.kv import RangeRequest  # slow to import for a command
+
+    return RangeRequest(key, count_only=True)
 
 
 def oldest_keys(queue: bytes, limit: int = 1) -> "RangeRequest":
@@ -138,12 +157,17 @@ def _shows_an_outage(failure: BaseException | None) -> bool:
 class Probe(Call):
     """The ``request`` that some ``waits`` share, and its retry state. It retries through an election."""
 
-    def __init__(self, address: Endpoints, waits: list[Wait]) -> None:
+    def __init__(self, address: Endpoints, waits: list[Wait], *, reads_keys: bool = True) -> None:
         self.began_at = clock.now()
         super().__init__(address, self.began_at + PROBE_SECONDS, repeatable=True)
         self.waits = waits
-        # A limit of 0 reads the whole queue, which serves all waits.
-        self.request = min((wait.subject.probe() for wait in waits), key=lambda read: read.limit)
+        self.reads_keys = reads_keys
+        self.is_inconclusive = False
+        """Whether it has asked only for a header, which shows that the keys must be read too."""
+        first, *others = (wait.subject for wait in waits)
+        self.request = first.probe() if reads_keys else _header_only(first.key)
+        if any(other.probe() != self.request for other in others):
+            self.request = oldest_keys(first.queue, limit=0)  # the whole queue serves all waits
 
     def heard(self, now: float) -> float:
         """Let a response that is arriving take as long as it needs."""
@@ -166,24 +190,36 @@ class Monitor:
         self._address = address
 
     def check(self) -> Iterator[Probe]:
-        """Yield the probes of one check: one for each queue, and one for all streams, which take turns."""
+        """Yield the probes of one check: those of one stream, since streams take turns, and of each queue.
+
+        The caller must report each probe as ``answered`` or ``failed`` before it takes the next.
+        """
         queues: dict[bytes, list[Wait]] = {}
         for wait in sorted(self.waits.copy(), key=lambda wait: (wait.due_since, wait.probed_at)):
             if wait.subject.started and not wait.has_heartbeats:
                 queues.setdefault(wait.subject.queue, []).append(wait)
-        streams = queues.pop(b"", [])  # a watch has no queue
-        for waits in [streams[:1], *list(queues.values())[:MAX_QUEUES]]:
+        streams = queues.pop(b"", [])[:1]  # a watch has no queue
+        if streams and streams[0].due_since == math.inf:
+            yield (probe := Probe(self._address, streams, reads_keys=False))
+            if not probe.is_inconclusive:
+                streams = []
+        for waits in [streams, *list(queues.values())[:MAX_QUEUES]]:
             if not self.waits.isdisjoint(waits):  # they may all have ended during an earlier probe
                 yield Probe(self._address, waits)
 
     def answered(self, probe: Probe, reply: "RangeResponse") -> None:
         """End the waits that have received nothing, although two probes in a row found a response due."""
-        found, now = {pair.key: pair for pair in reply.kvs}, clock.now()
-        member = reply.header.member_id if reply.header else 0
+        pairs, now = {pair.key: pair for pair in reply.kvs}, clock.now()
+        member, revision = (reply.header.member_id, reply.header.revision) if reply.header else (0, 0)
         for wait in probe.waits:
             has_received = wait.silent_since > min(wait.due_since, probe.began_at)
             is_alive = has_received or (member != 0 and member == wait.subject.member)
-            if not wait.subject.is_due(found) or is_alive:
+            wait.probed_at = now
+            if not probe.reads_keys:
+                probe.is_inconclusive = not is_alive and wait.subject.may_be_due(revision)
+                continue
+            wait.subject.note_probe(pairs, revision)
+            if not wait.subject.is_due or is_alive:
                 wait.due_since = math.inf
             elif wait.due_since == math.inf:
                 wait.due_since = now
@@ -192,7 +228,6 @@ class Monitor:
                 frozen = wait.subject.member  # 0 if no response has named it
                 others = {other for other in self.waits.copy() if frozen and other.subject.member == frozen}
                 self._end({wait, *others}, silent_since=wait.due_since)
-            wait.probed_at = now
 
     def failed(self, probe: Probe, error: RaftKvError) -> None:
         """End all silent waits if a failed probe shows an outage."""

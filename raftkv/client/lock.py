@@ -82,6 +82,7 @@ class Acquisition(Generic[H]):
         self._attempt = attempt
         self._timeout = None if timeout is None else duration("timeout", timeout)
         self._held: H | None = None
+        self._leave_block: Callable[[], object] = lambda: None
         self._in_use = False
 
     async def acquire(self) -> H:
@@ -139,6 +140,7 @@ class Acquisition(Generic[H]):
         except BaseException:
             self._in_use = False
             raise
+        self._leave_block = self._leases.http.enter_block()
         return held
 
     async def __aexit__(
@@ -149,6 +151,7 @@ class Acquisition(Generic[H]):
             if held is not None:
                 await held.release()
         finally:
+            self._leave_block()
             self._in_use = False
 
     def __bool__(self) -> bool:

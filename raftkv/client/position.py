@@ -20,7 +20,7 @@ from raftkv.client.errors import (
     WrongAnswer,
 )
 from raftkv.client.keys import shown
-from raftkv.client.liveness import Found, Subject, oldest_keys
+from raftkv.client.liveness import ProbedPairs, Subject, oldest_keys
 from raftkv.client.retry import ATTEMPT_SECONDS, MAX_BACKOFF_SECONDS, Call
 from raftkv.errors import RaftKvError
 from raftkv.schema import watch as wire
@@ -206,7 +206,9 @@ class Position(Source[WatchResponse, Event]):
         self._last: Event | None = None
         self._is_checked = False
         self._probed_end = request.range_end
+        self._probed_revision = 0  # up to which a probe has found nothing due
         self._was_due_at = self._was_overdue_at = -1  # next_revision when last due, and when reopened for it
+        self.key = request.key or b"\0"
         self.name = f"the watch of {shown(request.key)}"
         self.started = False
         self.next_revision = max(request.start_revision, 0)
@@ -217,7 +219,7 @@ class Position(Source[WatchResponse, Event]):
         if self._is_checked or not self._store_revision:
             return None
         if self._last is None:
-            return RangeRequest(key=self._request.key or b"\0", count_only=True)
+            return RangeRequest(key=self.key, count_only=True)
         return RangeRequest(key=self._last.key, revision=self._last.revision)
 
     def verify(self, outcome: RangeResponse | Refused) -> None:
@@ -280,23 +282,28 @@ class Position(Source[WatchResponse, Event]):
 
     def probe(self) -> RangeRequest:
         """Return a read of the watched keys."""
-        key = self._request.key or b"\0"
-        return RangeRequest(key, self._probed_end, limit=MAX_PROBED_KEYS, keys_only=True)
+        return RangeRequest(self.key, self._probed_end, limit=MAX_PROBED_KEYS, keys_only=True)
 
-    def is_due(self, found: Found) -> bool:
-        """Return whether a key has been put since the last response. A read cannot show a deletion.
+    def may_be_due(self, revision: int) -> bool:
+        """Return whether a put at ``revision`` would be due. A read cannot show a deletion.
 
-        A stream that was reopened for this reason is left alone until it has delivered: its member may need
-        long to catch up, and would have to begin again each time.
+        A stream that was reopened for a put is left alone until it has delivered: its member may need long to
+        catch up, and would have to begin again each time.
         """
-        # A member counts all keys of a range, whatever the limit, so the next probe ends where this one did.
-        self._probed_end = max(found) + b"\0" if len(found) == MAX_PROBED_KEYS else self._request.range_end
         if self.next_revision == self._was_overdue_at or FilterType.NOPUT in self._request.filters:
             return False
-        known = max(self._store_revision, self.next_revision - 1)
-        if is_due := any(pair.mod_revision > known for pair in found.values()):
+        return revision > max(self._store_revision, self.next_revision - 1, self._probed_revision)
+
+    def note_probe(self, pairs: ProbedPairs, revision: int) -> None:
+        """Record that a response is due if a key has been put since the last one."""
+        self.is_due = any(self.may_be_due(pair.mod_revision) for pair in pairs.values())
+        is_full = len(pairs) == MAX_PROBED_KEYS
+        if self.is_due:
             self._was_due_at = self.next_revision
-        return is_due
+        elif is_full or self._probed_end == self._request.range_end:  # otherwise the probe ended too early
+            self._probed_revision = revision
+        # A member counts all keys of a range, whatever the limit, so the next probe ends where this one did.
+        self._probed_end = max(pairs) + b"\0" if is_full else self._request.range_end
 
     def _check_cluster(self, header: ResponseHeader) -> None:
         cluster = header.cluster_id
@@ -375,7 +382,7 @@ class LeaderPosition(Source[LeaderResponse, KeyValue]):
         """Return a read of the leader's key."""
         return oldest_keys(self.queue)
 
-    def is_due(self, found: Found) -> bool:
-        """Return whether there is a leader or a value that has not been delivered."""
-        leader = next(iter(found.values()), None)
-        return leader is not None and (leader.key, leader.mod_revision) != self._last
+    def note_probe(self, pairs: ProbedPairs, revision: int) -> None:
+        """Record that a response is due if there is a leader or a value that has not been delivered."""
+        leader = next(iter(pairs.values()), None)
+        self.is_due = leader is not None and (leader.key, leader.mod_revision) != self._last

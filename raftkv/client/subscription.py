@@ -3,13 +3,14 @@
 import asyncio
 import math
 from collections import deque
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import Generic, Self, TypeVar
 
 from raftkv.client import timers
 from raftkv.client.arguments import duration
 from raftkv.client.errors import Refused
 from raftkv.client.http import Http
+from raftkv.client.liveness import Wait
 from raftkv.client.position import Resumption, Source
 from raftkv.errors import RaftKvError
 from raftkv.platform import clock
@@ -21,22 +22,35 @@ T = TypeVar("T")
 MAX_UNREAD_ITEMS = 16
 """Once a stream has received this many items ahead of its reader, later responses wait in the socket."""
 
+READ_ITERATIONS = 4
+"""Iterations of the event loop in which bytes that wait in a socket reach the receiver, 256 KiB at a time."""
+
+MAX_LATE_READS = 16
+"""After its timeout, ``next`` allows this many more reads while each gets bytes. Then it raises."""
+
 
 class _Receiver(Generic[M, T]):
     """A task that opens, reads and resumes a stream, whenever and however often its items are read.
 
-    ``unread`` has the items of each response. ``progress`` is set when there are more of them, when the
-    stream is established, and when the task ends.
+    ``items`` and ``unread`` are those of the ``Subscription``. ``progress`` is set when there are more of
+    them, when the stream is established, and when the task ends.
     """
 
-    def __init__(self, http: Http, source: Source[M, T], unread: deque[list[T]]) -> None:
+    def __init__(self, http: Http, source: Source[M, T], items: deque[T], unread: deque[list[T]]) -> None:
         self.resumption = Resumption(source, http.endpoints, clock.now() + http.timeout)
         self.progress = asyncio.Event()
-        self.was_read = asyncio.Event()
+        self.has_room = asyncio.Event()
+        self.wait = Wait(source)  # that of the current connection
         self._http = http
+        self._items = items
         self._unread = unread
         self.task = http.spawn(self._follow())
         self.task.add_done_callback(lambda _: self.progress.set())
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the next response has to wait for the reader."""
+        return len(self._items) + sum(map(len, self._unread)) >= MAX_UNREAD_ITEMS
 
     async def _follow(self) -> None:
         while True:
@@ -50,6 +64,7 @@ class _Receiver(Generic[M, T]):
         http, resumption, now = self._http, self.resumption, clock.now
         endpoint, source = resumption.endpoint, resumption.source
         async with http.monitored(endpoint, source) as wait:
+            self.wait = wait
             await self._verify_before_opening()
             request = resumption.request(now())
             self.progress.set()
@@ -59,15 +74,17 @@ class _Receiver(Generic[M, T]):
             wait.has_heartbeats = stream.has_heartbeats
             with closing(stream):
                 while True:
-                    reply = await stream.next(resumption.silence(now()), wait)
-                    if items := resumption.take(reply, now()):
-                        self._unread.append(items)
-                    self.progress.set()
-                    while sum(map(len, self._unread)) >= MAX_UNREAD_ITEMS:
+                    self._take(await stream.next(resumption.silence(now()), wait))
+                    while self.is_full:
                         wait.silent_since = math.inf
-                        self.was_read.clear()
-                        await self.was_read.wait()
+                        self.has_room.clear()
+                        await self.has_room.wait()
                         wait.silent_since = now()
+
+    def _take(self, reply: M) -> None:
+        if items := self.resumption.take(reply, clock.now()):
+            self._unread.append(items)
+        self.progress.set()
 
     async def _verify_before_opening(self) -> None:
         """Run the reads that must precede a stream, such as the one that detects a restored store."""
@@ -125,18 +142,29 @@ class Subscription(Generic[M, T]):
             receiver = self._receiving()
             if self._unread:
                 self._items.extend(self._unread.popleft())
-                receiver.was_read.set()
             else:
                 await self._await_progress(receiver)
-        return self._items.popleft()
+        item = self._items.popleft()
+        if self._receiver is not None and not self._receiver.is_full:
+            self._receiver.has_room.set()
+        return item
 
     async def next(self, timeout: float | None = None) -> T:  # noqa: ASYNC109 - as in the blocking client
-        """Return the next item, or raise TimeoutError after ``timeout`` seconds."""
-        try:
+        """Return the next item, or raise TimeoutError if none has arrived after ``timeout`` seconds."""
+        silent_since = self._silent_since()
+        with suppress(TimeoutError):
             async with timers.Timeout(math.inf if timeout is None else duration("timeout", timeout)):
                 return await anext(self)
-        except TimeoutError:
-            raise TimeoutError("nothing arrived in time") from None
+        # The responses for a reader that has fallen behind have arrived, but still wait in the socket.
+        for _ in range(MAX_LATE_READS):
+            if self._items or self._unread:
+                return await anext(self)
+            if self._silent_since() == silent_since:
+                break
+            silent_since = self._silent_since()
+            for _ in range(READ_ITERATIONS):
+                await asyncio.sleep(0)
+        raise TimeoutError("nothing arrived in time")
 
     def unread(self, item: T) -> None:
         """Put an item back, so that it is returned next."""
@@ -147,9 +175,12 @@ class Subscription(Generic[M, T]):
         self._closed = True
         self._stop()
 
+    def _silent_since(self) -> float:
+        return math.inf if self._receiver is None else self._receiver.wait.silent_since
+
     def _receiving(self) -> _Receiver[M, T]:
         if self._receiver is None or self._receiver.task.cancelled():  # the client may have been reopened
-            self._receiver = _Receiver(self._http, self._source, self._unread)
+            self._receiver = _Receiver(self._http, self._source, self._items, self._unread)
         return self._receiver
 
     async def _await_progress(self, receiver: _Receiver[M, T]) -> None:

@@ -14,7 +14,7 @@ import math
 from raftkv.client.classification import is_transient
 from raftkv.client.endpoint import Endpoints
 from raftkv.client.errors import LeaseLost, LeaseNotFound, OutcomeUnknown, Refused, StoreReplaced
-from raftkv.client.liveness import Found, oldest_keys
+from raftkv.client.liveness import ProbedPairs, oldest_keys
 from raftkv.client.position import Position
 from raftkv.client.retry import MIN_BACKOFF_SECONDS, RENEWALS_PER_TTL, Call, Outage, backoff
 from raftkv.errors import RaftKvError
@@ -150,8 +150,13 @@ class _ClaimPosition(Position):
     def check(self) -> RangeRequest | None:
         return None if self._is_checked else self._claim.read
 
-    def is_due(self, found: Found) -> bool:
-        return not found
+    def may_be_due(self, revision: int) -> bool:
+        return revision != self._probed_revision
+
+    def note_probe(self, pairs: ProbedPairs, revision: int) -> None:
+        self.is_due = not pairs
+        if pairs:
+            self._probed_revision = revision
 
     def verify(self, outcome: RangeResponse | Refused) -> None:
         super().verify(outcome)

@@ -126,7 +126,7 @@ async def sleep(seconds: float) -> None:
         timer.cancel()
 
 
-async def wait(tasks: Iterable[asyncio.Task[Any]], seconds: float) -> None:
+async def wait(tasks: Iterable[asyncio.Future[Any]], seconds: float) -> None:
     """Wait until all tasks are done, or for ``seconds``. They are not cancelled."""
     with suppress(TimeoutError):
         async with Timeout(seconds):

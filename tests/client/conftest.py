@@ -4,6 +4,7 @@ By default each client meets one system, and ``--long`` adds the other two pairs
 """
 
 import asyncio
+import inspect
 from contextlib import ExitStack
 from functools import cache
 from itertools import count
@@ -29,6 +30,24 @@ def pytest_generate_tests(metafunc):
             for pair in USUAL_PAIRS + LONG_PAIRS
         ]
         metafunc.parametrize("pair", params)
+
+
+@pytest.fixture(autouse=True)
+def _task_factory(request):
+    if request.config.getoption("--eager-tasks") and inspect.iscoroutinefunction(request.function):
+        request.getfixturevalue("eager_tasks")
+
+
+@pytest.fixture
+async def eager_tasks():
+    """Start tasks at once, as Textual does. A member's are excepted: outside tests, it has its own loop."""
+
+    def create_task(loop, coroutine, **options):
+        frame = getattr(coroutine, "cr_frame", None)
+        is_member = frame is not None and frame.f_globals.get("__name__", "").startswith("raftkv.server")
+        return asyncio.Task(coroutine, loop=loop, **options | {"eager_start": not is_member})
+
+    asyncio.get_running_loop().set_task_factory(create_task)
 
 
 @pytest.fixture(scope="package")
@@ -79,6 +98,16 @@ async def virtual_time(monkeypatch):
     skip_waits()
     monkeypatch.setattr(clock, "now", asyncio.get_running_loop().time)
     monkeypatch.setattr(clock, "wall_offset", lambda: 0.0)
+
+
+@pytest.fixture
+async def block_loop(monkeypatch):
+    """Use virtual time that never waits for a socket, and give a function that blocks the loop in it."""
+    block = skip_waits(awaits_sockets=False)
+    monkeypatch.setattr(clock, "now", asyncio.get_running_loop().time)
+    monkeypatch.setattr(clock, "monotonic", asyncio.get_running_loop().time)
+    monkeypatch.setattr(clock, "wall_offset", lambda: 0.0)
+    return block
 
 
 @pytest.fixture

@@ -4,6 +4,7 @@ The members are one store. The balancer gives each its own id, and can freeze it
 """
 
 import asyncio
+import json
 import math
 import re
 from collections import Counter
@@ -15,7 +16,7 @@ from types import SimpleNamespace
 
 from raftkv.server import api
 from raftkv.text.headers import HEARTBEAT_HEADER
-from tests.client.relays import Relay
+from tests.client.relays import PausableRelay
 from tests.server.service.fake_node import MEMBER, FakeNode
 
 POLICIES = ("round robin", "least connections", "random", "source")
@@ -25,10 +26,11 @@ MODES = ("tcp", "http")
 PACKET_BYTES = 8192
 
 
-class Network(Relay):
+class Network(PausableRelay):
     """``sends_heartbeats`` is false for etcd. ``delay`` is that of each direction, in seconds.
 
     All responses share ``bytes_per_second``. With ``checks_health``, the balancer avoids a frozen member.
+    Unless ``running`` is set, all bytes are lost.
     """
 
     def __init__(
@@ -49,6 +51,7 @@ class Network(Relay):
         self.frozen = None
         self._lost_path, self._stalls = None, 0
         self.requests = Counter()  # by path
+        self.reads = []  # the bodies of the range requests
         self.last_member = {}  # by path
         self._busy = Counter()
         self._turns, self._random, self._link = count(), Random(0), asyncio.Lock()
@@ -80,10 +83,13 @@ class Network(Relay):
                 self._assign(connection, self._pick())
             path = found[1].decode()
             self.requests[path] += 1
+            connection.path = path
             self.last_member[path] = connection.member
             if path == self._lost_path:
                 self._lost_path, connection.is_lost = None, True
-        if connection.is_lost or connection.member == self.frozen:
+        if connection.path == "/v3/kv/range" and (body := data.rpartition(b"\r\n\r\n")[2]):
+            self.reads.append(json.loads(body))
+        if connection.is_lost or connection.member == self.frozen or not self.running.is_set():
             return b""
         return data if self.sends_heartbeats else data.replace(HEARTBEAT_HEADER.encode(), b"Unknown-Header")
 
@@ -91,14 +97,14 @@ class Network(Relay):
         """Return what the client gets of these bytes."""
         if (member := connection.member) is None:  # a late part of the last response
             return data
-        if member == self.frozen:
+        if member == self.frozen or not self.running.is_set():
             return b""
         if self.mode == "http" and (b"Content-Length" in data or data.endswith(b"0\r\n\r\n")):
             self._assign(connection, None)
         return data.replace(b'"%d"' % MEMBER, b'"%d"' % (MEMBER + member))
 
     async def _serve(self, reader, writer):
-        connection = SimpleNamespace(member=None, is_lost=False)
+        connection = SimpleNamespace(member=None, path=None, is_lost=False)
         with suppress(OSError):
             answers, requests = await asyncio.open_connection("127.0.0.1", int(self.store_url.split(":")[2]))
             try:

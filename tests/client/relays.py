@@ -7,7 +7,7 @@ from itertools import repeat
 SECONDS = 60
 
 
-class Relay:
+class PausableRelay:
     """Forwards connections to the store while ``running`` is set, and is otherwise silent."""
 
     def __init__(self, url):
@@ -46,7 +46,7 @@ class Relay:
             writer.close()
 
 
-class Balancer(Relay):
+class Balancer(PausableRelay):
     """Forwards each connection to the next of ``urls``, whatever the state of that member."""
 
     def __init__(self, urls):

@@ -2,32 +2,27 @@
 
 import asyncio
 import math
+import socket
+from base64 import b64decode
 from contextlib import AsyncExitStack, suppress
 from random import Random
 
+import aiohttp
 import pytest
 
-from raftkv.client import Client, liveness, ops, position
+from raftkv.client import Client, http, liveness, ops, position
+from raftkv.client.credentials import headers_for
 from raftkv.client.tenure import CONFIRM_SECONDS
 from raftkv.platform import clock
 from raftkv.schema.kv import KeyValue, ResponseHeader
 from raftkv.schema.watch import Event, WatchCreateRequest, WatchResponse
-from tests.client.network import MODES, POLICIES, network
+from tests.client.network import MODES, POLICIES, Network, network
 from tests.client.relays import stop
-from tests.virtual_time import skip_waits
 
 TTL = 60
 STREAMS = ("/v3/watch", "/v3/election/observe", "/v3/lock/lock")
 
-
-@pytest.fixture(autouse=True)
-async def block_loop(monkeypatch):
-    """Use virtual time, and give a function that lets seconds pass in which the event loop does not run."""
-    block = skip_waits(awaits_sockets=False)
-    monkeypatch.setattr(clock, "now", asyncio.get_running_loop().time)
-    monkeypatch.setattr(clock, "monotonic", asyncio.get_running_loop().time)
-    monkeypatch.setattr(clock, "wall_offset", lambda: 0.0)
-    return block
+pytestmark = pytest.mark.usefixtures("block_loop")
 
 
 async def awaiting(items):
@@ -253,16 +248,33 @@ async def test_a_watch_receives_only_one_large_response_ahead_of_its_reader():
             await client.txn().then(*(ops.put(f"key/{number}") for number in range(20))).commit()
             await asyncio.sleep(1)
         assert len(watch._unread) == 1
+        await anext(watch)
+        await asyncio.sleep(1)
+        assert not watch._unread, "the response that is being read counts too"
+
+
+@pytest.mark.parametrize(("count", "size"), [(100, 1), (19, 400_000)])
+async def test_polling_without_a_wait_drains_all_events_that_have_arrived(count, size):
+    async with network() as front, Client(front.store_url) as client, client.watch("key") as watch:
+        revisions = [(await client.put("key", bytes(size))).revision for _ in range(count)]
+        await asyncio.sleep(1)
+        assert [(await watch.next(timeout=0)).revision for _ in revisions] == revisions
+        with pytest.raises(TimeoutError):
+            await watch.next(timeout=0)
 
 
 async def test_a_stream_that_takes_long_to_catch_up_is_reopened_only_once():
     watch = position.Position(WatchCreateRequest(b"key", start_revision=2))
 
+    def is_due_after_put(revision):
+        watch.note_probe({b"key": KeyValue(b"key", mod_revision=revision)}, revision)
+        return watch.is_due
+
     def is_due_after_opening(store_revision):
         watch.request()
         watch.take(WatchResponse(ResponseHeader(revision=store_revision), created=True))
-        assert not watch.is_due({b"key": KeyValue(b"key", mod_revision=store_revision)})  # it is history
-        return watch.is_due({b"key": KeyValue(b"key", mod_revision=store_revision + 1)})
+        assert not is_due_after_put(store_revision)  # it is history
+        return is_due_after_put(store_revision + 1)
 
     assert [is_due_after_opening(revision) for revision in (100, 200, 300)] == [True, False, False]
     watch.take(
@@ -271,21 +283,41 @@ async def test_a_stream_that_takes_long_to_catch_up_is_reopened_only_once():
     assert is_due_after_opening(400)
 
 
-async def test_the_probe_of_a_large_range_reads_only_its_beginning(monkeypatch):
-    monkeypatch.setattr(position, "MAX_PROBED_KEYS", 3)
+async def test_the_probe_of_a_large_range_reads_only_its_beginning():
+    watch = position.Position(WatchCreateRequest(b"key/", b"key0"))
+    watch.take(WatchResponse(ResponseHeader(revision=5), created=True))
+    pairs = {key: KeyValue(key, mod_revision=2) for key in (b"key/%02d" % number for number in range(100))}
+    watch.note_probe(pairs, 6)
+    probe = watch.probe()
+    assert (probe.key, probe.range_end, probe.limit) == (b"key/", b"key/99\0", 100)
+    assert not watch.may_be_due(6)
+    del pairs[b"key/00"]
+    watch.note_probe(pairs, 7)
+    assert watch.probe().range_end == b"key0"
+    assert watch.may_be_due(7), "a key that is now among the first 100 has not been read"
+
+
+@pytest.mark.parametrize(
+    ("policy", "written", "reads"),
+    [
+        ("source", "other", 0),  # the stream's own member answers
+        ("least connections", None, 0),
+        ("least connections", "key/delivered", 0),
+        ("least connections", "other", 1),
+    ],
+)
+async def test_a_probe_reads_the_keys_of_a_watch_only_if_it_may_have_missed_a_write(policy, written, reads):
     async with (
-        network(sends_heartbeats=False) as front,
+        network(sends_heartbeats=False, mode="http", policy=policy) as front,
         Client(front.url) as client,
-        client.watch("key/", prefix=True) as watch,
+        client.watch("key/", prefix=True),
     ):
-        for number in range(5):
-            await client.put(f"key/{number}")
-        await asyncio.sleep(2 * liveness.CHECK_SECONDS)
-        probe = watch._position.probe()
-        assert (probe.key, probe.range_end, probe.limit) == (b"key/", b"key/2\0", 3)
-        await client.delete_prefix("key/")
-        await asyncio.sleep(liveness.CHECK_SECONDS)
-        assert watch._position.probe().range_end == b"key0"
+        if written:
+            await client.put(written)
+        await asyncio.sleep(21)
+        assert len(front.reads) == 4 + reads
+        assert sum(not read.get("count_only") for read in front.reads) == reads
+        assert {b64decode(read["key"]) for read in front.reads} == {b"key/"}, "its user may read no other"
 
 
 async def test_a_holder_learns_of_its_deleted_key_although_its_etcd_is_frozen():
@@ -295,7 +327,122 @@ async def test_a_holder_learns_of_its_deleted_key_although_its_etcd_is_frozen():
         Client(front.url) as client,
         client.lock("job", ttl=TTL) as held,
     ):
-        await asyncio.sleep(1)
+        await asyncio.sleep(16)  # probes have found the key
         front.frozen = front.last_member["/v3/watch"]
         await operator.delete(held.key)
         await asyncio.wait_for(held.lost.wait(), 11)
+
+
+@pytest.mark.parametrize(("count", "deleted"), [(1, 0), (3, 1)])
+async def test_only_the_waiter_whose_key_was_deleted_queues_again_at_the_back(count, deleted):
+    async with network() as front, AsyncExitStack() as stack:
+        operator = await stack.enter_async_context(Client(front.store_url))
+        client = await stack.enter_async_context(Client(front.url))
+        async with operator.lock("job", ttl=TTL):
+            waiters, order = await queue_up(stack, client, operator, "job", count)
+            await asyncio.sleep(11)
+            _, *queued = (await operator.get_prefix("job/")).kvs
+            await operator.delete(queued[deleted].key)
+            await asyncio.sleep(5)
+            assert front.requests["/v3/lock/lock"] == count, "one probe is no evidence"
+            await asyncio.sleep(5)
+            assert front.requests["/v3/lock/lock"] == count + 1
+        await asyncio.gather(*waiters)
+        assert order == [*(number for number in range(count) if number != deleted), deleted]
+
+
+async def test_a_waiter_in_the_middle_of_a_queue_reads_two_keys_and_keeps_its_place():
+    async with network() as front, AsyncExitStack() as stack:
+        operator = await stack.enter_async_context(Client(front.store_url))
+        client = await stack.enter_async_context(Client(front.url))
+        await stack.enter_async_context(operator.lock("job", ttl=TTL))
+        for contender in (operator, client, operator, operator):
+            stack.push_async_callback(stop, asyncio.create_task(take_turn(contender, "job", [], 0)))
+            await asyncio.sleep(0.1)
+        await asyncio.sleep(21)
+        assert [read.get("limit") for read in front.reads] == [None, "2", "2", "2"]
+        assert front.requests["/v3/lock/lock"] == 1
+
+
+async def test_a_stream_with_heartbeats_is_resumed_after_eight_silent_seconds():
+    async with network() as front, Client(front.url) as client, client.watch("key") as watch:
+        await client.put("key")
+        await anext(watch)
+        front.frozen = front.last_member["/v3/watch"]
+        await asyncio.sleep(7.5)
+        assert front.requests["/v3/watch"] == 1
+        await asyncio.sleep(1)
+        assert front.requests["/v3/watch"] == 2
+
+
+async def test_an_idle_stream_gets_a_heartbeat_every_three_seconds_and_is_not_buffered_by_nginx():
+    async with network() as front, aiohttp.ClientSession(headers=headers_for("", is_stream=True)) as session:
+        response = await session.post(f"{front.url}/v3/watch", json={"create_request": {"key": "aw=="}})
+        assert response.headers["X-Accel-Buffering"] == "no"
+        await response.content.readline()
+        await asyncio.sleep(31)
+        assert len(response.content.read_nowait()) == 10
+        response.close()
+
+
+async def test_all_waits_leave_an_address_that_gives_a_probe_no_response_for_five_seconds():
+    async with network(sends_heartbeats=False) as first, AsyncExitStack() as stack:
+        second = await stack.enter_async_context(Network(first.store_url))
+        operator = await stack.enter_async_context(Client(first.store_url))
+        client = await stack.enter_async_context(Client([first.url, second.url]))
+        await stack.enter_async_context(operator.lock("job", ttl=TTL))
+        await queue_up(stack, client, operator, "job", 1)
+        for stream in (client.watch("a"), client.watch("b"), client.election("job").observe()):
+            await stack.enter_async_context(stream)
+        await asyncio.sleep(1)
+        first.running.clear()
+        await asyncio.sleep(8)
+        assert not second.requests
+        await asyncio.sleep(2)
+        assert [second.requests[path] for path in STREAMS] == [2, 1, 1]
+
+
+async def test_an_observer_leaves_a_frozen_etcd():
+    async with (
+        network(sends_heartbeats=False, mode="http") as front,
+        Client(front.store_url) as operator,
+        Client(front.url) as client,
+        client.election("captain").observe() as leaders,
+    ):
+        await asyncio.sleep(1)
+        front.frozen = front.last_member["/v3/election/observe"]
+        async with operator.election("captain").campaign("new"):
+            assert (await leaders.next(timeout=11)).value == b"new"
+
+
+async def test_streams_take_turns_and_so_do_more_than_ten_queues():
+    async with network(sends_heartbeats=False) as front, AsyncExitStack() as stack:
+        client = await stack.enter_async_context(Client(front.url))
+        for number in range(2):
+            await stack.enter_async_context(client.watch(f"key/{number}"))
+        for number in range(20):
+            await stack.enter_async_context(client.election(f"post {number}").observe())
+        front.reads.clear()
+        await asyncio.sleep(11)
+        assert len(front.reads) == len({read["key"] for read in front.reads}) == 22
+
+
+async def test_a_deletion_that_no_probe_finds_arrives_after_twelve_minutes():
+    async with network(sends_heartbeats=False, mode="http") as front, Client(front.url) as client:
+        await client.put("key")
+        async with client.watch("key") as watch:
+            front.frozen = front.last_member["/v3/watch"]
+            await client.delete("key")
+            assert (await watch.next(timeout=12 * 60 + 1)).is_delete
+
+
+async def test_tcp_keepalive_gives_a_stream_one_minute(monkeypatch):
+    times = []
+
+    def record(connected, idle, interval, probes):
+        assert connected.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+        times.append(idle + interval * probes)
+
+    monkeypatch.setattr(http, "set_keepalive_times", record)
+    async with network(sends_heartbeats=False) as front, Client(front.url) as client, client.watch("key"):
+        assert times == [60]

@@ -28,7 +28,7 @@ from raftkv.schema.kv import KeyValue
 from raftkv.server import EmbeddedMember
 from raftkv.server.api.http import heartbeats
 from tests.client.fake import Member
-from tests.client.relays import SECONDS, Balancer, Relay, stop
+from tests.client.relays import SECONDS, Balancer, PausableRelay, stop
 from tests.programs import require
 from tests.waiting import until
 
@@ -225,7 +225,7 @@ async def site(monkeypatch):
     async with (
         EmbeddedMember() as member,
         member.client() as operator,
-        Relay(member.url) as route,
+        PausableRelay(member.url) as route,
         Balancer(iter(lambda: route.url if route.running.is_set() else member.url, None)) as balancer,
     ):
         yield operator, balancer.url, route.running.clear
@@ -247,8 +247,8 @@ async def test_streams_leave_a_dead_connection_to_a_healthy_member(site):
 @pytest.mark.medium
 async def test_waiters_leave_a_dead_connection_when_their_turn_comes(site, monkeypatch):
     operator, url, freeze = site
-    is_due = liveness.Turn.is_due
-    monkeypatch.setattr(liveness.Turn, "is_due", lambda *_: False)  # a slow request is not yet in the queue
+    note_probe = liveness.Turn.note_probe
+    monkeypatch.setattr(liveness.Turn, "note_probe", lambda *_: None)  # a slow request is not yet queued
     command = SyncClient(url)
     async with Client(url) as client, operator.lease(600) as lease, asyncio.timeout(SECONDS):
         async with operator.lock("a"), operator.lock("b"):
@@ -258,7 +258,7 @@ async def test_waiters_leave_a_dead_connection_when_their_turn_comes(site, monke
             while (await operator.get_range("a", "c")).count < 4:
                 await asyncio.sleep(0.01)
             freeze()
-            monkeypatch.setattr(liveness.Turn, "is_due", is_due)
+            monkeypatch.setattr(liveness.Turn, "note_probe", note_probe)
         await turn
         with pytest.raises(OutcomeUnknown, match="stopped serving"):
             await waiting
@@ -268,18 +268,20 @@ async def test_waiters_leave_a_dead_connection_when_their_turn_comes(site, monke
     ("probes", "are_due"),
     [
         ([{b"q/b": 2}], [True]),  # at the front
-        ([{b"q/a": 1, b"q/b": 2}, {b"q/a": 1}, {b"q/b": 2}], [False, False, True]),  # behind the holder
+        ([{b"q/a": 1, b"q/b": 2}, {b"q/b": 2, b"q/a": 1}, {b"q/b": 2}], [False, False, True]),  # behind
         ([{b"q/a": 1}, {b"q/a": 1}], [False, True]),  # it never arrives
         ([{b"q/a": 1}, {b"q/a": 1, b"q/b": 2}], [False, False]),  # it arrives late
         ([{b"q/a": 1, b"q/b": 2}, {b"q/c": 3}], [False, True]),  # its key was deleted
+        ([{b"q/a": 1, b"q/b": 2}, {b"q/a": 1}], [False, True]),
         ([{b"q/a": 1, b"q/b": 2}, {}], [False, True]),
     ],
 )
 def test_the_probes_of_a_queue_show_whether_a_response_is_due(probes, are_due):
     turn = liveness.Turn(b"q", 0xB)
-    found = [{key: KeyValue(key, create_revision=created) for key, created in one.items()} for one in probes]
-    assert [turn.is_due(one) for one in found] == are_due
-    assert turn.probe().limit == any(b"q/b" in one for one in probes)
+    for keys, is_due in zip(probes, are_due, strict=True):
+        turn.note_probe({key: KeyValue(key, create_revision=created) for key, created in keys.items()}, 9)
+        assert turn.is_due == is_due
+    assert turn.probe().limit == (2 if any(b"q/b" in keys for keys in probes) else 0)
 
 
 @pytest.mark.medium
@@ -295,7 +297,7 @@ async def test_a_read_gets_past_all_pooled_connections_to_a_frozen_member(site):
 @pytest.mark.medium
 async def test_a_read_of_the_command_line_gets_past_a_frozen_member(monkeypatch):
     monkeypatch.setattr("raftkv.client.retry.MAX_HEDGE_SECONDS", (0.1,))
-    async with EmbeddedMember() as member, Relay(member.url) as frozen:
+    async with EmbeddedMember() as member, PausableRelay(member.url) as frozen:
         frozen.running.clear()
         async with Balancer(cycle([frozen.url, member.url])) as balancer:
             assert await asyncio.to_thread(SyncClient(balancer.url, timeout=SECONDS).get, "k") is None
@@ -309,7 +311,7 @@ async def test_a_watch_of_the_command_line_opens_although_its_attempt_reaches_a_
     """With round robin, each attempt and its reads can use a whole round, and so reach the same member."""
     monkeypatch.setattr("raftkv.client.retry.MAX_HEDGE_SECONDS", (0.1,))
     monkeypatch.setattr(sync_streams, "_verify_before_opening", lambda *_: None)
-    async with EmbeddedMember() as member, Relay(member.url) as frozen:
+    async with EmbeddedMember() as member, PausableRelay(member.url) as frozen:
         frozen.running.clear()
         async with Balancer(chain([frozen.url], repeat(member.url))) as balancer:
             client = SyncClient(balancer.url, timeout=SECONDS)

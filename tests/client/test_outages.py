@@ -23,7 +23,7 @@ from raftkv.lab.cluster.launcher import (
     raftkv_program,
 )
 from raftkv.server import EmbeddedMember
-from tests.client.relays import SECONDS, Relay, stop
+from tests.client.relays import SECONDS, PausableRelay, stop
 from tests.waiting import until
 
 RECIPES = (Path(__file__).parents[2] / "docs" / "recipes.md").read_text(encoding="utf-8")
@@ -62,7 +62,9 @@ class Site:
 
     async def start(self, stack):
         for name in ("a", "b", "config"):
-            self.relays[name] = [await stack.enter_async_context(Relay(self.store.url)) for _ in range(2)]
+            self.relays[name] = [
+                await stack.enter_async_context(PausableRelay(self.store.url)) for _ in range(2)
+            ]
         urls = {name: [relay.url for relay in relays] for name, relays in self.relays.items()}
         tasks = await stack.enter_async_context(asyncio.TaskGroup())
         election = recipe("Leader election")

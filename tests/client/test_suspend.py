@@ -10,7 +10,7 @@ from raftkv.client import Client, SyncClient, sync, sync_streams
 from raftkv.client.tenure import CONFIRM_SECONDS, Tenure
 from raftkv.platform import clock
 from raftkv.server import EmbeddedMember
-from tests.client.relays import Relay
+from tests.client.relays import PausableRelay
 from tests.waiting import until
 
 TTL = 3000
@@ -63,7 +63,7 @@ def travel(monkeypatch):
 
 @pytest.mark.medium
 async def test_holders_confirm_their_leases_after_the_wall_clock_has_jumped(member, travel, monkeypatch):
-    async with Relay(member.url) as relay, Client(relay.url) as client:
+    async with PausableRelay(member.url) as relay, Client(relay.url) as client:
         held = await client.lock("travel", ttl=TTL).acquire()
         session = await asyncio.to_thread(sync_streams.Session, SyncClient(relay.url), TTL)
         session.__enter__()
