@@ -70,6 +70,7 @@ nav:
       - live-page.md
       - cli.md
       - client.md
+      - client-in-production.md
       - recipes.md
       - testing.md
       - replace-etcd.md
