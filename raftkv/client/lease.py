@@ -180,6 +180,7 @@ class Leases:
 
     def __init__(self, http: Http) -> None:
         self.http = http
+        self.enter_block = http.enter_block
 
     async def grant(self, ttl: int, lease_id: int = 0, *, renew: bool = True) -> Lease:
         """Grant a lease and, with ``renew``, start renewing it.
@@ -205,13 +206,14 @@ class PendingLease:
         self._ttl = ttl
         self._id = lease_id
         self._lease: Lease | None = None
+        self._leave_block: Callable[[], object] = lambda: None
 
     def __await__(self) -> Generator[None, None, Lease]:
         return self._leases.grant(self._ttl, self._id).__await__()
 
     async def __aenter__(self) -> Lease:
         self._lease = await self
-        self._leave_block = self._leases.http.enter_block()
+        self._leave_block = self._leases.enter_block()
         return self._lease
 
     async def __aexit__(

@@ -140,7 +140,7 @@ class Acquisition(Generic[H]):
         except BaseException:
             self._in_use = False
             raise
-        self._leave_block = self._leases.http.enter_block()
+        self._leave_block = self._leases.enter_block()
         return held
 
     async def __aexit__(

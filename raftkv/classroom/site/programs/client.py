@@ -8,6 +8,7 @@ waiting for a lock. tests/classroom/programs/test_real.py compares the result wi
 import math
 import sys
 from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
 from importlib.util import find_spec
 from types import ModuleType
@@ -96,6 +97,10 @@ class Connection:
         """Grant a lease, as ``raftkv.client.lease.Leases`` does."""
         granted = await self.call("", LeaseGrantRequest(ttl, lease_id), object, repeatable=True)
         return Lease(self._process, granted.ID, granted.TTL, is_renewed=renew)
+
+    def enter_block(self) -> Callable[[], None]:
+        """Keep no record of a lease's block. Only ``close`` needs one, and a program cannot call that."""
+        return lambda: None
 
 
 class Lost:
