@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from raftkv.cli.kv.lock import _acquired
 from raftkv.client import Compacted, NoAnswer, Refused, SyncClient, Unreachable, WatchCanceled
 from raftkv.client.sync_streams import Session, watch
 from raftkv.server import EmbeddedMember
@@ -175,3 +176,22 @@ def test_session_is_lost_in_an_outage() -> None:
         member.close()
         assert session.ended.wait(30)
         assert session.loss.startswith("the lease was not renewed in time")
+
+
+def test_the_commands_wait_for_a_lock_through_an_outage_once_they_have_reached_the_cluster(monkeypatch):
+    monkeypatch.setattr(Session, "_watch_key", lambda *_: None)  # its thread would outlive the member
+    grants = []
+
+    def fail_between_the_first_grant_and_the_third(url: str, _: bytes) -> None:
+        if url.endswith("/grant"):
+            grants.append(url)
+            if len(grants) == 1:
+                return
+        if len(grants) < 3:
+            raise Unreachable(url)
+
+    with EmbeddedMember() as member:
+        client = SyncClient(member.url, timeout=60, watcher=fail_between_the_first_grant_and_the_third)
+        with _acquired(client, "the lock", 600, "/v3/lock/lock", {"name": "YQ=="}) as (session, _):
+            assert not session.loss
+            assert len(grants) >= 3
