@@ -1,8 +1,8 @@
 """Measures what the Python client's waits cost, and how soon a watch leaves a frozen member.
 
 - idle: one client has 1,000 idle watches, or 600 waiters for one lock with ttl=60, on one member. The table
-  has its CPU time and its new connections in a minute. With --beside, the clients of other checkouts run at
-  the same time, each on a member of its own.
+  has its CPU time, the member's, and its new connections in a minute. With --beside, the clients of other
+  checkouts run at the same time, each on a member of its own.
 - frozen: a client watches through HAProxy, which checks the health of three members every second. The
   watch's member is frozen, and a key is put on another. The table has the seconds from that put to its event.
 """
@@ -19,7 +19,7 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from systems import ROOT, BenchError, Cluster, System, environment, new_parser, run, running
+from systems import ROOT, BenchError, Cluster, System, cpu_seconds, environment, new_parser, run, running
 
 from raftkv.client import Client
 from raftkv.lab.cluster import free_ports
@@ -44,8 +44,8 @@ listen store
 """
 
 
-async def idle(url: str, kind: str) -> None:
-    """Start the waits, and print the CPU seconds and the connections of the next minute."""
+async def idle(url: str, kind: str, member_pid: str) -> None:
+    """Start the waits, and print the CPU seconds of both sides and the connections of the next minute."""
     connections: list[object] = []
     sys.addaudithook(lambda event, _: connections.append(event) if event == "socket.connect" else None)
     async with Client(url, timeout=60) as client, client.lock("job", ttl=60):
@@ -58,16 +58,17 @@ async def idle(url: str, kind: str) -> None:
                 await asyncio.sleep(0.03)
         await asyncio.sleep(20)
         connections.clear()
-        began = time.process_time()
+        client_began, server_began = time.process_time(), cpu_seconds(int(member_pid))
         await asyncio.sleep(IDLE_SECONDS)
         if any(task.done() for task in tasks):
             raise BenchError("a wait has ended")
-        print(f"{time.process_time() - began:.2f} s, {len(connections)}", flush=True)
+        own, server = time.process_time() - client_began, cpu_seconds(int(member_pid)) - server_began
+        print(f"client {own:.2f} s, server {server:.2f} s, {len(connections)} connections", flush=True)
         os._exit(0)  # the member is about to be killed, so nothing needs to be released
 
 
 def compare_idle(directory: Path, checkouts: list[Path]) -> None:
-    """Print the CPU time and the new connections of each checkout's client."""
+    """Print the CPU times and the new connections with each checkout's client."""
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     print(f"| waits | server | {' | '.join(checkout.name for checkout in checkouts)} |")
@@ -77,7 +78,7 @@ def compare_idle(directory: Path, checkouts: list[Path]) -> None:
                 clients = []
                 for number, checkout in enumerate(checkouts):
                     (member,) = stack.enter_context(running(system, directory / str(number), 1)).members
-                    command = [sys.executable, __file__, "--as-client", member.url, kind]
+                    command = [sys.executable, __file__, "--as-client", member.url, kind, str(member.pid)]
                     client = subprocess.Popen(
                         command, env=environment(checkout), stdout=subprocess.PIPE, text=True
                     )
