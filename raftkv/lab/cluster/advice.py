@@ -10,7 +10,7 @@ from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.layout import DEFAULT_PORTS, Layout, MemberPlace, names_of
 from raftkv.lab.cluster.ports import is_free, owner
 from raftkv.lab.cluster.processes import running_clusters
-from raftkv.lab.cluster.serving import serving_pid
+from raftkv.lab.cluster.serving import is_data_in_use, serving_pid
 from raftkv.lab.cluster.status import ListedMember
 from raftkv.platform import console
 from raftkv.platform.processes import port_holder
@@ -60,6 +60,11 @@ def for_stopped_cluster(layout: Layout) -> str:
     """Return the advice for a command that has reached no member, or "" if a member is running."""
     if any(serving_pid(layout, member) for member in layout.members):
         return ""
+    if in_use := [member for member in layout.members if is_data_in_use(layout, member)]:
+        return (
+            f"the data of {names_of(in_use)} is in use on other ports, on another host or in another "
+            f"container; run the command there, or give --endpoints"
+        )
     stopped = f"the cluster in {layout.root} is stopped"
     if taken := taken_ports(layout.members):
         return "\n".join([stopped, *taken, for_ports_of_existing_cluster(layout)])

@@ -28,7 +28,7 @@ from raftkv.lab.cluster.kube import ApiServer
 from raftkv.lab.cluster.layout import API_SERVER, Layout, MemberPlace, names_of
 from raftkv.lab.cluster.lock import exclusive
 from raftkv.lab.cluster.membership import Membership
-from raftkv.lab.cluster.ports import free_ports, is_free
+from raftkv.lab.cluster.ports import free_ports, is_free, turn_to_start
 from raftkv.lab.cluster.serving import is_data_in_use, serving_pid
 from raftkv.lab.cluster.status import (
     NOT_RUNNING,
@@ -165,7 +165,8 @@ class LocalCluster:
         ``DataLost`` before starting anything, and ``MemberDied`` or ``NotHealthy`` after stopping the members
         that this call started.
         """
-        with exclusive(self.layout.root):
+        with exclusive(self.layout.root), turn_to_start(self.layout.ports, seconds):
+            self._settle_move()
             for member in self.layout.members:
                 if self.resume(member.name):
                     self._say(f"resumed {member.name}, which was paused")
@@ -277,6 +278,7 @@ class LocalCluster:
         """
         member, flags = self.layout.member(name), flags or {}
         with exclusive(self.layout.root):
+            self._settle_move()
             # A joining member asks the cluster, which admits it only if it was removed and added again.
             if flags.get("initial-cluster-state") != "existing":
                 self._check_data([member])
@@ -599,6 +601,7 @@ class LocalCluster:
         """
         with exclusive(self.layout.root):
             layout = self.layout = layouts.load(self.layout.root)
+            self._settle_move()
             must_move = not _are_free(self.stopped_members())
             if ports and (not must_move or len(ports) != len(layout.ports)):
                 raise _mismatch(layout, f"uses the ports {','.join(map(str, layout.ports))}")
@@ -609,11 +612,21 @@ class LocalCluster:
             _check_ports(moved.members, lambda: f"choose free ports with: {command_hint('up --ports auto')}")
             with uninterrupted():
                 if any(map(layout.has_data, layout.members)):
-                    from raftkv.lab.cluster.moving import move_data  # imports the whole server
+                    from raftkv.lab.cluster.moving import move  # imports the whole server
 
-                    move_data(moved)
-                self._save(moved)
+                    move(moved)
+                    self.layout = layouts.load(layout.root)
+                else:
+                    self._save(moved)
         self._say("the cluster's ports were taken, so it has moved to others, with its data")
+
+    def _settle_move(self) -> None:
+        """Finish or undo a move to other ports that was interrupted. The caller holds the cluster's lock."""
+        if self.layout.unsettled_moves():
+            from raftkv.lab.cluster.moving import settle_move  # imports the whole server
+
+            self.layout = layouts.load(self.layout.root)
+            settle_move(self.layout)
 
     def _wait(self, started: Sequence[MemberPlace], missing: Callable[[], str], seconds: float) -> None:
         """Wait until ``missing`` returns "". Raises ``MemberDied`` if a started member exits."""

@@ -27,6 +27,8 @@ DEFAULT_PORTS = (2379, 2380, 22379, 22380, 32379, 32380, 42379, 42380, 52379, 52
 MAX_MEMBERS = len(DEFAULT_PORTS) // 2
 TEMPORARY_PREFIX = "raftkv-"
 """Name prefix of the directories of temporary clusters, which ``down`` deletes."""
+MOVE_PREFIX = "moving-"
+"""Name prefix of the directory in which a move to other ports writes a member; see ``moving.py``."""
 
 
 class MemberPlace(NamedTuple):
@@ -97,6 +99,10 @@ class Layout(NamedTuple):
     def has_lost_data(self, member: MemberPlace) -> bool:
         """Return whether the member once had data, and has none now."""
         return not self.has_data(member) and self.answered_file(member).exists()
+
+    def unsettled_moves(self) -> list[Path]:
+        """Return the directories that a move to other ports has left in the members' data directories."""
+        return [path for member in self.members for path in self.data(member).glob(f"{MOVE_PREFIX}local-*")]
 
     def answered_file(self, member: MemberPlace) -> Path:
         """Return the file that marks that the member has once responded, and so must have data."""
@@ -189,10 +195,16 @@ def plan(root: Path, size: int, ports: Sequence[int] = (), flags: Sequence[str] 
             f"{size} members need {2 * size} ports (a client port and a peer port each), got {len(ports)}"
         )
     members = tuple(MemberPlace(f"n{i + 1}", ports[2 * i], ports[2 * i + 1]) for i in range(size))
-    # The token is part of the cluster id, so the members reject a leftover member of an earlier cluster on
-    # the same ports instead of mixing two histories.
-    token = f"local-{_random_hex(6)}"
-    return Layout(root, members, token, tuple(flags), made_folder=not root.exists())
+    return Layout(root, members, new_cluster_token(), tuple(flags), made_folder=not root.exists())
+
+
+def new_cluster_token() -> str:
+    """Return a value for ``--initial-cluster-token``.
+
+    It is part of the cluster id, so the members reject a leftover member of an earlier cluster on the same
+    ports instead of mixing two histories.
+    """
+    return f"local-{_random_hex(6)}"
 
 
 def next_member(layout: Layout, ports: Sequence[int] = ()) -> MemberPlace:
@@ -295,7 +307,7 @@ def make_directory(layout: Layout) -> None:
 
 
 def save(layout: Layout) -> None:
-    """Write the marker file atomically."""
+    """Write the marker file atomically and durably."""
     content = {
         "format": FORMAT,
         "token": layout.token,
@@ -313,8 +325,11 @@ def save(layout: Layout) -> None:
         ],
     }
     draft = layout.root / f"{MARKER}.new"
-    draft.write_text(json.dumps(content, indent=2) + "\n", encoding="utf-8")
+    with draft.open("w", encoding="utf-8") as file:
+        print(json.dumps(content, indent=2), file=file, flush=True)
+        files.sync_all(file.fileno())
     files.replace(draft, layout.root / MARKER)
+    files.sync_directory(layout.root)
 
 
 def load(root: Path) -> Layout:

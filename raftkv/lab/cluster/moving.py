@@ -3,19 +3,25 @@
 The members' peer URLs are in the replicated state, and changing them there needs a majority that can already
 talk. So this founds a new cluster with the same data, as ``--force-new-cluster`` does for one member. The
 most up-to-date log of a majority has every committed entry (Raft paper, section 5.4.1).
+
+A move is atomic. Each new member is first written beside the old one, in a directory that is named after the
+new cluster's token. Saving the layout with that token commits the move. ``settle_move`` then installs the new
+members, or deletes those of a move that was not committed. It also runs before members start.
 """
 
 import asyncio
 import secrets
+import shutil
 from collections import defaultdict
 from contextlib import aclosing
 
 from raftkv.lab.cluster.errors import DataLost, command_hint
-from raftkv.lab.cluster.layout import Layout, MemberPlace
+from raftkv.lab.cluster.layout import MOVE_PREFIX, Layout, MemberPlace, load, new_cluster_token, save
+from raftkv.platform import files
 from raftkv.server.config import cluster_id, member_id
 from raftkv.server.datadir import drafts
 from raftkv.server.datadir.bootstrap import NewCluster
-from raftkv.server.datadir.layout import DataDir, locked
+from raftkv.server.datadir.layout import MEMBER, OLD_MEMBER_PREFIX, DataDir, locked
 from raftkv.server.datadir.stored import Replayed, read_member, replay_log
 from raftkv.server.datadir.survey import State, survey
 from raftkv.server.state.membership import MemberInfo
@@ -23,32 +29,44 @@ from raftkv.server.storage.disk import FileDisk, ReadOnlyDisk
 from raftkv.server.storage.records import Metadata
 
 
-def move_data(layout: Layout) -> None:
-    """Make the data directories those of a new cluster on the ports of ``layout``.
+def move(layout: Layout) -> None:
+    """Replace the stored cluster with one that has its data, and the ports of ``layout``.
 
-    Each member's old files are kept beside the new ones. Raises ``DataLost`` before it changes anything, and
-    ``StorageError``.
+    Raises ``DataLost`` before it changes anything, and ``StorageError``.
     """
-    asyncio.run(_rewrite_members(layout))
+    layout = layout._replace(token=new_cluster_token())
+    try:
+        asyncio.run(_write_new_members(layout))
+        save(layout)
+    finally:
+        settle_move(load(layout.root))
 
 
-async def _rewrite_members(layout: Layout) -> None:
+def settle_move(saved: Layout) -> None:
+    """Finish a committed move, and undo any other. Each member's old files are kept beside the new ones."""
+    for directory in saved.unsettled_moves():
+        data = directory.parent
+        if directory.name == MOVE_PREFIX + saved.token and (directory / MEMBER).exists():
+            with locked(str(data)):
+                if (data / MEMBER).exists():
+                    files.replace(data / MEMBER, data / f"{OLD_MEMBER_PREFIX}{saved.token}")
+                files.replace(directory / MEMBER, data / MEMBER)
+                files.sync_directory(data)
+        shutil.rmtree(directory)
+
+
+async def _write_new_members(layout: Layout) -> None:
     machine, last = await _newest_state(layout)
     members = [_member_info(layout, member) for member in layout.members]
     new_id = cluster_id([secrets.randbits(64)])
     disk = FileDisk()
     try:
         for member, info in zip(layout.members, members, strict=True):
-            directory = DataDir(str(layout.data(member)))
+            directory = DataDir(str(layout.data(member) / f"{MOVE_PREFIX}{layout.token}"))
             metadata = Metadata(new_id, info.id, info.name)
             cluster = NewCluster(machine, members, metadata, index=last.index + 1, term=last.term + 1)
             await disk.make_directories(directory.path)
-            with locked(directory.path):
-                await drafts.settle_draft(disk, directory)
-                if layout.has_data(member):
-                    await drafts.replace_member(disk, directory, cluster)
-                else:
-                    await drafts.write_member(disk, directory, cluster, ignores_force=True)
+            await drafts.write_member(disk, directory, cluster, ignores_force=True)
     finally:
         await disk.close()
 
@@ -61,7 +79,7 @@ def _member_info(layout: Layout, member: MemberPlace) -> MemberInfo:
 async def _newest_state(layout: Layout) -> Replayed:
     """Return the state after the most up-to-date log of the one cluster that has a majority's data here.
 
-    The directories belong to several clusters after ``--force-new-cluster``, or after an interrupted move.
+    The directories belong to several clusters after ``--force-new-cluster``, or during a restore.
     """
     candidates = []
     for states in (await _states_by_cluster(layout)).values():

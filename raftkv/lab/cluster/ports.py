@@ -1,14 +1,17 @@
 """Loopback TCP ports: finding free ones, and identifying the process that holds one."""
 
+import errno
 import os
 import socket
 from collections import deque
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from random import SystemRandom
 
 from raftkv.lab.cluster.layout import DEFAULT_PORTS, HOST
 from raftkv.lab.cluster.processes import running_clusters
 from raftkv.platform.network import reuse_address
-from raftkv.platform.processes import command_line, is_port_closing, port_holder
+from raftkv.platform.processes import command_line, is_port_closing, port_holder, wait_until
 
 _ANSWER_SECONDS = 0.1
 """Seconds after which a port counts as silent. Windows takes two seconds to refuse a connection."""
@@ -86,6 +89,29 @@ def _reserve(port: int) -> bool:
     if len(_reserved) > _MAX_RESERVED:
         socket.close(_reserved.popleft())
     return True
+
+
+@contextmanager
+def turn_to_start(ports: Sequence[int], seconds: float) -> Iterator[None]:
+    """Let the clusters of all users start on the usual ports one at a time. Wait at most ``seconds``.
+
+    Two that start at once would both find the ports free, and each would get some of them. The lock is a UDP
+    port, as in ``_reserve``. Other ports are not locked, because the caller may have reserved them.
+    """
+    if set(ports).isdisjoint(DEFAULT_PORTS):
+        yield
+        return
+
+    def is_our_turn() -> bool:
+        try:
+            lock.bind((HOST, DEFAULT_PORTS[0]))
+        except OSError as error:
+            return error.errno != errno.EADDRINUSE
+        return True
+
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as lock:
+        wait_until(is_our_turn, seconds)
+        yield
 
 
 def owner(port: int) -> str:

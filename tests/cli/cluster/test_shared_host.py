@@ -1,19 +1,24 @@
 """Two local clusters on one host: a command reaches the one that its user means, or none."""
 
+import errno
 import re
 import shlex
 import shutil
 import socket
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from fnmatch import fnmatch
+from pathlib import Path
 
 import pytest
 
 from raftkv.cli.exits import Exit
-from raftkv.errors import StorageError
 from raftkv.lab.cluster import LocalCluster, advice, free_ports, launcher
 from raftkv.lab.cluster.cluster import member_command
-from raftkv.lab.cluster.layout import load
-from raftkv.server.datadir import drafts
+from raftkv.lab.cluster.errors import PortsInUse
+from raftkv.lab.cluster.layout import MARKER, load
+from raftkv.lab.cluster.ports import _reserved
+from raftkv.platform import files
 from tests.cli.command import SECONDS, Here, ports_text
 
 pytestmark = pytest.mark.e2e
@@ -80,7 +85,10 @@ def test_no_command_reaches_the_cluster_that_took_the_ports(mine, theirs, one_po
         assert mine(*line.split()).returncode != Exit.OK, line
     assert f"the cluster in {mine.root} is stopped" in mine("del", "thesis").stderr
     with started_by_hand(mine, free_ports(2)):
-        assert mine("del", "thesis").returncode == Exit.UNREACHABLE
+        done = mine("del", "thesis")
+        assert done.returncode == Exit.UNREACHABLE
+        assert "is stopped" not in done.stderr
+        assert "give --endpoints" in done.stderr
     assert must(mine, "get", "thesis", "--endpoints", url) == "thesis\ndraft\n"
 
 
@@ -132,7 +140,7 @@ def test_a_second_terminal_is_told_where_the_cluster_is(mine, theirs, monkeypatc
         assert client.get("k").value == b"v"
 
 
-def test_a_cluster_moves_with_all_its_data_even_after_a_failed_attempt(mine, monkeypatch):
+def test_a_cluster_moves_with_all_its_data(mine):
     must(mine, "up", "--ports", "auto")
     ports = load(mine.root).ports
     must(mine, "leader", "--transfer", "n2")
@@ -142,21 +150,12 @@ def test_a_cluster_moves_with_all_its_data_even_after_a_failed_attempt(mine, mon
     must(mine, "put", "k", "new", "--lease", lease)
     must(mine, "role", "add", "reader")
     history = must(mine, "history", "k")
-    replace_member = drafts.replace_member
-
-    async def fail_for_n2(disk, directory, cluster):
-        if cluster.metadata.name == "n2":
-            raise StorageError("the disk is full")
-        return await replace_member(disk, directory, cluster)
 
     with socket.create_server(("127.0.0.1", ports[0])):
         assert must(mine, "get", "k") == "k\nnew\n"
         assert mine("up").stderr.endswith("raftkv down; raftkv up --ports auto\n")
         assert "still running" in mine("up", "--ports", "auto").stderr
         must(mine, "down")
-        with monkeypatch.context() as patch:
-            patch.setattr(drafts, "replace_member", fail_for_n2)
-            assert "the disk is full" in mine("up", "--ports", "auto").stderr
         must(mine, "up", "--ports", "auto")
     moved = load(mine.root).ports
     assert ports[0] not in moved
@@ -172,6 +171,38 @@ def test_a_cluster_moves_with_all_its_data_even_after_a_failed_attempt(mine, mon
     with socket.create_server(("127.0.0.1", moved[0])):
         assert "cannot move" in mine("up", "--ports", "auto").stderr
     assert load(mine.root).ports == moved
+
+
+@pytest.mark.parametrize("failing", ["n2/*/wal/*", MARKER, "n2/data/member"])
+def test_a_plain_up_works_after_a_move_that_failed(mine, monkeypatch, failing):
+    must(mine, "up", "-n", "2", "--ports", "auto")  # so neither half of the members is a majority
+    must(mine, "put", "k", "v")
+    must(mine, "down")
+    replace = files.replace
+
+    def replace_or_fail(source, target):
+        if fnmatch(Path(target).as_posix(), f"*/{failing}"):
+            raise OSError(errno.ENOSPC, "the disk is full")
+        replace(source, target)
+
+    with socket.create_server(("127.0.0.1", load(mine.root).ports[0])), monkeypatch.context() as patch:
+        patch.setattr(files, "replace", replace_or_fail)
+        assert "the disk is full" in mine("up", "--ports", "auto").stderr
+    must(mine, "up")
+    assert must(mine, "get", "k") == "k\nv\n"
+    assert not list(mine.root.glob("*/data/moving-*"))
+
+
+def test_of_two_clusters_that_start_at_once_one_runs_and_one_gets_advice(mine, theirs, monkeypatch):
+    usual = free_ports(2)
+    socket.close(_reserved.pop())  # nobody reserves the usual ports
+    monkeypatch.setattr("raftkv.lab.cluster.ports.DEFAULT_PORTS", usual[-1:])
+    clusters = [LocalCluster.open_or_create(one.root, 1, usual) for one in (mine, theirs)]
+    with ThreadPoolExecutor() as pool:
+        starts = [pool.submit(cluster.up, SECONDS) for cluster in clusters]
+    (error,) = filter(None, (start.exception() for start in starts))
+    assert isinstance(error, PortsInUse)
+    assert "up --ports auto" in str(error)
 
 
 def test_clean_through_a_link_leaves_a_place_for_a_new_cluster(mine, tmp_path):
