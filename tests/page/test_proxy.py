@@ -1,7 +1,6 @@
 """The live page behind HAProxy, under another host name and a path prefix, with one member's port only."""
 
 import re
-import socket
 from contextlib import contextmanager
 
 import pytest
@@ -9,6 +8,7 @@ from playwright.sync_api import expect
 
 from raftkv.lab.cluster import free_ports
 from raftkv.lab.cluster.launcher import MemberChild
+from raftkv.lab.cluster.ports import is_listening
 from tests.cli.command import SECONDS, Here
 from tests.page.tab import PROJECTOR
 from tests.programs import require
@@ -37,15 +37,10 @@ def proxy_to(url, port, directory):
     config.write_text(HAPROXY.format(port=port, member=url.removeprefix("http://")))
     proxy = MemberChild("haproxy", [require("haproxy"), "-db", "-f", str(config)], directory / "haproxy.log")
     try:
-        proxy.wait_ready(lambda: answers(port), SECONDS)
+        proxy.wait_ready(lambda: is_listening(port), SECONDS)
         yield
     finally:
         proxy.crash()
-
-
-def answers(port):
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 def test_page_names_the_flags_that_it_needs_and_then_shows_one_view(browser, tmp_path, request):

@@ -30,10 +30,11 @@ _reserved: deque[int] = deque()
 def is_free(port: int) -> bool:
     """Return whether a server could listen on the port now, and would get all connections to it."""
     # On macOS and Windows, a bind to the loopback address succeeds beside a listener on the wildcard address.
-    return _can_listen(port) and not _answers(port)
+    return _can_listen(port) and not is_listening(port)
 
 
-def _answers(port: int) -> bool:
+def is_listening(port: int) -> bool:
+    """Return whether any program accepts connections on the port."""
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
         probe.settimeout(_ANSWER_SECONDS)
         reuse_address(probe)

@@ -4,15 +4,20 @@ The cluster id cannot decide this. A restore changes it, a copy of the directory
 not be sent before the answer is known. The lock on the member's WAL can: only a process that runs on this
 very data directory holds it, from before it listens until after it has stopped listening.
 
-Every client command imports this module, so it imports psutil only for a member that was started by hand.
+Every client command imports this module, so the rare cases import what they need late.
 """
 
 import json
 import os
 from pathlib import Path
 
+from raftkv.client import SyncClient
+from raftkv.errors import RaftKvError
 from raftkv.lab.cluster.layout import Layout, MemberPlace
 from raftkv.platform import files, may_be_own_process
+
+_ANSWER_SECONDS = 2.0
+"""Seconds after which a server that is asked for its command line counts as another program."""
 
 _WAL_LOCKS = ("member/wal/lock", "member/raftkv/member/wal/lock")
 """Paths in a data directory. The second applies if the import of etcdutl's files could not be finished."""
@@ -25,9 +30,7 @@ def serving_pid(layout: Layout, member: MemberPlace) -> int | None:
             pid = int(path.read_bytes())
         except (OSError, ValueError):
             continue
-        # The pid comes first: to test the lock is to take it briefly, which a starting member could notice.
-        is_running = may_be_own_process(pid) and is_locked(path)
-        if is_running and (_was_started_for(layout, member, pid) or _listens(pid, member.client_port)):
+        if _is_served_by(layout, member, pid, path):
             return pid
     return None
 
@@ -50,13 +53,37 @@ def is_locked(path: Path) -> bool:
         os.close(descriptor)
 
 
-def _was_started_for(layout: Layout, member: MemberPlace, pid: int) -> bool:
-    """Return whether ``up`` or ``restart`` started this process, with the member's client URL."""
+def _is_served_by(layout: Layout, member: MemberPlace, pid: int, lock: Path) -> bool:
+    """Return whether the process that last held ``lock`` still holds it, and has the member's client port.
+
+    To test the lock is to take it briefly, which would stop a member that is just starting. So that happens
+    only if the process exists or the port is open.
+    """
+    command = _recorded_command(layout, member, pid)
+    if may_be_own_process(pid):
+        return is_locked(lock) and (member.client_url in command or _listens(pid, member.client_port))
+    from raftkv.lab.cluster.ports import is_listening
+
+    # The process has ended, or runs in another container or on another host that shares the directory.
+    return is_listening(member.client_port) and is_locked(lock) and _reports_token(layout, member)
+
+
+def _recorded_command(layout: Layout, member: MemberPlace, pid: int) -> list[str]:
+    """Return the command line of a process if ``up`` or ``restart`` has started it, or else nothing."""
     try:
         record = json.loads(layout.process_file(member).read_bytes())
-        return record["pid"] == pid and member.client_url in record["command"]
+        return list(record["command"]) if record["pid"] == pid else []
     except (OSError, ValueError, KeyError, TypeError):
+        return []
+
+
+def _reports_token(layout: Layout, member: MemberPlace) -> bool:
+    """Return whether the server on the member's port has this cluster's token on its command line."""
+    try:
+        variables = SyncClient([member.client_url], _ANSWER_SECONDS, tls=member.tls).get_json("/debug/vars")
+    except RaftKvError:
         return False
+    return layout.token in str(variables.get("cmdline"))
 
 
 _listeners: set[tuple[int, int]] = set()

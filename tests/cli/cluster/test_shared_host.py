@@ -240,3 +240,13 @@ def test_no_output_of_our_own_has_control_characters(mine, one_port):
     assert must(mine, "history", text) == r"revision 2: é\x1b[2J\r\x07\x7f\x9b\u202e" + "\n"
     assert mine.json("get", text)["kvs"][0]["value"] == text
     assert "\x1b[2J" in must(mine, "get", text)
+
+
+def test_a_command_in_another_container_reaches_only_its_own_member(mine, theirs, one_port, monkeypatch):
+    monkeypatch.setattr("raftkv.lab.cluster.serving.may_be_own_process", lambda pid: False)
+    must(mine, "up", "--ports", one_port)
+    must(mine, "put", "k", "v")
+    must(mine, "down")
+    must(theirs, "up", "--ports", one_port)
+    with started_by_hand(mine, free_ports(2)):  # its data is in use, as by a member on another host
+        assert mine("put", "k", "v").returncode == Exit.UNREACHABLE
