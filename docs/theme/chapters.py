@@ -100,7 +100,7 @@ def challenge_blocks(screen: dict[str, Any]) -> Iterator[str]:
     """Yield a challenge: its start, its solution's end, where the rule acts, and the end with the rule."""
     task = screen["task"]
     solution, repetition = task["solution"], task["repetition"]
-    saved = repetition["saved"]
+    point = repetition["turningPoint"]
     yield f"<p><strong>Your goal:</strong> {task['goal']}</p>"
     yield still(screen, task["start"]["film"], 0)
     for number, hint in enumerate(task["hints"], 1):
@@ -108,8 +108,8 @@ def challenge_blocks(screen: dict[str, Any]) -> Iterator[str]:
     yield f"<p><strong>The outcome:</strong> {task['won']}</p>"
     yield still(screen, solution["film"], solution["ends"][-1], solution["harm"])
     yield f"<p><strong>The missing rule:</strong> {screen['rule']}</p>"
-    yield f"<p><strong>With the rule:</strong> {task['saved'].replace('{server}', saved['server'])}</p>"
-    yield still(screen, repetition["film"], saved["position"])
+    yield f"<p><strong>With the rule:</strong> {task['saved'].replace('{server}', point['server'])}</p>"
+    yield still(screen, repetition["film"], point["position"])
     yield "<p>The same moves now end like this:</p>"
     yield still(screen, repetition["film"], repetition["ends"][-1])
 

@@ -10,10 +10,11 @@ from raftkv.classroom.exercise import lessons
 from raftkv.classroom.lecture import LECTURES
 from raftkv.classroom.site.advice import dead_end, near_miss
 from raftkv.classroom.site.builder import with_pictures
-from raftkv.classroom.site.challenge import MAX_MOVES, Attempt, repetition
+from raftkv.classroom.site.challenge import MAX_MOVES, Attempt
 from raftkv.classroom.site.chapter import CHAPTERS_DIRECTORY, DEFINITION, read_chapters, unknown_words
 from raftkv.classroom.site.cores import CORES
 from raftkv.classroom.site.recording import challenge_of, record_chapters
+from raftkv.classroom.site.repetition import repetition
 from raftkv.classroom.site.scene import Scene
 from raftkv.errors import ConfigError
 from raftkv.lab.checkers import Operation, check
@@ -163,8 +164,8 @@ def test_a_short_solution_wins_and_its_repetition_points_at_the_rule(address, tu
     repeated = repetition(challenge(address), solution)
     assert repeated["harm"] is None
     assert repeated["film"]["frames"][-1]["violations"] == []
-    assert repeated["ends"][turn - 1] < repeated["saved"]["position"] <= repeated["ends"][turn]
-    assert repeated["saved"]["server"] == server
+    assert repeated["ends"][turn - 1] < repeated["turningPoint"]["position"] <= repeated["ends"][turn]
+    assert repeated["turningPoint"]["server"] == server
 
 
 @pytest.mark.parametrize("address", UNPLANNED)
@@ -176,12 +177,12 @@ def test_any_way_to_the_goal_counts(address):
     assert attempt.harm is not None
     repeated = repetition(challenge(address), attempt.moves)
     assert repeated["harm"] is None
-    assert repeated["saved"]["server"]
+    assert repeated["turningPoint"]["server"]
 
 
 def test_the_rule_is_pointed_out_although_a_crash_has_made_the_two_runs_equal_again():
     repeated = repetition(challenge("committing/3"), UNPLANNED["committing/3"].split("; "))
-    assert repeated["saved"] == {"position": repeated["ends"][1], "server": "n1", "index": 0}
+    assert repeated["turningPoint"] == {"position": repeated["ends"][1], "server": "n1", "index": 0}
 
 
 @pytest.mark.parametrize(
@@ -219,7 +220,7 @@ def test_random_moves_never_stop_a_run_and_never_win_on_the_correct_core(address
         assert undefined_in(news, CHALLENGES[address]) == [], attempt.moves
         repeated = repetition(challenge(address), attempt.moves)
         assert repeated["harm"] is None, attempt.moves
-        assert repeated["saved"]["server"] or attempt.harm is None, attempt.moves
+        assert repeated["turningPoint"]["server"] or attempt.harm is None, attempt.moves
         assert repeated["film"]["frames"][-1]["violations"] == [], attempt.moves
         verdicts = [frame["verdict"] for frame in repeated["film"]["frames"]]
         assert not any(verdict and verdict["isHarm"] for verdict in verdicts), attempt.moves

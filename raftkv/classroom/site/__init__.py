@@ -15,7 +15,8 @@
 ``moment``      the state of a scene between two frames, and its description in plain words
 ``client``      the answers that the client has been given, and whether they were true
 ``selftest``    verifies the answers of a self-test, and plays each one out
-``challenge``   the moves that a reader may make, and the comparison with the correct core
+``challenge``   the moves that a reader may make, and their attempt
+``repetition``  the same moves on the correct core, and where its rule acts
 ``goals``       the checks that judge a challenge
 ``advice``      why an attempt has not reached its goal, or no longer can
 ``programs/``   the screens on which the reader schedules programs that use etcd

@@ -28,7 +28,7 @@ MAX_NAME_BYTES = 200
 def prepare(number: int | None = None) -> None:
     """Import an exercise, or the challenges, while the student reads. Importing takes longer than a check."""
     if number is None:
-        import_module("raftkv.classroom.site.challenge")
+        import_module("raftkv.classroom.site.repetition")
     else:
         import_module("raftkv.classroom.verdict")
         import_module(lessons()[number].package.__name__)
@@ -43,7 +43,8 @@ def attempt(challenge: dict[str, Any], moves: list[str]) -> dict[str, Any]:
 
 def repeat(challenge: dict[str, Any], moves: list[str]) -> dict[str, Any]:
     """Make the same moves on the correct core."""
-    from raftkv.classroom.site.challenge import Challenge, repetition
+    from raftkv.classroom.site.challenge import Challenge
+    from raftkv.classroom.site.repetition import repetition
 
     return repetition(Challenge(**challenge), moves)
 

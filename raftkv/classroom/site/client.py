@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from raftkv.classroom.site.moment import READ, Moment, Request, Server
+from raftkv.lab.rafttest.describe import name
 from raftkv.raft import Role
 
 PAYMENT = 5
@@ -15,6 +16,10 @@ class Place(NamedTuple):
 
     node: int = 0
     log_index: int = 0
+
+    def for_page(self) -> dict[str, object]:
+        """Return the place as the page's picture takes it."""
+        return {"server": name(self.node) if self.node else "", "index": self.log_index}
 
 
 class Harm(NamedTuple):
@@ -77,7 +82,7 @@ def repeated_payments(moment: Moment) -> Iterator[Harm]:
             yield Harm(retries[-1], Place(node))
 
 
-def misled(moment: Moment) -> dict[int, Complaint]:
+def complaints(moment: Moment) -> dict[int, Complaint]:
     """Return the client's complaint about each request whose answer was false, by the request's number."""
     found = {}
     for number, _ in (*lost_writes(moment), *replaced_writes(moment)):
@@ -90,7 +95,7 @@ def misled(moment: Moment) -> dict[int, Complaint]:
     return found
 
 
-def relief(request: Request) -> str:
+def unharmed_remark(request: Request) -> str:
     """Return what the client says about a request that has misled it only on the flawed core."""
     if request.command == READ:
         return "My read was up to date." if request.answer else "No answer, so no false one."
@@ -103,11 +108,11 @@ def relief(request: Request) -> str:
 
 def client_frame(moment: Moment) -> dict[str, object]:
     """Return the client's part of a frame: its ``requests``, and its ``verdict`` if it was misled."""
-    complaints = misled(moment)
+    by_request = complaints(moment)
     rows = []
     for number, request in enumerate(moment.requests):
-        if number in complaints:
-            state, text = "misled", f"{request.answer or 'paid'}, but {complaints[number].word}"
+        if number in by_request:
+            state, text = "misled", f"{request.answer or 'paid'}, but {by_request[number].word}"
         elif request.answer:
             state, text = "answered", request.answer
         elif request.is_abandoned:
@@ -115,5 +120,5 @@ def client_frame(moment: Moment) -> dict[str, object]:
         else:
             state, text = "waiting", "waiting"
         rows.append({"client": request.client, "command": request.command, "state": state, "text": text})
-    verdict = {"text": complaints[min(complaints)].sentence, "isHarm": True} if complaints else None
+    verdict = {"text": by_request[min(by_request)].sentence, "isHarm": True} if by_request else None
     return {"requests": rows, "verdict": verdict}

@@ -77,17 +77,17 @@ def _violated(invariant: str, scene: Scene) -> Place | None:
     return None
 
 
-def _misled(harms: Callable[[Moment], Iterator[Harm]], scene: Scene) -> Place | None:
+def _first_harm(harms: Callable[[Moment], Iterator[Harm]], scene: Scene) -> Place | None:
     return next((harm.place for harm in harms(scene.moment)), None)
 
 
 OWN_GOALS: dict[str, Goal] = {
     "write_unanswered": write_unanswered,
-    "answered_write_lost": partial(_misled, client.lost_writes),
-    "answered_write_replaced": partial(_misled, client.replaced_writes),
+    "answered_write_lost": partial(_first_harm, client.lost_writes),
+    "answered_write_replaced": partial(_first_harm, client.replaced_writes),
     "no_leader": no_leader,
-    "stale_read": partial(_misled, client.stale_reads),
-    "paid_twice": partial(_misled, client.repeated_payments),
+    "stale_read": partial(_first_harm, client.stale_reads),
+    "paid_twice": partial(_first_harm, client.repeated_payments),
     "healthy_leader_deposed": healthy_leader_deposed,
 }
 

@@ -9,11 +9,12 @@ from typing import Any
 from markdown_it import MarkdownIt
 
 from raftkv.classroom.exercise import Lesson
-from raftkv.classroom.site.challenge import Attempt, Challenge, repetition
+from raftkv.classroom.site.challenge import Attempt, Challenge
 from raftkv.classroom.site.chapter import Chapter, Move, Screen, Task, unknown_words
 from raftkv.classroom.site.cores import CORES
 from raftkv.classroom.site.playground import Playground
 from raftkv.classroom.site.program_recording import record_programs
+from raftkv.classroom.site.repetition import repetition
 from raftkv.classroom.site.scene import BadMove, Scene
 from raftkv.classroom.site.selftest import record_test
 from raftkv.errors import ConfigError

@@ -21,7 +21,7 @@ import re
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, NamedTuple
 
-from raftkv.classroom.site.client import PAYMENT, client_frame, misled
+from raftkv.classroom.site.client import PAYMENT, client_frame, complaints
 from raftkv.classroom.site.cores import CORES, state_text, without_saved_commit
 from raftkv.classroom.site.moment import MISLED, READ, Moment, Request, Server, narrate, says
 from raftkv.classroom.site.playground import COMMAND, FIRST_COMMAND, Frame, Playground, messages_in_flight
@@ -385,7 +385,7 @@ class Scene:
         elif self.shots:
             news = [*captions, *narrate(self.moment, moment, output, self._unknown)]
             # Requests whose answer has just turned out to be wrong.
-            newly_misled = misled(moment).keys() - misled(self.moment).keys()
+            newly_misled = complaints(moment).keys() - complaints(self.moment).keys()
             if newly_misled:
                 news.append(MISLED)
         else:

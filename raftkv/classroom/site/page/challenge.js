@@ -72,7 +72,7 @@ export class Challenge {
   }
 
   backward() {
-    if (this.#shown.saved) this.#jumpTo(this.#attempt);
+    if (this.#shown.turningPoint) this.#jumpTo(this.#attempt);
     else if (this.#attempt === this.#task.solution) this.#jumpTo(this.#task.start);
     else return false;
     return true;
@@ -120,7 +120,7 @@ export class Challenge {
     this.#shown = attempt;
     this.#film.markOf = (shown) => {
       if (attempt.harm && shown === attempt.ends.at(-1)) return attempt.harm;
-      return shown === attempt.saved?.position ? { ...attempt.saved, sign: "\u2713" } : null;
+      return shown === attempt.turningPoint?.position ? { ...attempt.turningPoint, sign: "\u2713" } : null;
     };
     this.#film.load(attempt.film, this.#screen.unknown, position);
     this.onFrame(position);
@@ -222,8 +222,8 @@ export class Challenge {
     if (!repetition) return;
     this.#load(repetition, 0);
     this.#enter("repeating");
-    if (!(await this.#film.playTo(repetition.saved.position))) return;
-    const isOver = repetition.saved.position === this.#film.lastPosition;
+    if (!(await this.#film.playTo(repetition.turningPoint.position))) return;
+    const isOver = repetition.turningPoint.position === this.#film.lastPosition;
     this.#enter(isOver ? "repeated" : "saved");
   }
 
@@ -247,7 +247,7 @@ export class Challenge {
         make(
           "span",
           "prompt",
-          this.#shown.saved ? "" : "Your move. Click a server, or use the buttons below.",
+          this.#shown.turningPoint ? "" : "Your move. Click a server, or use the buttons below.",
         ),
       );
       return;
@@ -263,7 +263,7 @@ export class Challenge {
   #write() {
     const hadFocus = document.activeElement.closest("#learn-activity, #learn-moves")?.id;
     const focusedLabel = document.activeElement.textContent.replace(/\d+$/, "");
-    const isRepetition = this.#shown.saved !== undefined;
+    const isRepetition = this.#shown.turningPoint !== undefined;
     at("screen-text").hidden = this.#phase !== "playing";
     at("learn-cluster").dataset.mood = this.#phase;
     at("learn-cluster").setAttribute("aria-busy", this.#isBusy);
@@ -336,7 +336,7 @@ export class Challenge {
         const moment = box(
           "saved",
           "Here the rule steps in.",
-          task.saved.replaceAll("{server}", this.#shown.saved.server || "the server"),
+          task.saved.replaceAll("{server}", this.#shown.turningPoint.server || "the server"),
         );
         if (this.#phase === "saved") return [moment, rule];
         return [

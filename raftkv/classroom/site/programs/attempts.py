@@ -184,7 +184,7 @@ def repeat(challenge: dict[str, Any], moves: Sequence[str]) -> dict[str, Any]:
             run.play("run")
         result = run.result()
     result["film"]["difference"] = difference(wrong.source, challenge["repaired"])
-    return result | {"saved": {"position": 0}}
+    return result | {"turningPoint": {"position": 0}}
 
 
 def difference(old: str, new: str) -> list[tuple[str, str]]:
