@@ -54,6 +54,7 @@ class Event(NamedTuple):
 TIMEOUT = Event("its election timeout elapses", "time_out")
 ELECTED = Event("it wins an election", "win")
 PROPOSAL = Event("a client proposes a command", "propose")
+LOSS = Event("the messages that it has sent are lost", "lose_messages")
 RESTART = Event("it crashes and restarts", "restart")
 
 
@@ -87,6 +88,8 @@ class Host:
         self.sent: list[Message] = []
         self.replies: list[AppendEntriesReply] = []
         """The replies that ``replicate`` has delivered to this core."""
+        self.commit_indexes: list[tuple[int, int]] = []
+        """The core's commitIndex before and after each of those replies that reports success."""
         self.restart()
 
     def feed(self, item: Any) -> None:
@@ -165,6 +168,10 @@ class Host:
             if quiet_rounds:
                 self.tick()
 
+    def lose_messages(self) -> None:
+        """Drop the messages that are in flight."""
+        self._delivered = len(self.sent)
+
     def duplicate(self, number: int) -> None:
         """Deliver an earlier reply again, if there were that many."""
         for reply in self.replies[number - 1 : number]:
@@ -189,9 +196,12 @@ class Host:
         peer.sent.clear()
         peer.feed(message)
         for reply in peer.sent:
+            commit_before = self.core.status().commit_index
+            self.feed(reply)
             if isinstance(reply, AppendEntriesReply):
                 self.replies.append(reply)
-            self.feed(reply)
+                if reply.success:
+                    self.commit_indexes.append((commit_before, self.core.status().commit_index))
 
     def _drain(self) -> None:
         """Do all that the core has ready: collect its messages, store its writes, apply its entries.
@@ -276,6 +286,8 @@ def run_inputs(code: Any, state: State) -> dict[str, Any]:
         "sent": tuple(host.sent[sent_before:]),
         "asked for votes": any(isinstance(message, RequestVote | RequestPreVote) for message in host.sent),
         "acknowledged": tuple((message.source, message.index) for message in host.replies if message.success),
+        "commitIndex around each acknowledgement": tuple(host.commit_indexes),
+        "the last reply is a rejection": bool(host.replies) and not host.replies[-1].success,
         "peers": host.peer_states(),
         "the last index on disk": len(host.disk.entries),
         "durable_index": host.core.status().durable_index,

@@ -116,6 +116,41 @@ def test_a_report_on_a_core_from_an_empty_file_names_the_mistake(old, new, rule,
     assert (card.claim.name, card.method) == (rule, method), text(card)
 
 
+COUNT = "            self.advance_commit()\n"
+ON_SUCCESS = "        if message.success:\n"
+ON_REJECTION = "elif message.index == self.next_index[peer] - 1"
+SEND = "*place, entries, self.commit_index))\n"
+PIPELINES = {SEND: f"{SEND}        if self.match_index[peer]: self.next_index[peer] += len(entries)\n"}
+LATE_COMMIT = "commits_on_reply", "on_append_reply"
+NO_BACKUP = "repairs_logs", "on_append_reply"
+
+REPLY_HANDLING = {
+    "counts before it records": ({COUNT: "", ON_SUCCESS: ON_SUCCESS + COUNT}, LATE_COMMIT),
+    "counts for one peer": ({COUNT: f"            if peer == self.peers[0]: {COUNT}"}, LATE_COMMIT),
+    "commits one entry per reply": (
+        {"self.commit_index = index": "self.commit_index += 1"},
+        ("as_far_as_possible", "advance_commit"),
+    ),
+    "pipelines correctly": (PIPELINES, None),
+    "backs up only before a match": (
+        PIPELINES | {ON_REJECTION: "elif not self.match_index[peer]"},
+        NO_BACKUP,
+    ),
+    "backs up only before a commit": (PIPELINES | {ON_REJECTION: "elif self.commit_index < 2"}, NO_BACKUP),
+}
+
+
+@pytest.mark.parametrize(("edits", "verdict"), REPLY_HANDLING.values(), ids=REPLY_HANDLING)
+def test_a_mistake_that_later_replies_would_hide_is_blamed_on_its_method(edits, verdict, tmp_path):
+    source = lessons()[14].solution.read_text(encoding="utf-8")
+    for old, new in edits.items():
+        assert source.count(old) == 1
+        source = source.replace(old, new)
+    (tmp_path / "variant.py").write_text(source, encoding="utf-8")
+    card = check(14, tmp_path / "variant.py", explain=False)
+    assert (card and (card.claim.name, card.method)) == verdict
+
+
 COUNTS_TRUNCATED_WRITE = (
     "stale = 0",
     "def truncate(self, index): self.stale = self.writing and self.written_index; super().truncate(index)",

@@ -17,6 +17,7 @@ from raftkv.classroom.spec import Mismatch, Seen, Spec, State
 from raftkv.classroom.spec.elections import DOUBLE_WEIGHT, elections, judge_election, judge_vote, voter_states
 from raftkv.classroom.spec.host import (
     ELECTED,
+    LOSS,
     PEER_LOGS,
     PROPOSAL,
     RESTART,
@@ -470,6 +471,31 @@ def judge_repair(state: State, seen: Seen) -> None:
         )
 
 
+def losses() -> Iterator[State]:
+    """Yield a leader whose log n2 has matched, and whose next entries are then lost, or arrive only in part.
+
+    A leader that raises nextIndex when it sends learns of that from a rejection.
+    """
+    matched = ELECTED, replicate({2: 3})
+    for lost, later in product((1, 3), (0, 1)):
+        for fault in (LOSS, replicate({2: 2 + lost})):
+            inputs = (*matched, *[PROPOSAL] * lost, fault, *[PROPOSAL] * later)
+            yield SMALL_SERVER._replace(inputs=(*inputs, replicate({2: 3 + lost + later})))
+
+
+def judge_loss(state: State, seen: Seen) -> None:
+    """Require that n2 ends with the leader's log. If not, tell an ignored rejection from a missing retry."""
+    follower_log, _commit = seen["peers"].get(2, (state.log, 0))
+    first_missing, next_index = len(follower_log) + 1, seen["nextIndex"].get(2, 0)
+    if seen["the last reply is a rejection"] and next_index > first_missing:
+        expected = f"after n2's rejections, its nextIndex goes back to {first_missing}"
+        raise Mismatch(
+            "repairs_logs", "", expected, f"it is {next_index}, and n2 lacks entry {first_missing}"
+        )
+    seen["the log of n2"] = follower_log
+    seen.expect("sends_again", "the log of n2", seen["the log"])
+
+
 def late_replies() -> Iterator[State]:
     """Yield a leader whose entries arrive in part, and which then gets each earlier reply again.
 
@@ -602,6 +628,36 @@ def judge_replicas(state: State, seen: Seen) -> None:
             raise Mismatch("sends_its_commit", "", f"commitIndex of n{peer} is {wanted}", f"it is {commit}")
 
 
+def deciding_replies() -> Iterator[State]:
+    """Yield leaders that get a bare majority for all their entries, or for some.
+
+    After ``LOSS``, the entries travel together, so that one reply may commit several.
+    """
+    for size, last_followers in product((3, 5), (False, True)):
+        first = size // 2 + 2 if last_followers else 2
+        followers = range(first, first + size // 2)
+        no_op, some, everything = (replicate(dict.fromkeys(followers, limit)) for limit in (2, 3, 4))
+        for inputs in ((no_op,), (PROPOSAL, PROPOSAL, some), (no_op, PROPOSAL, PROPOSAL, LOSS, everything)):
+            yield State(term=3, configurations=cluster(size), inputs=(ELECTED, *inputs))
+
+
+def judge_deciding_replies(state: State, seen: Seen) -> None:
+    """Require that the reply which completes a majority commits, and not a later reply or tick.
+
+    ``judge_replicas`` has passed, so the leader counts correctly, and can only be late.
+    """
+    leader = state._replace(log=seen["the log"], term=seen["currentTerm"])
+    stored = {state.node: len(leader.log)}
+    commits = seen["commitIndex around each acknowledgement"]
+    for (peer, index), (before, after) in zip(seen["acknowledged"], commits, strict=True):
+        stored[peer] = max(index, stored.get(peer, 0))
+        _, right = judge_commit(leader, stored, max(1, after))
+        if max(1, after) < right:
+            claim = "commits_on_reply" if after == before else "as_far_as_possible"
+            expected = f"commitIndex is {right} as soon as n{peer} has acknowledged index {index}"
+            raise Mismatch(claim, "", expected, f"it is {after} after that reply")
+
+
 # ---------------------------------------------------------------- restart
 
 
@@ -688,10 +744,12 @@ def specs(twist: str = "") -> tuple[Spec, ...]:
         spec("replication", "send_append", new_leaders, judge_requests),
         spec("replication", "on_append_reply", repairs, judge_repair),
         spec("replication", "on_append_reply", late_replies, judge_late_reply),
+        spec("replication", "on_append_reply", losses, judge_loss),
         spec("replication", "become_leader", second_terms, judge_second_term),
         *_require_implemented("commit"),
         spec("commit", "on_append_entries", leader_commits, judge_leader_commit),
         spec("commit", "advance_commit", replicas, judge_replicas),
+        spec("commit", "advance_commit", deciding_replies, judge_deciding_replies),
         spec("restart", "grant_vote", restarts, judge_restart),
         spec("restart", "on_append_reply", replies_after_restart, judge_reply_after_restart),
     )
