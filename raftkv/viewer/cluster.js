@@ -454,6 +454,11 @@ function clusterView(root, trace, actions = {}) {
       command.setAttribute("dx", 8);
       return slot(title, frame, number, command);
     }
+    if (height < 36 && height >= 22 && label && trace.scale) {
+      const fontSize = Math.min(12, width / entryLabel(entry).length / 0.6); // a narrow one has them in small type
+      const command = write(fontSize >= 9 ? entryLabel(entry) : label, "label", Math.max(9, fontSize), 9.5);
+      return slot(title, frame, write(term, "term", 12, -1), command);
+    }
     if (height < 36 || !label) return slot(title, frame, write(term, "term", size * 1.5, size / 2));
     return slot(title, frame, write(term, "term", size * 1.5, -1), write(label, "label", size, size * 1.2));
   }

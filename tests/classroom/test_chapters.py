@@ -76,7 +76,7 @@ def test_the_main_path_of_part_one_stays_light():
     screens = [screen for chapter in CHAPTERS[:11] for screen in chapter.screens if not screen.is_optional]
     words = {screen.place: len(screen.text.split()) for screen in screens}
     assert [place for place, count in words.items() if count >= 100] == []
-    assert sum(words.values()) <= 3100
+    assert sum(words.values()) < 3000
 
 
 def test_each_link_leads_to_a_screen_and_each_question_of_the_self_test_to_one_on_the_main_path():
@@ -98,7 +98,8 @@ def test_the_page_of_rules_links_to_the_screen_after_each_challenge_and_names_th
     page = next(screen for screen in SCREENS if screen.kind == "page")
     linked = {SCREENS.index(BY_ADDRESS[address]) for address in re.findall(LINK, page.text)}
     earlier = SCREENS[: SCREENS.index(page)]
-    assert linked == {position + 1 for position, screen in enumerate(earlier) if screen.task}
+    _opening, *challenges = (position for position, screen in enumerate(earlier) if screen.task)
+    assert linked == {position + 1 for position in challenges}  # the second chapter has the opening's rule
     guarantees = {"Election Safety", "Leader Append-Only", "Log Matching", "Leader Completeness"}
     assert set(re.findall(r"\*([\w -]+)\*", page.text)) == guarantees | {"State Machine Safety"}
 
@@ -141,6 +142,7 @@ def challenge(address):
 @pytest.mark.parametrize(
     ("address", "turn", "server"),
     [
+        ("one-server/lose-a-write", 2, "n1"),
         ("one-server/3", 2, "n3"),
         ("copies/3", 1, "n1"),
         ("majorities/2", 2, "n1"),
@@ -255,6 +257,7 @@ def test_lost_or_stale_data_misleads_the_client_and_the_rule_spares_it(address, 
         ("copies/3", "isolate n1; wait; write", "n1 lacks x=2, but nothing is lost"),
         ("elections/3", "timeout n1; deliver all; isolate n1; timeout n2; deliver all", "different terms"),
         ("years/3", "isolate n1; remove n2; remove n3; timeout n2", "has not cost the client"),
+        ("one-server/lose-a-write", "isolate n1; write", "Only one server has x=2"),
         ("copies/3", "write; deliver all", "Every server has x=2"),
         ("who-may-lead/2", "isolate n1; write; timeout n2; reconnect n1; wait", "never got an OK"),
         ("crashes/2", "timeout n1; deliver all", "This term has one leader"),
@@ -491,7 +494,7 @@ def test_notes_are_kept_apart_from_the_text_and_the_main_path_continues_past_an_
 
 
 def test_html_in_a_chapter_stays_text(tmp_path):
-    (tmp_path / "copies.md").write_text(COPIES.replace("The leader crashes.", "<img src=x>"))
+    (tmp_path / "copies.md").write_text(COPIES.replace("The leader n1 crashes.", "<img src=x>"))
     assert "&lt;img" in record_chapters(read_chapters(tmp_path))[0]["screens"][1]["steps"][0]["caption"]
 
 
@@ -513,7 +516,7 @@ def test_html_in_a_chapter_stays_text(tmp_path):
         ("```script\ncore: answers", "```scirpt\ncore: answers", "would see this challenge's solution"),
         ("name: finding-the-leader", "name: 3", "a name begins with a-z"),
         ("name: finding-the-leader", "layout: page", "a page has no cluster"),
-        ("name: finding-the-leader", "optional: true", "'true' is unknown; use yes, no"),
+        ("optional: yes", "optional: true", "'true' is unknown; use yes, no"),
         ("step: write =>", "optional: yes\nstep: write =>", ":19: a chapter's first screen cannot be"),
         ("step: crash n1", "step: isolate n7", "`isolate n7` is not possible"),
         ("start: cluster 3 chance 1; timeout n1; wait\n", "", "the first screen needs `start:"),

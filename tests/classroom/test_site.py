@@ -8,7 +8,9 @@ import re
 import subprocess
 import sys
 from io import BytesIO
+from itertools import product
 from pathlib import Path
+from random import Random
 from types import SimpleNamespace
 from zipfile import ZipFile
 
@@ -20,12 +22,14 @@ from raftkv.classroom.lecture import LECTURES
 from raftkv.classroom.site import builder, bytecode, packages, runtime
 from raftkv.classroom.site.calls import Player, call, pack, unpack
 from raftkv.classroom.site.chapter import read_chapters
+from raftkv.classroom.site.front import SERVERS, play_clicks
 from raftkv.classroom.site.packages import Package, fetch
 from raftkv.classroom.site.playground import MAX_MOVES
 from raftkv.classroom.site.recording import record_demonstration, record_trace
 from raftkv.cli.main import main
 from raftkv.errors import ConfigError
 from tests.classroom.answers import COUNTS_OLD_TERMS
+from tests.examples import scaled
 from tests.programs import require
 
 pytestmark = pytest.mark.extra
@@ -166,10 +170,24 @@ def test_a_script_from_a_bad_link_is_refused(script):
     assert set(json.loads(call("play", json.dumps(["raftkv", script, {}])))) == {"error"}
 
 
-def test_the_front_page_ends_with_three_equal_servers_after_a_failover():
-    played = record_demonstration(read_chapters())["film"]["frames"]
-    assert "n1 crashes." in news(played)
-    assert list(played[-1]["data"].values()) == ["x=2, y=7"] * 3
+def has_majority(clicked):
+    return sum(clicked.count(server) % 2 for server in SERVERS) < 2
+
+
+@pytest.mark.slow
+def test_the_front_page_has_any_three_clicks_recorded_and_answers_just_with_a_majority():
+    clicks = record_demonstration(read_chapters())["clicks"]
+    assert {",".join(servers) for servers in product(SERVERS, repeat=3)} <= clicks.keys()
+    for clicked, result in clicks.items():
+        assert result["isAnswered"] == has_majority(clicked), clicked
+
+
+@pytest.mark.slow
+def test_the_front_pages_cluster_recovers_from_any_clicks():
+    for seed in range(scaled(12)):
+        clicked = Random(seed).choices(SERVERS, k=16)
+        for count, result in enumerate(play_clicks(clicked, ()), 1):
+            assert result["isAnswered"] == has_majority(clicked[:count]), clicked[:count]
 
 
 def test_each_line_of_exercise_0_has_the_frame_in_which_it_happens():
@@ -323,9 +341,11 @@ def test_a_teacher_gets_the_chapters_to_edit_and_the_whole_site_is_under_10_mb(t
     command = ["learn", "site", str(site), "--chapters", str(own), "--solutions"]
     assert main(command) == 0
     assert sum(one.stat().st_size for one in site.rglob("*") if one.is_file()) < 10_000_000
+    first_version = course_in(site)["version"]
     for file in sorted(own.iterdir())[1:]:
         file.unlink()
     assert main(command) == 0
+    assert course_in(site)["version"] != first_version
     assert [chapter["name"] for chapter in course_in(site)["chapters"]] == ["one-server"]
     (own / "02-broken.md").write_text("no title")
     assert main(command) == 2

@@ -32,12 +32,18 @@ def browser() -> Iterator[Browser]:
 
 
 @pytest.fixture(scope="package")
-def course_url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """The address of the course's site, which is served under a path."""
+def course_root(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A directory that has the course's site under ``SITE_PATH``."""
     require("npm")
     root = tmp_path_factory.mktemp("site")
     write_site(root / SITE_PATH, list(lessons().values()), solutions=True)
-    with site_server(root, 0) as server:
+    return root
+
+
+@pytest.fixture(scope="package")
+def course_url(course_root: Path) -> Iterator[str]:
+    """The address of the course's site, which is served under a path."""
+    with site_server(course_root, 0) as server:
         threading.Thread(target=server.serve_forever).start()
         yield f"http://127.0.0.1:{server.server_port}/{SITE_PATH}/"
         server.shutdown()
@@ -52,7 +58,7 @@ def shared_course_page(browser: Browser, course_url: str) -> Iterator[tuple[Page
     errors = watch_errors(page)
     page.on("dialog", lambda dialog: dialog.accept())
     page.goto(course_url)
-    page.wait_for_selector("#path a")
+    page.wait_for_selector("#path summary")
     yield page, errors
     context.close()
 

@@ -1,8 +1,11 @@
 """Page object for the course's site, and the check of its pictures."""
 
+from contextlib import contextmanager
 from itertools import combinations
 
 from playwright.sync_api import expect
+
+from tests.page.tab import watch_errors
 
 SITE_PATH = "a class/raft"
 """The site's path on its server. The keys of saved work contain it, also in the release fixtures."""
@@ -59,6 +62,18 @@ def assert_servers_apart(ring):
 def hidden_parts(page, *selectors):
     """Return the selectors that match nothing, or something that is off the screen or covered."""
     return page.evaluate(HIDDEN_PARTS, selectors)
+
+
+@contextmanager
+def page_without_python(browser, **options):
+    """Yield a new page on which Python never loads. Fail if the browser logs an error."""
+    with browser.new_context(**options) as context:
+        # A route would turn the browser's cache off.
+        context.add_init_script("window.Worker = class { postMessage() {} }")
+        page = context.new_page()
+        errors = watch_errors(page)
+        yield page
+        assert errors == []
 
 
 def visit(page, address):

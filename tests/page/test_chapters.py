@@ -26,6 +26,8 @@ from tests.page.tab import PROJECTOR, assert_on_first_screen, watch_errors
 
 pytestmark = pytest.mark.e2e
 
+FIRST_SCREENS = [screen for screen in CHAPTERS[0].screens if not screen.is_optional]
+
 LECTURE_HALL = {"width": 1920, "height": 1080}
 
 WORDS_IN_THE_PICTURE = """() => [...document.querySelectorAll("#learn-cluster *, #menu[open] *")]
@@ -322,16 +324,17 @@ def test_rules_print_on_one_sheet_and_a_wrong_answer_of_the_self_test_is_played_
 def test_first_chapter_needs_no_python_fits_a_phone_and_is_remembered(browser, course_url):
     """This page also has the animations, which the shared one leaves out."""
     context = browser.new_context(viewport=PHONE)
-    context.route("**/worker.js", lambda route: route.fulfill(body="", content_type="text/javascript"))
+    context.route("**/worker.js?*", lambda route: route.fulfill(body="", content_type="text/javascript"))
     page = context.new_page()
     errors = watch_errors(page)
     page.goto(course_url)
     page.get_by_role("link", name="Start with chapter 1").click()
-    for screen in CHAPTERS[0].screens:
+    for screen in FIRST_SCREENS:
         expect(page.locator("#screen-title")).to_have_text(screen.title)
         if screen.choices:
             page.locator(".question button").last.click()
         if screen.task:
+            page.click("#unfold")
             click(page, "Show me")
             click(page, "Repeat these moves with the rule →")
             expect(page.locator("#lesson .saved")).to_be_visible()
@@ -365,8 +368,9 @@ def test_first_chapter_runs_in_firefox(course_url, tmp_path):
     with firefox(tmp_path, int(re.search(r":(\d+)/", course_url)[1])) as browser:
         browser.send("WebDriver:SetWindowRect", width=PROJECTOR["width"], height=PROJECTOR["height"] + 100)
         browser.send("WebDriver:Navigate", url=course_url)
-        browser.click("//ol[@id='path']//a")
-        for screen in CHAPTERS[0].screens:
+        browser.click("//a[@id='begin']")
+        press("Skip")
+        for screen in FIRST_SCREENS[1:]:
             browser.find(f"//h2[@id='screen-title' and .='{screen.title}']")
             if screen.choices:
                 browser.click("//div[contains(@class, 'question')]/button")

@@ -156,7 +156,7 @@ def test_site_shows_the_install_command_with_its_own_address(page, url, site):
     page.get_by_role("link", name="the drills").click()
     page.wait_for_url(f"{url}drills.html")
     page.goto(f"{url}learn/index.html")
-    page.wait_for_selector("#path a")
+    page.wait_for_selector("#path summary")
     page.evaluate("location.hash = '#drills'")
     page.wait_for_url(f"{url}drills.html")
 

@@ -1,6 +1,7 @@
 """On a phone, the next thing to do is in view on every screen of the course, without scrolling."""
 
 import re
+from itertools import pairwise
 
 import pytest
 from playwright.sync_api import expect
@@ -23,8 +24,8 @@ def stages(page, screen):
     """Take a screen as a reader does. At each stage, yield its name and the parts that must be in view."""
     picture = [] if screen.programs else ["#learn-cluster .member .body", "#learn-cluster .slot"]
     if screen.task:
-        server = [] if screen.programs else ["#learn-cluster [data-member=n1] .body"]
-        yield "start", ["#screen-title", "#lesson .goal", "#learn-moves button", *server]
+        whole = "#programs :is(.listing, .program, .store)" if screen.programs else "#learn-cluster .stage"
+        yield "start", ["#screen-title", "#lesson .goal", "#learn-moves button", "#unfold", whole]
         while not page.locator("#lesson .won").count():
             page.keyboard.press("PageDown")
         yield "won", ["#lesson .won strong", "#learn-caption", *(picture or ["#lesson .actions button"])]
@@ -60,6 +61,27 @@ def test_the_next_thing_to_do_is_in_view_on_every_screen(page):
                 assert_servers_apart(page.locator("#learn-cluster .members"))
             assert page.evaluate("document.documentElement.scrollWidth") <= PHONE["width"], screen.place
     assert hidden == []
+
+
+def test_one_tap_shows_the_notes_and_optional_screens_or_a_challenges_text(page):
+    for chapter in CHAPTERS:
+        for screen, following in pairwise([*chapter.screens, None]):
+            if screen.notes or (following and following.is_optional):
+                open_screen(page, chapter, screen)
+                assert hidden_parts(page, "#more") == [], screen.place
+                page.click("#more")
+                assert hidden_parts(page, "#learn-notes summary, #learn-notes > a") == [], screen.place
+    visit(page, "learn/committing/3")
+    page.click("#unfold")
+    assert hidden_parts(page, "#screen-text p", "#lesson .actions button") == []
+
+
+def test_a_long_log_keeps_its_labels(page):
+    visit(page, "learn/years/3")
+    while not page.locator("#lesson .won").count():
+        page.keyboard.press("PageDown")
+    labels = page.locator("#learn-cluster [data-log=n1] .slot .label")
+    expect(labels).to_have_text(["{1,2,3}", "no-op", "{1,3}", "{1}", "x=1"])
 
 
 def test_a_readers_own_moves_keep_the_picture_the_buttons_and_the_advice_in_view(page):

@@ -8,7 +8,7 @@ from raftkv.classroom.site.program_recording import challenge_of
 from raftkv.classroom.site.programs.attempts import attempt
 from tests.classroom.programs import CHALLENGES, LAST_SCREEN, SCREENS
 from tests.classroom.programs.unplanned import UNPLANNED
-from tests.page.course import PHONE, START_MILLISECONDS, click, make_move, visit
+from tests.page.course import PHONE, START_MILLISECONDS, click, make_move, page_without_python, visit
 from tests.page.tab import PROJECTOR, assert_on_first_screen, watch_errors
 
 pytestmark = pytest.mark.e2e
@@ -182,6 +182,32 @@ def test_the_course_ends_with_the_rules_of_part_two_and_a_program(page):
     expect(page.locator("#path li").last).to_have_class("done")
 
 
+@pytest.mark.parametrize("has_https", [True, False])
+def test_one_click_copies_the_last_screens_program(browser, course_url, has_https):
+    with page_without_python(browser, permissions=["clipboard-read", "clipboard-write"]) as page:
+        page.goto(f"{course_url}#learn/controllers/end")
+        page.evaluate("window.clipboard = navigator.clipboard")
+        if not has_https:
+            page.evaluate("delete Navigator.prototype.clipboard")
+        expect(page.locator("#screen-text .tok-keyword").first).to_have_text("import")
+        click(page, "Copy")
+        expect(page.get_by_role("button", name="Copied")).to_be_visible()
+        assert f"```python\n{page.evaluate('clipboard.readText()').rstrip()}\n```" in LAST_SCREEN.text
+
+
+def test_the_install_sheet_closes_onto_the_last_screen_which_has_no_link_to_a_missing_manual(page):
+    visit(page, "learn/controllers/end")
+    page.locator("#screen-text a[href='#install']").first.click()
+    expect(page.locator("#install .run")).to_contain_text(["python web.py", "uv run", "pipx environment"])
+    expect(page.locator("#install a:not([href]):visible")).to_have_count(0)
+    click(page, "Close")
+    expect(page.locator("#screen-title")).to_be_visible()
+    assert page.url.endswith("#learn/controllers/end")
+    for name in ("recipes", "drills"):
+        expect(page.locator(f"a[href='#{name}']")).to_have_count(0)
+        expect(page.locator("#screen-text")).to_contain_text(f"docs/{name}.md")
+
+
 def test_on_a_phone_the_caption_the_buttons_and_the_outcome_are_in_view(page):
     page.set_viewport_size(PHONE)
     open_screen(page, "locks/2")
@@ -235,7 +261,8 @@ def test_part_one_loads_nothing_of_the_programs_and_the_front_page_leads_to_them
         page.wait_for_selector("body[data-python=ready]", timeout=START_MILLISECONDS)
         visit(page, "")
         assert [url for url in urls if "programs" in url or "repair" in url] == []
-        page.get_by_role("link", name="Or break programs that use etcd").click()
+        page.locator("#path summary").last.click()
+        page.locator("#path details").last.get_by_role("link").first.click()
         expect(page.locator("#programs")).to_contain_text("async def greet")
         assert page.url.endswith("#learn/etcd/1")
         assert any("programs.json" in url for url in urls)

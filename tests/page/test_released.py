@@ -92,6 +92,15 @@ def test_the_address_of_each_chapter_opens_a_chapter_of_its_own(page, kept):
     assert len(titles) == len(released)
 
 
+@pytest.mark.parametrize("version", WITH_NOTES)
+def test_the_address_of_each_screen_opens_the_same_screen(page, kept):
+    for name in sorted(kept["chapters"].keys() - {"own", "own-programs"}):
+        for address, title in kept["chapters"][name].items():
+            visit(page, f"learn/{name}/{address}")
+            expect(page.locator("#screen-title")).to_have_text(title)
+            assert page.evaluate("location.hash") == f"#learn/{name}/{address}"
+
+
 @pytest.mark.parametrize("version", WITH_CHAPTERS)
 def test_saved_progress_shows_the_finished_chapters_and_leads_to_the_current_one(page, kept):
     page.evaluate("(items) => { Object.assign(localStorage, items); }", kept["storage"])
@@ -130,7 +139,7 @@ def test_a_teachers_chapters_build_a_site_with_all_their_screens(browser, kept, 
         errors = watch_errors(page)
         try:
             page.goto(f"http://127.0.0.1:{server.server_port}/")
-            page.wait_for_selector("#path a")
+            page.wait_for_selector("#path summary")
             for name, titles in kept["chapters"].items():
                 # Release 0.4.0 had no named screens, so its fixture has a list.
                 for address, title in titles.items() if isinstance(titles, dict) else enumerate(titles, 1):

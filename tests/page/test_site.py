@@ -60,14 +60,6 @@ def link_to(core, script):
     return f"play/run/{core}/{packed.rstrip('=')}"
 
 
-def test_front_page_has_the_path_and_a_cluster_that_runs(page):
-    visit(page, "")
-    assert_on_first_screen(page, "#front-view .stage", "#begin", "#path li:last-child")
-    click(page, "Run")  # it starts paused for a user who asks for reduced motion
-    expect(page.locator("#front-view .is-off")).to_have_count(1)
-    click(page, "Pause")
-
-
 def test_a_teachers_site_has_no_wheel_unless_asked(page, course_url):
     assert page.request.get(f"{course_url}raftkv-site/{WHEEL_NAME}").status == 404
     visit(page, "drills")
@@ -196,7 +188,7 @@ def test_exercise_0_is_drawn_and_answered_on_the_page(page):
 
 def test_work_outlasts_a_reload_when_the_storage_is_full_and_the_page_keeps_warning(browser, course_url):
     context = browser.new_context(viewport=PROJECTOR)
-    context.route("**/worker.js", lambda route: route.fulfill(body="", content_type="text/javascript"))
+    context.route("**/worker.js?*", lambda route: route.fulfill(body="", content_type="text/javascript"))
     page = context.new_page()
     page.on("dialog", lambda dialog: dialog.accept())
     page.goto(f"{course_url}#write/6")

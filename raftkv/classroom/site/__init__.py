@@ -17,6 +17,7 @@
 ``selftest``    verifies the answers of a self-test, and plays each one out
 ``challenge``   the moves that a reader may make, and their attempt
 ``repetition``  the same moves on the correct core, and where its rule acts
+``front``       the front page's cluster, in which a click crashes a server
 ``goals``       the checks that judge a challenge
 ``advice``      why an attempt has not reached its goal, or no longer can
 ``programs/``   the screens on which the reader schedules programs that use etcd

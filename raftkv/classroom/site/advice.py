@@ -55,7 +55,9 @@ def _about_writes(scene: Scene, last: Request) -> str:
         return ""
     copies = [server.has(last.position, last.term) for server in scene.moment.servers.values()]
     if all(copies):
-        return f"Every server has {last.command} now, so every new leader will have it."
+        return f"Every server has {last.command} now, so it survives whichever one takes over."
+    if sum(copies) == 1 and last.answer and not scene.group.busy_links():
+        return f"Only one server has {last.command}. Given time, another one may take over."
     if not any(copies) and not last.answer:
         return f"{last.command} is gone, but the client never got an OK for it."
     return ""

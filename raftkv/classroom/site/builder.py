@@ -25,7 +25,13 @@ from raftkv.classroom.site.cores import CORES
 from raftkv.classroom.site.packages import Package, cache_directory, fetch, pinned
 from raftkv.classroom.site.playground import core_check
 from raftkv.classroom.site.program_recording import split_off
-from raftkv.classroom.site.recording import MARKDOWN, record_chapters, record_demonstration, record_trace
+from raftkv.classroom.site.recording import (
+    MARKDOWN,
+    record_chapters,
+    record_demonstration,
+    record_first_attempts,
+    record_trace,
+)
 from raftkv.classroom.site.runtime import runtime_files
 from raftkv.errors import ConfigError
 from raftkv.lab.invariants.rules import RULES
@@ -43,6 +49,9 @@ ABOUT_THE_FILE = re.compile(r"^## What to write\n.*?(?=^## |\Z)|Your file contai
 
 PICTURE = re.compile(r'(?<=<img src=\\")[^"]*(?=\\")')
 """The address of a picture in HTML that has been encoded as JSON."""
+
+MANUAL_LINK = re.compile(r'<a href=\\"#(?P<page>drills|recipes)\\"[^>]*>(?P<text>.*?)</a>')
+"""A link to a page of the manual, in HTML that has been encoded as JSON."""
 
 PICTURE_SUFFIXES = (".png", ".jpg", ".jpeg", ".gif", ".svg", ".webp", ".avif")
 """No other file is published as a picture."""
@@ -97,6 +106,8 @@ def site_files(
     ``wheel``, the site offers raftkv itself for installation, which has all solutions.
     """
     course = _course(lessons, chapters, solutions=solutions)
+    if not manual:
+        course["chapters"] = _without_manual_links(course["chapters"])
     packages = pinned()
     cache = cache_directory()
     fetch(packages, cache)
@@ -123,7 +134,6 @@ def site_files(
     for page in ("drills", "recipes"):
         course[page] = posixpath.join(posixpath.dirname(manual), f"{page}.html") if manual else ""
 
-    assets["course.bin"] = gzip.compress(json.dumps(course, separators=(",", ":")).encode(), mtime=0)
     assets |= {file.name: file.read_bytes() for file in PAGE_DIRECTORY.iterdir() if file.name != "index.html"}
     assets |= {f"editor/{package.stem}.js": contents[package][package.module] for package in editor}
     texts = {
@@ -131,10 +141,12 @@ def site_files(
         "viewer.css": viewer.joined(viewer.STYLES),
         "licenses.txt": _licenses(contents),
         "scenarios/player.js": viewer.joined(viewer.SCRIPTS),
-        **{f"scenarios/{name}.html": _scenario_page(name) for name in LECTURES},
     }
     assets |= {name: text.encode() for name, text in texts.items()}
-    files = {"index.html": _index(editor, manual)}
+    course["version"] = version = _version(course, assets)
+    assets["course.bin"] = gzip.compress(json.dumps(course, separators=(",", ":")).encode(), mtime=0)
+    assets |= {f"scenarios/{name}.html": _scenario_page(name, version).encode() for name in LECTURES}
+    files = {"index.html": _index(editor, manual, version)}
     for name, data in assets.items():
         files[f"{ASSETS}/{name}"] = data
     return files
@@ -142,8 +154,11 @@ def site_files(
 
 def _course(lessons: Sequence[Lesson], chapters: Sequence[Chapter], *, solutions: bool) -> dict[str, Any]:
     """Return everything that the page shows before Python has loaded."""
+    recorded = record_chapters(chapters)
+    if attempts := record_first_attempts(chapters):
+        recorded[0]["screens"][0]["task"]["attempts"] = attempts
     return {
-        "chapters": record_chapters(chapters),
+        "chapters": recorded,
         "demonstration": record_demonstration(chapters),
         "exercises": [_exercise(lesson, solutions=solutions) for lesson in lessons],
         "scenarios": {name: _scenario(name) for name in LECTURES},
@@ -180,17 +195,35 @@ def with_pictures(chapters: object, directory: Path) -> tuple[Any, dict[str, byt
     return json.loads(PICTURE.sub(copy, json.dumps(chapters))), copies
 
 
-def _index(editor: Sequence[Package], manual: str) -> bytes:
+def _without_manual_links(chapters: object) -> Any:
+    """Return recorded chapters in which each link to the manual has become the name of its page's file."""
+    text = r"\g<text> (<code>docs/\g<page>.md</code> in raftkv's source)"
+    return json.loads(MANUAL_LINK.sub(text, json.dumps(chapters)))
+
+
+def _version(course: Mapping[str, Any], assets: Mapping[str, bytes]) -> str:
+    """Return a hash of a build. It is in the address of each script and style, so none is out of date."""
+    digest = hashlib.sha256(json.dumps(course).encode() + (PAGE_DIRECTORY / "index.html").read_bytes())
+    for name in sorted(assets):
+        if name.endswith((".js", ".css")):
+            digest.update(assets[name])
+    return digest.hexdigest()[:12]
+
+
+def _index(editor: Sequence[Package], manual: str, version: str) -> bytes:
     """Return ``index.html``.
 
-    Its content security policy allows two inline scripts: the editor's import map, and the viewer. Failure
+    Its content security policy allows two inline scripts: the import map, and the viewer. Failure
     reports embed the viewer, and are shown in a frame that inherits this policy.
     """
-    imports = json.dumps({"imports": {one.name: f"./{ASSETS}/editor/{one.stem}.js" for one in editor}})
+    modules = {one.name: f"editor/{one.stem}.js" for one in editor}
+    modules |= {f"./{ASSETS}/{file.name}": file.name for file in sorted(PAGE_DIRECTORY.glob("*.js"))}
+    addresses = {name: f"./{ASSETS}/{path}?v={version}" for name, path in modules.items()}
+    imports = json.dumps({"imports": addresses})
     hashes = " ".join(f"'{csp_hash(text)}'" for text in (imports, viewer.joined(viewer.SCRIPTS)))
     template = (PAGE_DIRECTORY / "index.html").read_text(encoding="utf-8")
     link = f'<a href="{escape(manual)}">Manual</a>' if manual else ""
-    values = {"IMPORTS": imports, "HASHES": hashes, "ASSETS": ASSETS, "MANUAL": link}
+    values = {"IMPORTS": imports, "HASHES": hashes, "ASSETS": ASSETS, "MANUAL": link, "VERSION": version}
     return substitute(template, values).encode()
 
 
@@ -263,11 +296,11 @@ def _scenario(name: str) -> dict[str, Any]:
     }
 
 
-def _scenario_page(name: str) -> str:
+def _scenario_page(name: str, version: str) -> str:
     """Return a scenario's page. Its script is most of its size, so all scenarios load that from one file."""
     script = viewer.joined(viewer.SCRIPTS)
     page = viewer.render(record_lecture(LECTURES[name]))
-    page = page.replace(f"<script>{script}</script>", '<script src="player.js"></script>')
+    page = page.replace(f"<script>{script}</script>", f'<script src="player.js?v={version}"></script>')
     return page.replace(f"script-src '{csp_hash(script)}'", "script-src 'self'")
 
 

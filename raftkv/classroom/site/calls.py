@@ -49,6 +49,13 @@ def repeat(challenge: dict[str, Any], moves: list[str]) -> dict[str, Any]:
     return repetition(Challenge(**challenge), moves)
 
 
+def click(servers: list[str], unknown: list[str]) -> dict[str, Any]:
+    """Click these servers on the front page, and return the result of the last click."""
+    from raftkv.classroom.site.front import play_clicks
+
+    return play_clicks(servers, unknown)[-1]
+
+
 def programs(sources: dict[str, str], name: str, *arguments: Any) -> Any:
     """Call a function of ``programs.attempts``. Part one does without that package, so the page brings it."""
     package = Path(__file__).with_name("programs")
@@ -165,6 +172,7 @@ CALLS: dict[str, Callable[..., Any]] = {
     "check": check,
     "attempt": attempt,
     "repeat": repeat,
+    "click": click,
     "programs": programs,
     "pack": pack,
     "unpack": unpack,

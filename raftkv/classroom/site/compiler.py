@@ -13,6 +13,7 @@ from raftkv.classroom.site import calls
 IMPORTED_ON_DEMAND = (
     "raftkv.classroom.exercises.ex13_tester.survivors",
     "raftkv.classroom.grading.uploads",
+    "raftkv.classroom.site.front",
     "raftkv.classroom.site.programs.attempts",
     "raftkv.server.node.entries",
 )

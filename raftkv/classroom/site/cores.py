@@ -181,7 +181,7 @@ CORES = {
     "raftkv": Core("raftkv's, with PreVote", make_core),
     "paper": Core("the paper's Figure 2", Figure2),
     "plain": Core("raftkv's, without PreVote and CheckQuorum", _Plain),
-    "answers-at-once": Core("the leader waits for nobody", _AnswersAtOnce, "paper"),
+    "answers-at-once": Core("the OK comes before the copies", _AnswersAtOnce, "paper"),
     "waits-for-all": Core("the leader waits for everyone", _WaitsForAll, "paper"),
     "votes-twice": Core("a server votes twice in a term", _VotesTwice, "paper"),
     "equal-timeouts": Core("all timeouts are equal", _EqualTimeouts, "paper"),

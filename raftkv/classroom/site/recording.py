@@ -4,14 +4,16 @@ Only a reader's own moves in a challenge need Python. A script that does not wor
 """
 
 from collections.abc import Sequence
+from itertools import product
 from typing import Any
 
 from markdown_it import MarkdownIt
 
 from raftkv.classroom.exercise import Lesson
-from raftkv.classroom.site.challenge import Attempt, Challenge
+from raftkv.classroom.site.challenge import MAX_MOVES, TOOLBAR, Attempt, Challenge
 from raftkv.classroom.site.chapter import Chapter, Move, Screen, Task, unknown_words
 from raftkv.classroom.site.cores import CORES
+from raftkv.classroom.site.front import SERVERS, FrontCluster, play_clicks
 from raftkv.classroom.site.playground import Playground
 from raftkv.classroom.site.program_recording import record_programs
 from raftkv.classroom.site.repetition import repetition
@@ -21,19 +23,8 @@ from raftkv.errors import ConfigError
 
 MARKDOWN = MarkdownIt("commonmark", {"html": False}).enable("table")
 
-DEMONSTRATION = (
-    "write",
-    "wait",
-    "write y=7",
-    "wait",
-    "crash n1",
-    "wait",
-    "write",
-    "wait",
-    "restart n1",
-    "wait",
-)
-"""The moves of the front page's cluster."""
+RECORDED_CLICKS = 3
+"""The clicks on the front page that need no Python. A restart after them needs none either."""
 
 
 def record_chapters(chapters: Sequence[Chapter]) -> list[dict[str, Any]]:
@@ -154,13 +145,35 @@ def _record_task(task: Task, challenge: Challenge) -> dict[str, Any]:
 
 
 def record_demonstration(chapters: Sequence[Chapter]) -> dict[str, Any]:
-    """Record the front page's run: writes, a crash of the leader, and its return."""
-    # The captions avoid every term that a chapter defines.
+    """Record the front page's cluster. ``clicks`` has each click's result, by the servers clicked so far."""
+    # The picture avoids every term that a chapter defines.
     unknown = sorted({word for one in chapters for screen in one.screens for word in screen.definitions})
-    scene = Scene("paper", ["cluster 3 chance 2", "timeout n1", "wait"], unknown)
-    for move in DEMONSTRATION:
-        scene.require(move)
-    return {"film": scene.film(), "unknown": unknown}
+    clicks = {}
+    for servers in product(SERVERS, repeat=RECORDED_CLICKS + 1):
+        ends_with_restart = servers.count(servers[-1]) % 2 == 0
+        if ends_with_restart:
+            for count, result in enumerate(play_clicks(servers, unknown), 1):
+                clicks[",".join(servers[:count])] = result
+    return {"film": FrontCluster(unknown).opening, "unknown": unknown, "clicks": clicks}
+
+
+def record_first_attempts(chapters: Sequence[Chapter]) -> dict[str, dict[str, Any]]:
+    """Record likely attempts at a challenge on the course's first screen, which opens while Python loads.
+
+    They are each first move, and the solution with up to one more press of a button. A key has the moves.
+    """
+    screen = chapters[0].screens[0]
+    if screen.task is None or screen.programs:
+        return {}
+    challenge = challenge_of(screen, unknown_words(chapters, screen))
+    offers = [offer for offer in Attempt(challenge).offers() if offer.is_possible]
+    solution = screen.task.solution
+    runs = [solution, *([offer.move] for offer in offers)]
+    for offer, turn in product(offers, range(len(solution))):
+        if offer.target == TOOLBAR:
+            runs.append([*solution[:turn], offer.move, *solution[turn:]])
+    beginnings = {tuple(run[:count]) for run in runs for count in range(1, min(len(run), MAX_MOVES) + 1)}
+    return {",".join(moves): Attempt(challenge, moves).result() for moves in sorted(beginnings)}
 
 
 def record_trace(lesson: Lesson) -> dict[str, Any] | None:

@@ -15,7 +15,7 @@ CHALLENGES = {address: screen for address, screen in SCREENS.items() if screen.t
 
 LAST_SCREEN = read_chapters()[-1].screens[-1]
 
-(MAKE_CLIENT,) = re.findall(r"async with (Client\(.*\)) as client:", SCREENS["etcd/1"].text)
+(MAKE_CLIENT,) = re.findall(r"async with (Client\(.*\)) as client:", SCREENS["etcd/1"].notes[0].text)
 
 
 def client_as_shown(urls):

@@ -10,6 +10,7 @@ a file, and run it through a long outage.
 
 import asyncio
 import re
+import signal
 import sys
 from contextlib import AsyncExitStack, ExitStack, closing, suppress
 from copy import deepcopy
@@ -430,7 +431,11 @@ async def test_the_last_screens_file_serves_through_a_long_outage_and_registers_
         operator = await stack.enter_async_context(Client(url_of(system), timeout=60))
         await operator.delete_prefix("")
         watch = await stack.enter_async_context(operator.watch("services/web"))
-        web = await asyncio.create_subprocess_exec(sys.executable, tmp_path / "web.py")
+        web = await asyncio.create_subprocess_exec(
+            sys.executable,
+            tmp_path / "web.py",
+            preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),  # a background job ignores it
+        )
         stack.push_async_callback(web.wait)
         stack.callback(lambda: web.returncode is None and web.kill())
         address = (await watch.next(timeout=60)).value
@@ -445,6 +450,8 @@ async def test_the_last_screens_file_serves_through_a_long_outage_and_registers_
             assert await reader.read() == b"hello\n"
         relay.is_cut = False
         assert (await watch.next(timeout=60)).value == address
+        web.send_signal(signal.SIGINT)
+        assert await asyncio.wait_for(web.wait(), 60) == 0  # and so without a traceback
 
 
 @pytest.mark.long

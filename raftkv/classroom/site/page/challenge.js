@@ -1,8 +1,9 @@
 // A screen with a challenge. Python makes the reader's moves, offers the next ones, and judges the goal; an
 // "attempt" is its answer (`Attempt.result` in challenge.py). The solution was recorded, so it needs no Python.
+// Neither do the likely `attempts` on the course's first screen.
 import { noteWork, workOn } from "./progress.js";
 import { isPythonReady, python } from "./python.js";
-import { button, markup, notify } from "./widgets.js";
+import { button, markup, notify, withNamesMarked } from "./widgets.js";
 
 const PAUSE_MILLISECONDS = 1300; // between two moves of the solution
 
@@ -39,6 +40,10 @@ export class Challenge {
 
   get attempt() {
     return this.#attempt;
+  }
+
+  get cheer() {
+    return this.#attempt === this.#task.solution ? "That breaks it." : "You broke it!";
   }
 
   // Call a function of calls.py.
@@ -143,6 +148,8 @@ export class Challenge {
   // Call Python with these moves. Resolves to null if that fails, or if the reader has done something else meanwhile.
   async #ask(name, moves) {
     const generation = ++this.#generation;
+    const recorded = name === "attempt" && this.#task.attempts?.[moves.join()];
+    if (recorded) return recorded;
     this.#isBusy = true;
     this.#write();
     if (!isPythonReady()) {
@@ -247,7 +254,7 @@ export class Challenge {
         make(
           "span",
           "prompt",
-          this.#shown.turningPoint ? "" : "Your move. Click a server, or use the buttons below.",
+          this.#shown.turningPoint ? "" : "Your move. Click a server, or press a button.",
         ),
       );
       return;
@@ -257,7 +264,10 @@ export class Challenge {
       if (this.#shown.moves[turn - 1] === "wait") text = "Time passes.";
       else if (position === ends[turn]) text = "The messages arrive, and nothing changes.";
     }
-    at("learn-caption").replaceChildren(make("span", "counter", `Move ${turn}`), make("span", "", text));
+    at("learn-caption").replaceChildren(
+      make("span", "counter", `Move ${turn}`),
+      withNamesMarked(make("span", "", text)),
+    );
   }
 
   #write() {
@@ -296,6 +306,7 @@ export class Challenge {
     };
     const hasMoved = this.#attempt.moves.length > 0;
     return [
+      ...(this.#phase === "won" ? [make("strong", "cheer", `\u2605 ${this.cheer}`)] : []),
       ...this.itemsFor("").map(({ label, action, disabled }) => tool(label, action, disabled, "move")),
       make("span", "grow"),
       tool("Undo", () => this.#undo(), !hasMoved || this.#isBusy),
@@ -324,10 +335,7 @@ export class Challenge {
       case "showing":
         return [goal, this.#clicks()];
       case "won":
-        return [
-          box("won", this.#attempt === task.solution ? "That breaks it." : "You broke it!", task.won),
-          rule,
-        ];
+        return [box("won", this.cheer, task.won), rule];
       case "repeating":
         return [rule, make("p", "", "The same moves again, with the rule in place\u2026")];
       default: {

@@ -98,12 +98,12 @@ export class Film {
   }
 
   // Play a chapter's frames up to a position. Resolves to false if something else has taken over the film.
-  async playTo(position) {
+  async playTo(position, speed = 1) {
     this.stop();
     const target = { position };
     this.#target = target;
     if (prefersStill()) this.position = position;
-    while (this.#target === target && this.position < position) await this.step(1, CHAPTER_MILLISECONDS);
+    while (this.#target === target && this.position < position) await this.step(speed, CHAPTER_MILLISECONDS);
     if (this.#target !== target) return false;
     this.show(position);
     return true;
@@ -119,7 +119,7 @@ export class Film {
     const kind = kindOf(after.move);
     const duration = (milliseconds[kind] ?? milliseconds.other) / speed;
     const hasNewCall = after.call && JSON.stringify(after.call) !== JSON.stringify(before.call);
-    const end = hasNewCall ? 1 + CALL_MILLISECONDS / duration : 1; // as a share of the duration
+    const end = hasNewCall ? 1 + CALL_MILLISECONDS / speed / duration : 1; // as a share of the duration
     const arrival = kind === "delivery" ? ARRIVAL : 0;
     const begun = performance.now();
     this.position = to;

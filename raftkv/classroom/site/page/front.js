@@ -1,89 +1,122 @@
-// The front page: the path of chapters, beside a run that was recorded when the site was built.
-import { Film, prefersStill } from "./film.js";
+// The front page: a cluster in which a click crashes a server, and the chapters. Each click is played on the real
+// core, by front.py. The build has recorded the first ones, so that they need no Python.
+import { Film } from "./film.js";
 import { progress } from "./progress.js";
+import { isPythonReady, python } from "./python.js";
 import { link, markup } from "./widgets.js";
 
-// The addresses that open the sheet on installing. Chapters link to them.
-const SHEET = ["#install", "#drills", "#recipes"];
+const MAX_CLICKS = 16; // Python replays them all for each new one, so the next click gets a new cluster
+const SPEED = 1.7; // compared with a chapter
 
-// Fill in the sheet on installing. Only the browser knows the site's address.
-function writeInstall(wheel, manualPages) {
-  const { origin, pathname } = new URL(wheel, import.meta.url);
-  const path = pathname.replace(/[^\w./%~-]/g, (special) => `%${special.charCodeAt(0).toString(16)}`); // for a shell
-  for (const place of at("install").querySelectorAll(".wheel")) place.textContent = origin + path;
-  at("install-link").hidden = at("with-wheel").hidden = !wheel;
-  at("without-wheel").hidden = Boolean(wheel);
-  for (const [name, address] of Object.entries(manualPages)) if (address) at(name).href = address;
+// By the number of servers that are down.
+const INVITATIONS = [
+  "Click a server to crash it.",
+  "Now crash a second one.",
+  "Raft would rather wait than lose a write. Click a crashed server to restart it.",
+  "Click a server to restart it.",
+];
+
+function frontCluster({ film: opening, unknown, clicks: recorded }) {
+  const root = at("front-cluster");
+  const film = new Film(root, { onMember: click });
+  let clicked; // the servers, in order
+
+  function say(mood, sentence, prompt = "") {
+    root.dataset.mood = mood;
+    at("front-caption").replaceChildren(make("strong", "", sentence), " ", make("span", "", prompt));
+    at("front-reset").hidden = mood === "untouched";
+  }
+
+  function reset() {
+    clicked = [];
+    say("untouched", INVITATIONS[0], "These three keep copies of what the client writes.");
+    film.load(opening, unknown);
+    film.playTo(film.lastPosition, SPEED);
+  }
+
+  async function click(server) {
+    if (clicked.length === MAX_CLICKS) reset();
+    const earlier = clicked;
+    const servers = [...earlier, server];
+    let result = recorded[servers.join()];
+    if (!result) {
+      film.show(film.lastPosition);
+      say("", "One moment.", isPythonReady() ? "" : "Further clicks need Python, which is still loading.");
+      result = await python("click", servers, unknown);
+      if (clicked !== earlier) return; // another click, or Start over, came first
+    }
+    clicked = servers;
+    film.show(film.lastPosition);
+    film.extend(result.film);
+    say("", result.event);
+    if (!(await film.playTo(film.lastPosition, SPEED))) return;
+    const down = film.members.filter((member) => member.state !== "up").length;
+    const prompt = servers.length < MAX_CLICKS ? INVITATIONS[down] : "Your next click gets a new cluster.";
+    say(result.isAnswered ? "working" : "stopped", `${result.event} ${result.outcome}`, prompt);
+  }
+
+  at("front-reset").addEventListener("click", reset);
+  return { reset, stop: () => film.stop() };
 }
 
-export function frontView({ chapters, demonstration, wheel, drills, recipes }) {
-  const manualPages = { drills, recipes }; // their addresses, if the site has the manual
-  const film = new Film(at("front-cluster"));
-  let isOpen = false;
-  let isPaused = prefersStill();
+// Part two begins with the first chapter that has programs.
+function partsOf(chapters) {
+  const second = chapters.findIndex((chapter) => chapter.screens.some(({ kind }) => kind === "programs"));
+  if (second < 1) return [{ title: "The chapters", text: "", chapters }];
+  return [
+    {
+      title: "Part one: break Raft",
+      text: "Each cluster lacks one rule. Find out why it is needed.",
+      chapters: chapters.slice(0, second),
+    },
+    {
+      title: "Part two: break programs that use etcd",
+      text: "Each program has one bug. You do not need part one.",
+      chapters: chapters.slice(second),
+    },
+  ];
+}
 
-  async function run() {
-    at("front-pause").textContent = isPaused ? "Run" : "Pause";
-    film.show(film.position);
-    while (isOpen && !isPaused) {
-      if (film.position === film.lastPosition) film.show(0);
-      if (prefersStill()) await film.step();
-      else if (!(await film.playTo(film.lastPosition))) return;
-    }
-  }
+function writePath(chapters) {
+  const { place, done } = progress();
+  const current = chapters.find((chapter) => place.startsWith(`${chapter.name}/`));
+  const numberOf = (chapter) => chapters.indexOf(chapter) + 1;
+  const facts = (...items) => make("span", "small", items.filter(Boolean).join(", "));
 
-  function writePath() {
-    const { place, done } = progress();
-    const current = chapters.findIndex((chapter) => place.startsWith(`${chapter.name}/`));
-    at("path").replaceChildren(
-      ...chapters.map((chapter, position) => {
-        const isDone = done.includes(chapter.name);
-        const number = make("span", "number", isDone ? "\u2713" : position + 1);
-        const minutes = make(
-          "span",
-          "small",
-          [isDone && "done", chapter.minutes && `${chapter.minutes} min`].filter(Boolean).join(", "),
-        );
-        const entry = link(
-          `#learn/${chapter.name}`,
-          number,
-          make("strong", "", chapter.title),
-          minutes,
-          markup("span", "summary", chapter.summary),
-        );
-        if (position === current) entry.setAttribute("aria-current", "step");
-        return make("li", isDone ? "done" : "", entry);
-      }),
+  function chapterItem(chapter) {
+    const isDone = done.includes(chapter.name);
+    const entry = link(
+      `#learn/${chapter.name}`,
+      make("span", "number", isDone ? "\u2713" : numberOf(chapter)),
+      make("strong", "", chapter.title),
+      facts(isDone && "done", chapter.minutes && `${chapter.minutes} min`),
+      markup("span", "summary", chapter.summary),
     );
-    const partTwo = chapters.findIndex((chapter) => chapter.screens.some(({ kind }) => kind === "programs"));
-    at("part-two").hidden = partTwo < 1;
-    at("part-two").href = `#learn/${chapters[partTwo]?.name}`;
-    at("begin").textContent = current < 0 ? "Start with chapter 1" : `Continue chapter ${current + 1}`;
-    at("begin").href = current < 0 ? `#learn/${chapters[0].name}` : `#learn/${place}`;
+    if (chapter === current) entry.setAttribute("aria-current", "step");
+    return make("li", isDone ? "done" : "", entry);
   }
 
-  at("front-pause").addEventListener("click", () => {
-    isPaused = !isPaused;
-    run();
-  });
-  writeInstall(wheel, manualPages);
-  at("install").addEventListener("close", () => {
-    if (SHEET.includes(location.hash) && !at("install").open) history.replaceState(null, "", "#");
-  });
-  film.load(demonstration.film, demonstration.unknown, isPaused ? demonstration.film.frames.length - 1 : 0);
+  function partItem({ title, text, chapters: own }) {
+    const minutes = own.reduce((sum, chapter) => sum + chapter.minutes, 0);
+    const size = facts(own.length > 1 && `${own.length} chapters`, minutes && `${minutes} min`);
+    const heading = make("summary", "", make("strong", "", title), make("span", "", text), size);
+    const part = make("details", "", heading, make("ol", "", ...own.map(chapterItem)));
+    part.open = own === chapters || own.includes(current);
+    return part;
+  }
+
+  at("path").replaceChildren(...partsOf(chapters).map(partItem));
+  at("begin").textContent = current ? `Continue chapter ${numberOf(current)}` : "Start with chapter 1";
+  at("begin").href = `#learn/${current ? place : chapters[0].name}`;
+}
+
+export function frontView({ chapters, demonstration }) {
+  const cluster = frontCluster(demonstration);
   return {
     open() {
-      isOpen = true;
-      writePath();
-      run();
-      if (!SHEET.includes(location.hash)) return;
-      const address = manualPages[location.hash.slice(1)];
-      if (address) location.replace(address);
-      else at("install").showModal();
+      writePath(chapters);
+      cluster.reset();
     },
-    close() {
-      isOpen = false;
-      film.stop();
-    },
+    close: cluster.stop,
   };
 }

@@ -8,6 +8,8 @@
 //   forward()   what that button does; false leaves the screen. backward() is the same for Back
 //   present()   optional: what a key does in place of forward(). A presenter has no mouse, so it never waits for one
 import { Challenge } from "./challenge.js";
+import { addCopyButtons, colourPython } from "./code.js";
+import { reloadIfOutdated } from "./course.js";
 import { Film } from "./film.js";
 import { noteDone, notePlace, progress } from "./progress.js";
 import { Steps, firstChoice, forgetAnswer } from "./steps.js";
@@ -18,6 +20,7 @@ class Page {
   next = { label: "Next" };
   begin() {
     at("learn-activity").replaceChildren(button("Print this page", () => print()));
+    addCopyButtons(at("screen-text"));
   }
   end() {}
   forward = () => false;
@@ -155,6 +158,7 @@ export function learnView(course) {
         "Exercises, now or later",
         own.map((one) => link(`#write/${one.number}`, `${one.number}. ${one.title} (${one.minutes} min)`)),
       ),
+      ...section("Optional screens", chapter.screens.filter((screen) => screen.isOptional).map(linkTo)),
       ...section(
         "Watch more",
         chapter.scenarios.map((name) => link(`#watch/${name}`, scenarios[name].title)),
@@ -179,6 +183,9 @@ export function learnView(course) {
     at("learn-notes").replaceChildren(
       ...(items.length ? [make("h3", "", "If you want more"), ...items] : []),
     );
+    at("more").textContent = `More (${items.length})`;
+    at("more").hidden = items.length === 0;
+    at("more").setAttribute("aria-expanded", open && items.length > 0);
   }
 
   function writeWords() {
@@ -283,6 +290,7 @@ export function learnView(course) {
   }
 
   async function loadPrograms() {
+    reloadIfOutdated(); // the files that come now must fit those that came with the page
     try {
       ACTIVITIES.programs = await (await import("./programs.js")).load(course);
     } catch (error) {
@@ -324,9 +332,12 @@ export function learnView(course) {
     at("learn-cluster").dataset.mood = "";
     at("flaw").textContent = screen.flaw ? `Flaw: ${screen.flaw}` : "";
     writeNotes(screen, part === "notes");
+    colourPython(at("lesson"));
+    at("unfold").setAttribute("aria-expanded", false);
     writeDots();
     activity = new Activity(screen, film, writeNext);
     activity.begin(arrivesBackwards || isSummary());
+    if (isSummary()) at("learn-caption").replaceChildren("\u2713 You have finished this chapter.");
     writeNext();
     arrivesBackwards = false;
     at("lesson").scrollTop = 0;
@@ -336,6 +347,13 @@ export function learnView(course) {
   at("learn-next").addEventListener("click", next);
   at("learn-back").addEventListener("click", back);
   at("words").addEventListener("click", writeWords);
+  // On a phone, these two show the notes, and the rest of a challenge's text.
+  for (const toggle of [at("more"), at("unfold")]) {
+    toggle.addEventListener("click", () => {
+      toggle.setAttribute("aria-expanded", toggle.getAttribute("aria-expanded") !== "true");
+    });
+  }
+  at("screen-text").addEventListener("click", () => at("unfold").setAttribute("aria-expanded", true));
   document.addEventListener("keydown", (event) => {
     const space = event.shiftKey ? back : present;
     const keys = { ArrowLeft: back, PageUp: back, ArrowRight: present, PageDown: present, " ": space };

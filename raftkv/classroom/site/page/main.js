@@ -1,5 +1,7 @@
 // Starts the site, and shows the view that the address names: `#VIEW/ARGUMENT/...`.
+import { loadingCourse } from "./course.js";
 import { frontView } from "./front.js";
+import { installSheet } from "./install.js";
 import { learnView } from "./learn.js";
 import { playView } from "./play.js";
 import { python, startPython } from "./python.js";
@@ -12,13 +14,8 @@ const VIEWS = { front: frontView, learn: learnView, watch: watchView, play: play
 
 window.addEventListener("unhandledrejection", ({ reason }) => notify(reason.message));
 
-// The course is compressed by the build, because many file servers do not compress.
-async function fetchCourse() {
-  const response = await fetch(new URL("course.bin", import.meta.url), { cache: "no-cache" });
-  return new Response(response.body.pipeThrough(new DecompressionStream("gzip"))).json();
-}
-
-const course = await fetchCourse();
+const course = await loadingCourse;
+const openSheet = installSheet(course);
 const views = {};
 let current;
 let areChallengesPrepared = false;
@@ -37,6 +34,7 @@ function route() {
   views[name] ??= VIEWS[name](course);
   current = views[name];
   current.open(...values);
+  openSheet(location.hash);
   // An exercise prepares itself, and its first check must not wait for the challenges.
   if (name !== "write" && !areChallengesPrepared) {
     areChallengesPrepared = true;

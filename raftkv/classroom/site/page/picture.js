@@ -103,6 +103,16 @@ export class Picture {
     this.#writeClient(frame);
     this.#paint(states, 0, flights, offence);
     this.#trimLegend();
+    this.#highlightNamed();
+  }
+
+  // Highlight the servers and entries that are marked in the caption.
+  #highlightNamed() {
+    const names = [...this.#root.querySelectorAll(".caption mark")].map((mark) => mark.textContent);
+    for (const part of this.#root.querySelectorAll(".member, .slot")) {
+      const name = part.dataset.member ?? part.querySelector(".label")?.textContent;
+      part.toggleAttribute("data-named", names.includes(name));
+    }
   }
 
   // Fill the client's speech bubble, if the page has one: its latest requests, or its verdict on one of them.

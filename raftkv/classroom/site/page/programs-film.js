@@ -1,15 +1,10 @@
 // The picture of programs and their store, with the methods of `Film`. The frames come from programs/frames.py.
 // Code, keys and values may be a reader's, so they are inserted only as text.
+import { coloured } from "./code.js";
 import { prefersStill } from "./film.js";
 import { button, markup } from "./widgets.js";
 
 const FRAME_MILLISECONDS = 1100;
-const KEYWORDS = "and as async await break continue def elif else except finally for from if import in is";
-const TOKEN = new RegExp(
-  `(?<comment>#.*)|(?<string>\\b[bf]?"[^"]*"|"[^"]*"|'[^']*')|` +
-    `(?<keyword>\\b(?:${`${KEYWORDS} not or pass raise return try while with`.replaceAll(" ", "|")})\\b)`,
-  "g",
-);
 
 export const box = (kind, title, html) =>
   make("p", `box ${kind}`, make("strong", "", `${title} `), markup("span", "", html));
@@ -20,14 +15,7 @@ export const captionOf = (film, position) => [
 ];
 
 function highlighted(line) {
-  const parts = [];
-  let end = 0;
-  for (const found of line.matchAll(TOKEN)) {
-    const kind = Object.keys(found.groups).find((name) => found.groups[name]);
-    parts.push(line.slice(end, found.index), make("span", `tok-${kind}`, found[0]));
-    end = found.index + found[0].length;
-  }
-  const code = make("code", "", ...parts, line.slice(end) || (parts.length ? "" : " "));
+  const code = make("code", "", ...coloured(line || " "));
   code.style.setProperty("--indent", `${line.search(/\S|$/) + 2}ch`); // of a line that wraps
   return code;
 }
@@ -121,7 +109,7 @@ export class ProgramFilm {
   #wake = () => {}; // ends its pause
 
   constructor() {
-    at("learn-caption").after(this.root);
+    at("learn-console").after(this.root);
   }
 
   get lastPosition() {

@@ -1,6 +1,7 @@
 // A screen with programs. It plays steps or a challenge as part one does, in another picture, and a challenge can
 // give way to the editor. Nothing here is loaded before such a screen is opened.
 import { Challenge } from "./challenge.js";
+import { addressOf, fetchData } from "./course.js";
 import { ProgramFilm, box, captionOf, colourOf } from "./programs-film.js";
 import { python } from "./python.js";
 import { Repair } from "./repair.js";
@@ -16,7 +17,7 @@ const call = (name, ...values) => python("programs", sources, name, ...values);
 
 function loadStyle() {
   const style = Object.assign(make("link"), { rel: "stylesheet" });
-  style.href = new URL("programs.css", import.meta.url);
+  style.href = addressOf("programs.css");
   document.head.append(style);
   return new Promise((resolve, reject) => {
     style.onload = resolve;
@@ -26,9 +27,7 @@ function loadStyle() {
 
 // Complete the course's screens with their recordings, and return their activity.
 export async function load({ chapters, programs }) {
-  const [response] = await Promise.all([fetch(new URL(programs, import.meta.url)), loadStyle()]);
-  if (!response.ok) throw new Error(`${response.status} ${response.statusText}`);
-  const loaded = await new Response(response.body.pipeThrough(new DecompressionStream("gzip"))).json();
+  const [loaded] = await Promise.all([fetchData(programs), loadStyle()]);
   for (const screen of chapters.flatMap((chapter) => chapter.screens)) {
     Object.assign(screen, loaded.screens[screen.id]);
   }
@@ -72,7 +71,7 @@ class ProgramChallenge extends Challenge {
 
   onFrame(position) {
     const prompts = {
-      playing: "Your move. Use the buttons below.",
+      playing: "Your move. You decide what happens next.",
       saved: "The repair: it removes the red lines, and adds the green ones.",
     };
     const prompt = make("span", "prompt", prompts[film.hasDifference ? "saved" : "playing"]);
@@ -91,7 +90,7 @@ class ProgramChallenge extends Challenge {
       }
       case "won":
         return [
-          box("won", this.attempt === task.solution ? "That breaks it." : "You broke it!", task.won),
+          box("won", this.cheer, task.won),
           make("p", "", "How would you repair it? Try your own idea, or go on to see ours."),
           repair("Repair it yourself"),
           film.log(),

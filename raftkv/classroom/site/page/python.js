@@ -1,4 +1,5 @@
 // Calls Python in the Web Worker, one call at a time. A worker that hangs or crashes is replaced.
+import { addressOf, reloadIfOutdated } from "./course.js";
 
 const STUCK_SECONDS = 5; // without a pulse; see worker.js
 const SLOW_SECONDS = 2; // after which a run of the playground can be stopped
@@ -58,7 +59,7 @@ function onMessage({ data }) {
 
 function start() {
   // A worker made from a blob inherits the page's content security policy.
-  const source = `import ${JSON.stringify(new URL("worker.js", import.meta.url))};`;
+  const source = `import ${JSON.stringify(addressOf("worker.js"))};`;
   worker = new Worker(URL.createObjectURL(new Blob([source], { type: "text/javascript" })), {
     type: "module",
   });
@@ -70,6 +71,7 @@ function start() {
     (error) => {
       showState(`Python did not load: ${clipped(error.message, 60)}`);
       document.body.dataset.python = "failed";
+      reloadIfOutdated(); // a new build removes the files of the old one
       throw new Error(`Python did not load (${error.message}). Check the connection and try again.`);
     },
   );

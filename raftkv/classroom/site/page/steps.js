@@ -1,7 +1,7 @@
 // A screen with recorded steps, which may wait until the reader has answered a question.
 // In a self-test, each answer has a `run` of its own: the film and the steps that play it out.
 import { noteWork, workOn } from "./progress.js";
-import { button, markup } from "./widgets.js";
+import { button, markup, withNamesMarked } from "./widgets.js";
 
 const versionOf = (screen) => screen.choices.map((choice) => choice.text);
 
@@ -57,8 +57,8 @@ export class Steps {
   #load(isAtEnd) {
     const { film: recording, steps } = this.#run;
     this.#count = isAtEnd ? steps.length : 0;
-    this.#film.load(recording, this.#screen.unknown, isAtEnd ? recording.frames.length - 1 : 0);
     this.#writeCaption();
+    this.#film.load(recording, this.#screen.unknown, isAtEnd ? recording.frames.length - 1 : 0);
   }
 
   // Play the next step. Return false if there is none.
@@ -69,7 +69,7 @@ export class Steps {
     this.#count++;
     this.#writeCaption();
     this.#film.playTo(step.end);
-    at("learn-cluster").scrollIntoView(); // on a narrow screen it is below the text
+    at("learn-cluster").scrollIntoView({ block: "end" }); // on a narrow screen it is below the text
     return true;
   }
 
@@ -83,8 +83,8 @@ export class Steps {
   backward() {
     if (this.#count === 0) return false;
     this.#count--;
-    this.#film.show(this.#run.steps[this.#count - 1]?.end ?? 0);
     this.#writeCaption();
+    this.#film.show(this.#run.steps[this.#count - 1]?.end ?? 0);
     return true;
   }
 
@@ -101,7 +101,8 @@ export class Steps {
     at("learn-cluster").dataset.mood = this.#count > 0 ? "watching" : "";
     if (this.#count > 0) {
       const counter = make("span", "counter", `${this.#count}/${steps.length}`);
-      at("learn-caption").replaceChildren(counter, markup("span", "", steps[this.#count - 1].caption));
+      const sentence = markup("span", "", steps[this.#count - 1].caption);
+      at("learn-caption").replaceChildren(counter, withNamesMarked(sentence));
     } else if (steps.length > 0 || this.#needsAnswer) {
       const prompt = this.#needsAnswer
         ? "First answer the question. A guess is fine."

@@ -1,4 +1,5 @@
 // The scenario view: the page of `learn show --scenario` in a frame, and the way from it into the playground.
+import { addressOf } from "./course.js";
 import { chapterLinks } from "./widgets.js";
 
 export function watchView({ chapters, scenarios }) {
@@ -23,7 +24,7 @@ export function watchView({ chapters, scenarios }) {
     open(name) {
       const chosen = Object.hasOwn(scenarios, name) ? name : choice.value;
       choice.value = chosen;
-      at("scenario-page").href = new URL(`scenarios/${chosen}.html`, import.meta.url);
+      at("scenario-page").href = addressOf(`scenarios/${chosen}.html`);
       at("scenario-chapters").replaceChildren(
         ...chapterLinks(chapters, (chapter) => chapter.scenarios.includes(chosen)),
       );

@@ -16,6 +16,24 @@ export const link = (address, ...children) => Object.assign(make("a", "", ...chi
 // Return an element with HTML in it. Only the build's own texts may be passed here.
 export const markup = (name, kind, html) => Object.assign(make(name, kind), { innerHTML: html });
 
+// Mark the servers and writes that a caption names, and return it. The picture highlights them in the same colour.
+export function withNamesMarked(caption, marked = new Set()) {
+  const markOnce = (name) => {
+    if (marked.has(name)) return name;
+    marked.add(name);
+    return make("mark", "", name);
+  };
+  for (const child of [...caption.childNodes]) {
+    if (child instanceof Text) {
+      const pieces = child.data.split(/\b(n\d|[a-z]=\d+)\b/); // every second one is a name
+      child.replaceWith(...pieces.map((piece, position) => (position % 2 ? markOnce(piece) : piece)));
+    } else {
+      withNamesMarked(child, marked);
+    }
+  }
+  return caption;
+}
+
 // Return a sentence with links to the chapters that `isWanted` accepts, or nothing if there is none. If it accepts
 // screens of a chapter too, the links open those, with their notes.
 export function chapterLinks(chapters, isWanted) {

@@ -1,0 +1,63 @@
+"""A visitor's first minute: the front page and the first screens, mostly before Python has loaded."""
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.page.course import (
+    PHONE,
+    START_MILLISECONDS,
+    click,
+    hidden_parts,
+    make_move,
+    page_without_python,
+    visit,
+)
+from tests.page.tab import PROJECTOR
+
+pytestmark = pytest.mark.e2e
+
+
+def click_server(page, server, mood):
+    page.click(f"#front-cluster [data-member={server}] .target")
+    expect(page.locator("#front-cluster")).to_have_attribute("data-mood", mood, timeout=START_MILLISECONDS)
+
+
+@pytest.mark.parametrize(("viewport", "motion"), [(PROJECTOR, "no-preference"), (PHONE, "reduce")])
+def test_a_visitor_stops_a_cluster_and_loses_a_write_without_python(browser, course_url, viewport, motion):
+    with page_without_python(browser, viewport=viewport, reduced_motion=motion) as page:
+        page.goto(course_url)
+        expect(page.locator("#path summary")).to_have_count(2)
+        expect(page.locator("#front-view a[href^='#learn']:visible")).to_have_count(1)
+        assert hidden_parts(page, "#front-caption", "#front-cluster .body", "#begin") == []
+        for server, mood, down in (("n1", "working", 1), ("n2", "stopped", 2), ("n1", "working", 1)):
+            click_server(page, server, mood)
+            expect(page.locator("#front-cluster .is-off")).to_have_count(down)
+        page.click("#begin")
+        make_move(page, "n1", "Cut off from the others")
+        make_move(page, "", "Write x=2")
+        make_move(page, "", "Let time pass")
+        expect(page.locator("#lesson .won")).to_be_visible()
+        expect(page.locator("#requests.is-misled")).to_contain_text("x=2")
+        expect(page.locator("#requests")).to_have_css(
+            "animation-name", "none" if motion == "reduce" else "shake"
+        )
+
+
+def test_python_continues_the_front_pages_run_where_the_recording_ends(course_page):
+    visit(course_page, "")
+    for server in ("n1", "n1", "n2", "n2", "n3", "n3"):
+        click_server(course_page, server, "working")
+    for server in ("n1", "n2", "n3"):
+        entries = course_page.locator(f"#front-cluster [data-log={server}] .slot .label")
+        expect(entries).to_have_text(["x=1", "x=2", "x=3", "x=4"])
+    click(course_page, "Start over")
+    expect(entries).to_have_text(["x=1"])
+
+
+def test_the_picture_highlights_what_the_steps_sentence_names(course_page):
+    visit(course_page, "learn/one-server/1")
+    named = course_page.locator("#learn-cluster [data-named] :is(.name, .label)")
+    for button, names in (("next", ["n1", "x=1"]), ("next", ["y=7"]), ("back", ["n1", "x=1"]), ("back", [])):
+        course_page.click(f"#learn-{button}")
+        expect(course_page.locator("#learn-caption mark")).to_have_text(names)
+        expect(named).to_have_text(names)
