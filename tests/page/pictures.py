@@ -62,7 +62,7 @@ def site_pictures(page: Page, work: Path, images: Path) -> None:
         page.evaluate("location.hash = 'learn/committing/3'")
         page.get_by_role("button", name="Show me").click()
         page.locator("#lesson .won").wait_for(timeout=300_000)
-        page.screenshot(path=images / "site.png")
+        page.screenshot(path=images / "site.png", animations="disabled")
         server.shutdown()
 
 

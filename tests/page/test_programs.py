@@ -227,6 +227,7 @@ def test_on_a_phone_the_caption_the_buttons_and_the_outcome_are_in_view(page):
 def test_on_a_phone_a_line_that_wraps_stays_inside_its_block(page):
     page.set_viewport_size(PHONE)
     open_screen(page, "controllers/2")
+    page.click("#unfold")
     click(page, "Edit the program")
     rows = page.locator("#repair-editor .cm-line", has_text="event.key.replace").evaluate(
         """(line) => [...line.querySelectorAll("span")].flatMap((one) => [...one.getClientRects()])

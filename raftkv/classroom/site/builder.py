@@ -297,11 +297,14 @@ def _scenario(name: str) -> dict[str, Any]:
 
 
 def _scenario_page(name: str, version: str) -> str:
-    """Return a scenario's page. Its script is most of its size, so all scenarios load that from one file."""
-    script = viewer.joined(viewer.SCRIPTS)
+    """Return a scenario's page. Its script and style are most of its size, so all scenarios share them."""
+    script, style = viewer.joined(viewer.SCRIPTS), viewer.joined(viewer.STYLES)
     page = viewer.render(record_lecture(LECTURES[name]))
     page = page.replace(f"<script>{script}</script>", f'<script src="player.js?v={version}"></script>')
-    return page.replace(f"script-src '{csp_hash(script)}'", "script-src 'self'")
+    page = page.replace(
+        f"<style>{style}</style>", f'<link rel="stylesheet" href="../viewer.css?v={version}">'
+    )
+    return page.replace(csp_hash(script), "self").replace(csp_hash(style), "self")
 
 
 def _licenses(contents: Mapping[Package, Mapping[str, bytes]]) -> str:

@@ -30,7 +30,7 @@ MISLED = "The client has been misled."
 """The sentence that ends the caption of a move which has made an answer false."""
 
 MAX_CAPTION_CHARACTERS = 140
-"""The length of two lines above the picture. A longer caption loses some of its sentences."""
+"""The room beside the Next button, which is three lines. A longer caption loses some of its sentences."""
 
 
 class Server(NamedTuple):
