@@ -76,6 +76,12 @@ def test_one_tap_shows_the_notes_and_optional_screens_or_a_challenges_text(page)
     assert hidden_parts(page, "#screen-text p", "#lesson .actions button") == []
 
 
+def test_the_longest_programs_keep_their_keys_in_view_after_a_move(page):
+    visit(page, "learn/watches/4")
+    make_move(page, "", "Step Admin")
+    assert hidden_parts(page, "#programs .store", "#learn-caption", "#learn-moves button") == []
+
+
 def test_a_long_log_keeps_its_labels(page):
     visit(page, "learn/years/3")
     while not page.locator("#lesson .won").count():

@@ -179,6 +179,7 @@ export class Challenge {
     this.#write();
     const hasPlayed = await this.#film.playTo(attempt.ends.at(-1));
     if (hasPlayed && attempt.harm) this.#enter("won");
+    else if (hasPlayed) this.#scrollToPicture(); // the caption and the picture may have grown
   }
 
   async #undo() {
@@ -289,7 +290,11 @@ export class Challenge {
     const successor = buttons.find((one) => one.textContent.startsWith(focusedLabel));
     if (this.#phase === "won") at("learn-next").focus({ preventScroll: true });
     else successor?.focus({ preventScroll: true });
-    // On a narrow screen the picture is below the text. Only the reason for a near miss comes between them.
+    this.#scrollToPicture();
+  }
+
+  // On a narrow screen the picture is below the text. Only the reason for a near miss comes between them.
+  #scrollToPicture() {
     const top = at("learn-activity").querySelector(".miss") ?? at("learn-cluster");
     if (this.#attempt.moves.length > 0) top.scrollIntoView();
   }
