@@ -28,7 +28,7 @@ MAX_NAME_BYTES = 200
 def prepare(number: int | None = None) -> None:
     """Import an exercise, or the challenges, while the student reads. Importing takes longer than a check."""
     if number is None:
-        import_module("raftkv.classroom.site.challenge")
+        import_module("raftkv.classroom.site.repetition")
     else:
         import_module("raftkv.classroom.verdict")
         import_module(lessons()[number].package.__name__)
@@ -43,9 +43,17 @@ def attempt(challenge: dict[str, Any], moves: list[str]) -> dict[str, Any]:
 
 def repeat(challenge: dict[str, Any], moves: list[str]) -> dict[str, Any]:
     """Make the same moves on the correct core."""
-    from raftkv.classroom.site.challenge import Challenge, repetition
+    from raftkv.classroom.site.challenge import Challenge
+    from raftkv.classroom.site.repetition import repetition
 
     return repetition(Challenge(**challenge), moves)
+
+
+def click(servers: list[str], unknown: list[str]) -> dict[str, Any]:
+    """Click these servers on the front page, and return the result of the last click."""
+    from raftkv.classroom.site.front import play_clicks
+
+    return play_clicks(servers, unknown)[-1]
 
 
 def programs(sources: dict[str, str], name: str, *arguments: Any) -> Any:
@@ -164,6 +172,7 @@ CALLS: dict[str, Callable[..., Any]] = {
     "check": check,
     "attempt": attempt,
     "repeat": repeat,
+    "click": click,
     "programs": programs,
     "pack": pack,
     "unpack": unpack,

@@ -1,8 +1,9 @@
 // A screen with a challenge. Python makes the reader's moves, offers the next ones, and judges the goal; an
 // "attempt" is its answer (`Attempt.result` in challenge.py). The solution was recorded, so it needs no Python.
+// Neither do the likely `attempts` on the course's first screen.
 import { noteWork, workOn } from "./progress.js";
 import { isPythonReady, python } from "./python.js";
-import { button, markup, notify } from "./widgets.js";
+import { button, markup, notify, withNamesMarked } from "./widgets.js";
 
 const PAUSE_MILLISECONDS = 1300; // between two moves of the solution
 
@@ -41,6 +42,10 @@ export class Challenge {
     return this.#attempt;
   }
 
+  get cheer() {
+    return this.#attempt === this.#task.solution ? "That breaks it." : "You broke it!";
+  }
+
   // Call a function of calls.py.
   call(name, challenge, moves) {
     return python(name, challenge, moves);
@@ -72,7 +77,7 @@ export class Challenge {
   }
 
   backward() {
-    if (this.#shown.saved) this.#jumpTo(this.#attempt);
+    if (this.#shown.turningPoint) this.#jumpTo(this.#attempt);
     else if (this.#attempt === this.#task.solution) this.#jumpTo(this.#task.start);
     else return false;
     return true;
@@ -120,7 +125,7 @@ export class Challenge {
     this.#shown = attempt;
     this.#film.markOf = (shown) => {
       if (attempt.harm && shown === attempt.ends.at(-1)) return attempt.harm;
-      return shown === attempt.saved?.position ? { ...attempt.saved, sign: "\u2713" } : null;
+      return shown === attempt.turningPoint?.position ? { ...attempt.turningPoint, sign: "\u2713" } : null;
     };
     this.#film.load(attempt.film, this.#screen.unknown, position);
     this.onFrame(position);
@@ -143,6 +148,8 @@ export class Challenge {
   // Call Python with these moves. Resolves to null if that fails, or if the reader has done something else meanwhile.
   async #ask(name, moves) {
     const generation = ++this.#generation;
+    const recorded = name === "attempt" && this.#task.attempts?.[moves.join()];
+    if (recorded) return recorded;
     this.#isBusy = true;
     this.#write();
     if (!isPythonReady()) {
@@ -172,6 +179,7 @@ export class Challenge {
     this.#write();
     const hasPlayed = await this.#film.playTo(attempt.ends.at(-1));
     if (hasPlayed && attempt.harm) this.#enter("won");
+    else if (hasPlayed) this.#scrollToPicture(); // the caption and the picture may have grown
   }
 
   async #undo() {
@@ -222,8 +230,8 @@ export class Challenge {
     if (!repetition) return;
     this.#load(repetition, 0);
     this.#enter("repeating");
-    if (!(await this.#film.playTo(repetition.saved.position))) return;
-    const isOver = repetition.saved.position === this.#film.lastPosition;
+    if (!(await this.#film.playTo(repetition.turningPoint.position))) return;
+    const isOver = repetition.turningPoint.position === this.#film.lastPosition;
     this.#enter(isOver ? "repeated" : "saved");
   }
 
@@ -247,7 +255,7 @@ export class Challenge {
         make(
           "span",
           "prompt",
-          this.#shown.saved ? "" : "Your move. Click a server, or use the buttons below.",
+          this.#shown.turningPoint ? "" : "Your move. Click a server, or press a button.",
         ),
       );
       return;
@@ -257,13 +265,16 @@ export class Challenge {
       if (this.#shown.moves[turn - 1] === "wait") text = "Time passes.";
       else if (position === ends[turn]) text = "The messages arrive, and nothing changes.";
     }
-    at("learn-caption").replaceChildren(make("span", "counter", `Move ${turn}`), make("span", "", text));
+    at("learn-caption").replaceChildren(
+      make("span", "counter", `Move ${turn}`),
+      withNamesMarked(make("span", "", text)),
+    );
   }
 
   #write() {
     const hadFocus = document.activeElement.closest("#learn-activity, #learn-moves")?.id;
     const focusedLabel = document.activeElement.textContent.replace(/\d+$/, "");
-    const isRepetition = this.#shown.saved !== undefined;
+    const isRepetition = this.#shown.turningPoint !== undefined;
     at("screen-text").hidden = this.#phase !== "playing";
     at("learn-cluster").dataset.mood = this.#phase;
     at("learn-cluster").setAttribute("aria-busy", this.#isBusy);
@@ -279,7 +290,11 @@ export class Challenge {
     const successor = buttons.find((one) => one.textContent.startsWith(focusedLabel));
     if (this.#phase === "won") at("learn-next").focus({ preventScroll: true });
     else successor?.focus({ preventScroll: true });
-    // On a narrow screen the picture is below the text. Only the reason for a near miss comes between them.
+    this.#scrollToPicture();
+  }
+
+  // On a narrow screen the picture is below the text. Only the reason for a near miss comes between them.
+  #scrollToPicture() {
     const top = at("learn-activity").querySelector(".miss") ?? at("learn-cluster");
     if (this.#attempt.moves.length > 0) top.scrollIntoView();
   }
@@ -296,6 +311,7 @@ export class Challenge {
     };
     const hasMoved = this.#attempt.moves.length > 0;
     return [
+      ...(this.#phase === "won" ? [make("strong", "cheer", `\u2605 ${this.cheer}`)] : []),
       ...this.itemsFor("").map(({ label, action, disabled }) => tool(label, action, disabled, "move")),
       make("span", "grow"),
       tool("Undo", () => this.#undo(), !hasMoved || this.#isBusy),
@@ -324,10 +340,7 @@ export class Challenge {
       case "showing":
         return [goal, this.#clicks()];
       case "won":
-        return [
-          box("won", this.#attempt === task.solution ? "That breaks it." : "You broke it!", task.won),
-          rule,
-        ];
+        return [box("won", this.cheer, task.won), rule];
       case "repeating":
         return [rule, make("p", "", "The same moves again, with the rule in place\u2026")];
       default: {
@@ -336,7 +349,7 @@ export class Challenge {
         const moment = box(
           "saved",
           "Here the rule steps in.",
-          task.saved.replaceAll("{server}", this.#shown.saved.server || "the server"),
+          task.saved.replaceAll("{server}", this.#shown.turningPoint.server || "the server"),
         );
         if (this.#phase === "saved") return [moment, rule];
         return [
