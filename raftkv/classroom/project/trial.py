@@ -227,6 +227,4 @@ class Trial:
 
     def deliver(self, copies: Iterable[tuple[str, Message]]) -> None:
         """Deliver copies of earlier messages now, also over links that are cut."""
-        cut, self.network.cut = self.network.cut, frozenset()
-        self.network.duplicate(deque(copies))
-        self.network.cut = cut
+        self.network.duplicate(copies)

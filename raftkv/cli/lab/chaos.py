@@ -108,8 +108,9 @@ def run(arguments: argparse.Namespace) -> int:
         out = new_run_directory() if arguments.out is None else Path(arguments.out)
         out = out / f"run-{number + 1}" if arguments.out and arguments.test_count > 1 else out
         options = run_options(arguments, out)._replace(seed=arguments.seed + number)
+        on_interrupt = partial(_print_if_failed, out=out, as_json=arguments.json)
         with _RunsProgress(arguments.test_count, options.seconds, finished=number) as progress:
-            record = run_with_cleanup(execute(options, progress.show_state))
+            record = run_with_cleanup(execute(options, progress.show_state, on_interrupt))
         _print_run(record, out, as_json=arguments.json)
         if arguments.junit:
             shutil.copyfile(out / "junit.xml", arguments.junit)
@@ -147,6 +148,11 @@ def _print_run(record: Record, out: Path, *, as_json: bool) -> None:
         print_verdict(json.dumps(_as_object(record, out)))
         return
     print_verdict(escape_surrogates("\n".join(verdict_lines(record, out))))
+
+
+def _print_if_failed(record: Record, out: Path, *, as_json: bool) -> None:
+    if record.verdict is RunVerdict.FAILED:
+        _print_run(record, out, as_json=as_json)
 
 
 def _as_object(record: Record, out: Path) -> dict[str, Any]:

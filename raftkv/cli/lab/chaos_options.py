@@ -5,19 +5,20 @@ import re
 import shutil
 import sys
 from collections.abc import Sequence
+from math import inf
 from pathlib import Path
 
 from raftkv.cli.args import parse_seconds
 from raftkv.cli.lab.parser import Default
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos.checks.coverage import MIN_OPS
-from raftkv.lab.chaos.execute import MAX_NODES
-from raftkv.lab.chaos.options import MAELSTROM_NAMES, TIMEOUT_SECONDS, RunOptions, is_custom
+from raftkv.lab.chaos.execute import MAX_NODES, TRANSACTIONAL
+from raftkv.lab.chaos.options import MAELSTROM_NAMES, TIMEOUT_SECONDS, RunOptions, is_custom, workload_title
 from raftkv.lab.checkers.elle.levels import level_of_list
 from raftkv.platform import console
 
 MAELSTROM_NODES, MAELSTROM_RATE, MAELSTROM_INTERVAL = 5, 5.0, 10.0
-"""Maelstrom's defaults, which apply with ``--bin``. It also has one client per node, and no faults."""
+"""Maelstrom's defaults, for ``--bin``. The interval applies only with ``--availability``."""
 
 
 def shared_options(
@@ -54,9 +55,12 @@ def run_options(arguments: argparse.Namespace, out: Path) -> RunOptions:
     options = shared_options(
         arguments, _workload(arguments, node), faults, parse_seconds(arguments.time), out
     )
-    interval = MAELSTROM_INTERVAL if as_maelstrom and faults != "none" else 0.0
+    interval = MAELSTROM_INTERVAL if as_maelstrom and faults != "none" and arguments.availability else 0.0
     if arguments.nemesis_interval is not None:
         interval = parse_seconds(arguments.nemesis_interval, "--nemesis-interval")
+    usual_rate = MAELSTROM_RATE if as_maelstrom else inf
+    # Maelstrom takes --consistency-models with every workload, and uses it only for transactions.
+    ignores_consistency = as_maelstrom and workload_title(options.workload) not in TRANSACTIONAL
     return options._replace(
         nodes=count,
         node_names=names,
@@ -64,8 +68,9 @@ def run_options(arguments: argparse.Namespace, out: Path) -> RunOptions:
         model=arguments.model,
         clients=_clients(arguments.clients or ("1n" if as_maelstrom else ""), count),
         timeout=parse_seconds(arguments.timeout, "--timeout") if arguments.timeout else TIMEOUT_SECONDS,
-        consistency=_consistency(arguments.consistency),
-        rate=arguments.rate or (MAELSTROM_RATE if as_maelstrom else 0.0),
+        consistency="" if ignores_consistency else _consistency(arguments.consistency),
+        rate=usual_rate if arguments.rate is None else arguments.rate,
+        overtime=isinstance(arguments.time, Default),
         nemesis_interval=interval,
         latency=arguments.latency,
         latency_dist=arguments.latency_dist,

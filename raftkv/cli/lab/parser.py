@@ -196,13 +196,13 @@ def _add_test_options(parser: ArgumentParser) -> None:
     add("--clients", metavar="N", help=text)
     add(
         "--rate",
-        type=_number,
+        type=partial(_number, zero=True),
         metavar="N",
-        help="requests per second of all clients together "
+        help="requests per second of all clients together; 0 sends none "
         "(default: up to 20 for each client with --node, otherwise no limit)",
     )
-    text = "how long the workload runs (default: 60s)"
-    add("--time", default="60s", metavar="DURATION", help=text)
+    text = "how long the workload runs (default: 60s, or until every kind of fault is covered)"
+    add("--time", default=Default("60s"), metavar="DURATION", help=text)
     text = "all, none, or fault groups such as kill,pause (default: all)"
     add("--faults", default=Default("all"), metavar="LIST", help=text)
     text = "inject one fault at a time; each, and each pause, lasts about this long (default: faults overlap)"

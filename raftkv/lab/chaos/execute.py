@@ -1,5 +1,6 @@
 """Executes a run: chooses the kind of system from the options, and runs it under the fault schedule."""
 
+import asyncio
 from collections.abc import Callable, Collection
 from typing import NamedTuple
 
@@ -7,7 +8,7 @@ from raftkv.errors import ConfigError
 from raftkv.lab.chaos.nemesis.catalogue import kinds_for
 from raftkv.lab.chaos.nemesis.schedule import FaultSchedule
 from raftkv.lab.chaos.options import RunOptions, is_custom, run_facts, workload_title
-from raftkv.lab.chaos.record import Record
+from raftkv.lab.chaos.record import Facts, Record
 from raftkv.lab.chaos.report.run_dir import make_run_directory
 from raftkv.lab.chaos.run import Components, Progress, Run
 from raftkv.lab.chaos.systems.custom import build as custom
@@ -37,7 +38,11 @@ _NODE = _Subject(
 )
 
 
-async def execute(options: RunOptions, on_progress: Callable[[Progress], None]) -> Record:
+async def execute(
+    options: RunOptions,
+    on_progress: Callable[[Progress], None],
+    on_interrupt: Callable[[Record], None] = lambda record: None,
+) -> Record:
     """Execute a run, and write its directory whatever the outcome. A harness error goes into the record.
 
     Raises ``ConfigError`` or ``ChaosError``, before starting anything, if the options cannot be run.
@@ -51,13 +56,24 @@ async def execute(options: RunOptions, on_progress: Callable[[Progress], None]) 
     _validate(options, subject)
     parts = subject.build(options)
     kinds = kinds_for(options.faults, parts.system)
+    # Sequences need requests at every node, and they keep the system without a leader most of the time.
+    has_clients = options.rate > 0 and parts.clients.count >= len(parts.system.nodes)
     schedule = FaultSchedule(
-        parts.system, kinds, parts.clients.traffic, options.seed, options.nemesis_interval
+        parts.system,
+        kinds,
+        parts.clients.traffic,
+        options.seed,
+        options.nemesis_interval,
+        sequences=has_clients and not options.availability,
     )
-    facts = {"clients": parts.clients.count, "kinds": [[kind.name, kind.group] for kind in kinds]}
+    facts: Facts = {"clients": parts.clients.count, "kinds": [[kind.name, kind.group] for kind in kinds]}
     run = Run(parts, Record(run_facts(options) | facts))
     make_run_directory(options.out)
-    await run.run_into(options.out, run.under_faults(schedule, on_progress))
+    try:
+        await run.run_into(options.out, run.under_faults(schedule, on_progress, overtime=options.overtime))
+    except asyncio.CancelledError:
+        on_interrupt(run.record)
+        raise
     return run.record
 
 

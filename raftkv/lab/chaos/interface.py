@@ -148,6 +148,17 @@ class System(ABC):
             raise NotApplicable("there is no leader")
         return max(leaders, key=lambda state: state.term).name
 
+    async def leader_among(self, nodes: Sequence[str]) -> str:
+        """Like ``leader``, for one side of a cut. If roles are not revealed, the first node stands in."""
+        states = [one for one in await self.poll() if one.name in nodes and one.role in ("leader", RUNNING)]
+        if not states:
+            raise NotApplicable("there is no leader")
+        return max(states, key=lambda state: (state.term, -nodes.index(state.name))).name
+
+    def record_crashes(self) -> list[str]:
+        """Add the nodes that have exited unexpectedly since the last call to ``crashes``, and return them."""
+        return []
+
     # ---------------------------------------------------------------- background work of faults
 
     def spawn(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:

@@ -4,10 +4,12 @@ import os
 import platform
 from collections.abc import Sequence
 from datetime import UTC, datetime
+from math import inf
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from raftkv.lab.chaos.checks.coverage import MIN_OPS
+from raftkv.lab.chaos.record import Facts
 from raftkv.lab.user_classes import absolute
 
 TIMEOUT_SECONDS = 30.0
@@ -23,10 +25,11 @@ def workload_title(name: str) -> str:
 
 
 class RunOptions(NamedTuple):
-    """The options of ``chaos run``. Each field with a default is the flag of that name; 0 means not given.
+    """The options of ``chaos run``. Each field with a default is the flag of that name.
 
     ``system`` may be a user's ``FILE.py:CLASS``, and then ``model`` may be one too. With ``node``, ``system``
-    is ignored. Times are in seconds, except ``latency``, which is in milliseconds.
+    is ignored. Times are in seconds, except ``latency``, which is in milliseconds. ``overtime`` is no flag:
+    it means that ``--time`` was not given, so that the run may go on to cover every kind of fault.
     """
 
     system: str
@@ -48,7 +51,7 @@ class RunOptions(NamedTuple):
     node_names: Sequence[str] = ()
     timeout: float = TIMEOUT_SECONDS
     consistency: str = ""
-    rate: float = 0.0
+    rate: float = inf
     nemesis_interval: float = 0.0
     latency: float = 0.0
     latency_dist: str = "constant"
@@ -56,6 +59,7 @@ class RunOptions(NamedTuple):
     key_count: int = 0
     max_txn_length: int = 0
     max_writes_per_key: int = 0
+    overtime: bool = False
 
     def given(self) -> dict[str, Any]:
         """Return the optional flags that differ from their defaults, such as ``{"--min-ops": 5}``."""
@@ -79,7 +83,9 @@ class RunOptions(NamedTuple):
             words += ["--system", absolute(self.system)]
         words += ["--nodes", ",".join(given.pop("--node-names", ())) or str(self.nodes)]
         words += ["--workload", workload_title(self.workload), "--faults", self.faults]
-        words += ["--time", f"{self.seconds:.12g}s", "--seed", str(self.seed)]
+        if not given.pop("--overtime", False):
+            words += ["--time", f"{self.seconds:.12g}s"]
+        words += ["--seed", str(self.seed)]
         for flag, value in given.items():
             if flag in ("--core", "--model"):
                 words += [flag, absolute(value)]
@@ -98,7 +104,7 @@ def is_custom(system: str) -> bool:
     return ":" in system or system.endswith(".py")
 
 
-def run_facts(options: RunOptions) -> dict[str, Any]:
+def run_facts(options: RunOptions) -> Facts:
     """Return the facts of a run that is about to start."""
     return {
         "system": options.system,

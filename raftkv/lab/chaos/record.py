@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypedDict
 
 from raftkv.lab.chaos.interface import FaultRecord, NodeState
 from raftkv.lab.checkers.report import Report
@@ -68,16 +68,49 @@ class FinalState(NamedTuple):
     contents: str
 
 
+class Facts(TypedDict, total=False):
+    """The options and circumstances of a run, under their names in run.json. Older files lack some."""
+
+    system: str
+    version: str
+    nodes: int
+    node_names: list[str]
+    node: str  # the command of --node
+    custom: bool  # set for --system FILE.py:CLASS
+    workload: str
+    clients: int | str  # their number, or "scripted"
+    through: str
+    consistency: str
+    faults: str  # the text of --faults
+    kinds: list[list[str]]  # the name and group of each chosen kind of fault
+    interval: float  # --nemesis-interval
+    min_ops: int
+    seed: int
+    time: float
+    command: list[str]
+    started: str
+    machine: str
+
+    # Known only at the end:
+    stopped: float  # when the workload ended, if that was before ``time``
+    reached: dict[str, int]  # how often the sequences reached each state
+    messages: dict[str, float]  # counts of the messages of --node
+    unused_addresses: list[str]  # the proxies of a user's system that had no traffic
+    anomaly_types: list[str]  # of transactions
+    undecided: list[str]  # isolation levels
+    notes: list[str]
+
+
 @dataclass
 class Record:
-    """Everything recorded about a run. ``facts`` are its system, version, workload, seed and other options.
+    """Everything recorded about a run.
 
     ``changes`` holds the lines of changes.jsonl (see ``etcd.change_log``). ``histories`` holds, by model,
     the lines that ``raftkv history check`` reads. ``findings`` has one entry for each check, including those
     that passed. ``reasons`` explain an inconclusive run, and ``error`` an aborted one.
     """
 
-    facts: dict[str, Any]
+    facts: Facts
     operations: list[ClientOperation] = field(default_factory=list)
     samples: list[Sample] = field(default_factory=list)
     faults: list[FaultRecord] = field(default_factory=list)

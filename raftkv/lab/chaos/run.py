@@ -1,20 +1,21 @@
 """The run loop: start the system, run clients and faults, heal, check, and write the run directory."""
 
 import asyncio
-from bisect import bisect_right
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
 from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS, Thresholds
-from raftkv.lab.chaos.checks.verdict import judge, violation
-from raftkv.lab.chaos.clients.traffic import Traffic
+from raftkv.lab.chaos.checks.coverage import Thresholds
+from raftkv.lab.chaos.checks.verdict import judge, verdict_of, violation
+from raftkv.lab.chaos.clients.traffic import Traffic, together
+from raftkv.lab.chaos.ending import Ending
 from raftkv.lab.chaos.errors import ChaosError, ChaosViolation
-from raftkv.lab.chaos.interface import FaultRecord, System
-from raftkv.lab.chaos.record import Record, RunVerdict, Sample
+from raftkv.lab.chaos.interface import System
+from raftkv.lab.chaos.nemesis.fault_log import FaultLog
+from raftkv.lab.chaos.record import Facts, Record, RunVerdict, Sample
 from raftkv.lab.chaos.report.report import write_reports
 from raftkv.lab.chaos.report.run_dir import write_run_directory
 from raftkv.text.values import plain
@@ -23,6 +24,9 @@ CRASHES = "crashes"
 """Name of the check that no node exits unexpectedly."""
 
 POLL_SECONDS = 0.1
+
+WATCH_SECONDS = 1.0
+"""Seconds between two looks for a crash or a violation."""
 
 
 class RunClients(Protocol):
@@ -37,6 +41,10 @@ class RunClients(Protocol):
 
     async def work(self, keep_going: Callable[[], bool]) -> None:
         """Run operations for as long as ``keep_going()``."""
+        ...
+
+    def has_violation(self) -> bool:
+        """Return whether ``conclude`` is already certain to find a violation. This must be quick."""
         ...
 
     async def finish(self) -> None:
@@ -55,6 +63,10 @@ class Check(Protocol):
         """Observe the system from its start until this is cancelled."""
         ...
 
+    def has_violation(self) -> bool:
+        """Return whether ``conclude`` is already certain to find a violation. This must be quick."""
+        ...
+
     async def settle(self, record: Record) -> None:
         """Examine the healed system, after the clients' final operations."""
         ...
@@ -65,13 +77,16 @@ class Check(Protocol):
 
 
 class Nemesis(Protocol):
-    """The source of a run's faults: the ``records`` of those that have finished, and the ``active`` kinds."""
+    """The source of a run's faults."""
 
-    records: list[FaultRecord]
-    active: list[str]
+    log: FaultLog
 
     async def run(self, seconds: float) -> None:
-        """Inject faults for ``seconds``, end them, and heal the system. Raises ``ChaosViolation``."""
+        """Inject faults for at most ``seconds``, and end them."""
+        ...
+
+    async def run_kind(self, name: str, end: float) -> None:
+        """Inject one more fault of a kind, which ends by ``end``."""
         ...
 
 
@@ -81,7 +96,7 @@ class Components(NamedTuple):
     system: System
     clients: RunClients
     checks: Sequence[Check] = ()
-    facts: Mapping[str, Any] = {}
+    facts: Facts = Facts()
     files: Callable[[Record], dict[str, str]] = lambda record: {}
 
 
@@ -128,7 +143,10 @@ class Run:
         async def start_and_work() -> None:
             await self._system.setup()
             self.record.facts |= {"version": self._system.version, "node_names": list(self._system.nodes)}
-            await work
+            try:
+                await work
+            finally:
+                self._system.record_crashes()
 
         try:
             await self._system.guard(start_and_work())
@@ -145,52 +163,66 @@ class Run:
             finally:
                 self._conclude(decide)
 
-    async def under_faults(self, nemesis: Nemesis, on_progress: Callable[[Progress], None]) -> None:
-        """Run the clients while ``nemesis`` injects faults, then the final operations and checks."""
-        self.record.faults = nemesis.records
+    async def under_faults(
+        self, nemesis: Nemesis, on_progress: Callable[[Progress], None], *, overtime: bool = False
+    ) -> None:
+        """Run the clients while ``nemesis`` injects faults, then the final operations and checks.
+
+        A crash or a violation ends all that early. With ``overtime``, faults may follow after the run's time.
+        """
+        record, clock = self.record, self._system.clock
+        record.faults = nemesis.log.records
+        acknowledged = self._clients.traffic.acknowledged
+        ending = Ending(Thresholds.of(record.facts), record.faults, acknowledged, overtime=overtime)
         async with AsyncExitStack() as background:
             for task in (self._sample_nodes, *(check.observe for check in self._parts.checks)):
                 await background.enter_async_context(_in_background(task))
             await self._clients.prepare()
-            self._system.clock.begin()
-            self.record.samples.clear()
+            clock.begin()
+            record.samples.clear()
             await background.enter_async_context(_in_background(partial(self._report, nemesis, on_progress)))
-            faults = asyncio.create_task(nemesis.run(self.record.facts["time"]))
             try:
-                await self._clients.work(partial(self._keeps_going, faults))
-                await self._healed(faults)
+                await _first_of(self._all_phases(nemesis, ending), self._until_violation())
             finally:
-                faults.cancel()
-                await asyncio.gather(faults, return_exceptions=True)
-            self._phase = "final reads"
+                nemesis.log.close()
+                record.facts["reached"] = dict(nemesis.log.reached)
+                if clock() < record.facts["time"]:
+                    record.facts["stopped"] = clock()
+
+    async def _all_phases(self, nemesis: Nemesis, ending: Ending) -> None:
+        await together([self._clients.work(lambda: self._phase == "run"), self._inject(nemesis, ending)])
+        if self._clients.traffic.rate:
             await self._clients.finish()
-            self._phase = "check"
-            for check in self._parts.checks:
-                await check.settle(self.record)
+        self._phase = "check"
+        for check in self._parts.checks:
+            await check.settle(self.record)
 
-    def _keeps_going(self, faults: "asyncio.Task[None]") -> bool:
-        """Return whether the clients continue.
-
-        After the last fault they go on until ``min_ops`` more operations are acknowledged, or for at most
-        ``RECOVERY_SECONDS``, so that this fault counts as tested too.
-        """
-        now, facts = self._system.clock(), self.record.facts
-        if now < facts["time"] or not faults.done():
-            return True  # overtime and healing have their own deadlines
-        ended = max((one.ended for one in self.record.faults), default=None)
-        if ended is None or now >= ended + RECOVERY_SECONDS:
-            return False
-        times = self._clients.traffic.acknowledged
-        acknowledged_since = len(times) - bisect_right(times, ended)
-        return bool(acknowledged_since < facts["min_ops"])
-
-    async def _healed(self, faults: "asyncio.Task[None]") -> None:
-        """Wait until the system has recovered. A failure to recover is a finding, and the run continues."""
+    async def _inject(self, nemesis: Nemesis, ending: Ending) -> None:
+        """Inject faults until the ending, and stop the clients. A failure to recover is a finding."""
+        clock = self._system.clock
         try:
-            await faults
+            await nemesis.run(self.record.facts["time"])
+            await self._system.heal()
+            while not ending.is_reached(clock()):
+                if kind := ending.next_kind(clock()):
+                    await nemesis.run_kind(kind, ending.deadline)
+                    await self._system.heal()
+                await asyncio.sleep(POLL_SECONDS / 5)
         except ChaosViolation as error:
             if not self._lost_a_node():  # if a node survived its kill, the system is not to blame
                 self.record.findings.append(violation(error.check, "liveness", str(error)))
+        self._phase = "final reads"
+
+    async def _until_violation(self) -> None:
+        """Return once a node has crashed, or the clients or a check have noticed a violation."""
+        while True:
+            await asyncio.sleep(WATCH_SECONDS)
+            self._system.record_crashes()
+            has_failed = verdict_of(self.record.findings, "", ()) is RunVerdict.FAILED
+            if has_failed or (self._system.crashes and not self._lost_a_node()):
+                return
+            if self._clients.has_violation() or any(check.has_violation() for check in self._parts.checks):
+                return
 
     def _lost_a_node(self) -> bool:
         """Return whether a node outlived its kill. Its restart then fails, through no fault of the system."""
@@ -215,7 +247,8 @@ class Run:
             phase = "heal" if self._phase == "run" and now > self.record.facts["time"] else self._phase
             nodes = samples[-1].nodes if samples else ()
             leaders = " ".join(node.name for node in nodes if node.role == "leader")
-            on_progress(Progress(phase, now, len(acknowledged) - before, tuple(nemesis.active), leaders))
+            faults = tuple(one.kind for one in nemesis.log.active)
+            on_progress(Progress(phase, now, len(acknowledged) - before, faults, leaders))
 
     def _conclude(self, decide: Callable[[], None] | None) -> None:
         """Check everything that was recorded. If a checker fails, record that as the run's error."""
@@ -235,6 +268,19 @@ class Run:
         except BaseException as error:
             record.error, record.verdict = f"a checker failed: {plain(error)}", RunVerdict.ERROR
             raise
+
+
+async def _first_of(*works: Coroutine[Any, Any, None]) -> None:
+    """Run coroutines until one of them ends, and cancel the others. Its error is raised."""
+    tasks = [asyncio.create_task(work) for work in works]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        for task in done:
+            task.result()
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
 
 
 @asynccontextmanager

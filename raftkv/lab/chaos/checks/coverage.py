@@ -18,14 +18,14 @@ other thresholds are never scaled.
 import re
 from bisect import bisect_left, bisect_right
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from itertools import pairwise
 from math import inf
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 
 from raftkv.lab.chaos.interface import FaultRecord
-from raftkv.lab.chaos.record import ClientOperation, Sample
+from raftkv.lab.chaos.record import ClientOperation, Facts, Sample
 
 MIN_OPS = 10
 """The default of ``--min-ops``."""
@@ -73,12 +73,12 @@ class Thresholds(NamedTuple):
     spaced: bool = False
 
     @classmethod
-    def of(cls, facts: Mapping[str, Any], min_ops: int | None = None) -> Self:
+    def of(cls, facts: Facts, min_ops: int | None = None) -> Self:
         """Return the thresholds for a run's facts. ``min_ops`` overrides the run's own."""
         idle = idle_groups(facts)
         return cls(
             tuple((str(name), str(group)) for name, group in facts.get("kinds", ()) if group not in idle),
-            float(facts["time"]),
+            float(facts.get("stopped", facts["time"])),
             min_ops or int(facts.get("min_ops", MIN_OPS)),
             # Older recordings lack this fact. Their clients stopped with the last fault.
             recovery="min_ops" in facts,
@@ -86,8 +86,19 @@ class Thresholds(NamedTuple):
             spaced=bool(facts.get("interval")),  # --nemesis-interval was given
         )
 
+    @property
+    def kinds_needed(self) -> int:
+        """How many of the chosen kinds of fault the run has to cover."""
+        share = 0.0 if self.spaced else self.seconds / FULL_RUN_SECONDS
+        return min(len(self.kinds), int(len(self.kinds) * share) or 1)
 
-def idle_groups(facts: Mapping[str, Any]) -> list[str]:
+    def missing_kinds(self, covered_kinds: Collection[str]) -> list[str]:
+        """Return the chosen kinds that are not covered, or nothing if enough are."""
+        missing = sorted(kind for kind, _ in self.kinds if kind not in covered_kinds)
+        return missing if len(self.kinds) - len(missing) < self.kinds_needed else []
+
+
+def idle_groups(facts: Facts) -> list[str]:
     """Return the chosen fault groups that could have no effect, because no node sent a message to another.
 
     A run need not cover them. The count of messages is known only with ``--node``.
@@ -98,7 +109,7 @@ def idle_groups(facts: Mapping[str, Any]) -> list[str]:
     return sorted(BETWEEN_NODES & named.union(group for _, group in facts.get("kinds", ())))
 
 
-def speaks_etcd(facts: Mapping[str, Any]) -> bool:
+def speaks_etcd(facts: Facts) -> bool:
     """Return whether the system was raftkv or etcd, whose terms and change log the harness can read."""
     return "node" not in facts and "custom" not in facts
 
@@ -162,18 +173,17 @@ def measure(
         leader_changes=leader_changes(samples, logs),
         whole_cluster_kills=sum(fault.kind == KILLS_ALL for fault in effective),
         unavailable=unavailable(in_phase, seconds),
-        coverage=fault_coverage(operations, faults, thresholds),
+        coverage=fault_coverage(_acknowledgement_times(operations), faults, thresholds),
     )
 
 
 def fault_coverage(
-    operations: Iterable[ClientOperation], faults: Iterable[FaultRecord], thresholds: Thresholds
+    times: Sequence[float], faults: Iterable[FaultRecord], thresholds: Thresholds
 ) -> list[FaultCoverage]:
-    """Return the coverage of each fault.
+    """Return the coverage of each fault, from the sorted times at which operations were acknowledged.
 
     Operations during and after a fault are added up, because some faults leave no quorum while they last.
     """
-    times = _acknowledgement_times(operations)
     # In an old recording the clients stopped with the last fault, so its last faults need no operations.
     exempt_after = inf if thresholds.recovery else thresholds.seconds - RECOVERY_SECONDS
     coverage = []
@@ -280,22 +290,15 @@ def _fault_shortcomings(statistics: Statistics, thresholds: Thresholds) -> list[
     return reasons
 
 
-def kinds_needed(chosen: int, seconds: float) -> int:
-    """Return how many of the chosen kinds of fault a run of this length has to cover."""
-    return min(chosen, int(chosen * (seconds / FULL_RUN_SECONDS)) or 1)
-
-
 def _uncovered_kinds(statistics: Statistics, thresholds: Thresholds) -> list[str]:
     """Return the reason why too few kinds of fault were covered, or nothing.
 
     A fault is covered if it had an effect, and enough operations were acknowledged during and after it.
     """
-    needed = 1 if thresholds.spaced else kinds_needed(len(thresholds.kinds), thresholds.seconds)
-    covered_kinds = {one.kind for one in statistics.coverage if one.covered}
-    missing = sorted(kind for kind, _ in thresholds.kinds if kind not in covered_kinds)
-    count = len(thresholds.kinds) - len(missing)
-    if count >= needed:
+    missing = thresholds.missing_kinds({one.kind for one in statistics.coverage if one.covered})
+    if not missing:
         return []
+    count, needed = len(thresholds.kinds) - len(missing), thresholds.kinds_needed
     parts = [f"{count} of {len(thresholds.kinds)} kinds of fault were covered; at least {needed} needed"]
     tried = {one.kind for one in statistics.coverage}
     if absent := [kind for kind in missing if kind not in tried]:

@@ -11,7 +11,7 @@ from raftkv.lab.chaos.clients.generators import Request
 from raftkv.lab.chaos.record import ClientOperation
 from raftkv.lab.checkers.formats.history_jsonl import event_type, write_events
 from raftkv.lab.checkers.history import Operation, Outcome
-from raftkv.lab.checkers.linearizability.check import check
+from raftkv.lab.checkers.linearizability.check import FIRST_PORTION, check
 from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
@@ -163,6 +163,12 @@ def check_registers(calls: Sequence[Call]) -> Finding:
         valid = Verdict(Validity.VALID, sum(one.steps for one in verdicts.values()))
         verdict = next((one for one in verdicts.values() if one.validity is Validity.UNKNOWN), valid)
     return Finding(CasRegister.name, verdict, len(calls))
+
+
+def is_plainly_invalid(calls: Sequence[Call]) -> bool:
+    """Return whether a brief search refutes the history of one register. It is quick enough during a run."""
+    verdict = check([call.operation() for call in calls], CasRegister(), max_steps=FIRST_PORTION)
+    return verdict.validity is Validity.INVALID
 
 
 def _check(calls: Sequence[Call], until: float = inf) -> Verdict:

@@ -62,6 +62,10 @@ class Source:
         """Choose one of the current keys."""
         return self.random.choice(self._keys)
 
+    def fresh_key(self) -> Key:
+        """Return a key that ``key`` never chooses."""
+        return next(self._names)
+
     def unique(self) -> int:
         """Return a positive number that has never been used."""
         return next(self._numbers)
@@ -96,13 +100,15 @@ class Expected(NamedTuple):
 class Generator(NamedTuple):
     """A workload. ``write`` generates an operation for a client, and ``read``, if there is one, reads a key.
 
-    ``results`` has each operation whose result is recorded; that of the others is ignored.
+    ``results`` has each operation whose result is recorded; that of the others is ignored. ``put`` writes a
+    value to a key, in the workloads where a later write would hide the loss of that one.
     """
 
     model: str
     write: Callable[[Source, int], Request]
     read: Callable[[Key], Request] | None = None
     results: Mapping[str, Expected] = {}
+    put: Callable[[Key, int], Request] | None = None
 
     def draw_read(self, source: Source) -> Request | None:
         """Generate an operation that changes nothing, or return None if the workload has none."""
@@ -120,9 +126,17 @@ def _read_txn(key: Key) -> Request:
     return {"type": "txn", "txn": [["r", key, None]]}
 
 
+def _put(key: Key, value: int) -> Request:
+    return {"type": "write", "key": key, "value": value}
+
+
+def _put_txn(key: Key, value: int) -> Request:
+    return {"type": "txn", "txn": [["w", key, value]]}
+
+
 def _write(source: Source, client: int) -> Request:
     key = source.key()
-    return {"type": "write", "key": key, "value": source.value(key)}
+    return _put(key, source.value(key))
 
 
 def _write_or_cas(source: Source, client: int) -> Request:
@@ -213,15 +227,15 @@ _INTEGER = Expected("an integer or None", _is_integer)
 _BOOLEAN = Expected("True or False", lambda value: type(value) is bool)
 
 GENERATORS = {
-    "register": Generator("cas-register", _write_or_cas, _read, {"read": _INTEGER, "cas": _BOOLEAN}),
-    "read-write": Generator("cas-register", _write, _read, {"read": _INTEGER}),
+    "register": Generator("cas-register", _write_or_cas, _read, {"read": _INTEGER, "cas": _BOOLEAN}, _put),
+    "read-write": Generator("cas-register", _write, _read, {"read": _INTEGER}, _put),
     "set": Generator("set", _add_element, _read, {"read": Expected("a list of integers", _is_integers)}),
     "counter": Generator("counter", _add_amount, _read, {"read": _INTEGER}),
     "append": Generator(
         "list-append", _append, _read_txn, {"txn": _steps("a list of integers", _is_integers)}
     ),
     "rw-register": Generator(
-        "rw-register", _read_and_write, _read_txn, {"txn": _steps("an integer", _is_integer)}
+        "rw-register", _read_and_write, _read_txn, {"txn": _steps("an integer", _is_integer)}, _put_txn
     ),
     "mutex": Generator("mutex", _lock_or_unlock, None, {"acquire": _BOOLEAN, "release": _BOOLEAN}),
 }

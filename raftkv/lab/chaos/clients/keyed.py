@@ -3,21 +3,23 @@
 import asyncio
 import json
 from abc import ABC, abstractmethod
-from collections import Counter
-from collections.abc import Callable, Sequence
+from collections import Counter, defaultdict, deque
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from itertools import cycle, islice
+from math import inf
 from random import Random
 from typing import Generic, NamedTuple, TypeVar
 
 from raftkv.lab.chaos.checks.verdict import violation, with_times
-from raftkv.lab.chaos.clients.calls import Call, check_registers, history_lines
-from raftkv.lab.chaos.clients.generators import Generator, Mix, Request, Source
+from raftkv.lab.chaos.clients.calls import Call, check_registers, history_lines, is_plainly_invalid
+from raftkv.lab.chaos.clients.generators import Generator, Key, Mix, Request, Source
 from raftkv.lab.chaos.clients.traffic import (
     BACKOFF_SECONDS,
     FINAL_OPERATIONS,
     FINAL_SECONDS,
     Traffic,
+    Work,
     think_and_back_off,
     together,
 )
@@ -41,6 +43,15 @@ CLIENTS_PER_NODE, MIN_CLIENTS = 2, 6
 READ_SHARE = 0.25
 """The share of reads among the operations of a client that also writes."""
 
+WRITE_ONCE_SHARE, WRITE_ONCE_SECONDS = 0.1, 1.0
+"""The share of usual requests that write a key of their own, and the least time between two of them."""
+
+READ_BACK_SHARE, READ_BACK_KEYS = 0.2, 24
+"""The share of usual requests that read such a key back, and how many of the latest ones are read."""
+
+MAX_WATCHED_CALLS = 2000
+"""A register with more operations is checked only after the run, because that would hold up the clients."""
+
 OPERATIONS = "operations"
 """Name of the check that each kind of operation succeeded at least once."""
 
@@ -59,7 +70,7 @@ class Plan(NamedTuple):
     clients: int = 0
     mix: Mix = Mix()
     seconds: float = 0.0
-    rate: float = 0.0
+    rate: float = inf
     availability: float = 0.0
     consistency: str = ""
     model: Model | None = None
@@ -97,7 +108,12 @@ class KeyedClients(ABC, Generic[C]):
             self.traffic.probes.append(CAS)  # a cas, like a read, can expose a stale leader
         self.calls: list[C] = []
         self._completed: list[C] = []  # the calls whose client waited until the reply or the timeout
-        self._unknown_to_idle: C | None = None  # the latest write that the nodes in ``read_only`` cannot have
+        self._unknown_to_idle: C | None = None  # the latest write that a probed leader cannot have
+        self._written_once = deque[C](maxlen=READ_BACK_KEYS)  # the latest writes of keys of their own
+        self._next_write_once = 0.0
+        self._by_key: dict[Key, list[C]] = defaultdict(list)  # the first ``_indexed`` of ``calls``
+        self._indexed = 0
+        self._unchecked: set[Key] = set()  # the keys with a new reply, for ``has_violation``
         self._random = Random(f"{plan.seed}:clients")  # noqa: S311
         self._source = Source(self._random, plan.mix)
         self._generations = Counter[int]()  # for each client, its indeterminate operations so far
@@ -112,7 +128,17 @@ class KeyedClients(ABC, Generic[C]):
         return
 
     async def work(self, keep_going: Callable[[], bool]) -> None:
-        await self._work(self.count, self.system.nodes, keep_going, readers=True)
+        await self._work(self.count, self.system.nodes, keep_going, self._operate)
+
+    def has_violation(self) -> bool:
+        """Check the registers that have new replies. Other histories are too costly to check so often."""
+        if self.plan.generator.model != CasRegister.name:
+            return False
+        for call in self.calls[self._indexed :]:
+            self._by_key[call.key].append(call)
+        histories = [self._by_key[key] for key in self._unchecked]
+        self._indexed, self._unchecked = len(self.calls), set()
+        return any(is_plainly_invalid(calls) for calls in histories if len(calls) <= MAX_WATCHED_CALLS)
 
     async def finish(self) -> None:
         """Read every key that was written, so that a lost write shows."""
@@ -128,20 +154,21 @@ class KeyedClients(ABC, Generic[C]):
             node = next(next_nodes)
             for key in keys[worker :: self.count]:
                 deadline = self.system.clock() + FINAL_SECONDS
-                while not _succeeded(call := await self._complete(worker + 1, node, read(key))):
+                attempts = [await self._complete(worker + 1, node, read(key))]
+                while not any(map(_succeeded, attempts)):  # an earlier attempt may have a late reply
                     if self.system.clock() > deadline:
-                        raise ChaosViolation(
-                            FINAL_OPERATIONS, f"a read failed for {FINAL_SECONDS:g} s: {call}"
-                        )
+                        text = f"a read failed for {FINAL_SECONDS:g} s: {attempts[-1]}"
+                        raise ChaosViolation(FINAL_OPERATIONS, text)
                     node = next(next_nodes)
                     await asyncio.sleep(BACKOFF_SECONDS)
+                    attempts.append(await self._complete(worker + 1, node, read(key)))
 
         await together(map(read_all, range(self.count)))
 
-    def generate(self, worker: int = 0, *, read_only: bool = False) -> Request | None:
-        """Return a random request, or None if it must be a read and the workload has none."""
+    def generate(self, worker: int = 0) -> Request | None:
+        """Return a random request."""
         generator = self.plan.generator
-        if read_only or (generator.read is not None and self._random.random() < READ_SHARE):
+        if generator.read is not None and self._random.random() < READ_SHARE:
             return generator.draw_read(self._source)
         return generator.write(self._source, worker)
 
@@ -185,41 +212,102 @@ class KeyedClients(ABC, Generic[C]):
         return report_text("\n".join(lines), "history", CheckOptions(), CasRegister.name)
 
     async def _work(
-        self, workers: int, nodes: Sequence[str], keep_going: Callable[[], bool], *, readers: bool
+        self,
+        workers: int,
+        nodes: Sequence[str],
+        keep_going: Callable[[], bool],
+        operate: Callable[[int, str], Awaitable[Outcome | None]],
     ) -> None:
-        """Run clients. With ``readers``, every second client of a node only reads, even while writes hang."""
-
-        async def operate(worker: int) -> Outcome | None:
-            """Send one request, and return its outcome, or None if there is nothing to send now."""
-            node = nodes[worker % len(nodes)]
-            rank_at_node = worker // len(nodes)
-            is_reader = readers and rank_at_node % 2 == 1 and self.plan.generator.read is not None
-            only_reads = is_reader or not self.traffic.may_write(node)
-            if self.traffic.probe == CAS and node in self.traffic.read_only:
-                # This node is cut off. Test it with a cas from a value that was written since.
-                request = self._cas_from_new_value()
-            else:
-                request = self.generate(worker + 1, read_only=only_reads)
-            if request is None:
-                return None
-            call = await self._complete(worker + 1, node, request)  # clients are numbered from 1
-            return call.outcome
-
+        """Run clients, which are dealt out to the nodes. ``operate`` gets a client's number and node."""
         await together(
-            self.traffic.run_client(self._random, keep_going, partial(operate, worker), self._pause)
-            for worker in range(workers)
+            self.traffic.run_client(self._random, keep_going, partial(operate, worker, node), self._pause)
+            for worker, node in zip(range(1, workers + 1), cycle(nodes))
         )
+
+    async def _operate(self, worker: int, node: str) -> Outcome | None:
+        """Send a request that fits the node's work. Return its outcome, or None if there is none."""
+        generator, work = self.plan.generator, self.traffic.work_of(node)
+        if work is Work.NONE:
+            return None
+        if work is Work.PROBE:
+            return await self._send(worker, node, self._probe())
+        if generator.read is None:  # a sequence waits for answers, so send what the workload has
+            is_quiet = work is Work.READ and not self.traffic.is_directed
+            return None if is_quiet else await self._send_any(worker, node)
+        if work is Work.WRITE:
+            return await self._write_once(worker, node)
+        reads_back = work is Work.READ or self._random.random() < READ_BACK_SHARE
+        if reads_back and (outcome := await self._read_back(worker, node, generator.read)):
+            return outcome
+        if work is Work.READ or self._only_reads(worker):
+            return await self._send(worker, node, generator.draw_read(self._source))
+        if self.system.clock() > self._next_write_once and self._random.random() < WRITE_ONCE_SHARE:
+            return await self._write_once(worker, node)
+        return await self._send_any(worker, node)
+
+    def _only_reads(self, worker: int) -> bool:
+        """Return whether a client leaves out the writes of its usual work.
+
+        Every second client of a node does, so that reads go on while writes hang. All do while a node is
+        disabled, if more indeterminate writes would make the run inconclusive.
+        """
+        system = self.system
+        if (worker - 1) // len(system.nodes) % 2 == 1:
+            return True
+        is_sparing = self.traffic.spare_unknown < 0 and not self.plan.availability
+        return is_sparing and bool(system.claims or system.cut_off)
+
+    async def _write_once(self, worker: int, node: str) -> Outcome | None:
+        """Write a key that is never written again, so that the loss of this write stays visible."""
+        generator, source = self.plan.generator, self._source
+        if generator.put is None:
+            return await self._send(worker, node, generator.write(source, worker))
+        known = [call for call in self._written_once if _succeeded(call)]
+        if self.traffic.is_probing and known:  # instead, outdate a value that the idle leader has
+            return await self._send(worker, node, generator.put(known[-1].keys_written[0], source.unique()))
+        self._next_write_once = self.system.clock() + WRITE_ONCE_SECONDS
+        self.traffic.note_request(node, self._random)
+        call = await self._complete(worker, node, generator.put(source.fresh_key(), source.unique()))
+        self._written_once.append(call)
+        return call.outcome
+
+    async def _read_back(self, worker: int, node: str, read: Callable[[Key], Request]) -> Outcome | None:
+        """Read the newest key that was written once, and that this node has not served under this leader."""
+        done = self.traffic.read_backs
+        answered = [call for call in self._written_once if call.outcome is not Outcome.UNKNOWN]
+        keys = [key for call in answered for key in call.keys_written if (node, key) not in done]
+        if not keys:
+            return None
+        done.add((node, keys[-1]))
+        outcome = await self._send(worker, node, read(keys[-1]))
+        if outcome is not Outcome.OK:
+            done.discard((node, keys[-1]))
+        return outcome
+
+    async def _send_any(self, worker: int, node: str) -> Outcome | None:
+        return await self._send(worker, node, self.generate(worker))
+
+    async def _send(self, worker: int, node: str, request: Request | None) -> Outcome | None:
+        if request is None:
+            return None
+        self.traffic.note_request(node, self._random)
+        return (await self._complete(worker, node, request)).outcome
 
     async def _complete(self, worker: int, node: str, request: Request) -> C:
         """Make a call, and add it to ``_completed`` unless the client is cancelled first."""
         call = await self.call(worker, node, request)
         self._completed.append(call)
+        if call.known_outcome is Outcome.UNKNOWN:
+            self.traffic.unknown += 1
         return call
 
-    def _cas_from_new_value(self) -> Request | None:
-        """Return a cas that a stale node would refuse, and a current one accept, or None for now."""
-        if (write := self._unknown_to_idle) is None:
-            return None
+    def _probe(self) -> Request | None:
+        """Return a request that a stale node answers differently from a current one, or None for now."""
+        generator, write = self.plan.generator, self._unknown_to_idle
+        if write is None or generator.read is None:
+            return None if self.traffic.probe == CAS else generator.draw_read(self._source)
+        if self.traffic.probe != CAS:
+            return generator.read(write.key)
         return {"type": CAS, "key": write.key, "from": write.written, "to": self._source.unique()}
 
     def _pause(self, random: Random, failures: int) -> float:
@@ -232,14 +320,13 @@ class KeyedClients(ABC, Generic[C]):
 
     def _note(self, call: C) -> None:
         """Count a successful operation, and remember the key's value for later cas requests."""
-        self.traffic.note_success(is_write=bool(call.keys_written))
+        self.traffic.note_success(call.node, call.sent, is_write=bool(call.keys_written))
+        self._unchecked.add(call.key)
         if call.f == "read":
             self._source.seen[call.key] = call.output
         elif call.f == "write" or (call.f == "cas" and call.output is True):
             self._source.seen[call.key] = call.written
-        # ``read_only`` names a leader that was cut off while idle. Remember a write of a unique value, which
-        # it cannot have seen: a cas from that value shows whether it answers from its stale state.
-        if not self.traffic.read_only:
+        if not self.traffic.is_probing:
             self._unknown_to_idle = None
         elif call.f == "write" and call.written not in self.plan.mix.repeated:
             self._unknown_to_idle = call
@@ -267,8 +354,9 @@ class KeyedClients(ABC, Generic[C]):
         return found
 
     def _check_availability(self) -> Finding:
-        """Check the share of the completed calls that succeeded."""
-        succeeded, count = sum(map(_succeeded, self._completed)), len(self._completed)
+        """Check the share of successes among the completed calls that were sent within the run's time."""
+        calls = [call for call in self._completed if call.sent < self.plan.seconds]
+        succeeded, count = sum(map(_succeeded, calls)), len(calls)
         if succeeded >= self.plan.availability * count:
             return Finding(AVAILABILITY, Verdict(Validity.VALID, steps=0), count)
         text = f"{succeeded} of {count} operations succeeded, which is under {self.plan.availability:.1%}"

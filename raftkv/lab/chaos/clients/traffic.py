@@ -1,7 +1,11 @@
-"""The pace of a run's clients: their rate, their quiet periods, and the count of their successes."""
+"""The pace of a run's clients: their rate, the work that each node gets, and the count of their successes."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from collections import Counter
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
+from contextlib import suppress
+from enum import Enum, auto
+from math import floor, inf
 from random import Random
 
 from raftkv.lab.checkers.history import Outcome
@@ -25,6 +29,9 @@ MAX_THINK_SECONDS = 0.004
 BACKOFF_SECONDS = 0.05
 MAX_BACKOFF_SECONDS = 1.0
 """Back-off in seconds after a failed operation: doubled for each consecutive failure, up to the maximum."""
+
+UNKNOWN_SHARE = 0.15
+"""The share of indeterminate operations up to which writes are sent that will probably get no answer."""
 
 FINAL_SECONDS = 60.0
 """Seconds that a healed system gets to serve the clients' final operations."""
@@ -54,29 +61,87 @@ async def together(works: Iterable[Coroutine[None, None, None]]) -> None:
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
+class Work(Enum):
+    """The requests that the clients of a node send."""
+
+    NONE = auto()
+    USUAL = auto()
+    READ = auto()
+    WRITE = auto()
+    PROBE = auto()
+    """Only ``Traffic.probe``: whatever enters an idle leader's log hides a stale answer to another kind."""
+
+
 class Traffic:
-    """Paces the clients, and counts for the nemesis and the run.
+    """Paces the clients, lets the nemesis direct them, and counts their requests.
 
     A system that is always busy hides the bugs of an idle one, so the first ``seconds`` have quiet periods.
-    ``rate`` limits the requests per second of all clients together (0: no limit). ``read_only`` names the
-    nodes that get no writes now. ``acknowledged`` has the time of each successful operation, and ``writes``
-    counts those that may have changed something.
-
-    The nodes in ``read_only`` get requests of the kind ``probe`` alone, which is one of the clients'
-    ``probes``: whatever enters a leader's log ends its idleness, and so hides a stale answer to another.
+    ``rate`` limits the requests per second of all clients together.
     """
 
-    def __init__(self, clock: Callable[[], float], seconds: float = 0.0, rate: float = 0.0) -> None:
-        self.rate = rate  # requests per second of all clients together; 0: no limit
-        self.read_only: Sequence[str] = ()  # the nodes that get no writes now
-        self.probes = [READ]  # the kinds of request that can test such a node for stale state
-        self.probe = READ  # the one kind that those nodes get now
-        self.is_silent = False  # whether all clients are stopped
+    def __init__(self, clock: Callable[[], float], seconds: float = 0.0, rate: float = inf) -> None:
+        self.rate = rate
+        self.probes = [READ]  # the kinds of request that can test an idle leader for stale state
+        self.probe = READ  # the one that is in use
+        self.burst = 1  # the requests of ``Work.WRITE`` that it takes until one probably writes
         self.acknowledged: list[float] = []  # the time of each successful operation
-        self.writes = 0
+        self.writes = 0  # those of them that may have changed something
+        self.unknown = 0  # the indeterminate operations
+        self.sent = Counter[str]()  # each node's requests since the last call of ``direct``
+        self.served = Counter[str]()  # those of them that have succeeded
+        self.read_backs: set[tuple[str, object]] = set()  # the (node, key) read since the leader last changed
         self._clock = clock
         self._seconds = seconds
-        self._last_turn = 0.0  # when the most recently scheduled request is due
+        self._work: Mapping[str, Work] = {}
+        self._others = Work.USUAL
+        self._limit = inf
+        self._directed_at = -inf
+        self._redirected = asyncio.Event()
+        self._turns = asyncio.Lock()  # the queue of clients that wait for the rate limit
+        self._next_turn = 0.0
+
+    # ---------------------------------------------------------------- for the nemesis
+
+    def direct(self, work: Mapping[str, Work], *, others: Work = Work.NONE, limit: float = inf) -> None:
+        """Give some nodes this work from now on, with at most ``limit`` requests for each."""
+        self._work, self._others, self._limit, self._directed_at = work, others, limit, self._clock()
+        self.sent.clear()
+        self.served.clear()
+        self._redirected.set()
+        self._redirected.clear()
+
+    def release(self) -> None:
+        """Give all nodes their usual work again."""
+        self.direct({}, others=Work.USUAL)
+
+    def forget_read_backs(self) -> None:
+        """Have the latest writes read back again, because the leader may have changed."""
+        self.read_backs.clear()
+
+    @property
+    def spare_unknown(self) -> int:
+        """How many more indeterminate operations the run can afford now."""
+        return floor(UNKNOWN_SHARE * (len(self.acknowledged) + self.unknown)) - self.unknown
+
+    # ---------------------------------------------------------------- for the clients
+
+    @property
+    def is_directed(self) -> bool:
+        """Whether the nemesis chooses the work of every node."""
+        return self._others is Work.NONE
+
+    @property
+    def is_probing(self) -> bool:
+        """Whether an idle leader is being probed."""
+        return Work.PROBE in self._work.values()
+
+    def work_of(self, node: str) -> Work:
+        """Return the work that a node gets now."""
+        work = self._work.get(node, self._others)
+        phase = 0.0 if self.is_directed else self._phase()
+        if self.sent[node] >= self._limit or SILENT_FROM <= phase < READS_FROM or not self.rate:
+            return Work.NONE
+        return Work.READ if work is Work.USUAL and READS_FROM <= phase < QUIET_UNTIL else work
 
     async def run_client(
         self,
@@ -87,50 +152,47 @@ class Traffic:
     ) -> None:
         """Run one client: wait for its turn, let it operate, and pause.
 
-        ``operate`` returns None if it sent no request. ``pause`` gets the number of consecutive failures.
+        ``operate`` calls ``note_request`` before it first waits, or else returns None. ``pause`` gets the
+        number of consecutive failures.
         """
         failures = 0
-        while keep_going():
-            await self.turn(random, keep_going)
+        while await self._turn(keep_going):
             outcome = await operate()
             if outcome is None:
-                await asyncio.sleep(WAIT_SECONDS)
+                await self._rest(WAIT_SECONDS)
                 continue
             failures = 0 if outcome is Outcome.OK else failures + 1
-            await asyncio.sleep(pause(random, failures))
+            await self._rest(pause(random, failures))
 
-    async def turn(self, random: Random, keep_going: Callable[[], bool]) -> None:
-        """Wait until a client may send its next request: for the rate limit, and then for any silence to end.
+    def note_request(self, node: str, random: Random) -> None:
+        """Count a request that is about to be sent. It uses up the turn."""
+        self.sent[node] += 1
+        gap = random.uniform(0, 2 / self.rate)  # on average 1 / rate
+        self._next_turn = (
+            max(self._next_turn, self._clock() - WAIT_SECONDS) + gap
+        )  # timers fire a little late
 
-        The wait for the rate limit is cut short once ``keep_going`` returns False.
-        """
-        if self.rate:
-            gap = random.uniform(0, 2 / self.rate)  # on average 1 / rate
-            self._last_turn = due = max(self._clock(), self._last_turn + gap)
-            # Sleep in short steps, to notice the end of the run. Timers are only exact to a millisecond.
-            while (left := due - self._clock()) > 0.001 and keep_going():  # noqa: ASYNC110
-                await asyncio.sleep(min(left, 0.5))
-        # The clients are silent when a fault asks for it, and for a fixed part of each cycle.
-        while self.is_silent or SILENT_FROM <= self._phase() < READS_FROM:  # noqa: ASYNC110
-            await asyncio.sleep(WAIT_SECONDS)
-
-    def may_write(self, node: str) -> bool:
-        """Return whether a node may get a write now."""
-        return node not in self.read_only and not SILENT_FROM <= self._phase() < QUIET_UNTIL
-
-    def note_success(self, *, is_write: bool) -> None:
-        """Count an acknowledged operation."""
+    def note_success(self, node: str, sent: float, *, is_write: bool) -> None:
+        """Count an acknowledged operation, which was sent at the time ``sent``."""
         self.acknowledged.append(self._clock())
+        if sent >= self._directed_at:
+            self.served[node] += 1
         if is_write:
             self.writes += 1
 
-    async def let_idle(self) -> None:
-        """Stop all requests until ``is_silent`` is reset, and give those in flight time to finish.
+    async def _turn(self, keep_going: Callable[[], bool]) -> bool:
+        """Wait until the rate allows another request, and return whether the clients keep going."""
+        async with self._turns:
+            # Sleep in short steps, to notice the end of the run. Timers are only exact to a millisecond.
+            while self.rate < inf and (left := self._next_turn - self._clock()) > 0.001 and keep_going():  # noqa: ASYNC110
+                await asyncio.sleep(min(left, 0.5))
+        return keep_going()
 
-        Even a read keeps a leader busy if it goes through the log.
-        """
-        self.is_silent = True
-        await asyncio.sleep(IDLE_SECONDS)
+    async def _rest(self, seconds: float) -> None:
+        """Sleep, but wake up for new work."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._redirected.wait()
 
     def _phase(self) -> float:
         """Return the fraction of the current cycle that has passed, or 0 outside the workload phase."""

@@ -13,6 +13,7 @@ from raftkv.lab.chaos.clients.traffic import (
     FINAL_OPERATIONS,
     FINAL_SECONDS,
     Traffic,
+    Work,
     together,
 )
 from raftkv.lab.chaos.errors import ChaosError
@@ -52,6 +53,9 @@ PREPARE_SECONDS = 30.0
 
 EDGE_SHARE = 0.1
 """The share of operations with values that programs get wrong, in a workload that has such operations."""
+
+BURST = 3
+"""Operations that are sent when one write is wanted, because the workloads draw reads and writes together."""
 
 MAX_ANSWER_CHARS = 200
 
@@ -102,6 +106,8 @@ class Workers:
         self.make_port = make_port
         self.traffic = traffic
         traffic.probes = list(workload.probes)  # the kinds of request that can expose a stale leader
+        traffic.burst = BURST
+        self.has_reads = any(workload.draw_read(Random(0), number) for number in range(count))  # noqa: S311
         self.count = count
         self.clock = system.clock
         self._seed = seed
@@ -129,6 +135,9 @@ class Workers:
         """Retry each client's final operations until they succeed, and add the rest to ``unserved``."""
         until = self.clock() + FINAL_SECONDS
         await together(one.finish(until) for one in self._pool)
+
+    def has_violation(self) -> bool:
+        return bool(self.anomalies)
 
     def conclude(self, record: Record) -> None:
         """Add the operations, each model's history, and the findings to the record."""
@@ -187,19 +196,24 @@ class _Worker:
         node = self._workers.node_of(self._slot)
         if (words := self._draw(random, node)) is None:
             return None
+        self._workers.traffic.note_request(node, random)
         port = await connection.to(node)
         outcome = await self._do(words, node, port)
         return outcome if port.requests else None
 
     def _draw(self, random: Random, node: str) -> OperationWords | None:
-        """Return the next operation, or None if only reads are allowed now and the workload has none."""
+        """Return the next operation, or None if this client has none that fits its node's work."""
         workload, traffic = self._workers.workload, self._workers.traffic
-        if node in traffic.read_only:  # cut off while idle: test it for stale answers
+        work = traffic.work_of(node)
+        if work is Work.NONE:
+            return None
+        if work is Work.PROBE:
             return workload.draw_probe(random, self.number, traffic.probe)
-        if not traffic.may_write(node):
+        # A sequence waits for answers, so a workload without reads sends what it has.
+        if work is Work.READ and (self._workers.has_reads or not traffic.is_directed):
             return workload.draw_read(random, self.number)
         if self._only_reads and (read := workload.draw_read(random, self.number)):
-            return read
+            return None if work is Work.WRITE else read
         if random.random() < EDGE_SHARE and (edge_case := workload.draw_edge(random, self.number)):
             return edge_case
         return workload.draw(random, self.number)
@@ -267,8 +281,9 @@ class _Worker:
         self._workers.operations.append(done)
         if outcome is Outcome.OK:
             # The count of writes is needed only for systems whose recovery cannot be polled.
-            self._workers.traffic.note_success(is_write=False)
+            self._workers.traffic.note_success(node, begun, is_write=False)
         if outcome is Outcome.UNKNOWN:
+            self._workers.traffic.unknown += 1
             self._process += MAX_CLIENTS
 
 

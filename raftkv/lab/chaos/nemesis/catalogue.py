@@ -17,14 +17,16 @@ from raftkv.lab.chaos.proxy.link import Impairment
 
 
 class Lane(StrEnum):
-    """A sequence of faults. Faults in one lane run one after another, and the lanes run concurrently.
+    """Faults in one lane run one after another, and the lanes run concurrently.
 
     The slow kinds are spread over the lanes, so that every kind fits into one minute. The values seed each
     lane's random generator.
     """
 
     LIFECYCLE = "comings and goings"
-    NETWORK = "network"
+    PARTITIONS = "partitions"
+    STOPS = "stops"
+    LINKS = "links"
     OTHER = "rest"
 
 
@@ -32,10 +34,10 @@ class Kind(NamedTuple):
     """One kind of fault.
 
     An ``outage`` leaves no quorum, so it is kept short. A kind that ``impairs`` disables or isolates some
-    nodes, so two of them together may cause an outage. ``min_seconds`` is the shortest duration at which it
-    has an effect, however many faults are still due. ``preferred_seconds`` is its minimum when the run has
-    time for its whole lane to run long. An ``idle`` kind begins after a moment without requests, and its
-    targets then get only reads. It is repeated for each further probe that the clients have.
+    nodes, so two of them together may cause an outage. One that ``deposes`` the leader outlasts an election,
+    and one that ``completes`` cannot be broken off. ``preferred_seconds`` is its minimum if the run has time
+    to spare. An ``idle`` kind begins after a moment without requests, and its targets then get only one of
+    the clients' probes. It is repeated for each probe.
     """
 
     name: str
@@ -45,7 +47,8 @@ class Kind(NamedTuple):
     make: Callable[[], ChaosFault]
     outage: bool = False
     impairs: bool = True
-    min_seconds: float = 0.0
+    deposes: bool = False
+    completes: bool = False
     preferred_seconds: float = 0.0
     min_nodes: int = 1
     idle: bool = False
@@ -53,7 +56,7 @@ class Kind(NamedTuple):
     @property
     def needs_all(self) -> bool:
         """Whether the fault needs all nodes unclaimed, so that it could starve without a reservation."""
-        return self.outage or self.group == "members"
+        return self.completes or (self.outage and self.group != "partition")
 
 
 ELECTION_SECONDS = 3.0
@@ -78,12 +81,12 @@ def _group(group: str, needs: Capability, lane: Lane, **defaults: Any) -> Callab
 
 
 _kill = _group("kill", Capability.PROCESSES, Lane.LIFECYCLE)
-_pause = _group("pause", Capability.PROCESSES, Lane.OTHER)
-_partition = _group("partition", Capability.LINKS, Lane.NETWORK, min_nodes=2)
-_links = _group("links", Capability.LINKS, Lane.NETWORK, impairs=False, min_nodes=2)
-_clients = _group("client-links", Capability.CLIENT_LINKS, Lane.NETWORK, impairs=False)
-_torn = _group("torn", Capability.DISKS, Lane.OTHER)
-_members = _group("members", Capability.MEMBERS, Lane.LIFECYCLE)
+_pause = _group("pause", Capability.PROCESSES, Lane.STOPS)
+_partition = _group("partition", Capability.LINKS, Lane.PARTITIONS, min_nodes=2)
+_links = _group("links", Capability.LINKS, Lane.LINKS, impairs=False, min_nodes=2)
+_clients = _group("client-links", Capability.CLIENT_LINKS, Lane.LINKS, impairs=False)
+_torn = _group("torn", Capability.DISKS, Lane.STOPS)
+_members = _group("members", Capability.MEMBERS, Lane.LIFECYCLE, completes=True)
 _disk = _group("disk", Capability.DISKS, Lane.OTHER, impairs=False)
 _clock = _group("clock", Capability.CLOCKS, Lane.OTHER, impairs=False)
 _transfer = _group("transfer", Capability.TRANSFER, Lane.OTHER, impairs=False)
@@ -98,15 +101,13 @@ KINDS: tuple[Kind, ...] = (
     _kill("kill-minority", Kill, targets.minority, min_nodes=3),
     _kill("kill-majority", Kill, targets.majority, outage=True, min_nodes=3),
     _kill("kill-all", Kill, targets.everyone, outage=True, min_nodes=2),
-    _kill("restart-rolling", RollingRestart, needs=Capability.SHUTDOWN),
-    _pause("pause-leader", Pause, targets.the_leader, min_seconds=ELECTION_SECONDS),
+    _kill("restart-rolling", RollingRestart, needs=Capability.SHUTDOWN, completes=True),
+    _pause("pause-leader", Pause, targets.the_leader, deposes=True),
     _pause("pause-follower", Pause, targets.a_follower, min_nodes=2),
     _pause("pause-majority", Pause, targets.majority, outage=True, min_nodes=3),
     _partition("partition-one", Partition, partitions.one_alone),
-    _partition("partition-leader", Partition, partitions.leader_alone, min_seconds=ELECTION_SECONDS),
-    _partition(
-        "partition-idle-leader", Partition, partitions.leader_alone, min_seconds=ELECTION_SECONDS, idle=True
-    ),
+    _partition("partition-leader", Partition, partitions.leader_alone, deposes=True),
+    _partition("partition-idle-leader", Partition, partitions.leader_alone, deposes=True, idle=True),
     _partition("partition-halves", Partition, partitions.halves),
     _partition("partition-deaf", Partition, partitions.deaf, preferred_seconds=REQUEST_TIMEOUT_SECONDS),
     _partition("partition-mute", Partition, partitions.mute),
@@ -125,7 +126,7 @@ KINDS: tuple[Kind, ...] = (
     _torn("kill-torn", TornKill, targets.one),
     _members("member-replace", members.Replace),
     _members("member-learner", members.Learner),
-    _disk("disk-eio", FailingDisk, targets.one, impairs=True),
+    _disk("disk-eio", FailingDisk, targets.one, impairs=True, lane=Lane.STOPS),
     _disk("disk-slow", SlowDisk, targets.some),
     _disk("disk-full", FullDisk, targets.one),
     _clock("clock-wrong", WrongClock, targets.some),
@@ -160,11 +161,4 @@ def kinds_for(text: str, system: System) -> tuple[Kind, ...]:
             else:
                 problem = f"unknown fault group {word!r}"
             raise ConfigError(f"{problem}; choose from: all, none, {', '.join(choices)}")
-    return tuple(_outlasting_election(kind, system) for kind in possible if kind.group in chosen)
-
-
-def _outlasting_election(kind: Kind, system: System) -> Kind:
-    """Lengthen a fault that should depose the leader, if the system's elections are slow."""
-    if not kind.min_seconds:
-        return kind
-    return kind._replace(min_seconds=max(kind.min_seconds, system.election_seconds))
+    return tuple(kind for kind in possible if kind.group in chosen)

@@ -1,31 +1,28 @@
-"""The fault schedule: which fault runs when, on which nodes and for how long, generated from a seed.
+"""The fault schedule: which fault runs when and for how long, generated from a seed.
 
-There are three lanes (``Lane``), which run concurrently. Each runs its kinds one after another in random
-order, then reshuffles; a kind that had no effect gets a second attempt. The remaining time is divided among
-the kinds still due, so every kind runs at least once if time allows. On a slow machine it may not; the kinds
-that the run still needs then follow in overtime, one at a time.
+A run opens with a sequence of faults that follow events (``sequence.py``). After that, sequences alternate
+with rounds of the kinds that disable nodes, while the other kinds have rounds of their own. A round runs each
+kind once, in random order and in concurrent lanes (``Lane``), and divides its time among them.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
-from math import inf
+from collections.abc import Callable, Collection, Sequence
 from random import Random
 
-from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS, kinds_needed
-from raftkv.lab.chaos.clients.traffic import Traffic
-from raftkv.lab.chaos.errors import FaultFailed, NotApplicable
-from raftkv.lab.chaos.interface import UNFINISHED, FaultRecord, System
-from raftkv.lab.chaos.nemesis.catalogue import Kind, Lane
+from raftkv.lab.chaos.checks.coverage import FULL_RUN_SECONDS, KILLS_ALL, MIN_OPS, RECOVERY_SECONDS
+from raftkv.lab.chaos.clients.traffic import IDLE_SECONDS, Traffic, Work, together
+from raftkv.lab.chaos.interface import Capability, System
+from raftkv.lab.chaos.nemesis.catalogue import ELECTION_SECONDS, Kind, Lane
+from raftkv.lab.chaos.nemesis.fault_log import FaultLog
+from raftkv.lab.chaos.nemesis.message_sequence import MessageSequence
+from raftkv.lab.chaos.nemesis.sequence import FaultSequence
 
-MAX_FAULT_SECONDS = 6.0
-"""Longest duration of a fault in seconds, unless its kind needs longer."""
+MIN_FAULT_SECONDS, MAX_FAULT_SECONDS, MAX_OUTAGE_SECONDS = 0.8, 6.0, 1.5
+"""The range of a fault's duration in a round, unless its kind needs longer."""
 
-MIN_FAULT_SECONDS = 0.8
-REPEAT_SLOT_SECONDS = 4.0
-"""Seconds budgeted per fault, including its setup and pause, once every kind has run."""
+SEQUENCE_SHARE = 0.25
+"""The share of a minute, or of a shorter run, in which a sequence begins steps. It ends within twice that."""
 
-MAX_OUTAGE_SECONDS = 1.5
 ACTIVE_SHARE = 0.6
 """Fraction of its time slot for which a fault is active. The rest is for setup, recovery and a pause."""
 
@@ -33,280 +30,228 @@ PAUSE_SHARE = 0.25
 """Length of the pause after a fault, as a fraction of the fault's duration."""
 
 OVERLAP_PROBABILITY = 0.15
-"""Probability that a fault which disables nodes starts even though others are already disabled."""
-
-MAX_WAIT_SECONDS = 3.0
-"""Seconds that it otherwise waits for them to recover; less if many faults are still due."""
-
-FIRST_ROUND_SECONDS = 60.0
-"""Seconds during which a repeat of a node-disabling kind yields to kinds that have not run yet."""
-
-OVERTIME_SECONDS = 60.0
-"""No fault begins later than this after the run's time, nor later than twice the run's time."""
-
-OVERTIME_FAULT_SECONDS = 1.5
-"""Duration of a fault in overtime, unless its kind needs longer to have an effect."""
-
-RETRY_SECONDS = 0.2
-
-RECOVERY_REPLIES = 20
-"""Acknowledged operations after which the next node may be disabled, where such faults take turns."""
+"""Probability that a fault which disables nodes does not wait for the nodes that are already disabled."""
 
 FAILOVER_WRITES = 10
 """Writes that a system which ``recovers_unseen`` has to acknowledge to count as having a new leader."""
 
+POLL_SECONDS = 0.1
+
 
 class FaultSchedule:
-    """The faults of one run. ``records`` lists the finished faults, and ``active`` names the current ones.
+    """The faults of one run, which go into ``log``.
 
     With an ``interval``, faults come one at a time, and they and the pauses between them last that many
-    seconds on average.
+    seconds on average. Without ``sequences``, there are only rounds.
     """
 
     def __init__(
-        self, system: System, kinds: Sequence[Kind], traffic: Traffic, seed: int, interval: float = 0.0
+        self,
+        system: System,
+        kinds: Sequence[Kind],
+        traffic: Traffic,
+        seed: int,
+        interval: float = 0.0,
+        *,
+        sequences: bool = False,
     ) -> None:
-        # Faults that disable nodes (``impairs``) run one at a time if only the clients' progress shows a
-        # recovery, or if there are fewer than three nodes, so that each such fault is an outage.
+        # Faults that disable nodes share one lane if only the clients' progress shows a recovery, or if there
+        # are fewer than three nodes, so that each such fault is an outage.
         self._takes_turns = system.recovers_unseen or len(system.nodes) < 3
         if self._takes_turns:
-            # The faults of one lane run in sequence, so these need not wait for a spare node.
-            kinds = [
-                kind._replace(lane=Lane.LIFECYCLE, impairs=False) if kind.impairs else kind for kind in kinds
-            ]
+            kinds = [kind._replace(lane=Lane.LIFECYCLE) if kind.impairs else kind for kind in kinds]
         self.kinds = kinds
-        self.records: list[FaultRecord] = []
-        self.active: list[str] = []
+        self.log = FaultLog(system)
         self._system = system
         self._traffic = traffic
-        self._seed = seed
         self._interval = interval
         self._clock = system.clock
+        self._randoms = {lane: Random(f"{seed}:faults:{lane}") for lane in Lane}  # noqa: S311
+        self._random = Random(f"{seed}:faults")  # noqa: S311
+        self._election_seconds = max(ELECTION_SECONDS, system.election_seconds)
+        self._end = 0.0  # no fault may last beyond this time
+        self._undo_seconds: dict[str, float] = {}  # how long it last took to end a fault of each group
         self._reserved: Lane | None = None  # the lane that waits until no other fault uses a node
-        self._begun = 0.0
-        self._has_time: dict[Lane, bool] = {}  # whether all faults of a lane can have their full length
+        self._sequence: FaultSequence | None = None
+        groups = {kind.group for kind in kinds}
+        if sequences and "partition" in groups and len(system.nodes) >= 3:
+            make = MessageSequence if Capability.MESSAGES in system.capabilities else FaultSequence
+            self._sequence = make(system, traffic, self.log, groups, self._random)
 
-    @property
-    def missed(self) -> list[str]:
-        """The kinds that have not run yet or had no effect."""
-        effective = {record.kind for record in self.records if record.effects}
-        return [kind.name for kind in self.kinds if kind.name not in effective]
+    def missed(self, since: float = float("-inf")) -> list[Kind]:
+        """Return the kinds that have had no effect, or none ``since`` a time."""
+        effective = {one.kind for one in self.log.records if one.effects and one.ended >= since}
+        return [kind for kind in self.kinds if kind.name not in effective]
 
     async def run(self, seconds: float) -> None:
-        """Inject faults for ``seconds``, end them, and wait until the system has recovered.
+        """Inject faults for at most ``seconds``. If cancelled, it heals nothing."""
+        self._end = self._clock() + seconds - min(POLL_SECONDS, seconds / 10)  # timers fire a little late
+        if self._interval:
+            await self._run_spaced()
+            return
+        sequence_seconds = SEQUENCE_SHARE * min(seconds, FULL_RUN_SECONDS)
+        if 2 * sequence_seconds < self._election_seconds:
+            self._sequence = None
+        await self._run_sequence(sequence_seconds)
+        await together([self._disable_nodes(sequence_seconds), self._disturb()])
 
-        Raises ``ChaosViolation`` if it does not recover. If cancelled, it heals nothing.
+    async def run_kind(self, name: str, end: float) -> None:
+        """Inject one more short fault of a kind, which ends by ``end``."""
+        self._end = end
+        kind = next(kind for kind in self.kinds if kind.name == name)
+        await self._run_fault(kind, MAX_OUTAGE_SECONDS)
 
-        With an interval, faults come one at a time. Otherwise each lane, a sequence of faults, runs in its
-        own task. If too few kinds of fault have had an effect by the end, more follow in overtime.
-        """
-        self._begun = self._clock()
-        end = self._begun + seconds
-        async with asyncio.TaskGroup() as lanes:
-            if not self._interval:
-                for lane in Lane:
-                    if kinds := [kind for kind in self.kinds if kind.lane == lane]:
-                        lanes.create_task(self._run_lane(lane, kinds, end))
-            elif self.kinds:
-                lanes.create_task(self._run_spaced(end))
-            await asyncio.sleep(seconds)
-        await self._system.heal()
-        needed = 1 if self._interval else kinds_needed(len(self.kinds), seconds)
-        await self._overtime(needed, end + min(seconds, OVERTIME_SECONDS))
-
-    async def _overtime(self, needed: int, deadline: float) -> None:
-        """After the run's time, inject the kinds of fault that have had no effect yet (``missed``).
-
-        Stop once ``needed`` kinds have had one, or at ``deadline``. Each kind gets at most two attempts.
-        """
-        random = Random(f"{self._seed}:faults:overtime")  # noqa: S311
-        for kind in [*self.kinds, *self.kinds]:
-            if len(self.kinds) - len(self.missed) >= needed or self._clock() >= deadline:
-                return
-            if kind.name in self.missed:
-                await self._run_fault(kind, random, OVERTIME_FAULT_SECONDS, end=inf)
-                await self._system.heal()
-
-    async def _run_spaced(self, end: float) -> None:
-        """Run one fault at a time until ``end``, with pauses, cycling through the kinds of fault.
-
-        The kinds that depose the leader go first, because only a few faults may fit into the run.
-        """
-        random = Random(f"{self._seed}:faults:spaced")  # noqa: S311
+    async def _run_spaced(self) -> None:
+        """Run one fault at a time. Those that depose the leader go first, because only a few may fit."""
+        random = self._random
         deck = random.sample(self.kinds, len(self.kinds))
-        # Only the kinds that depose the leader have ``min_seconds``. Ties go to a kind for idle clusters.
-        deck.sort(key=lambda kind: (kind.min_seconds, kind.idle), reverse=True)
-        pause = min(self._interval, end - self._clock()) / 2
-        while self._clock() + pause < end:
+        deck.sort(key=lambda kind: (kind.deposes, kind.idle), reverse=True)
+        pause = min(self._interval, self._end - self._clock()) / 2
+        while deck and self._clock() + pause < self._end:
             await asyncio.sleep(pause)
-            kind = deck.pop(0)
-            deck.append(kind)
-            fault_seconds = random.uniform(0.7, 1.65) * self._interval  # ``_run_fault`` shortens it a little
-            ran = await self._run_fault(kind, random, fault_seconds, end)
-            pause = random.uniform(0.25, 1.25) * self._interval if ran else RETRY_SECONDS
+            deck.append(kind := deck.pop(0))
+            has_run = await self._run_fault(kind, random.uniform(0.7, 1.65) * self._interval)
+            pause = random.uniform(0.25, 1.25) * self._interval if has_run else POLL_SECONDS
 
-    # ---------------------------------------------------------------- one lane
+    async def _run_sequence(self, seconds: float) -> None:
+        if self._sequence is not None:
+            now = self._clock()
+            await self._sequence.run(now + seconds, min(self._end, now + 2 * seconds))
 
-    async def _run_lane(self, lane: Lane, kinds: Sequence[Kind], end: float) -> None:
-        """Run the kinds of fault of one lane, one after another, in shuffled rounds until ``end``.
+    async def _disable_nodes(self, sequence_seconds: float) -> None:
+        """Alternate between rounds and sequences. A system that elects no other leader gets only rounds."""
+        while self._clock() < self._end:
+            elects = self.log.reached["leaders deposed"] > 0
+            kinds = self.missed(since=self._clock() - FULL_RUN_SECONDS) if elects else self.kinds
+            # Faults that take turns would fill the minute, so they are kept short in favour of the sequences.
+            longest = MIN_FAULT_SECONDS if elects and self._takes_turns else MAX_FAULT_SECONDS
+            await self._run_round([kind for kind in kinds if kind.impairs], longest)
+            if elects:
+                await self._run_sequence(sequence_seconds)
 
-        The first round has every kind, and later ones only as many as fit. Other lanes run concurrently.
-        """
-        random = Random(f"{self._seed}:faults:{lane}")  # noqa: S311  seeded on purpose
-        self._has_time[lane] = (end - self._clock()) / len(kinds) >= MAX_FAULT_SECONDS
-        round_size = len(kinds)
-        while self._clock() < end:
-            deck = random.sample(kinds, len(kinds))
-            deck.sort(key=lambda kind: kind.name not in self.missed)  # those without an effect so far first
-            # These kinds will not wait for the nodes that other faults have disabled.
-            overlapping = {kind.name for kind in kinds if random.random() < OVERLAP_PROBABILITY}
-            await self._run_round(lane, deck[:round_size], overlapping, random, end)
-            round_size = max(1, int((end - self._clock()) / REPEAT_SLOT_SECONDS))
-        self._release_reservation(lane)
+    async def _disturb(self) -> None:
+        """Run rounds of the kinds that disable no node."""
+        while self._clock() < self._end:
+            await self._run_round([kind for kind in self.kinds if not kind.impairs], MAX_FAULT_SECONDS)
 
-    async def _run_round(
-        self, lane: Lane, deck: list[Kind], overlapping: set[str], random: Random, end: float
-    ) -> None:
-        """Run the kinds in ``deck``, and divide the time until ``end`` among them.
+    # ---------------------------------------------------------------- one round
 
-        A kind that cannot start now goes back into the deck. So does, once, a kind that has run and has still
-        never had an effect. The kinds in ``overlapping`` do not wait for disabled nodes to recover.
-        """
-        waiting_since, may_run_twice = self._clock(), set(self.missed)
+    async def _run_round(self, kinds: Collection[Kind], longest: float) -> None:
+        lanes = {lane: [kind for kind in kinds if kind.lane is lane] for lane in Lane}
+        await together(self._run_lane(lane, deck, longest) for lane, deck in lanes.items() if deck)
+        await asyncio.sleep(POLL_SECONDS)
+
+    async def _run_lane(self, lane: Lane, deck: list[Kind], longest: float) -> None:
+        """Run each kind in turn. One that cannot start, or at first has no effect, is tried again later."""
+        random, untried = self._randoms[lane], self.missed()
+        end = min(self._end, self._clock() + FULL_RUN_SECONDS)
+        random.shuffle(deck)
+        # First come the kinds that the verdict needs, and those that cannot be broken off at the end.
+        deck.sort(key=lambda kind: (kind in untried, kind.name == KILLS_ALL or kind.completes), reverse=True)
         while deck and self._clock() < end:
+            slot_seconds = (end - self._clock()) / len(deck)
             kind = deck.pop(0)
-            slot_seconds = (end - self._clock()) / (len(deck) + 1)  # this kind's share of the time left
-            wait_seconds = min(MAX_WAIT_SECONDS, slot_seconds * PAUSE_SHARE)
-            # A kind that disables nodes (``impairs``) waits for a spare node, unless it is overdue.
-            overdue = kind.name in overlapping or self._clock() > waiting_since + wait_seconds
-            may_start = not kind.impairs or self._may_impair(kind, overdue=overdue)
-            fault_seconds = min(slot_seconds * ACTIVE_SHARE, MAX_FAULT_SECONDS)
-            if may_start and await self._run_fault(kind, random, fault_seconds, end):
-                waiting_since = self._clock()
-                self._release_reservation(lane)
-                runs_again = kind.name in may_run_twice and kind.name in self.missed
-                if not runs_again:
+            if kind.impairs:
+                await self._wait(lambda: self._reserved in (None, lane), RECOVERY_SECONDS)
+                if random.random() >= OVERLAP_PROBABILITY:
+                    await self._wait(self._has_spare_node, min(slot_seconds, longest) * PAUSE_SHARE)
+            if await self._run_when_free(kind, min(slot_seconds * ACTIVE_SHARE, longest)):
+                if kind not in untried or kind not in self.missed():
                     continue
-                may_run_twice.remove(kind.name)
-            elif may_start and kind.needs_all:
-                self._reserved = lane  # other lanes now leave the nodes alone, until this kind has run
-            if self._reserved is lane:  # the other lanes are waiting, so retry this kind first
-                deck.insert(0, kind)
-            else:
-                deck.append(kind)
-            await asyncio.sleep(RETRY_SECONDS)
+                untried.remove(kind)
+            deck.append(kind)
+            await asyncio.sleep(POLL_SECONDS)
 
-    def _may_impair(self, kind: Kind, *, overdue: bool) -> bool:
-        """Return whether a fault may disable nodes: not while another lane is waiting for them."""
-        if self._reserved not in (None, kind.lane) or self._others_first(kind):
+    async def _run_when_free(self, kind: Kind, seconds: float) -> bool:
+        """Run a fault. If it needs all nodes, keep the other lanes from taking more until all are free."""
+        if kind.impairs and self._reserved is not None:
             return False
-        return overdue or self._has_spare_node()
-
-    def _others_first(self, kind: Kind) -> bool:
-        """Return whether this kind of fault should wait, so that every kind gets a first run.
-
-        It should if the run is young, it has run before, and another lane (a concurrent sequence of faults)
-        has a kind that disables nodes and has not started yet.
-        """
-        done = {record.kind for record in self.records}
-        waiting = [one for one in self.kinds if one.impairs and one.name not in {*done, *self.active}]
-        is_first_round = self._clock() < self._begun + FIRST_ROUND_SECONDS
-        return is_first_round and kind.name in done and any(one.lane is not kind.lane for one in waiting)
-
-    def _release_reservation(self, lane: Lane) -> None:
-        """Release this lane's reservation, so that other lanes may disable nodes again."""
-        if self._reserved is lane:
+        if kind.needs_all:
+            self._reserved = kind.lane
+            await self._wait(lambda: not self._system.claims, RECOVERY_SECONDS)
             self._reserved = None
+        return await self._run_fault(kind, seconds)
 
     def _has_spare_node(self) -> bool:
         """Return whether a majority would remain if one more node were disabled."""
         system = self._system
         disabled = system.claims | set(system.cut_off)  # in use by a fault, or isolated
-        largest_minority = (len(system.nodes) - 1) // 2
-        return len(disabled) < max(1, largest_minority)
+        return len(disabled) < max(1, (len(system.nodes) - 1) // 2)
 
     # ---------------------------------------------------------------- one fault
 
-    async def _run_fault(self, kind: Kind, random: Random, seconds: float, end: float) -> bool:
-        """Run one fault and the pause after it. Return False if it cannot be injected now.
-
-        Its planned duration is 70 to 100% of ``seconds``, or less for an outage, but at least the minimum for
-        its kind.
-        """
+    async def _run_fault(self, kind: Kind, seconds: float) -> bool:
+        """Run a fault for about ``seconds``, and pause. Return False if it cannot be injected now."""
         traffic = self._traffic
-        # Whether this is one of the faults that have to run one at a time.
-        takes_turn = self._takes_turns and kind.lane is Lane.LIFECYCLE
-        if takes_turn:  # let the nodes recover first, or they would never have a leader to lose
-            needed = len(traffic.acknowledged) + RECOVERY_REPLIES
-            await self._wait(lambda: len(traffic.acknowledged) >= needed, end)
-            if self._clock() >= end:
-                return False
         longest = min(seconds, MAX_OUTAGE_SECONDS) if kind.outage else seconds
-        # A kind may prefer a longer minimum, which it gets if the run has time for that.
-        preferred = kind.preferred_seconds if self._has_time.get(kind.lane) and not takes_turn else 0.0
-        lasting = max(MIN_FAULT_SECONDS, kind.min_seconds, preferred, random.uniform(0.7, 1.0) * longest)
-        if kind.idle:
-            is_injected = await self._inject_when_idle(kind, random, lasting)
-        else:
-            is_injected = await self._inject(kind, random, lasting, end)
-        if is_injected:
-            await asyncio.sleep(max(0.0, min(lasting * PAUSE_SHARE, end - self._clock())))
-        return is_injected
+        lasting = max(MIN_FAULT_SECONDS, self._randoms[kind.lane].uniform(0.7, 1.0) * longest)
+        if kind.deposes:
+            lasting = max(lasting, self._election_seconds)
+        if self._has_time_to_spare(kind):
+            lasting = max(lasting, kind.preferred_seconds)
+        if not await (self._inject_when_idle if kind.idle else self._inject)(kind, lasting):
+            return False
+        if kind.impairs:
+            traffic.forget_read_backs()
+        recovered = len(traffic.acknowledged) + min(MIN_OPS, traffic.rate / 2)
+        await self._sleep(lasting * PAUSE_SHARE)
+        if kind.impairs and self._takes_turns:  # or the nodes would never have a leader to lose
+            await self._wait(lambda: len(traffic.acknowledged) >= recovered, RECOVERY_SECONDS)
+        return True
 
-    async def _inject_when_idle(self, kind: Kind, random: Random, seconds: float) -> bool:
-        """Stop the clients, and inject a fault into the idle system. Return whether it began at least once.
+    def _has_time_to_spare(self, kind: Kind) -> bool:
+        """Return whether a fault may have its preferred length, because no other lane has kinds to cover."""
+        if self._takes_turns or self._interval:
+            return False
+        missed = self.missed()
+        needed = kind.preferred_seconds + ELECTION_SECONDS * (len(missed) - 1)
+        return self._clock() + needed < self._end
 
-        This is repeated for each probe: the one kind of request, such as a read, that the fault's targets get
-        while it lasts, to see whether they answer from stale state.
-        """
-        traffic = self._traffic
+    async def _inject_when_idle(self, kind: Kind, seconds: float) -> bool:
+        """Stop the clients, and inject a fault into the idle system, once for each of the clients' probes."""
+        traffic, has_begun = self._traffic, False
         for turn, probe in enumerate(traffic.probes):
             if turn:
-                await asyncio.sleep(kind.min_seconds * PAUSE_SHARE)
+                await self._sleep(self._election_seconds * PAUSE_SHARE)
             traffic.probe = probe
-            try:
-                await traffic.let_idle()
-                if not await self._inject(kind, random, seconds, end=inf):
-                    return turn > 0
-            finally:
-                traffic.read_only, traffic.is_silent = (), False
+            traffic.direct({})  # even a read keeps a leader busy if it goes through the log
+            await self._sleep(min(IDLE_SECONDS, (self._end - self._clock()) / 2))
+            share_of_rest = (self._end - self._clock()) / (len(traffic.probes) - turn)
+            has_begun |= await self._inject(kind, min(seconds, max(share_of_rest, self._election_seconds)))
+            traffic.release()
+            if not has_begun:
+                break
+        return has_begun
+
+    async def _inject(self, kind: Kind, seconds: float) -> bool:
+        """Inject a fault for ``seconds``, or for as long as the run allows. Return whether it began."""
+        system, traffic = self._system, self._traffic
+        end = held_until = self._end - self._undo_seconds.get(kind.group, 0.0)
+
+        async def hold(targets: Sequence[str]) -> None:
+            nonlocal held_until
+            if kind.idle:
+                traffic.direct(dict.fromkeys(targets, Work.PROBE), others=Work.USUAL)
+            failed_over = traffic.writes + min(FAILOVER_WRITES, traffic.rate / 2)
+            give_up = min(end, self._clock() + RECOVERY_SECONDS)
+            await self._sleep(min(seconds, end - self._clock()))
+            if kind.deposes and system.recovers_unseen and len(system.nodes) > 2:
+                await self._wait(lambda: traffic.writes >= failed_over, give_up - self._clock())
+            held_until = self._clock()
+
+        random = self._randoms[kind.lane]
+        if self._clock() >= end or not await self.log.inject(
+            kind.name, kind.group, kind.make(), random, hold
+        ):
+            return False
+        self._undo_seconds[kind.group] = self._clock() - held_until
         return True
 
-    async def _inject(self, kind: Kind, random: Random, seconds: float, end: float) -> bool:
-        """Begin a fault, end it after ``seconds`` or at ``end``, and record it. Return whether it began."""
-        fault, traffic, now = kind.make(), self._traffic, self._clock()
-        record = FaultRecord(kind.name, kind.group, targets=(), detail="", begun=now, ended=now)
-        try:
-            targets, detail = await fault.begin(self._system, random)
-        except NotApplicable:
-            return False
-        except RaftKvError as error:  # under faults, requests to the system are expected to fail
-            self.records.append(record._replace(ended=self._clock(), error=str(error)))
-            return False
-        if kind.idle:  # the clients were stopped for this; they resume, and probe the targets for stale state
-            traffic.read_only, traffic.is_silent = targets, False
-        self.active.append(kind.name)
-        needed = traffic.writes + FAILOVER_WRITES
-        try:
-            await asyncio.sleep(max(0.0, min(seconds, end - self._clock())))
-            deposes_leader = kind.min_seconds > 0 and len(self._system.nodes) > 2
-            if deposes_leader and self._system.recovers_unseen:  # only new writes show a new leader
-                await self._wait(lambda: traffic.writes >= needed, min(end, now + RECOVERY_SECONDS))
-            record = record._replace(effects=tuple(effect for effect in await fault.end() if effect.amount))
-        except FaultFailed as error:  # it did not hold: say, traffic crossed a cut
-            record = record._replace(leak=str(error))
-        except RaftKvError as error:
-            record = record._replace(error=str(error))
-        except asyncio.CancelledError:
-            record = record._replace(error=UNFINISHED)
-            raise
-        finally:
-            self.active.remove(kind.name)
-            self.records.append(record._replace(targets=targets, detail=detail, ended=self._clock()))
-        return True
+    async def _sleep(self, seconds: float) -> None:
+        await asyncio.sleep(max(0.0, min(seconds, self._end - self._clock())))
 
-    async def _wait(self, condition: Callable[[], bool], end: float) -> None:
-        """Wait for a condition until ``end``, but at most for ``RECOVERY_SECONDS``."""
-        deadline = min(end, self._clock() + RECOVERY_SECONDS)
-        while not condition() and self._clock() < deadline:  # noqa: ASYNC110
-            await asyncio.sleep(RETRY_SECONDS)
+    async def _wait(self, condition: Callable[[], bool], seconds: float) -> None:
+        """Wait for a condition, for at most ``seconds``, and not beyond the end."""
+        give_up = min(self._end, self._clock() + seconds)
+        while not condition() and self._clock() < give_up:  # noqa: ASYNC110
+            await asyncio.sleep(POLL_SECONDS / 2)

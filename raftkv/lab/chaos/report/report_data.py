@@ -66,7 +66,7 @@ CYCLES = ("G0", "G1c", "G-single", "G-nonadjacent", "G2")
 def document(record: Record, directory: Path) -> dict[str, Any]:
     """Return the report page's document for a run."""
     facts = record.facts
-    work = float(facts["time"])
+    work = float(facts.get("stopped", facts["time"]))
     context = None
     named: Sequence[Operation] = ()
     if violation := first_violation(record.findings):

@@ -18,11 +18,11 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import count
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar, cast
 
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos.interface import Effect, FaultRecord, NodeState
-from raftkv.lab.chaos.record import FORMAT, ClientOperation, FinalState, Record, RunVerdict, Sample
+from raftkv.lab.chaos.record import FORMAT, ClientOperation, Facts, FinalState, Record, RunVerdict, Sample
 from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
 from raftkv.lab.checkers.history import HistoryError, Operation
 from raftkv.lab.workloads.port import Finding
@@ -207,7 +207,7 @@ class RunDirectory:
             facts.pop(name, None)
         try:
             return Record(
-                facts,
+                cast("Facts", facts),
                 operations=self.read_lines("operations.jsonl", lambda line: ClientOperation(**line)),
                 samples=self.read_lines("nodes.jsonl", _sample),
                 faults=[_fault(one) for one in self.run["faults_done"]],

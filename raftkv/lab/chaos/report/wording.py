@@ -115,6 +115,8 @@ def notes(record: Record) -> Iterator[str]:
     """Yield notes on the faults at a violation, the isolation levels, and what was left out."""
     if record.faults:
         yield from faults_at_violation(record)
+    if reached := record.facts.get("reached"):
+        yield "; ".join(f"{state}: {count}" for state, count in reached.items())
     if (anomalies := record.facts.get("anomaly_types")) is not None:
         levels = describe_levels(anomalies, record.facts.get("undecided") or ())
         yield from (f"the history {text}" for text in levels)
@@ -124,7 +126,10 @@ def notes(record: Record) -> Iterator[str]:
     fired = record.figures.get("fired", {})
     tried = {fault.kind for fault in record.faults if fault.group not in idle}
     reported_elsewhere = {fault.kind for fault in record.faults if fault.leak or fault.error == UNFINISHED}
-    if futile := sorted(tried - set(fired) - reported_elsewhere):
+    steps = {
+        kind for kind in tried if kind.endswith("-step")
+    }  # of sequences, which the verdict does not require
+    if futile := sorted(tried - steps - set(fired) - reported_elsewhere):
         yield f"these faults had no effect, and do not count: {', '.join(futile)}"
     kinds = {kind for kind, group in record.facts.get("kinds", ()) if group not in idle}
     untried = kinds - tried

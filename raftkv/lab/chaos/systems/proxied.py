@@ -261,7 +261,6 @@ class LocalSystem(ProxiedSystem, Generic[N]):
         shutil.rmtree(self.by_name.pop(name).data, ignore_errors=True)
 
     def record_crashes(self) -> list[str]:
-        """Record the nodes that have exited unexpectedly since the last call, and return their names."""
         found = [node.name for node in self.by_name.values() if node.has_crashed]
         for name in found:
             self.by_name[name].down = True

@@ -36,6 +36,10 @@ class Analysis:
         """Return the time after which an indeterminate operation can no longer change the state."""
         return NEVER
 
+    def effect(self, operation: Operation) -> Hashable:
+        """Return a value that is equal for indeterminate operations which can replace each other."""
+        return operation.input
+
     def group(self, write: Operation) -> Hashable:
         """Return a key shared by writes for which ``Model.sets`` gives the same results."""
         key = write.input, write.output, write.outcome is Outcome.OK

@@ -71,6 +71,15 @@ class RegisterAnalysis(Analysis):
         write = self._overwriter(_old_value(operation), until=NEVER)
         return NEVER if write is None else returned(write)
 
+    def effect(self, operation: Operation) -> Hashable:
+        """See ``Analysis``. Values that no operation reads or compares with cannot be told apart."""
+        is_distinct = _new_value(operation) in self._distinct_values
+        return operation.input if is_distinct else operation.input[:-1]
+
+    @cached_property
+    def _distinct_values(self) -> set[Hashable]:
+        return {*self._first_seen, *(_old_value(one) for one in self.operations if one.name == "cas")}
+
     def group(self, write: Operation) -> Hashable:
         """See ``Analysis``: the value written."""
         value: Hashable = _new_value(write)

@@ -176,7 +176,7 @@ class Search:
         self._observes = [analysis.model.observes(operation) for operation in self._operations]
         self._unplaced = _Unplaced(self._operations, self._observes, analysis)
         self._indeterminate = [operation.outcome is Outcome.UNKNOWN for operation in self._operations]
-        self._twin = self._earlier_twins()
+        self._twin = self._earlier_twins(analysis)
         self._hashes = [_hash(number) for number in range(len(self._operations))]
         self._make_list(analysis)
         self._state = self._steps.initial
@@ -193,18 +193,19 @@ class Search:
         """The longest order so far, of length ``_longest``, and the operations that could not follow it."""
         self.steps = 0
 
-    def _earlier_twins(self) -> dict[int, int]:
-        """Map each indeterminate operation to the previous one with the same request, if there is one.
+    def _earlier_twins(self, analysis: Analysis) -> dict[int, int]:
+        """Map each indeterminate operation to the previous one with the same effect, if there is one.
 
         The two are interchangeable, so the search tries only the orders in which the earlier one comes first.
         """
-        last: dict[int, int] = {}
+        last: dict[Hashable, int] = {}
         twins = {}
-        for number, signature in enumerate(self._steps.signatures):
+        for number, operation in enumerate(self._operations):
             if self._indeterminate[number]:
-                if signature in last:
-                    twins[number] = last[signature]
-                last[signature] = number
+                effect = analysis.effect(operation)
+                if effect in last:
+                    twins[number] = last[effect]
+                last[effect] = number
         return twins
 
     def _make_list(self, analysis: Analysis) -> None:

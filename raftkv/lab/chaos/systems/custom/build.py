@@ -6,6 +6,7 @@ from raftkv.errors import ConfigError
 from raftkv.lab.chaos.clients.generators import LARGE_VALUE, Mix
 from raftkv.lab.chaos.clients.keyed import Plan
 from raftkv.lab.chaos.options import RunOptions
+from raftkv.lab.chaos.record import Facts
 from raftkv.lab.chaos.run import Components
 from raftkv.lab.chaos.systems.custom.adapter import Adapter
 from raftkv.lab.chaos.systems.custom.clients import CustomClients, generator_for
@@ -27,5 +28,5 @@ def build(options: RunOptions) -> Components:
         except ValueError as error:
             raise ConfigError(f"--system {options.system}: {error}") from None
     cluster = CustomCluster(adapter, options.nodes, options.out, Random(f"{options.seed}:links"))  # noqa: S311
-    facts = {"system": adapter.name, "custom": True, "through": "perform"}
+    facts: Facts = {"system": adapter.name, "custom": True, "through": "perform"}
     return Components(cluster, CustomClients(cluster, plan), facts=facts)

@@ -41,6 +41,9 @@ class Replicas:
     def __init__(self, system: EtcdSystem) -> None:
         self._system = system
         self._watchers: dict[str, NodeWatcher] = {}
+        self._compared: dict[
+            str, int
+        ] = {}  # the last revision of each watcher that ``has_violation`` has seen
 
     def seen(self) -> int:
         """Return the highest revision up to which some watcher has received everything."""
@@ -65,6 +68,16 @@ class Replicas:
             for task in tasks.values():
                 task.cancel()
             await asyncio.gather(*tasks.values(), return_exceptions=True)
+
+    def has_violation(self) -> bool:
+        """Return whether a watch was out of order, or two nodes differ in a revision that is new."""
+        watchers = self._watchers.values()
+        for watcher in watchers:
+            for revision in range(self._compared.get(watcher.name, 0) + 1, watcher.position + 1):
+                if len({one.seen[revision] for one in watchers if revision in one.seen}) > 1:
+                    return True
+            self._compared[watcher.name] = watcher.position
+        return any(watcher.anomalies for watcher in watchers)
 
     async def settle(self, record: Record) -> None:
         """Wait until the nodes hold the same data, and then until each has delivered it to its watcher."""

@@ -1,10 +1,12 @@
 """The clients of a run with ``--node``, whose operations are messages."""
 
 import asyncio
-from collections import Counter
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections import Counter, deque
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
+from math import inf
 from random import Random
+from statistics import median
 
 from raftkv.lab.chaos.checks.coverage import MIN_OPS
 from raftkv.lab.chaos.clients.generators import MAELSTROM_GENERATORS
@@ -21,6 +23,9 @@ from raftkv.lab.workloads.port import Finding
 
 REPLY_SECONDS = 1.0
 """Seconds after which a client sends its next request, under a new name. A later reply still counts."""
+
+DIRECTED_REPLY_SECONDS = 0.15
+"""The least such wait during a sequence, whose next step needs the clients that a cut has left waiting."""
 
 PAUSE_SECONDS = 0.05
 """Mean pause between two requests of a client, unless the run has a rate."""
@@ -46,6 +51,8 @@ class NodeClients(KeyedClients[NodeCall]):
         self.workload = workload
         self.min_ops = MIN_OPS
         self._kinds = REQUIRED_KINDS.get(workload, ("txn",))
+        self._latencies = deque([REPLY_SECONDS], maxlen=9)  # of the last successful requests
+        self._checked_messages = 0
 
     async def call(self, worker: int, node: str, request: Body, seconds: float = REPLY_SECONDS) -> NodeCall:
         """Send a request once, and wait up to ``seconds`` for its reply. ``worker`` is 1 or higher."""
@@ -58,13 +65,19 @@ class NodeClients(KeyedClients[NodeCall]):
             if reply["type"] == "txn_ok" and expected is not None and not expected.accepts(reply["txn"]):
                 raise ProtocolError(f"must answer a txn with {expected.words}, or null for a missing key")
             call.complete(reply, network.clock())
+            is_late = call.process != self._process(worker)
+            if is_late and call.keys_written and call.outcome is not Outcome.UNKNOWN:
+                self.traffic.unknown -= 1
             if call.outcome is Outcome.OK:
+                self._latencies.append(network.clock() - call.sent)
                 self._note(call)
             replied.set()
 
         if not network.request(f"c{call.process}", node, request, on_reply):
             call.returned, call.outcome, call.error = network.clock(), Outcome.FAIL, "the node is unreachable"
             return call
+        if self.traffic.is_directed:
+            seconds = min(seconds, max(DIRECTED_REPLY_SECONDS, 4 * median(self._latencies)))
         timeout = max(seconds, 10 * network.latency.seconds)  # on a slow network, allow ten hops
         try:
             with suppress(TimeoutError):
@@ -85,7 +98,7 @@ class NodeClients(KeyedClients[NodeCall]):
     @asynccontextmanager
     async def working(self, workers: int, nodes: Sequence[str]) -> AsyncIterator[None]:
         """Send random requests during the block. Each worker stays with one of ``nodes``."""
-        task = asyncio.create_task(self._work(workers, nodes, lambda: True, readers=False))
+        task = asyncio.create_task(self._work(workers, nodes, lambda: True, self._send_any))
         try:
             yield
         finally:
@@ -103,7 +116,7 @@ class NodeClients(KeyedClients[NodeCall]):
         if "write" in self._kinds:  # a node may answer the read of a missing key with an indeterminate error
             probes.append({"type": "write", "key": PROBE_KEY, "value": 1})
         deadline, turn = network.clock() + network.timeout, 0
-        while not any(call.outcome is Outcome.OK for call in self.calls):
+        while self.traffic.rate and not any(call.outcome is Outcome.OK for call in self.calls):
             if network.clock() > deadline:
                 raise self.stalled(" or ".join(self._kinds), "after the start", self.calls)
             await asyncio.sleep(PAUSE_SECONDS if turn else 0)
@@ -115,18 +128,19 @@ class NodeClients(KeyedClients[NodeCall]):
         network.restart_clock()
         self.calls.clear()
         self.traffic.acknowledged.clear()
+        self.traffic.unknown = 0
 
-    async def work(self, keep_going: Callable[[], bool]) -> None:
-        freezing = asyncio.create_task(self._freeze_trace())
-        try:
-            await super().work(keep_going)
-        finally:
-            await cancel_and_wait(freezing)
+    def has_violation(self) -> bool:
+        """Also check the whole history whenever half of the trace is new, in time for the diagram."""
+        if self.network.counts["node"] <= self._checked_messages + MAX_TRACED // 2:
+            return super().has_violation()
+        self._checked_messages = self.network.counts["node"]
+        return self.check().verdict.validity is Validity.INVALID
 
     async def finish(self) -> None:
         """Check that every node responds and that requests succeed again, then read every key."""
         network = self.network
-        self.traffic.rate = 0.0  # no limit
+        self.traffic.rate = inf
         # A node has responded once it prints a new line.
         before = {node: node.lines for node in network.running.values()}
         deadline = network.clock() + network.timeout
@@ -154,19 +168,7 @@ class NodeClients(KeyedClients[NodeCall]):
             record.facts["notes"] = [note]
 
     def _pause(self, random: Random, failures: int) -> float:
-        return 0.0 if self.traffic.rate else random.uniform(0, 2 * PAUSE_SECONDS)
-
-    async def _freeze_trace(self) -> None:
-        """Stop tracing once the history is invalid, so that the diagram still has the messages before that.
-
-        The trace keeps only the newest messages. So the history is checked whenever half of them are new.
-        """
-        network, checked = self.network, 0
-        while network.trace.takes_messages:
-            await asyncio.sleep(1.0)
-            if network.counts["node"] > checked + MAX_TRACED // 2:
-                checked = network.counts["node"]
-                network.trace.takes_messages = self.check().verdict.validity is not Validity.INVALID
+        return 0.0 if self.traffic.rate < inf else random.uniform(0, 2 * PAUSE_SECONDS)
 
     async def progress(self, needed: int, kinds: Sequence[str], situation: str) -> None:
         """Wait until ``needed`` new requests of each kind have been acknowledged.

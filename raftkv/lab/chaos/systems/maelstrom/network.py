@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import Counter, deque
-from collections.abc import Callable, Coroutine, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -81,7 +81,6 @@ class Trace:
     """The record of messages, node states and cuts from which the diagram is drawn."""
 
     messages: deque[Traced] = field(default_factory=lambda: deque(maxlen=MAX_TRACED))
-    takes_messages: bool = True
     states: list[StateChange] = field(default_factory=list)
     cuts: list[tuple[float, frozenset[LinkId]]] = field(default_factory=list)  # the cut links from a time on
     annotations: list[dict[str, Any]] = field(default_factory=list)  # extra steps
@@ -165,6 +164,7 @@ class MessageNetwork(System):
         self._backlogs: dict[str, _Backlog] = {}  # of the nodes that have not answered init
         self._in_flight_bytes = Counter[str]()
         self._recent = deque[LinkId](maxlen=RECENT_MESSAGES)  # for ``likely_leader``
+        self._last_sent = Counter[LinkId]()  # the number of each link's last message, for ``leader_among``
         self._copies: Copies | None = None
         self._last_ids: dict[str, int] = {}  # each client's last msg_id
         # The unanswered requests by (client, msg_id), each with the callback for its reply.
@@ -224,6 +224,14 @@ class MessageNetwork(System):
 
     async def leader(self) -> str:
         return self.likely_leader()
+
+    async def leader_among(self, nodes: Sequence[str]) -> str:
+        """Return the node that has most recently sent to all others. A follower answers only its leader."""
+
+        def last_broadcast(node: str) -> int:
+            return min(self._last_sent[node, other] for other in self.nodes if other != node)
+
+        return max(nodes, key=last_broadcast)
 
     async def start(self, names: Sequence[str]) -> None:
         """Start nodes and wait until they have answered ``init``."""
@@ -301,6 +309,7 @@ class MessageNetwork(System):
         """Set the clock to 0 and forget the messages so far. All nodes must be up."""
         self.clock.begin()
         self.counts["node"] = self.counts["client"] = 0
+        self._last_sent.clear()
         self.trace.messages.clear()
         self.trace.states = [StateChange(0.0, name, "up") for name in self.nodes]
 
@@ -320,12 +329,14 @@ class MessageNetwork(System):
     # ---------------------------------------------------------------- faults of links
 
     def block(self, links: Sequence[LinkId], *, reset: bool = False) -> Undo:
-        self.cut, before = frozenset(links), self.counts["cut off"]
+        self.cut = cut = frozenset(links)
+        before = self.counts["cut off"]
         self.trace.cuts.append((self.clock(), self.cut))
 
         def undo() -> Sequence[Effect]:
-            self.cut = frozenset()
-            self.trace.cuts.append((self.clock(), self.cut))
+            if self.cut is cut:  # and not a later one, which has replaced it
+                self.cut = frozenset()
+                self.trace.cuts.append((self.clock(), self.cut))
             return [Effect("messages dropped", self.counts["cut off"] - before)]
 
         return undo
@@ -384,6 +395,7 @@ class MessageNetwork(System):
             self._send(sender, message, delay=0.0, lose=True)
             return
         if message.src in self.nodes:  # and not a client's request that is passed on
+            self._last_sent[sender, message.dest] = self.counts["node"]
             is_dest_up = message.dest in self.running and message.dest not in self._paused
             if is_dest_up and (sender, message.dest) not in self.cut:
                 self._recent.append((sender, message.dest))  # for ``likely_leader``
@@ -425,10 +437,12 @@ class MessageNetwork(System):
         finally:
             self._copies = None
 
-    def duplicate(self, copies: Copies) -> None:
-        """Deliver old messages again, now."""
+    def duplicate(self, copies: Iterable[tuple[str, Message]]) -> None:
+        """Deliver old messages again now, also over links that are cut."""
+        cut, self.cut = self.cut, frozenset()
         for sender, message in copies:
             self._send(sender, message, delay=0.0, lose=False)
+        self.cut = cut
 
     def _happens(self, what: str, probability: float) -> bool:
         happens = self._random.random() < probability
@@ -441,8 +455,7 @@ class MessageNetwork(System):
         kind = message.body.get("type")
         kind = kind[:40] if isinstance(kind, str) else "message"
         traced = Traced(sender, message.dest, kind, message.line[: MAX_EXCERPT_BYTES + 1], self.clock())
-        if self.trace.takes_messages:
-            self.trace.messages.append(traced)
+        self.trace.messages.append(traced)
         if lose:
             traced.ended, traced.lost = traced.sent, "packet loss"
             return

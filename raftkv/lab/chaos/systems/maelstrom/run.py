@@ -12,7 +12,7 @@ from raftkv.lab.chaos.clients.generators import LARGE_VALUE, MAELSTROM_GENERATOR
 from raftkv.lab.chaos.clients.keyed import Plan
 from raftkv.lab.chaos.errors import as_chaos_error
 from raftkv.lab.chaos.options import TIMEOUT_SECONDS, RunOptions, run_facts, workload_title
-from raftkv.lab.chaos.record import Record, RunVerdict
+from raftkv.lab.chaos.record import Facts, Record, RunVerdict
 from raftkv.lab.chaos.report.run_dir import DIAGRAM
 from raftkv.lab.chaos.run import Components, Run
 from raftkv.lab.chaos.systems.maelstrom.clients import NodeClients
@@ -54,7 +54,7 @@ def _components(clients: NodeClients, command: str) -> Components:
             return {}
         return {DIAGRAM: render(diagram(record, network, clients.calls, network.stopped))}
 
-    facts = {"system": network.name, "node": command, "through": "stdin and stdout"}
+    facts: Facts = {"system": network.name, "node": command, "through": "stdin and stdout"}
     return Components(network, clients, facts=facts, files=files)
 
 

@@ -1,0 +1,252 @@
+"""The further steps of a sequence for Maelstrom's nodes, which show their messages in place of their roles.
+
+The messages are not understood. A follower that speaks while it is cut off is taken to campaign, and a node
+that sends the same type of message as the last leader is taken to have won.
+"""
+
+from collections import defaultdict, deque
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import NamedTuple
+
+from raftkv.lab import partitions
+from raftkv.lab.chaos.clients.traffic import IDLE_SECONDS, Work
+from raftkv.lab.chaos.interface import Effect
+from raftkv.lab.chaos.nemesis import targets
+from raftkv.lab.chaos.nemesis.processes import Pause
+from raftkv.lab.chaos.nemesis.sequence import REQUEST_SECONDS, FaultSequence, Stalled, Step
+from raftkv.lab.chaos.systems.maelstrom.network import MAX_COPY_BYTES, MessageNetwork
+from raftkv.lab.chaos.systems.maelstrom.protocol import Message
+
+MAX_RECENT_COPIES = 40
+"""Number of the latest messages that can be delivered again."""
+
+MAX_OLD_COPIES = 20
+"""Number of older messages that are kept for each node: the last of each sender and type."""
+
+
+class _Trigger(NamedTuple):
+    """An action that runs before the first matching message is delivered. It gets the sender."""
+
+    matches: Callable[[Message], bool]
+    action: Callable[[str], None]
+
+
+class MessageSequence(FaultSequence):
+    """A ``FaultSequence`` that also acts on single messages."""
+
+    _system: MessageNetwork
+    _election_seconds = 0.0  # the longest wait for a leader so far
+
+    async def run(self, until: float, deadline: float) -> None:
+        self._triggers = deque[_Trigger]()
+        self._last_types: dict[str, str] = {}  # by sender
+        self._heartbeat_type = ""
+        self._usual_types: set[str] = set()  # what the leader and its followers send each other
+        self._recent = deque[Message](maxlen=MAX_RECENT_COPIES)  # since just before the last commit
+        self._old: dict[str, dict[tuple[str, str], Message]] = defaultdict(dict)  # by receiver
+        self._system.tap = self._see
+        try:
+            await super().run(until, deadline)
+        finally:
+            self._system.tap = None
+
+    def _decks(self) -> list[list[Step]]:
+        idle: list[Step] = [partial(self._probe_idle_leader, probe) for probe in self._traffic.probes]
+        elections: list[Step] = [self._figure_8, self._rival_candidates, self._stall_new_leader]
+        return [
+            [*idle, self._swap_leaders],
+            [*elections, self._favour_stale_log, self._restart_voter, self._hide_commit],
+            [*elections, self._swap_leaders, self._restart_voter, self._leave_behind],
+        ]
+
+    # ---------------------------------------------------------------- steps
+
+    async def _probe_idle_leader(self, probe: str) -> None:
+        """Cut off an idle leader, and ask it about a key that its successor has changed."""
+        traffic = self._traffic
+        await self._commit()
+        await self._sleep(IDLE_SECONDS / 2)
+        self._cut_off_leader("partition-idle-leader")
+        stale, traffic.probe = self._leader, probe
+        await self._find_leader()
+        traffic.direct({self._leader: Work.WRITE, stale: Work.PROBE}, limit=1)
+        await self._await_requests(lambda: traffic.served[self._leader] > 0, 2)
+        await self._send(stale, Work.PROBE, 2)
+        await self._strand_writes()
+        await self._elect()
+
+    async def _stall_new_leader(self) -> None:
+        """Let a new leader get reads before it has reached a follower, and so before it knows the commits."""
+        await self._cut_off_followers()
+        await self._commit()
+        await self._await_campaign(self._minority[0])
+        self._deliver_again(list(self._old[self._minority[0]].values()))  # such as votes of earlier terms
+        await self._commit()
+        self._cut_off_leader()
+        minority = self._minority
+
+        def stall(winner: str) -> None:
+            self._note_leader(winner)
+            self._separate([winner], minority)
+
+        await self._on(self._victory(self._majority, stall))
+        await self._send(self._leader, Work.READ, 2)
+        self._cut_off(minority)
+        await self._elect()
+
+    async def _figure_8(self) -> None:
+        """Give two leaders in turn a write while they are cut off. Let the first lead again, then the second.
+
+        In between, the first spreads its entry, but must not acknowledge it (the Raft paper, Figure 8).
+        """
+
+        def cut_off(winner: str) -> None:
+            self._note_leader(winner)
+            self._cut_off_leader()
+
+        await self._settle()
+        self._cut_off_leader()
+        self._traffic.direct({self._leader: Work.WRITE}, limit=1)
+        await self._on(self._victory(self._majority, cut_off))
+        await self._send(self._leader, Work.WRITE, 1)
+        writes = self._traffic.writes
+        await self._on(self._campaign(self._majority), self._victory(self._majority, self._note_leader))
+        await self._until(lambda: self._traffic.writes > writes, self._election_seconds / 3)
+        self._cut_off_leader()
+        await self._elect()
+
+    async def _rival_candidates(self) -> None:
+        """Let two followers ask the same voters in one term, and then use both as if they had won."""
+        await self._settle()
+        rivals = self._random.sample(self._followers, 2)
+        voters = [node for node in self._system.nodes if node not in rivals]
+        waiting = list(rivals)
+
+        def separate_rivals(_: str = "") -> None:
+            self._separate(rivals[:1], rivals[1:])
+
+        def admit(candidate: str) -> None:
+            waiting.remove(candidate)
+            self._separate(waiting)
+
+        def admit_second(candidate: str) -> None:
+            self._separate([node for node in rivals if node != candidate])
+
+        separate_rivals()
+        await self._on(self._campaign(rivals, admit), self._victory(rivals, separate_rivals))
+        if "kill" in self._groups and "pause" in self._groups:  # the pause delays the second campaign
+            pause = Pause(targets.named(*waiting))
+            await self._log.inject(
+                "pause-step", "pause", pause, self._random, lambda _: self._restart(voters)
+            )
+        elif "kill" in self._groups:
+            await self._restart(voters)
+        await self._on(self._campaign(waiting, admit_second))
+        self._log.reached["elections with rival candidates"] += 1
+        await self._let_deliver()
+        detail = f"{' | '.join(rivals)}, and both reach the others"
+        self._cut(partitions.between(rivals[:1], rivals[1:]), rivals, detail)
+        for work in (Work.WRITE, Work.READ):
+            for rival in rivals:
+                await self._send(rival, work, 1 if work is Work.WRITE else 2)
+            await self._let_deliver()
+        await self._reunite()
+
+    # ---------------------------------------------------------------- parts of steps
+
+    async def _settle(self) -> None:
+        """Give all nodes the same log."""
+        if self._minority:
+            await self._reunite()
+        await self._commit()
+        await self._let_deliver()
+
+    async def _commit(self) -> None:
+        self._recent.clear()
+        await super()._commit()
+        self._heartbeat_type = self._last_types.get(self._leader, "")
+        self._usual_types = {_type(one) for one in self._recent if one.src in self._majority}
+
+    async def _strand_leader(self) -> None:
+        """Half of the time, also repeat the messages of two writes, newest first, after the cut."""
+        if "links" not in self._groups or self._random.random() < 0.5:
+            await super()._strand_leader()
+            return
+        await self._commit()
+        await super()._commit()
+        copies = [one for one in reversed(self._recent) if not {one.src, one.dest} & {*self._minority}]
+        self._cut_off_leader()
+        await self._send(self._leader, Work.WRITE, 1)
+        self._deliver_again(copies)
+        await self._elect()
+
+    async def _find_leader(self, stale_work: Work = Work.NONE) -> None:
+        begun = self._clock()
+        await super()._find_leader(stale_work)
+        self._election_seconds = max(self._election_seconds, self._clock() - begun)
+
+    async def _await_campaign(self, node: str) -> None:
+        await self._on(self._campaign([node]))
+
+    async def _restart(self, nodes: Sequence[str]) -> None:
+        self._old.clear()  # a restarted node may use its msg_ids again
+        await super()._restart(nodes)
+
+    def _separate(self, *sides: Sequence[str]) -> None:
+        """Cut each of the sides off from all other nodes."""
+        links = [
+            link
+            for side in sides
+            for link in partitions.between(side, [node for node in self._system.nodes if node not in side])
+        ]
+        detail = " | ".join([*map(", ".join, sides), "the others"])
+        self._cut(links, [node for side in sides for node in side], detail)
+
+    def _deliver_again(self, messages: Sequence[Message]) -> None:
+        if "links" in self._groups and messages:
+            receivers = sorted({one.dest for one in messages})
+            entry = self._log.begin("links-step", "links", receivers, "old messages are delivered again")
+            self._system.duplicate((one.src, one) for one in messages)
+            self._log.end(entry, lambda: [Effect("messages duplicated", len(messages))])
+
+    # ---------------------------------------------------------------- events
+
+    def _campaign(self, nodes: Sequence[str], action: Callable[[str], None] = lambda _: None) -> _Trigger:
+        """Return a trigger for a request for votes: a message that is neither a leader's nor a follower's."""
+        return _Trigger(lambda one: one.src in nodes and _type(one) not in self._usual_types, action)
+
+    def _victory(self, nodes: Sequence[str], action: Callable[[str], None]) -> _Trigger:
+        """Return a trigger for the first message of a new leader."""
+        return _Trigger(lambda one: one.src in nodes and _type(one) == self._heartbeat_type, action)
+
+    async def _on(self, *triggers: _Trigger) -> None:
+        """Wait until the triggers have fired, in this order. Raises ``Stalled``."""
+        self._triggers.extend(triggers)
+        try:
+            if not await self._until(
+                lambda: not self._triggers, REQUEST_SECONDS + 2 * self._election_seconds
+            ):
+                raise Stalled
+        finally:
+            self._triggers.clear()
+
+    def _see(self, sender: str, message: Message) -> bool:
+        """Observe a message between nodes. Return True, which lets the network go on with it."""
+        if message.src != sender or message.dest == sender:
+            return True  # a client's request that is passed on, or a timer
+        self._last_types[sender] = _type(message)
+        if len(message.line) <= MAX_COPY_BYTES:
+            self._recent.append(message)
+            # A node need not expect a client's request again, many terms after it was passed on.
+            has_request = b"key" in message.line or b"txn" in message.line
+            if not has_request and len(old := self._old[message.dest]) < MAX_OLD_COPIES:
+                old[sender, _type(message)] = message
+        if self._triggers and self._triggers[0].matches(message):
+            self._triggers.popleft().action(sender)
+        return True
+
+
+def _type(message: Message) -> str:
+    kind = message.body.get("type")
+    return kind if isinstance(kind, str) else ""

@@ -1,0 +1,293 @@
+"""Sequences of faults that follow events, so that the nodes' logs differ when they elect a leader.
+
+If each cut heals before the next one, every election finds equal logs. Here one cut turns into the next: each
+step cuts off the leader just as the nodes that were cut off return. It also directs the clients, and goes on
+when they or the nodes show that a state is reached. The seed draws the steps and their variants.
+
+A step only arranges faults and requests, and judges nothing. So a wrong guess, such as that of the leader,
+can waste time, but cannot fail a correct system.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+from contextlib import suppress
+from random import Random
+
+from raftkv.lab import partitions
+from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS
+from raftkv.lab.chaos.clients.traffic import Traffic, Work
+from raftkv.lab.chaos.errors import NotApplicable
+from raftkv.lab.chaos.interface import System
+from raftkv.lab.chaos.nemesis import targets
+from raftkv.lab.chaos.nemesis.catalogue import ELECTION_SECONDS
+from raftkv.lab.chaos.nemesis.fault_log import FaultLog
+from raftkv.lab.chaos.nemesis.processes import Kill
+from raftkv.lab.chaos.proxy.link import LinkId
+
+POLL_SECONDS, STATUS_POLL_SECONDS = 0.005, 0.05
+
+REQUEST_SECONDS = 1.0
+"""Seconds that a step waits for some requests, beyond what their rate needs. Then it goes on without them."""
+
+DELIVERY_SECONDS = 0.15
+"""Seconds for the requests in flight to get as far as the links allow, which nothing shows from outside."""
+
+READ_BACKS = 6
+"""Reads that a new leader serves. They reach back to the writes of the last three leaders."""
+
+Step = Callable[[], Awaitable[None]]
+
+
+class Stalled(Exception):
+    """The event that a step waits for has not come in time."""
+
+
+class FaultSequence:
+    """The sequences of one run. They use partitions, and other faults only if those are among ``groups``."""
+
+    def __init__(
+        self, system: System, traffic: Traffic, log: FaultLog, groups: Collection[str], random: Random
+    ) -> None:
+        self._system = system
+        self._traffic = traffic
+        self._log = log
+        self._groups = groups
+        self._random = random
+        self._clock = system.clock
+        self._steps = self._draw_steps()
+        self._leader = ""
+        self._minority: Sequence[str] = ()  # the nodes that are cut off
+        self._end_cut: Callable[[], None] = lambda: None
+        self._deadline = 0.0
+
+    async def run(self, until: float, deadline: float) -> None:
+        """Begin steps ``until`` a time, break off the last one at ``deadline``, and heal the network."""
+        self._deadline, self._leader = deadline, ""
+        while self._clock() < min(until, deadline):
+            try:
+                if not self._leader:
+                    await self._reunite()
+                await next(self._steps)()
+            except Stalled:
+                self._leader = ""
+        self._cut_off(())
+        self._traffic.release()
+
+    def _draw_steps(self) -> Iterator[Step]:
+        while True:
+            for deck in self._decks():
+                yield from self._random.sample(deck, len(deck))
+
+    def _decks(self) -> list[list[Step]]:
+        """Return the steps, in lists that are shuffled separately. A short run gets only to the first."""
+        return [
+            [self._hide_commit, self._swap_leaders, self._leave_behind],
+            [self._hide_commit, self._favour_stale_log, self._restart_voter],
+        ]
+
+    # ---------------------------------------------------------------- steps
+
+    async def _strand_leader(self) -> None:
+        """Cut off the leader just after it has acknowledged a write, and give it entries of its own."""
+        await self._commit()
+        await self._depose()
+
+    async def _swap_leaders(self) -> None:
+        """Depose two leaders in a row, so that the first takes part in an election with its stale log."""
+        await self._strand_leader()
+        await self._strand_leader()
+
+    async def _leave_behind(self) -> None:
+        """Let a minority miss a write of the current term, and return as the leader is cut off."""
+        await self._cut_off_followers()
+        await self._strand_leader()
+
+    async def _hide_commit(self) -> None:
+        """Let a busy leader replicate entries, and learn of that only when it can no longer tell anybody."""
+        await self._cut_off_followers()
+        leader, nodes = self._leader, self._system.nodes
+        await self._serve([leader], Work.USUAL, READ_BACKS)
+        to_minority = partitions.between(self._minority, self._majority)
+        self._cut(partitions.deaf(leader, nodes) + to_minority, [leader], f"{leader} receives nothing")
+        await self._let_deliver()
+        self._cut(partitions.mute(leader, nodes), [leader], f"the messages of {leader} are blocked")
+        await self._let_deliver()
+        self._cut_off_leader()
+        await self._elect()
+        await self._strand_leader()
+
+    async def _favour_stale_log(self) -> None:
+        """Let a stale node reach the voters, whom the leader keeps from campaigning until that node does."""
+        if not self._minority:
+            await self._strand_leader()
+        await self._commit()
+        stale, leader = self._minority[0], self._leader
+        detail = f"{stale} is stale, and reaches the followers of {leader}"
+        self._cut(partitions.between([leader], self._minority), self._minority, detail)
+        await self._await_campaign(stale)
+        await self._depose()
+
+    async def _restart_voter(self) -> None:
+        """Restart a node just after a bare majority has stored a write, and cut off the rest of them."""
+        if "kill" not in self._groups:
+            return
+        if len(self._minority) < self._largest_minority:
+            await self._cut_off_followers()
+        await self._commit()
+        voter = self._random.choice(self._majority)
+        others = [node for node in self._majority if node != voter]
+        self._cut_off(others[: self._largest_minority])
+        await self._restart([voter])
+        await self._elect()
+
+    # ---------------------------------------------------------------- parts of steps
+
+    async def _reunite(self) -> None:
+        """Heal the network, and let the clients work until the stale nodes have had time to catch up."""
+        self._cut_off(())
+        await self._find_leader()
+        await self._serve(self._majority, Work.USUAL, min(3 * READ_BACKS, self._traffic.rate / 2))
+        await self._find_leader()  # a node that returned may have caused an election
+
+    async def _cut_off_followers(self) -> None:
+        """Leave the leader with a bare majority."""
+        if self._minority:
+            await self._reunite()
+        await self._commit()  # meanwhile the followers answer their clients, who would be stuck otherwise
+        self._cut_off(self._random.sample(self._followers, self._largest_minority))
+
+    async def _commit(self) -> None:
+        """Let the leader acknowledge a write, while the other nodes get no requests."""
+        self._traffic.direct({self._leader: Work.WRITE}, limit=self._traffic.burst)
+        await self._await_requests(lambda: self._traffic.served[self._leader] > 0, 1)
+
+    async def _depose(self) -> None:
+        self._cut_off_leader()
+        await self._strand_writes()
+        await self._elect()
+
+    async def _strand_writes(self) -> None:
+        """Give the leader that is cut off some writes, but not so many that the run becomes inconclusive."""
+        wanted = self._random.choice((1, 4, 4)) * self._traffic.burst
+        await self._send(self._minority[0], Work.WRITE, max(1, min(wanted, self._traffic.spare_unknown)))
+
+    async def _elect(self) -> None:
+        """Wait for a new leader, and compare the two sides: each reads what the other has acknowledged."""
+        traffic, stale = self._traffic, self._minority[0]
+        await self._find_leader(stale_work=Work.READ)
+        await self._read_back()
+        entries_behind = sum(traffic.served.values()) - traffic.sent[stale]
+        await self._commit()
+        # Where reads enter the log, they also make the stale log the longer one.
+        await self._send(stale, Work.READ, max(1, min(entries_behind, READ_BACKS)))
+
+    async def _read_back(self) -> None:
+        """Let the reads go on until the leader has served enough, also to make up for stranded writes."""
+        traffic, wanted = self._traffic, min(READ_BACKS, self._traffic.rate / 2)
+        await self._await_requests(
+            lambda: traffic.served[self._leader] >= wanted and traffic.spare_unknown > 0, 2 * READ_BACKS
+        )
+
+    async def _find_leader(self, stale_work: Work = Work.NONE) -> None:
+        """Send reads to the majority until it serves them and has a leader. Raises ``Stalled``."""
+        traffic, majority = self._traffic, self._majority
+        traffic.forget_read_backs()
+        traffic.direct(dict.fromkeys(majority, Work.READ) | dict.fromkeys(self._minority[:1], stale_work))
+        give_up = self._clock() + RECOVERY_SECONDS + self._system.election_seconds
+        while self._clock() < give_up:
+            if any(traffic.served[node] for node in majority):
+                with suppress(NotApplicable):
+                    busiest_first = sorted(majority, key=lambda node: -traffic.served[node])
+                    self._note_leader(await self._system.leader_among(busiest_first))
+                    return
+            await self._sleep(STATUS_POLL_SECONDS)
+        raise Stalled
+
+    def _note_leader(self, leader: str) -> None:
+        if self._leader in self._minority:
+            self._log.reached["leaders deposed"] += 1
+        self._leader = leader
+
+    async def _await_campaign(self, node: str) -> None:
+        """Wait until a node is a candidate, if its role shows that within the time of an election."""
+        give_up = self._clock() + ELECTION_SECONDS
+        while self._clock() < give_up:
+            if any(one.name == node and one.role == "candidate" for one in await self._system.poll()):
+                return
+            await self._sleep(STATUS_POLL_SECONDS)
+
+    # ---------------------------------------------------------------- faults
+
+    @property
+    def _majority(self) -> list[str]:
+        return [node for node in self._system.nodes if node not in self._minority]
+
+    @property
+    def _followers(self) -> list[str]:
+        return [node for node in self._majority if node != self._leader]
+
+    @property
+    def _largest_minority(self) -> int:
+        return (len(self._system.nodes) - 1) // 2
+
+    def _cut_off_leader(self, kind: str = "partition-leader") -> None:
+        """Cut off the leader, with as many followers as leave a bare majority. All other nodes return."""
+        if self._minority:
+            self._log.reached["stale nodes returned for an election"] += len(self._minority)
+        self._cut_off([self._leader, *self._random.sample(self._followers, self._largest_minority - 1)], kind)
+
+    def _cut_off(self, minority: Sequence[str], kind: str = "partition-step") -> None:
+        self._minority = minority
+        detail = f"{', '.join(minority)} | {', '.join(self._majority)}"
+        self._cut(partitions.between(minority, self._majority), minority, detail, kind)
+
+    def _cut(
+        self, links: Sequence[LinkId], nodes: Sequence[str], detail: str, kind: str = "partition-step"
+    ) -> None:
+        """Replace the cut. The new one comes first, so that no message slips through in between."""
+        end_previous, self._end_cut = self._end_cut, lambda: None
+        if links:
+            undo = self._system.block(list(dict.fromkeys(links)))
+            entry = self._log.begin(kind, "partition", nodes, detail)
+            self._end_cut = lambda: self._log.end(entry, undo)
+        end_previous()
+
+    async def _restart(self, nodes: Sequence[str]) -> None:
+        if self._clock() + ELECTION_SECONDS > self._deadline:
+            return  # they might not be back in time
+        kill = Kill(targets.named(*nodes))
+        if await self._log.inject("kill-step", "kill", kill, self._random, lambda _: asyncio.sleep(0)):
+            self._log.reached["voters restarted"] += len(nodes)
+
+    # ---------------------------------------------------------------- waiting
+
+    async def _send(self, node: str, work: Work, count: int) -> None:
+        """Send requests to one node, which need not answer them."""
+        self._traffic.direct({node: work}, limit=count)
+        await self._await_requests(lambda: self._traffic.sent[node] >= count, count, 2 * DELIVERY_SECONDS)
+
+    async def _serve(self, nodes: Sequence[str], work: Work, count: float) -> None:
+        """Send requests to some nodes, and wait until they have served ``count``. The requests go on."""
+        self._traffic.direct(dict.fromkeys(nodes, work))
+        await self._await_requests(lambda: self._traffic.served.total() >= count, count)
+
+    async def _await_requests(
+        self, condition: Callable[[], bool], count: float, seconds: float = REQUEST_SECONDS
+    ) -> None:
+        await self._until(condition, seconds + 2 * count / self._traffic.rate)
+
+    async def _let_deliver(self) -> None:
+        await self._sleep(DELIVERY_SECONDS)
+
+    async def _sleep(self, seconds: float) -> None:
+        """Sleep. Raises ``Stalled`` at the deadline."""
+        await asyncio.sleep(max(0.0, min(seconds, self._deadline - self._clock())))
+        if self._clock() >= self._deadline:
+            raise Stalled
+
+    async def _until(self, condition: Callable[[], object], seconds: float) -> bool:
+        """Wait at most ``seconds`` for a condition, and return whether it holds."""
+        give_up = self._clock() + seconds
+        while not condition() and self._clock() < give_up:
+            await self._sleep(POLL_SECONDS)
+        return bool(condition())
