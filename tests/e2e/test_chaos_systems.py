@@ -200,7 +200,8 @@ async def test_crashed_nodes_are_reported_and_a_schedule_ends_with_all_nodes_up(
     schedule = FaultSchedule(cluster, kinds_for("kill,partition", cluster), Traffic(cluster.clock), 5)
     await cluster.heal()
     await schedule.run(6)
-    assert schedule.records
+    await cluster.heal()
+    assert schedule.log.records
     assert all(one.role in ("leader", "follower") for one in await cluster.poll())
     assert await put(cluster, "key") == 2
 

@@ -139,10 +139,10 @@ class Rounds(FaultSchedule):
     rounds = 1
 
     async def run(self, seconds):
-        random = Random(self._seed)
+        random, self._end = self._random, inf
         for _ in range(self.rounds):
             for kind in random.sample(self.kinds, len(self.kinds)):
-                await self._run_fault(kind, random, 1.0, inf)
+                await self._run_fault(kind, 1.0)
                 if random.random() < 0.7:
                     await self._system.heal()
         await self._system.heal()
@@ -156,6 +156,9 @@ class Files:
 
     async def observe(self):
         pass
+
+    def has_violation(self):
+        return False
 
     async def settle(self, record):
         system = self._system
@@ -199,7 +202,7 @@ async def run(out, rounds, seed, *, check_rules=False):
     chaos = Run(parts._replace(checks=(*parts.checks, Files(system))), Record(run_facts(options) | facts))
     make_run_directory(out)
     await chaos.run_into(out, chaos.under_faults(nemesis, lambda progress: None))
-    return chaos.record, nemesis.missed
+    return chaos.record, [kind.name for kind in nemesis.missed()]
 
 
 def main():

@@ -20,8 +20,9 @@ from raftkv.cli.progress import Progress
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos import matrix
 from raftkv.lab.chaos.checks.coverage import speaks_etcd
-from raftkv.lab.chaos.execute import execute
 from raftkv.lab.chaos.failover import FailoverTimes, measure_failover
+from raftkv.lab.chaos.from_options import execute
+from raftkv.lab.chaos.interface import UNFINISHED
 from raftkv.lab.chaos.recheck import check_again
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report import wording
@@ -266,7 +267,8 @@ def figures_text(record: Record) -> str:
     if not figures or not figures["operations"]:
         return "no operations ran"
     parts = [f"{figures['per_second']:.0f} ops/s", f"{figures['unknown_share']:.1%} indeterminate"]
-    if fired := sum(figures["fired"].values()):
+    unfinished = sum(fault.error == UNFINISHED for fault in record.faults)
+    if fired := sum(figures["fired"].values()) + unfinished:
         parts.append(f"{counted(fired, 'fault')} for {figures['fault_share']:.0%} of the time")
     else:
         parts.append("no faults")

@@ -12,7 +12,7 @@ from raftkv.cli.args import parse_seconds
 from raftkv.cli.lab.parser import Default
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos.checks.coverage import MIN_OPS
-from raftkv.lab.chaos.execute import MAX_NODES, TRANSACTIONAL
+from raftkv.lab.chaos.from_options import MAX_NODES, TRANSACTIONAL
 from raftkv.lab.chaos.options import MAELSTROM_NAMES, TIMEOUT_SECONDS, RunOptions, is_custom, workload_title
 from raftkv.lab.checkers.elle.levels import level_of_list
 from raftkv.platform import console

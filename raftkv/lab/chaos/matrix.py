@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftkv.errors import ConfigError
-from raftkv.lab.chaos.execute import execute
+from raftkv.lab.chaos.from_options import execute
 from raftkv.lab.chaos.nemesis.catalogue import kinds_for
 from raftkv.lab.chaos.options import RunOptions
 from raftkv.lab.chaos.record import Record, RunVerdict

@@ -85,8 +85,8 @@ class Nemesis(Protocol):
         """Inject faults for at most ``seconds``, and end them."""
         ...
 
-    async def run_kind(self, name: str, end: float) -> None:
-        """Inject one more fault of a kind, which ends by ``end``."""
+    async def run_kinds(self, names: Sequence[str], end: float) -> None:
+        """Inject more faults of these kinds, and end them by ``end``."""
         ...
 
 
@@ -172,8 +172,7 @@ class Run:
         """
         record, clock = self.record, self._system.clock
         record.faults = nemesis.log.records
-        acknowledged = self._clients.traffic.acknowledged
-        ending = Ending(Thresholds.of(record.facts), record.faults, acknowledged, overtime=overtime)
+        ending = Ending(record, self._clients.traffic.acknowledged, overtime=overtime)
         async with AsyncExitStack() as background:
             for task in (self._sample_nodes, *(check.observe for check in self._parts.checks)):
                 await background.enter_async_context(_in_background(task))
@@ -204,8 +203,8 @@ class Run:
             await nemesis.run(self.record.facts["time"])
             await self._system.heal()
             while not ending.is_reached(clock()):
-                if kind := ending.next_kind(clock()):
-                    await nemesis.run_kind(kind, ending.deadline)
+                if kinds := ending.next_kinds(clock()):
+                    await nemesis.run_kinds(kinds, ending.deadline)
                     await self._system.heal()
                 await asyncio.sleep(POLL_SECONDS / 5)
         except ChaosViolation as error:
@@ -244,7 +243,9 @@ class Run:
             before = len(acknowledged)
             await asyncio.sleep(1.0)
             now = self._system.clock()
-            phase = "heal" if self._phase == "run" and now > self.record.facts["time"] else self._phase
+            phase = self._phase
+            if phase == "run" and now > self.record.facts["time"]:
+                phase = "overtime" if nemesis.log.active else "heal"
             nodes = samples[-1].nodes if samples else ()
             leaders = " ".join(node.name for node in nodes if node.role == "leader")
             faults = tuple(one.kind for one in nemesis.log.active)

@@ -9,6 +9,7 @@ from raftkv.client.endpoint import Endpoint, Endpoints
 from raftkv.client.http import Http
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.interface import Capability, Effect, FaultRecord, NodeState, System
+from raftkv.lab.chaos.nemesis.fault_log import FaultLog
 from raftkv.lab.chaos.run import Progress
 from raftkv.lab.cluster import free_ports
 from raftkv.lab.member import build
@@ -103,10 +104,9 @@ class NoFaults:
     """A fault source that injects nothing."""
 
     kinds = ()
-    active: Sequence[str] = ()
 
-    def __init__(self) -> None:
-        self.records: list[FaultRecord] = []
+    def __init__(self, system: System) -> None:
+        self.log = FaultLog(system)
 
     async def run(self, seconds: float) -> None:
         return
@@ -118,7 +118,7 @@ class Restarts(NoFaults):
     kinds = (("stop", "restart"),)
 
     def __init__(self, system: InProcess) -> None:
-        super().__init__()
+        super().__init__(system)
         self._system = system
         self._clock = system.clock
 
@@ -130,7 +130,7 @@ class Restarts(NoFaults):
                 await self._system.start_node(name)
                 effects = (Effect("node stopped", 1.0),)
                 record = FaultRecord("stop", "restart", (name,), "", begun, self._clock(), effects)
-                self.records.append(record)
+                self.log.records.append(record)
 
 
 def ignore_progress(state: Progress) -> None:

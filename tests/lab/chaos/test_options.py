@@ -7,7 +7,7 @@ import pytest
 
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.chaos.execute import execute
+from raftkv.lab.chaos.from_options import execute
 from raftkv.lab.chaos.options import RunOptions
 
 FIGURE = "raftkv.raft.figure2:Figure2"

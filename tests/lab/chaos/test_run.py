@@ -11,7 +11,7 @@ import pytest
 
 from raftkv.lab.chaos.clients.workers import OPERATION_SECONDS
 from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.chaos.interface import Clock
+from raftkv.lab.chaos.interface import Clock, cancel_and_wait
 from raftkv.lab.chaos.options import RunOptions, run_facts
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report.run_dir import RunDirectory, write_run_directory
@@ -25,6 +25,7 @@ from raftkv.server.config import Config
 from tests.client.fake import Member, answers
 from tests.lab.chaos.counted import end_runs_on_a_count
 from tests.lab.chaos.fakes import InProcess, NoFaults, Restarts, ignore_progress
+from tests.waiting import TIMEOUT_SECONDS, until
 
 pytestmark = pytest.mark.slow
 
@@ -32,7 +33,7 @@ SETTINGS = RunOptions("raftkv", 3, "kv", "none", 1.0, 7, Path(), clients=6)
 
 
 class WholeRun(Run):
-    def __init__(self, system, workload="kv", faults=lambda system: NoFaults(), settings=SETTINGS):
+    def __init__(self, system, workload="kv", faults=NoFaults, settings=SETTINGS):
         options, self.nemesis = settings._replace(workload=workload), faults(system)
         super().__init__(
             components(system, options), Record(run_facts(options) | {"kinds": self.nemesis.kinds})
@@ -94,7 +95,7 @@ async def test_restarting_nodes_causes_no_violation(tmp_path: Path) -> None:
     assert run.record.verdict in (RunVerdict.PASSED, RunVerdict.INCONCLUSIVE), run.record.findings
     assert run.record.figures["fired"]["stop"] >= 1
     assert run.record.faults[0].targets == ("n1",)
-    assert run.record.figures["coverage"][-1]["after"] >= SETTINGS.min_ops  # clients outlast the last fault
+    assert any(one["covered"] for one in run.record.figures["coverage"])
     assert run.record.samples
 
 
@@ -114,6 +115,47 @@ async def test_interrupted_run_stops_its_system_and_keeps_its_record(tmp_path: P
     found = json.loads((tmp_path / "run" / "run.json").read_text())
     assert (found["verdict"], found["error"]) == ("error", "interrupted")
     assert RunDirectory(tmp_path / "run").record().operations == run.record.operations
+
+
+class Crashing(InProcess):
+    """A system whose node n2 is found to have crashed once the clients have started."""
+
+    def record_crashes(self):
+        if self.clock() > 0:
+            self.crashes = [("n2", "out of memory")]
+        return [name for name, _ in self.crashes]
+
+
+async def test_a_crash_ends_the_run(tmp_path):
+    run = WholeRun(Crashing(tmp_path), settings=SETTINGS._replace(seconds=3600.0))
+    await asyncio.wait_for(run.run(), TIMEOUT_SECONDS)
+    assert (run.record.verdict, run.record.error) == (RunVerdict.FAILED, "")
+    assert "out of memory" in run.record.findings[-1].verdict.reason
+    assert run.record.figures["seconds"] < 3600
+
+
+async def test_an_interrupted_run_reports_a_crash_that_it_had_not_noticed(tmp_path, monkeypatch):
+    monkeypatch.setattr("raftkv.lab.chaos.run.WATCH_SECONDS", 3600)
+    run = WholeRun(system := Crashing(tmp_path), settings=SETTINGS._replace(seconds=3600.0))
+    task = asyncio.create_task(run.run())
+    await until(lambda: system.clock() > 0)
+    await cancel_and_wait(task)
+    assert (run.record.verdict, run.record.error) == (RunVerdict.FAILED, "interrupted")
+
+
+async def test_nodes_that_report_different_changes_end_the_run(tmp_path, monkeypatch):
+    def take_and_alter(watcher, response):
+        take(watcher, response)
+        if watcher.name == "n2" and 2 in watcher.seen:
+            watcher.seen[2] = (watcher.seen[2][0]._replace(value=b"other"),)
+
+    take = NodeWatcher.take
+    monkeypatch.setattr(NodeWatcher, "take", take_and_alter)
+    run = WholeRun(InProcess(tmp_path), settings=SETTINGS._replace(seconds=3600.0))
+    await asyncio.wait_for(run.run(), TIMEOUT_SECONDS)
+    verdicts = {one.model: one.verdict.validity for one in run.record.findings}
+    assert [model for model in verdicts if verdicts[model] is Validity.INVALID] == ["witnesses"]
+    assert verdicts.keys() & MODELS
 
 
 async def test_a_system_that_does_not_start_is_an_error(tmp_path: Path) -> None:

@@ -108,3 +108,13 @@ def test_steps_and_memory_grow_in_proportion_to_the_history():
     (steps, memory), (more_steps, more_memory) = cost(500), cost(5_000)
     assert more_steps <= 11 * steps
     assert more_memory <= 15 * memory
+
+
+@pytest.mark.parametrize(
+    ("expected", "validity"), [(-1, Validity.VALID), (150, Validity.VALID), (-2, Validity.INVALID)]
+)
+def test_indeterminate_writes_that_nobody_saw_are_not_tried_in_every_order(expected, validity):
+    writes = [indeterminate(("write", "k", value), call=5) for value in range(130, 160)]
+    before = [ok(0, ("write", "k", -2)), ok(2, ("write", "k", -1))]
+    after = [ok(10, ("cas", "k", expected, -3), True), ok(12, ("read", "k"), -3)]
+    assert check([*before, *writes, *after], CasRegister(), max_steps=FIRST_PORTION).validity is validity

@@ -9,7 +9,7 @@ from raftkv.classroom.answer import Answer
 from raftkv.classroom.card import Card
 from raftkv.classroom.claims import Claim
 from raftkv.classroom.exercise import Effort
-from raftkv.lab.chaos.execute import execute
+from raftkv.lab.chaos.from_options import execute
 from raftkv.lab.chaos.options import RunOptions
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.run import Progress

@@ -34,10 +34,10 @@ class Kind(NamedTuple):
     """One kind of fault.
 
     An ``outage`` leaves no quorum, so it is kept short. A kind that ``impairs`` disables or isolates some
-    nodes, so two of them together may cause an outage. One that ``deposes`` the leader outlasts an election,
-    and one that ``completes`` cannot be broken off. ``preferred_seconds`` is its minimum if the run has time
-    to spare. An ``idle`` kind begins after a moment without requests, and its targets then get only one of
-    the clients' probes. It is repeated for each probe.
+    nodes, so two of them together may cause an outage. One that ``deposes`` the leader outlasts an election.
+    Ending a fault takes about as long as ``restarts`` starts of a node. ``preferred_seconds`` is its minimum
+    if the run has time to spare. An ``idle`` kind begins after a moment without requests, and its targets
+    then get only one of the clients' probes. It is repeated for each probe.
     """
 
     name: str
@@ -48,15 +48,20 @@ class Kind(NamedTuple):
     outage: bool = False
     impairs: bool = True
     deposes: bool = False
-    completes: bool = False
+    restarts: int = 0
     preferred_seconds: float = 0.0
     min_nodes: int = 1
     idle: bool = False
 
     @property
+    def is_long(self) -> bool:
+        """Whether the fault needs several seconds, so that it does not fit into the end of a run."""
+        return self.restarts > 1 or self.deposes or self.preferred_seconds > 0
+
+    @property
     def needs_all(self) -> bool:
         """Whether the fault needs all nodes unclaimed, so that it could starve without a reservation."""
-        return self.completes or (self.outage and self.group != "partition")
+        return self.restarts > 1 or (self.outage and self.group != "partition")
 
 
 ELECTION_SECONDS = 3.0
@@ -80,13 +85,13 @@ def _group(group: str, needs: Capability, lane: Lane, **defaults: Any) -> Callab
     return kind
 
 
-_kill = _group("kill", Capability.PROCESSES, Lane.LIFECYCLE)
+_kill = _group("kill", Capability.PROCESSES, Lane.LIFECYCLE, restarts=1)
 _pause = _group("pause", Capability.PROCESSES, Lane.STOPS)
 _partition = _group("partition", Capability.LINKS, Lane.PARTITIONS, min_nodes=2)
 _links = _group("links", Capability.LINKS, Lane.LINKS, impairs=False, min_nodes=2)
 _clients = _group("client-links", Capability.CLIENT_LINKS, Lane.LINKS, impairs=False)
-_torn = _group("torn", Capability.DISKS, Lane.STOPS)
-_members = _group("members", Capability.MEMBERS, Lane.LIFECYCLE, completes=True)
+_torn = _group("torn", Capability.DISKS, Lane.STOPS, restarts=1)
+_members = _group("members", Capability.MEMBERS, Lane.LIFECYCLE, restarts=2)
 _disk = _group("disk", Capability.DISKS, Lane.OTHER, impairs=False)
 _clock = _group("clock", Capability.CLOCKS, Lane.OTHER, impairs=False)
 _transfer = _group("transfer", Capability.TRANSFER, Lane.OTHER, impairs=False)
@@ -101,7 +106,7 @@ KINDS: tuple[Kind, ...] = (
     _kill("kill-minority", Kill, targets.minority, min_nodes=3),
     _kill("kill-majority", Kill, targets.majority, outage=True, min_nodes=3),
     _kill("kill-all", Kill, targets.everyone, outage=True, min_nodes=2),
-    _kill("restart-rolling", RollingRestart, needs=Capability.SHUTDOWN, completes=True),
+    _kill("restart-rolling", RollingRestart, needs=Capability.SHUTDOWN, restarts=3),
     _pause("pause-leader", Pause, targets.the_leader, deposes=True),
     _pause("pause-follower", Pause, targets.a_follower, min_nodes=2),
     _pause("pause-majority", Pause, targets.majority, outage=True, min_nodes=3),
@@ -126,7 +131,7 @@ KINDS: tuple[Kind, ...] = (
     _torn("kill-torn", TornKill, targets.one),
     _members("member-replace", members.Replace),
     _members("member-learner", members.Learner),
-    _disk("disk-eio", FailingDisk, targets.one, impairs=True, lane=Lane.STOPS),
+    _disk("disk-eio", FailingDisk, targets.one, impairs=True, lane=Lane.STOPS, restarts=1),
     _disk("disk-slow", SlowDisk, targets.some),
     _disk("disk-full", FullDisk, targets.one),
     _clock("clock-wrong", WrongClock, targets.some),

@@ -12,8 +12,6 @@ from typing import NamedTuple
 from raftkv.lab import partitions
 from raftkv.lab.chaos.clients.traffic import IDLE_SECONDS, Work
 from raftkv.lab.chaos.interface import Effect
-from raftkv.lab.chaos.nemesis import targets
-from raftkv.lab.chaos.nemesis.processes import Pause
 from raftkv.lab.chaos.nemesis.sequence import REQUEST_SECONDS, FaultSequence, Stalled, Step
 from raftkv.lab.chaos.systems.maelstrom.network import MAX_COPY_BYTES, MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.protocol import Message
@@ -35,6 +33,7 @@ class _Trigger(NamedTuple):
 class MessageSequence(FaultSequence):
     """A ``FaultSequence`` that also acts on single messages."""
 
+    share = 1 / 3
     _system: MessageNetwork
     _election_seconds = 0.0  # the longest wait for a leader so far
 
@@ -56,8 +55,8 @@ class MessageSequence(FaultSequence):
         elections: list[Step] = [self._figure_8, self._rival_candidates, self._stall_new_leader]
         return [
             [*idle, self._swap_leaders],
-            [*elections, self._favour_stale_log, self._restart_voter, self._hide_commit],
-            [*elections, self._swap_leaders, self._restart_voter, self._leave_behind],
+            [*elections, self._restart_voter, self._leave_behind, self._hide_commit],
+            [*elections, self._restart_voter, self._favour_stale_log, self._swap_leaders],
         ]
 
     # ---------------------------------------------------------------- steps
@@ -73,7 +72,7 @@ class MessageSequence(FaultSequence):
         traffic.direct({self._leader: Work.WRITE, stale: Work.PROBE}, limit=1)
         await self._await_requests(lambda: traffic.served[self._leader] > 0, 2)
         await self._send(stale, Work.PROBE, 2)
-        await self._strand_writes()
+        await self._strand_writes(1)
         await self._elect()
 
     async def _stall_new_leader(self) -> None:
@@ -126,30 +125,30 @@ class MessageSequence(FaultSequence):
         def separate_rivals(_: str = "") -> None:
             self._separate(rivals[:1], rivals[1:])
 
-        def admit(candidate: str) -> None:
+        def admit_first(candidate: str) -> None:
             waiting.remove(candidate)
             self._separate(waiting)
 
         def admit_second(candidate: str) -> None:
             self._separate([node for node in rivals if node != candidate])
 
-        separate_rivals()
-        await self._on(self._campaign(rivals, admit), self._victory(rivals, separate_rivals))
-        if "kill" in self._groups and "pause" in self._groups:  # the pause delays the second campaign
-            pause = Pause(targets.named(*waiting))
-            await self._log.inject(
-                "pause-step", "pause", pause, self._random, lambda _: self._restart(voters)
-            )
-        elif "kill" in self._groups:
+        restarts_voters = "kill" in self._groups and self._random.random() < 0.75
+        if restarts_voters:  # that takes time, so the leader keeps one rival from campaigning for now
+            self._separate(rivals[:1])
+        else:
+            separate_rivals()
+        await self._on(self._campaign(rivals, admit_first), self._victory(rivals, separate_rivals))
+        self._triggers.append(self._campaign(waiting, admit_second))
+        if restarts_voters:
             await self._restart(voters)
-        await self._on(self._campaign(waiting, admit_second))
+        await self._on()
         self._log.reached["elections with rival candidates"] += 1
         await self._let_deliver()
         detail = f"{' | '.join(rivals)}, and both reach the others"
         self._cut(partitions.between(rivals[:1], rivals[1:]), rivals, detail)
-        for work in (Work.WRITE, Work.READ):
+        for work, count in ((Work.WRITE, 1), (Work.READ, 2)):
             for rival in rivals:
-                await self._send(rival, work, 1 if work is Work.WRITE else 2)
+                await self._send(rival, work, count)
             await self._let_deliver()
         await self._reunite()
 
@@ -221,7 +220,7 @@ class MessageSequence(FaultSequence):
         return _Trigger(lambda one: one.src in nodes and _type(one) == self._heartbeat_type, action)
 
     async def _on(self, *triggers: _Trigger) -> None:
-        """Wait until the triggers have fired, in this order. Raises ``Stalled``."""
+        """Add triggers, and wait until all have fired in their order. Raises ``Stalled``."""
         self._triggers.extend(triggers)
         try:
             if not await self._until(

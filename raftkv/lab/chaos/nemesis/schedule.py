@@ -20,8 +20,8 @@ from raftkv.lab.chaos.nemesis.sequence import FaultSequence
 MIN_FAULT_SECONDS, MAX_FAULT_SECONDS, MAX_OUTAGE_SECONDS = 0.8, 6.0, 1.5
 """The range of a fault's duration in a round, unless its kind needs longer."""
 
-SEQUENCE_SHARE = 0.25
-"""The share of a minute, or of a shorter run, in which a sequence begins steps. It ends within twice that."""
+SEQUENCE_GRACE = 1.8
+"""A sequence's last step is broken off after this multiple of the sequence's time."""
 
 ACTIVE_SHARE = 0.6
 """Fraction of its time slot for which a fault is active. The rest is for setup, recovery and a pause."""
@@ -70,8 +70,8 @@ class FaultSchedule:
         self._random = Random(f"{seed}:faults")  # noqa: S311
         self._election_seconds = max(ELECTION_SECONDS, system.election_seconds)
         self._end = 0.0  # no fault may last beyond this time
-        self._undo_seconds: dict[str, float] = {}  # how long it last took to end a fault of each group
-        self._reserved: Lane | None = None  # the lane that waits until no other fault uses a node
+        self._restart_seconds = 0.0  # how long the last restart took
+        self._reserved: Kind | None = None  # the kind that waits until no other fault uses a node
         self._sequence: FaultSequence | None = None
         groups = {kind.group for kind in kinds}
         if sequences and "partition" in groups and len(system.nodes) >= 3:
@@ -89,17 +89,18 @@ class FaultSchedule:
         if self._interval:
             await self._run_spaced()
             return
-        sequence_seconds = SEQUENCE_SHARE * min(seconds, FULL_RUN_SECONDS)
-        if 2 * sequence_seconds < self._election_seconds:
+        self._restart_seconds = min(1.0, seconds / 10)  # a guess, until one is measured
+        sequence_seconds = min(seconds, FULL_RUN_SECONDS) * (self._sequence.share if self._sequence else 0)
+        if SEQUENCE_GRACE * sequence_seconds < self._election_seconds:
             self._sequence = None
         await self._run_sequence(sequence_seconds)
         await together([self._disable_nodes(sequence_seconds), self._disturb()])
 
-    async def run_kind(self, name: str, end: float) -> None:
-        """Inject one more short fault of a kind, which ends by ``end``."""
+    async def run_kinds(self, names: Collection[str], end: float) -> None:
+        """Run one more round of short faults of these kinds, which ends by ``end``."""
         self._end = end
-        kind = next(kind for kind in self.kinds if kind.name == name)
-        await self._run_fault(kind, MAX_OUTAGE_SECONDS)
+        kinds = [kind for kind in self.kinds if kind.name in names]
+        await self._run_round(kinds[:1] if self._interval else kinds, MAX_OUTAGE_SECONDS)
 
     async def _run_spaced(self) -> None:
         """Run one fault at a time. Those that depose the leader go first, because only a few may fit."""
@@ -116,7 +117,7 @@ class FaultSchedule:
     async def _run_sequence(self, seconds: float) -> None:
         if self._sequence is not None:
             now = self._clock()
-            await self._sequence.run(now + seconds, min(self._end, now + 2 * seconds))
+            await self._sequence.run(now + seconds, min(self._end, now + SEQUENCE_GRACE * seconds))
 
     async def _disable_nodes(self, sequence_seconds: float) -> None:
         """Alternate between rounds and sequences. A system that elects no other leader gets only rounds."""
@@ -127,6 +128,7 @@ class FaultSchedule:
             longest = MIN_FAULT_SECONDS if elects and self._takes_turns else MAX_FAULT_SECONDS
             await self._run_round([kind for kind in kinds if kind.impairs], longest)
             if elects:
+                await self._run_round([kind for kind in self.missed() if kind.impairs], MIN_FAULT_SECONDS)
                 await self._run_sequence(sequence_seconds)
 
     async def _disturb(self) -> None:
@@ -146,16 +148,17 @@ class FaultSchedule:
         random, untried = self._randoms[lane], self.missed()
         end = min(self._end, self._clock() + FULL_RUN_SECONDS)
         random.shuffle(deck)
-        # First come the kinds that the verdict needs, and those that cannot be broken off at the end.
-        deck.sort(key=lambda kind: (kind in untried, kind.name == KILLS_ALL or kind.completes), reverse=True)
-        while deck and self._clock() < end:
+        # First come the kinds that the verdict needs, and those that take long.
+        deck.sort(key=lambda kind: (kind in untried, kind.name == KILLS_ALL, kind.is_long), reverse=True)
+        last_fault = self._clock()
+        while deck and self._clock() < min(end, last_fault + RECOVERY_SECONDS):
             slot_seconds = (end - self._clock()) / len(deck)
             kind = deck.pop(0)
-            if kind.impairs:
-                await self._wait(lambda: self._reserved in (None, lane), RECOVERY_SECONDS)
-                if random.random() >= OVERLAP_PROBABILITY:
-                    await self._wait(self._has_spare_node, min(slot_seconds, longest) * PAUSE_SHARE)
-            if await self._run_when_free(kind, min(slot_seconds * ACTIVE_SHARE, longest)):
+            if kind.impairs and random.random() >= OVERLAP_PROBABILITY:
+                await self._wait(self._has_spare_node, min(slot_seconds, longest) * PAUSE_SHARE / 2)
+            seconds = slot_seconds * ACTIVE_SHARE - kind.restarts * self._restart_seconds
+            if await self._run_when_free(kind, min(seconds, longest)):
+                last_fault = self._clock()
                 if kind not in untried or kind not in self.missed():
                     continue
                 untried.remove(kind)
@@ -163,14 +166,24 @@ class FaultSchedule:
             await asyncio.sleep(POLL_SECONDS)
 
     async def _run_when_free(self, kind: Kind, seconds: float) -> bool:
-        """Run a fault. If it needs all nodes, keep the other lanes from taking more until all are free."""
-        if kind.impairs and self._reserved is not None:
-            return False
-        if kind.needs_all:
-            self._reserved = kind.lane
-            await self._wait(lambda: not self._system.claims, RECOVERY_SECONDS)
-            self._reserved = None
-        return await self._run_fault(kind, seconds)
+        """Run a fault. If it needs all nodes, keep the other lanes from disabling more until it has begun."""
+        # A partition takes no node, so it is only in the way of a change of members.
+        if (
+            kind.impairs
+            and self._reserved
+            and (kind.group != "partition" or self._reserved.group == "members")
+        ):
+            await self._wait(lambda: self._reserved is None, RECOVERY_SECONDS)
+        if not kind.needs_all or self._reserved is not None:
+            return await self._run_fault(kind, seconds)
+        self._reserved = kind
+        give_up = min(self._last_moment(kind), self._clock() + MAX_FAULT_SECONDS)
+        while not await self._run_fault(kind, seconds):
+            if self._clock() >= give_up:
+                self._reserved = None
+                return False
+            await asyncio.sleep(POLL_SECONDS)
+        return True
 
     def _has_spare_node(self) -> bool:
         """Return whether a majority would remain if one more node were disabled."""
@@ -200,11 +213,10 @@ class FaultSchedule:
         return True
 
     def _has_time_to_spare(self, kind: Kind) -> bool:
-        """Return whether a fault may have its preferred length, because no other lane has kinds to cover."""
+        """Return whether a fault may have its preferred length, and still leave time for the other kinds."""
         if self._takes_turns or self._interval:
             return False
-        missed = self.missed()
-        needed = kind.preferred_seconds + ELECTION_SECONDS * (len(missed) - 1)
+        needed = kind.preferred_seconds + ELECTION_SECONDS * (len(self.missed()) - 1)
         return self._clock() + needed < self._end
 
     async def _inject_when_idle(self, kind: Kind, seconds: float) -> bool:
@@ -226,10 +238,12 @@ class FaultSchedule:
     async def _inject(self, kind: Kind, seconds: float) -> bool:
         """Inject a fault for ``seconds``, or for as long as the run allows. Return whether it began."""
         system, traffic = self._system, self._traffic
-        end = held_until = self._end - self._undo_seconds.get(kind.group, 0.0)
+        end = held_until = self._last_moment(kind)
 
         async def hold(targets: Sequence[str]) -> None:
             nonlocal held_until
+            if self._reserved is kind:
+                self._reserved = None
             if kind.idle:
                 traffic.direct(dict.fromkeys(targets, Work.PROBE), others=Work.USUAL)
             failed_over = traffic.writes + min(FAILOVER_WRITES, traffic.rate / 2)
@@ -239,13 +253,16 @@ class FaultSchedule:
                 await self._wait(lambda: traffic.writes >= failed_over, give_up - self._clock())
             held_until = self._clock()
 
-        random = self._randoms[kind.lane]
-        if self._clock() >= end or not await self.log.inject(
-            kind.name, kind.group, kind.make(), random, hold
-        ):
+        if self._clock() >= end:
             return False
-        self._undo_seconds[kind.group] = self._clock() - held_until
-        return True
+        has_begun = await self.log.inject(kind.name, kind.group, kind.make(), self._randoms[kind.lane], hold)
+        if has_begun and kind.restarts == 1:
+            self._restart_seconds = self._clock() - held_until
+        return has_begun
+
+    def _last_moment(self, kind: Kind) -> float:
+        """Return when a fault has to be ended, so that its nodes are back by the end of the run."""
+        return self._end - kind.restarts * self._restart_seconds
 
     async def _sleep(self, seconds: float) -> None:
         await asyncio.sleep(max(0.0, min(seconds, self._end - self._clock())))

@@ -35,6 +35,9 @@ DELIVERY_SECONDS = 0.15
 READ_BACKS = 6
 """Reads that a new leader serves. They reach back to the writes of the last three leaders."""
 
+LONG_TAIL = 5
+"""Writes that make a deposed leader's log longer than that of a successor who gets only one."""
+
 Step = Callable[[], Awaitable[None]]
 
 
@@ -44,6 +47,9 @@ class Stalled(Exception):
 
 class FaultSequence:
     """The sequences of one run. They use partitions, and other faults only if those are among ``groups``."""
+
+    share = 1 / 4
+    """The share of a minute, or of a shorter run, that one sequence gets."""
 
     def __init__(
         self, system: System, traffic: Traffic, log: FaultLog, groups: Collection[str], random: Random
@@ -81,8 +87,8 @@ class FaultSequence:
     def _decks(self) -> list[list[Step]]:
         """Return the steps, in lists that are shuffled separately. A short run gets only to the first."""
         return [
-            [self._hide_commit, self._swap_leaders, self._leave_behind],
-            [self._hide_commit, self._favour_stale_log, self._restart_voter],
+            [self._hide_commit, self._swap_leaders],
+            [self._hide_commit, self._leave_behind, self._favour_stale_log, self._restart_voter],
         ]
 
     # ---------------------------------------------------------------- steps
@@ -93,8 +99,11 @@ class FaultSequence:
         await self._depose()
 
     async def _swap_leaders(self) -> None:
-        """Depose two leaders in a row, so that the first takes part in an election with its stale log."""
-        await self._strand_leader()
+        """Depose two leaders in a row, so that the first takes part in an election with the longest log."""
+        await self._commit()
+        self._cut_off_leader()
+        await self._strand_writes(LONG_TAIL)
+        await self._find_leader(stale_work=Work.READ)  # where reads enter the log, they lengthen it further
         await self._strand_leader()
 
     async def _leave_behind(self) -> None:
@@ -113,7 +122,7 @@ class FaultSequence:
         self._cut(partitions.mute(leader, nodes), [leader], f"the messages of {leader} are blocked")
         await self._let_deliver()
         self._cut_off_leader()
-        await self._elect()
+        await self._find_leader(stale_work=Work.READ)
         await self._strand_leader()
 
     async def _favour_stale_log(self) -> None:
@@ -163,29 +172,26 @@ class FaultSequence:
 
     async def _depose(self) -> None:
         self._cut_off_leader()
-        await self._strand_writes()
+        await self._strand_writes(self._random.randint(1, LONG_TAIL))
         await self._elect()
 
-    async def _strand_writes(self) -> None:
+    async def _strand_writes(self, count: int) -> None:
         """Give the leader that is cut off some writes, but not so many that the run becomes inconclusive."""
-        wanted = self._random.choice((1, 4, 4)) * self._traffic.burst
+        wanted = count * self._traffic.burst
         await self._send(self._minority[0], Work.WRITE, max(1, min(wanted, self._traffic.spare_unknown)))
 
     async def _elect(self) -> None:
         """Wait for a new leader, and compare the two sides: each reads what the other has acknowledged."""
-        traffic, stale = self._traffic, self._minority[0]
         await self._find_leader(stale_work=Work.READ)
         await self._read_back()
-        entries_behind = sum(traffic.served.values()) - traffic.sent[stale]
         await self._commit()
-        # Where reads enter the log, they also make the stale log the longer one.
-        await self._send(stale, Work.READ, max(1, min(entries_behind, READ_BACKS)))
+        await self._send(self._minority[0], Work.READ, 2 * self._traffic.burst)
 
     async def _read_back(self) -> None:
         """Let the reads go on until the leader has served enough, also to make up for stranded writes."""
         traffic, wanted = self._traffic, min(READ_BACKS, self._traffic.rate / 2)
         await self._await_requests(
-            lambda: traffic.served[self._leader] >= wanted and traffic.spare_unknown > 0, 2 * READ_BACKS
+            lambda: traffic.served[self._leader] >= wanted and traffic.spare_unknown > 1, 2 * READ_BACKS
         )
 
     async def _find_leader(self, stale_work: Work = Work.NONE) -> None:

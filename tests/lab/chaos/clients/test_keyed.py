@@ -19,12 +19,12 @@ class ScriptedClient(KeyedClients):
     """One client, whose requests end with the given outcomes. The request after those stays in flight."""
 
     def __init__(self, outcomes):
-        plan = Plan("lin-kv", MAELSTROM_GENERATORS["lin-kv"], seed=0, clients=1, availability=1.0)
+        plan = Plan("lin-kv", MAELSTROM_GENERATORS["lin-kv"], seed=0, clients=1, seconds=2, availability=1.0)
         super().__init__(Mock(nodes=["n1"], clock=lambda: 0.0), plan)
         self.outcomes = list(outcomes)
         self.is_waiting = asyncio.Event()
 
-    def generate(self, worker=0, *, read_only=False):
+    def generate(self, worker=0):
         return {"type": "write", "key": 0, "value": len(self.calls)}
 
     async def call(self, worker, node, request):
@@ -75,10 +75,11 @@ async def test_a_request_in_flight_does_not_show_that_its_kind_is_broken(outcome
     assert client.complaint(OPERATIONS) == expected
 
 
-async def test_a_final_read_counts():
-    client = ScriptedClient([OK, FAIL])
-    await client.work(lambda: not client.calls)
-    await client.stop_during_a_request(client.finish())
+async def test_a_request_after_the_time_of_the_run_does_not_count():
+    client = ScriptedClient([OK, FAIL, OK])
+    await client.work(lambda: len(client.calls) < 2)
+    await client.finish()
+    assert len(client.calls) == 3
     assert client.complaint() == "1 of 2 operations succeeded, which is under 100.0%"
 
 
@@ -87,3 +88,16 @@ async def test_a_reply_after_the_timeout_counts_as_a_success():
     await client.stop_during_a_request(client.work(lambda: True))
     client.calls[0].outcome, client.calls[0].returned = OK, 5.0
     assert client.complaint() == ""
+
+
+async def test_a_late_reply_to_a_final_read_counts():
+    class Late(ScriptedClient):
+        async def call(self, worker, node, request):
+            for earlier in self.calls:
+                earlier.outcome = OK
+            return await super().call(worker, node, request)
+
+    client = Late([OK, UNKNOWN, UNKNOWN, OK])
+    await client.work(lambda: not client.calls)
+    await client.finish()
+    assert [call.f for call in client.calls] == ["write", "read", "read"]

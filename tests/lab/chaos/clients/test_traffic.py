@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from raftkv.lab.chaos.clients.calls import Call
 from raftkv.lab.chaos.clients.generators import GENERATORS
 from raftkv.lab.chaos.clients.keyed import KeyedClients, Plan
-from raftkv.lab.chaos.systems.custom.build import MIX
+from raftkv.lab.chaos.systems.user_class.build import MIX
 from raftkv.lab.checkers.history import Outcome
 from tests.lab.chaos.nemesis.loop import loop as loop
 
@@ -52,3 +52,15 @@ def test_one_register_gets_repeated_and_extreme_values_and_the_others_new_ones(l
     written = Counter(call.written for call in calls_of(loop) if call.keys_written)
     assert {value for value, count in written.items() if count > 1} == {0, 1, 2, -1, 2**31 - 1}
     assert list(written.values()).count(1) > written.total() / 2
+
+
+def test_a_rate_of_zero_sends_nothing(loop):
+    assert calls_of(loop, rate=0) == []
+
+
+def test_some_keys_are_written_once_and_read_back_at_each_node(loop):
+    calls = calls_of(loop)
+    writes = Counter(call.key for call in calls if call.keys_written)
+    once = [key for key, count in writes.items() if count == 1][:10]
+    readers = [{call.node for call in calls if call.key == key and call.f == "read"} for key in once]
+    assert readers == [{"n1", "n2", "n3"}] * 10

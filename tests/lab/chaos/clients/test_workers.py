@@ -9,7 +9,7 @@ from typing import Any, cast
 import pytest
 
 from raftkv.lab.chaos.checks.coverage import unavailable
-from raftkv.lab.chaos.clients.traffic import Traffic
+from raftkv.lab.chaos.clients.traffic import Traffic, Work
 from raftkv.lab.chaos.clients.workers import CountingPort, Workers
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.workloads import make
@@ -76,7 +76,8 @@ async def test_an_idle_leader_gets_only_the_current_probe(probe: str, words: str
 
     workers = workers_for(("n1",), make("mixed", clients=4, random=Random(1)), make_port, lambda: 0.0, 4)
     assert probe in workers.traffic.probes
-    workers.traffic.read_only, workers.traffic.probe = ("n1",), probe
+    workers.traffic.probe = probe
+    workers.traffic.direct({"n1": Work.PROBE})
     await workers.work(lambda: len(workers.operations) < 4)
     assert [one.words[: len(words)] for one in workers.operations] == [words] * 4
 

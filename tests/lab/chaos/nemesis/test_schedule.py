@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from raftkv.errors import ConfigError, RequestTimedOut
-from raftkv.lab.chaos.clients.traffic import Traffic
+from raftkv.lab.chaos.clients.traffic import Traffic, Work
 from raftkv.lab.chaos.errors import FaultFailed, NotApplicable
 from raftkv.lab.chaos.interface import Capability, Effect, FaultRecord, System
 from raftkv.lab.chaos.nemesis.catalogue import (
@@ -22,7 +22,7 @@ from raftkv.lab.chaos.nemesis.catalogue import (
     Lane,
     kinds_for,
 )
-from raftkv.lab.chaos.nemesis.schedule import MAX_OUTAGE_SECONDS, OVERTIME_SECONDS, FaultSchedule
+from raftkv.lab.chaos.nemesis.schedule import MAX_OUTAGE_SECONDS, FaultSchedule
 from raftkv.lab.sim.world.loop import SimLoop
 from raftkv.server.config import Config
 from tests.lab.chaos.nemesis.loop import loop as loop
@@ -129,16 +129,16 @@ def schedule(loop, seed, kinds=KINDS, fault=Stub, interval=0.0):
 def run(loop: SimLoop, made: FaultSchedule, seconds: float) -> list[FaultRecord]:
     begun = loop.time()
     loop.run_until_complete(made.run(seconds))
-    assert begun + seconds <= loop.time() + 0.01 < begun + seconds + OVERTIME_SECONDS
-    assert made.active == []
-    return made.records
+    assert all(one.begun < begun + seconds for one in made.log.records)
+    assert made.log.active == []
+    return made.log.records
 
 
 @pytest.mark.parametrize("seed", range(5))
 def test_one_minute_covers_every_kind_and_most_of_the_time(loop: SimLoop, seed: int) -> None:
     made = schedule(loop, seed)
     records = run(loop, made, 60)
-    assert made.missed == []
+    assert made.missed() == []
     moments = [number / 10 for number in range(600)]
     active = [sum(one.begun <= moment < one.ended for one in records) for moment in moments]
     assert sum(count > 0 for count in active) >= 0.6 * len(moments)
@@ -195,15 +195,15 @@ def test_single_group_fills_the_run(loop: SimLoop, group: str) -> None:
 def test_inapplicable_fault_is_retried_later(loop: SimLoop) -> None:
     made = schedule(loop, 1, KINDS[:4], LateApplicable)
     run(loop, made, 60)
-    assert made.missed == []
+    assert made.missed() == []
 
 
 def test_fault_that_needs_all_nodes_does_not_starve(loop: SimLoop) -> None:
-    kinds = [kind for kind in KINDS if kind.impairs and kind.lane is not Lane.NETWORK]
+    kinds = [kind for kind in KINDS if kind.impairs and kind.lane is not Lane.PARTITIONS]
     made = schedule(loop, 1, kinds, Claiming)
     REFUSED.clear()
     run(loop, made, 60)
-    assert made.missed == []
+    assert made.missed() == []
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -222,14 +222,14 @@ def test_no_kind_repeats_while_another_lane_has_kinds_left(loop: SimLoop, seed: 
 def test_fault_without_effect_is_repeated(loop: SimLoop) -> None:
     made = schedule(loop, 1, KINDS[:4], LateEffective)
     records = run(loop, made, 30)
-    assert made.missed == []
+    assert made.missed() == []
     assert {one.kind for one in records if not one.effects} == {kind.name for kind in KINDS[:4]}
 
 
 def test_failing_fault_is_recorded_without_effect(loop: SimLoop) -> None:
     made = schedule(loop, 1, KINDS[:2], Failing)
     assert {one.error for one in run(loop, made, 10)} == {"no answer"}
-    assert made.missed == [kind.name for kind in KINDS[:2]]
+    assert made.missed() == made.kinds
 
 
 class Slow(Stub):
@@ -243,11 +243,30 @@ class Slow(Stub):
 @pytest.mark.parametrize("seed", range(3))
 def test_kinds_that_did_not_fit_in_the_time_follow_in_overtime(seed, loop):
     made = schedule(loop, seed, [kind for kind in KINDS if kind.needs is not Capability.MESSAGES], Slow)
-    records = run(loop, made, 60)
-    assert made.missed == []
-    late = [one.kind for one in records if one.begun > 60]
-    assert late
-    assert not set(late) & {one.kind for one in records if one.begun <= 60}
+    records = run(loop, made, 30)
+    in_time, missed = len(records), [kind.name for kind in made.missed()]
+    assert missed
+    loop.run_until_complete(made.run_kinds(missed, loop.time() + 90))
+    assert sorted(one.kind for one in records[in_time:]) == sorted(missed)
+
+
+@pytest.mark.parametrize("interval", [0, 10])
+@pytest.mark.parametrize("seconds", [10, 30])
+def test_no_fault_lasts_beyond_the_time_and_its_restart_counts(seconds, interval, loop):
+    class Restarting(Stub):
+        async def end(self):
+            await asyncio.sleep(0.9 if self.kind.startswith("kill") else 0)
+            return [Effect("nothing", 1)]
+
+    made = schedule(loop, 1, kinds_for("kill,partition", NoNodes()), Restarting, interval)
+    made._traffic.probes.append("cas")
+    assert max(one.ended for one in run(loop, made, seconds)) <= seconds
+
+
+def test_a_leader_stays_cut_off_for_the_election_time_that_the_system_states(loop, monkeypatch):
+    monkeypatch.setattr(NoNodes, "election_seconds", 12)
+    first = run(loop, schedule(loop, 1, [kind for kind in KINDS if kind.deposes]), 60)[0]
+    assert first.ended - first.begun >= 12
 
 
 def test_faults_none_injects_nothing(loop: SimLoop) -> None:
@@ -291,16 +310,17 @@ def test_an_interval_spaces_the_faults_and_begins_with_the_idle_leader(loop):
 def test_the_idle_leader_is_isolated_in_silence_and_then_gets_only_reads(loop):
     class Watching(Stub):
         async def begin(self, system, random):
-            seen.append((made._traffic.is_silent, made._traffic.may_write("n2")))
+            seen.append((made._traffic.work_of("n1"), made._traffic.work_of("n2")))
             return ("n2",), ""
 
         async def end(self):
-            seen.append((made._traffic.is_silent, made._traffic.may_write("n2")))
+            seen.append((made._traffic.work_of("n1"), made._traffic.work_of("n2")))
             return await super().end()
 
     seen, made = [], schedule(loop, 1, [kind for kind in KINDS if kind.idle], Watching)
     run(loop, made, 1)
-    assert (seen, made._traffic.may_write("n2")) == ([(True, True), (False, False)], True)
+    assert seen == [(Work.NONE, Work.NONE), (Work.USUAL, Work.PROBE)]
+    assert made._traffic.work_of("n2") is Work.USUAL
 
 
 def test_a_single_node_gets_time_to_serve_between_two_outages(loop, monkeypatch):

@@ -9,8 +9,8 @@ import pytest
 from raftkv.cli.main import main
 from raftkv.lab.chaos.nemesis.catalogue import kinds_for
 from raftkv.lab.chaos.proxy.network import CLIENTS
-from raftkv.lab.chaos.systems.custom.adapter import Adapter
-from raftkv.lab.chaos.systems.custom.cluster import CustomCluster
+from raftkv.lab.chaos.systems.user_class.adapter import Adapter
+from raftkv.lab.chaos.systems.user_class.cluster import CustomCluster
 from raftkv.lab.cluster.processes import command_line
 from tests.lab.chaos.systems.runs import ENOUGH, EXAMPLES, raftkv, recorded, run
 from tests.programs import require
@@ -187,6 +187,10 @@ async def test_a_cut_of_the_clients_link_does_not_hide_a_role_that_is_asked_at_t
 def test_faults_that_depose_the_leader_outlast_a_slow_election(tmp_path):
     (tmp_path / "hooks.py").write_text(HOOKS)
     cluster = CustomCluster(Adapter(f"{tmp_path / 'hooks.py'}:Initiated"), 2, tmp_path, Random(0))
-    seconds = {kind.name: kind.min_seconds for kind in kinds_for("partition", cluster)}
-    assert (seconds["partition-leader"], seconds["partition-one"]) == (7, 0)
-    assert "partition-bridge" not in seconds
+    deposes = {kind.name: kind.deposes for kind in kinds_for("partition", cluster)}
+    assert (cluster.election_seconds, deposes["partition-leader"], deposes["partition-one"]) == (
+        7,
+        True,
+        False,
+    )
+    assert "partition-bridge" not in deposes

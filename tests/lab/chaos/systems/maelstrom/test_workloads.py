@@ -109,7 +109,7 @@ figure2_node.main()
 
 @pytest.mark.parametrize(
     "options",
-    ["--faults partition --nemesis-interval 1 --time 3s", pytest.param("", marks=pytest.mark.long)],
+    ["--faults partition --nemesis-interval 1", "--faults partition"],
 )
 def test_an_idle_leader_that_reads_locally_fails(options, tmp_path, capsys):
     """The search stops at the first violation. A run misses it only if the leader changes just then."""
@@ -135,7 +135,7 @@ def test_an_idle_leader_that_reads_locally_fails(options, tmp_path, capsys):
 
 @pytest.mark.parametrize(
     "options",
-    ["--faults partition --nemesis-interval 1 --time 3s", pytest.param("", marks=pytest.mark.long)],
+    ["--faults partition --nemesis-interval 1", "--faults partition"],
 )
 def test_an_idle_leader_that_refuses_a_cas_locally_fails(options, tmp_path, capsys):
     node = f"{python(figure2_node.__file__)} idle-leader-refuses-cas"
@@ -180,6 +180,26 @@ def test_help_of_chaos_run_leaves_maelstroms_spellings_to_the_alias():
 def test_bin_selects_maelstroms_defaults():
     options = options_of(f"test --bin {sys.executable} --log-stderr")
     assert (options.nodes, options.clients, options.rate, options.faults) == (5, 5, 5, "none")
+
+
+@pytest.mark.parametrize(
+    ("flags", "interval"), [("", 0), ("--availability 0.5", 10), ("--nemesis-interval 3", 3)]
+)
+def test_bin_spaces_its_faults_only_if_a_flag_depends_on_their_pace(flags, interval):
+    assert options_of(f"test --bin {sys.executable} --nemesis partition {flags}").nemesis_interval == interval
+
+
+@pytest.mark.parametrize("flags", ["", "--time-limit 60", "--time 60s --rate 0"])
+def test_only_a_run_without_a_given_time_has_overtime_and_so_has_its_repetition(flags):
+    options = options_of(f"test --bin {sys.executable} {flags}")
+    assert (options.seconds, options.overtime) == (60, not flags)
+    assert options_of(shlex.join(options.command()[1:])) == options
+
+
+def test_a_rate_of_zero_and_consistency_models_without_transactions_are_accepted(tmp_path):
+    flags = "-w lin-kv --node-count 1 --time-limit 0.1 --rate 0 --consistency-models read-uncommitted"
+    assert main(["test", "--bin", store_node.__file__, *flags.split(), "--out", str(tmp_path)]) == 7
+    assert check_again(tmp_path).operations == []
 
 
 def test_test_count_repeats_a_run_with_other_seeds(tmp_path, capsys):

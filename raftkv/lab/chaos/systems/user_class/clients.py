@@ -11,7 +11,7 @@ from raftkv.lab.chaos.clients.keyed import KeyedClients, Plan
 from raftkv.lab.chaos.custom import Failed
 from raftkv.lab.chaos.errors import ChaosError
 from raftkv.lab.chaos.record import Record
-from raftkv.lab.chaos.systems.custom.cluster import CustomCluster
+from raftkv.lab.chaos.systems.user_class.cluster import CustomCluster
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.linearizability.custom import CUSTOM, CustomModel
 from raftkv.lab.user_classes import in_words

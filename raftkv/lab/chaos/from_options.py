@@ -11,9 +11,9 @@ from raftkv.lab.chaos.options import RunOptions, is_custom, run_facts, workload_
 from raftkv.lab.chaos.record import Facts, Record
 from raftkv.lab.chaos.report.run_dir import make_run_directory
 from raftkv.lab.chaos.run import Components, Progress, Run
-from raftkv.lab.chaos.systems.custom import build as custom
 from raftkv.lab.chaos.systems.etcd import build as etcd
 from raftkv.lab.chaos.systems.maelstrom import run as maelstrom
+from raftkv.lab.chaos.systems.user_class import build as user_class
 from raftkv.lab.workloads.record import MAX_CLIENTS
 
 MAX_NODES = 25
@@ -32,7 +32,7 @@ class _Subject(NamedTuple):
 
 _KEYED = ("--availability", "--key-count", "--max-txn-length", "--max-writes-per-key")
 _ETCD = _Subject("raftkv and etcd", etcd.build, ("--endpoints", "--through", "--tls", "--auth", "--core"))
-_CUSTOM = _Subject("--system FILE.py:CLASS", custom.build, ("--model", *_KEYED))
+_CUSTOM = _Subject("--system FILE.py:CLASS", user_class.build, ("--model", *_KEYED))
 _NODE = _Subject(
     "--node", maelstrom.build, ("--node-names", "--timeout", "--latency", "--latency-dist", *_KEYED)
 )

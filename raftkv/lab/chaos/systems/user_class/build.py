@@ -8,9 +8,9 @@ from raftkv.lab.chaos.clients.keyed import Plan
 from raftkv.lab.chaos.options import RunOptions
 from raftkv.lab.chaos.record import Facts
 from raftkv.lab.chaos.run import Components
-from raftkv.lab.chaos.systems.custom.adapter import Adapter
-from raftkv.lab.chaos.systems.custom.clients import CustomClients, generator_for
-from raftkv.lab.chaos.systems.custom.cluster import CustomCluster
+from raftkv.lab.chaos.systems.user_class.adapter import Adapter
+from raftkv.lab.chaos.systems.user_class.clients import CustomClients, generator_for
+from raftkv.lab.chaos.systems.user_class.cluster import CustomCluster
 from raftkv.lab.checkers.elle.levels import level_named
 from raftkv.lab.user_classes import model_named
 
