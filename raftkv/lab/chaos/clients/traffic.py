@@ -20,8 +20,8 @@ SILENT_FROM, READS_FROM, QUIET_UNTIL = 0.45, 0.49, 0.58
 IDLE_SECONDS = 0.7
 """Seconds without new requests after which a system counts as idle."""
 
-WAIT_SECONDS = 0.02
-"""Seconds for which a client waits if it may send nothing."""
+WAIT_SECONDS, DIRECTED_WAIT_SECONDS = 0.02, 0.3
+"""Seconds for which a client waits if it may send nothing. The nemesis wakes it when it has new work."""
 
 MAX_THINK_SECONDS = 0.004
 """Longest pause in seconds between two operations. Without a pause the clients would use all CPUs."""
@@ -120,8 +120,10 @@ class Traffic:
 
     @property
     def spare_unknown(self) -> int:
-        """How many more indeterminate operations the run can afford now."""
-        return floor(UNKNOWN_SHARE * (len(self.acknowledged) + self.unknown)) - self.unknown
+        """How many more indeterminate operations the run can afford, if it keeps a quarter of its pace."""
+        now = max(self._clock(), 1.0)
+        expected = len(self.acknowledged) * (1 + max(0.0, self._seconds - now) / now / 4)
+        return floor(UNKNOWN_SHARE * (expected + self.unknown)) - self.unknown
 
     # ---------------------------------------------------------------- for the clients
 
@@ -159,7 +161,7 @@ class Traffic:
         while await self._turn(keep_going):
             outcome = await operate()
             if outcome is None:
-                await self._rest(WAIT_SECONDS)
+                await self._rest(DIRECTED_WAIT_SECONDS if self.is_directed else WAIT_SECONDS)
                 continue
             failures = 0 if outcome is Outcome.OK else failures + 1
             await self._rest(pause(random, failures))

@@ -67,6 +67,10 @@ Jepsen. They wait a second or less, so as indeterminate ones they would measure 
 """
 
 
+READ_VERBS = frozenset({"read", "get", "list", "audit", "leader", *STREAM_VERBS})
+"""Operations that are avoided when a write is wanted. In ``mixed``, the verb is the second word."""
+
+
 class CountingPort(Port, Protocol):
     """A ``Port`` that also keeps the message of its last failed call and counts its requests."""
 
@@ -212,8 +216,11 @@ class _Worker:
         # A sequence waits for answers, so a workload without reads sends what it has.
         if work is Work.READ and (self._workers.has_reads or not traffic.is_directed):
             return workload.draw_read(random, self.number)
+        if work is Work.WRITE:
+            draws = [workload.draw(random, self.number) for _ in range(BURST)]
+            return next((words for words in draws if READ_VERBS.isdisjoint(words[:2])), draws[0])
         if self._only_reads and (read := workload.draw_read(random, self.number)):
-            return None if work is Work.WRITE else read
+            return read
         if random.random() < EDGE_SHARE and (edge_case := workload.draw_edge(random, self.number)):
             return edge_case
         return workload.draw(random, self.number)

@@ -6,8 +6,12 @@ from contextlib import contextmanager
 from random import Random
 
 from raftkv.errors import RaftKvError
+from raftkv.lab.chaos.checks.coverage import MIN_FAULT_SHARE, covered
 from raftkv.lab.chaos.errors import FaultFailed, NotApplicable
 from raftkv.lab.chaos.interface import UNFINISHED, ChaosFault, Effect, FaultRecord, System, Undo
+
+WANTED_FAULT_SHARE = MIN_FAULT_SHARE + 0.1
+"""The share of the time under faults that a run aims at. The margin allows for a slow recovery at its end."""
 
 
 class FaultLog:
@@ -53,6 +57,12 @@ class FaultLog:
         """Undo such a fault, and record it."""
         with self._ending(entry) as effects:
             effects.extend(undo())
+
+    def seconds_owed(self) -> float:
+        """Return how long a fault would have to last from now on, to reach ``WANTED_FAULT_SHARE``."""
+        now = self._system.clock()
+        spans = [(one.begun, one.ended) for one in self.records] + [(one.begun, now) for one in self.active]
+        return max(0.0, WANTED_FAULT_SHARE * now - covered(spans, now)) / (1 - WANTED_FAULT_SHARE)
 
     def close(self) -> None:
         """Record the active faults as unfinished."""

@@ -5,7 +5,7 @@ that sends the same type of message as the last leader is taken to have won.
 """
 
 from collections import defaultdict, deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
@@ -180,9 +180,12 @@ class MessageSequence(FaultSequence):
         self._deliver_again(copies)
         await self._elect()
 
-    async def _find_leader(self, stale_work: Work = Work.NONE) -> None:
+    async def _depose_again(self) -> None:
+        await self._strand_leader()  # these clients are too few to spend writes on an election
+
+    async def _find_leader(self, other_work: Mapping[str, Work] = {}) -> None:
         begun = self._clock()
-        await super()._find_leader(stale_work)
+        await super()._find_leader(other_work)
         self._election_seconds = max(self._election_seconds, self._clock() - begun)
 
     async def _await_campaign(self, node: str) -> None:

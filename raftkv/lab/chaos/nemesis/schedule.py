@@ -121,52 +121,55 @@ class FaultSchedule:
 
     async def _disable_nodes(self, sequence_seconds: float) -> None:
         """Alternate between rounds and sequences. A system that elects no other leader gets only rounds."""
-        while self._clock() < self._end:
+        while any(kind.impairs for kind in self.kinds) and self._clock() < self._end:
             elects = self.log.reached["leaders deposed"] > 0
             kinds = self.missed(since=self._clock() - FULL_RUN_SECONDS) if elects else self.kinds
             # Faults that take turns would fill the minute, so they are kept short in favour of the sequences.
             longest = MIN_FAULT_SECONDS if elects and self._takes_turns else MAX_FAULT_SECONDS
             await self._run_round([kind for kind in kinds if kind.impairs], longest)
+            await self._run_round([kind for kind in self.missed() if kind.impairs], MIN_FAULT_SECONDS)
             if elects:
-                await self._run_round([kind for kind in self.missed() if kind.impairs], MIN_FAULT_SECONDS)
                 await self._run_sequence(sequence_seconds)
 
     async def _disturb(self) -> None:
         """Run rounds of the kinds that disable no node."""
-        while self._clock() < self._end:
-            await self._run_round([kind for kind in self.kinds if not kind.impairs], MAX_FAULT_SECONDS)
+        kinds = [kind for kind in self.kinds if not kind.impairs]
+        while kinds and self._clock() < self._end:
+            await self._run_round(kinds, MAX_FAULT_SECONDS)
 
     # ---------------------------------------------------------------- one round
 
     async def _run_round(self, kinds: Collection[Kind], longest: float) -> None:
-        lanes = {lane: [kind for kind in kinds if kind.lane is lane] for lane in Lane}
-        await together(self._run_lane(lane, deck, longest) for lane, deck in lanes.items() if deck)
-        await asyncio.sleep(POLL_SECONDS)
+        """Run each kind, in its lane. One that cannot start, or at first has no effect, is tried again."""
+        last_fault, untried = self._clock(), self.missed()
+        end = min(self._end, last_fault + FULL_RUN_SECONDS)
 
-    async def _run_lane(self, lane: Lane, deck: list[Kind], longest: float) -> None:
-        """Run each kind in turn. One that cannot start, or at first has no effect, is tried again later."""
-        random, untried = self._randoms[lane], self.missed()
-        end = min(self._end, self._clock() + FULL_RUN_SECONDS)
-        random.shuffle(deck)
-        # First come the kinds that the verdict needs, and those that take long.
-        deck.sort(key=lambda kind: (kind in untried, kind.name == KILLS_ALL, kind.is_long), reverse=True)
-        last_fault = self._clock()
-        while deck and self._clock() < min(end, last_fault + RECOVERY_SECONDS):
-            slot_seconds = (end - self._clock()) / len(deck)
-            kind = deck.pop(0)
-            if kind.impairs and random.random() >= OVERLAP_PROBABILITY:
-                await self._wait(self._has_spare_node, min(slot_seconds, longest) * PAUSE_SHARE / 2)
-            seconds = slot_seconds * ACTIVE_SHARE - kind.restarts * self._restart_seconds
-            if await self._run_when_free(kind, min(seconds, longest)):
-                last_fault = self._clock()
-                if kind not in untried or kind not in self.missed():
-                    continue
-                untried.remove(kind)
-            deck.append(kind)
-            await asyncio.sleep(POLL_SECONDS)
+        async def run_lane(lane: Lane) -> None:
+            nonlocal last_fault
+            deck = [kind for kind in kinds if kind.lane is lane]
+            self._randoms[lane].shuffle(deck)
+            # First come the kinds that the verdict needs, and those that take long.
+            deck.sort(key=lambda kind: (kind in untried, kind.name == KILLS_ALL, kind.is_long), reverse=True)
+            while deck and self._clock() < min(end, last_fault + RECOVERY_SECONDS):
+                slot_seconds = (end - self._clock()) / len(deck)
+                kind = deck.pop(0)
+                seconds = slot_seconds * ACTIVE_SHARE - kind.restarts * self._restart_seconds
+                owed = min(self.log.seconds_owed(), ELECTION_SECONDS)
+                if await self._run_when_free(kind, max(min(seconds, longest), owed)):
+                    last_fault = self._clock()
+                    if kind not in untried or kind not in self.missed():
+                        continue
+                    untried.remove(kind)
+                deck.append(kind)
+                await asyncio.sleep(POLL_SECONDS)
+
+        await together(map(run_lane, Lane))
+        await asyncio.sleep(POLL_SECONDS)
 
     async def _run_when_free(self, kind: Kind, seconds: float) -> bool:
         """Run a fault. If it needs all nodes, keep the other lanes from disabling more until it has begun."""
+        if kind.impairs and self._randoms[kind.lane].random() >= OVERLAP_PROBABILITY:
+            await self._wait(self._has_spare_node, seconds * PAUSE_SHARE)
         # A partition takes no node, so it is only in the way of a change of members.
         if (
             kind.impairs

@@ -9,7 +9,7 @@ can waste time, but cannot fail a correct system.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from random import Random
 
@@ -103,8 +103,8 @@ class FaultSequence:
         await self._commit()
         self._cut_off_leader()
         await self._strand_writes(LONG_TAIL)
-        await self._find_leader(stale_work=Work.READ)  # where reads enter the log, they lengthen it further
-        await self._strand_leader()
+        await self._find_leader({self._minority[0]: Work.READ})  # reads may enter the log too
+        await self._depose_again()
 
     async def _leave_behind(self) -> None:
         """Let a minority miss a write of the current term, and return as the leader is cut off."""
@@ -122,8 +122,8 @@ class FaultSequence:
         self._cut(partitions.mute(leader, nodes), [leader], f"the messages of {leader} are blocked")
         await self._let_deliver()
         self._cut_off_leader()
-        await self._find_leader(stale_work=Work.READ)
-        await self._strand_leader()
+        await self._find_leader()
+        await self._depose_again()
 
     async def _favour_stale_log(self) -> None:
         """Let a stale node reach the voters, whom the leader keeps from campaigning until that node does."""
@@ -153,9 +153,12 @@ class FaultSequence:
 
     async def _reunite(self) -> None:
         """Heal the network, and let the clients work until the stale nodes have had time to catch up."""
+        if self._minority and (seconds := min(self._log.seconds_owed(), ELECTION_SECONDS)):
+            self._traffic.direct(dict.fromkeys(self._majority, Work.USUAL))
+            await self._sleep(seconds)
         self._cut_off(())
         await self._find_leader()
-        await self._serve(self._majority, Work.USUAL, min(3 * READ_BACKS, self._traffic.rate / 2))
+        await self._serve(self._majority, Work.USUAL, min(3 * READ_BACKS, self._traffic.rate / 3))
         await self._find_leader()  # a node that returned may have caused an election
 
     async def _cut_off_followers(self) -> None:
@@ -175,6 +178,16 @@ class FaultSequence:
         await self._strand_writes(self._random.randint(1, LONG_TAIL))
         await self._elect()
 
+    async def _depose_again(self) -> None:
+        """Give the nodes that return writes, and the leader reads: it may soon notice that it is cut off."""
+        if self._random.random() < 0.5:
+            await self._commit()
+        returning = dict.fromkeys(self._minority, Work.WRITE)
+        self._cut_off_leader()
+        await self._find_leader(returning | {self._leader: Work.READ})
+        await self._let_deliver()
+        await self._elect()
+
     async def _strand_writes(self, count: int) -> None:
         """Give the leader that is cut off some writes, but not so many that the run becomes inconclusive."""
         wanted = count * self._traffic.burst
@@ -182,7 +195,7 @@ class FaultSequence:
 
     async def _elect(self) -> None:
         """Wait for a new leader, and compare the two sides: each reads what the other has acknowledged."""
-        await self._find_leader(stale_work=Work.READ)
+        await self._find_leader({self._minority[0]: Work.READ})
         await self._read_back()
         await self._commit()
         await self._send(self._minority[0], Work.READ, 2 * self._traffic.burst)
@@ -194,11 +207,11 @@ class FaultSequence:
             lambda: traffic.served[self._leader] >= wanted and traffic.spare_unknown > 1, 2 * READ_BACKS
         )
 
-    async def _find_leader(self, stale_work: Work = Work.NONE) -> None:
+    async def _find_leader(self, other_work: Mapping[str, Work] = {}) -> None:
         """Send reads to the majority until it serves them and has a leader. Raises ``Stalled``."""
         traffic, majority = self._traffic, self._majority
         traffic.forget_read_backs()
-        traffic.direct(dict.fromkeys(majority, Work.READ) | dict.fromkeys(self._minority[:1], stale_work))
+        traffic.direct(dict.fromkeys(majority, Work.READ) | dict(other_work))
         give_up = self._clock() + RECOVERY_SECONDS + self._system.election_seconds
         while self._clock() < give_up:
             if any(traffic.served[node] for node in majority):

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import closing
 from itertools import pairwise
 from random import Random
 from statistics import median
@@ -159,7 +160,7 @@ def test_faults_of_one_lane_do_not_overlap_and_outages_are_short(loop: SimLoop) 
 def test_deaf_partition_outlasts_the_request_timeout_if_time_allows(loop: SimLoop) -> None:
     partitions = [kind for kind in KINDS if kind.group == "partition"]
     lasted = [
-        max(one.ended - one.begun for one in records if one.kind == "partition-deaf")
+        next(one.ended - one.begun for one in records if one.kind == "partition-deaf")
         for records in (run(loop, schedule(loop, 4, partitions), 60), run(loop, schedule(loop, 4), 60))
     ]
     assert lasted[0] >= REQUEST_TIMEOUT_SECONDS > Config().request_timeout > lasted[1]
@@ -173,13 +174,10 @@ def test_leader_fault_outlasts_an_election_even_in_a_short_run(loop: SimLoop, gr
     assert set(lasted) == {kind.name for kind in KINDS if kind.group == group}
 
 
-def test_schedule_is_determined_by_the_seed(loop: SimLoop) -> None:
+def test_schedule_is_determined_by_the_seed() -> None:
     def plan(seed: int) -> list[tuple[str, tuple[str, ...], float]]:
-        start = loop.time()
-        return [
-            (one.kind, one.targets, round(one.begun - start, 6))
-            for one in run(loop, schedule(loop, seed), 30)
-        ]
+        with closing(SimLoop()) as fresh:
+            return [(one.kind, one.targets, one.begun) for one in run(fresh, schedule(fresh, seed), 30)]
 
     assert plan(1) == plan(1) != plan(2)
 

@@ -1,4 +1,4 @@
-"""Whole runs on the Raft project's solution, in this process and in virtual time, so that they are repeatable."""
+"""Whole runs on the Raft project's solution, in this process and in virtual time."""
 
 import asyncio
 import json

@@ -156,6 +156,16 @@ class Cluster(LocalSystem[EtcdNode]):
         token = {TOKEN_VARIABLE: self._fault_token} if self.has_fault_endpoint else {}
         return command, {**self._program.environment, **token}
 
+    def _owner(self, port: int) -> str:
+        """Spare a joining raftkv member the search for its port, which can outlast its request.
+
+        Only that member connects without announcing its id, unless TLS hides all ids.
+        """
+        joining = [node.name for node in self.by_name.values() if node.joining]
+        if joining and self.has_fault_endpoint and not self._security.tls:
+            return joining[0]
+        return super()._owner(port)
+
     async def _state(self, node: EtcdNode) -> NodeState:
         """Poll a node's status, and note its member id, by which the proxies identify its connections."""
         status = await _status(self.api, node.config.client_url) if node.state.up else None
