@@ -168,7 +168,13 @@ class NodeClients(KeyedClients[NodeCall]):
             record.facts["notes"] = [note]
 
     def _pause(self, random: Random, failures: int) -> float:
-        return 0.0 if self.traffic.rate < inf else random.uniform(0, 2 * PAUSE_SECONDS)
+        """With a rate, a client whose node refuses leaves up to two turns to the other clients."""
+        traffic = self.traffic
+        if traffic.rate == inf:
+            return random.uniform(0, 2 * PAUSE_SECONDS)
+        if self.plan.availability or traffic.is_probing or not traffic.served:
+            return 0.0
+        return min(failures, 2) * self.count / traffic.rate
 
     async def progress(self, needed: int, kinds: Sequence[str], situation: str) -> None:
         """Wait until ``needed`` new requests of each kind have been acknowledged.
