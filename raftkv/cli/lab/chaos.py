@@ -15,6 +15,7 @@ from typing import Any, TypeVar
 from raftkv.cli.args import parse_seconds
 from raftkv.cli.exits import Exit
 from raftkv.cli.lab.chaos_options import run_options, shared_options
+from raftkv.cli.lab.parser import Default
 from raftkv.cli.output import print_json, print_stderr, print_table, print_verdict
 from raftkv.cli.progress import Progress
 from raftkv.errors import ConfigError
@@ -182,7 +183,8 @@ def run_matrix(arguments: argparse.Namespace) -> int:
         shared_options(arguments, cell.workload, cell.faults, seconds, out / f"{cell.workload}-{cell.faults}")
         for cell in cells
     ]
-    orders = [one._replace(clients=arguments.clients or 0) for one in orders]
+    overtime = isinstance(arguments.time, Default) and not arguments.total
+    orders = [one._replace(clients=arguments.clients or 0, overtime=overtime) for one in orders]
     make_run_directory(out)
     with _RunsProgress(len(orders), seconds) as progress:
         results = run_with_cleanup(

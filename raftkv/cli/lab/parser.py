@@ -254,7 +254,7 @@ def _add_chaos_matrix(chaos: Any) -> None:
     add("--workloads", default="all", metavar="LIST", help="run only these workloads (default: all)")
     text = "use only these fault groups (default: each group alone, then none and all)"
     add("--faults", default="each", metavar="LIST", help=text)
-    add("--time", default="20s", metavar="DURATION", help="duration of each run (default: 20s)")
+    add("--time", default=Default("20s"), metavar="DURATION", help="duration of each run (default: 20s)")
     add("--total", metavar="DURATION", help="duration of all runs together, such as 1h; overrides --time")
     add("--out", required=True, metavar="DIR", help="a new directory, which gets a subdirectory per run")
     text = "number of clients (default: 16 per node, or 2 per node if they all queue, as for a lock)"

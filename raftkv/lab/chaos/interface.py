@@ -129,6 +129,10 @@ class System(ABC):
     async def poll(self) -> Sequence[NodeState]:
         """Return the state of every node. Link faults do not affect this."""
 
+    def peer_messages(self) -> int | None:
+        """Return how many messages the nodes have sent each other, if that is known."""
+        return None
+
     def logs(self) -> Mapping[str, Path]:
         """Return the path of each node's log, including those of removed nodes."""
         return {}

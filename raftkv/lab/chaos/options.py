@@ -8,7 +8,7 @@ from math import inf
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from raftkv.lab.chaos.checks.coverage import MIN_OPS
+from raftkv.lab.chaos.checks.coverage import FULL_RUN_SECONDS, MIN_OPS
 from raftkv.lab.chaos.record import Facts
 from raftkv.lab.user_classes import absolute
 
@@ -83,7 +83,7 @@ class RunOptions(NamedTuple):
             words += ["--system", absolute(self.system)]
         words += ["--nodes", ",".join(given.pop("--node-names", ())) or str(self.nodes)]
         words += ["--workload", workload_title(self.workload), "--faults", self.faults]
-        if not given.pop("--overtime", False):
+        if not given.pop("--overtime", False) or self.seconds != FULL_RUN_SECONDS:
             words += ["--time", f"{self.seconds:.12g}s"]
         words += ["--seed", str(self.seed)]
         for flag, value in given.items():

@@ -89,7 +89,8 @@ def _histories(directory: RunDirectory) -> dict[str, Path]:
             raise HistoryError(str(file), f"no checker knows the model {model!r}")
     for finding in directory.run["findings"]:
         model = finding["model"]
-        if model in MODELS and model not in files and finding["verdict"] == Validity.VALID.value:
+        had_history = finding["verdict"] == Validity.VALID.value and finding.get("operations") != 0
+        if model in MODELS and model not in files and had_history:
             raise HistoryError(str(directory.path / f"{HISTORY}{model}.jsonl"), "the file is missing")
     return files
 

@@ -172,36 +172,39 @@ class Run:
         """
         record, clock = self.record, self._system.clock
         record.faults = nemesis.log.records
-        ending = Ending(record, self._clients.traffic.acknowledged, overtime=overtime)
         async with AsyncExitStack() as background:
             for task in (self._sample_nodes, *(check.observe for check in self._parts.checks)):
                 await background.enter_async_context(_in_background(task))
             await self._clients.prepare()
-            clock.begin()
-            record.samples.clear()
             await background.enter_async_context(_in_background(partial(self._report, nemesis, on_progress)))
             try:
-                await _first_of(self._all_phases(nemesis, ending), self._until_violation())
+                await _first_of(self._all_phases(nemesis, overtime=overtime), self._until_violation())
             finally:
                 nemesis.log.close()
                 record.facts["reached"] = dict(nemesis.log.reached)
-                if clock() < record.facts["time"]:
+                if 0 < clock() < record.facts["time"]:
                     record.facts["stopped"] = clock()
 
-    async def _all_phases(self, nemesis: Nemesis, ending: Ending) -> None:
-        await together([self._clients.work(lambda: self._phase == "run"), self._inject(nemesis, ending)])
+    async def _all_phases(self, nemesis: Nemesis, *, overtime: bool) -> None:
+        self._system.clock.begin()
+        self.record.samples.clear()
+        clients = self._clients.work(lambda: self._phase == "run")
+        await together([clients, self._inject(nemesis, overtime=overtime)])
         if self._clients.traffic.rate:
             await self._clients.finish()
         self._phase = "check"
         for check in self._parts.checks:
             await check.settle(self.record)
 
-    async def _inject(self, nemesis: Nemesis, ending: Ending) -> None:
+    async def _inject(self, nemesis: Nemesis, *, overtime: bool) -> None:
         """Inject faults until the ending, and stop the clients. A failure to recover is a finding."""
         clock = self._system.clock
         try:
             await nemesis.run(self.record.facts["time"])
             await self._system.heal()
+            if self._system.peer_messages() == 0:  # then the verdict requires no faults between the nodes
+                self.record.facts["messages"] = {"between_nodes": 0, "per_operation": 0}
+            ending = Ending(self.record, self._clients.traffic.acknowledged, overtime=overtime)
             while not ending.is_reached(clock()):
                 if kinds := ending.next_kinds(clock()):
                     await nemesis.run_kinds(kinds, ending.deadline)

@@ -254,7 +254,7 @@ def shortcomings(statistics: Statistics, thresholds: Thresholds) -> list[str]:
             f"{statistics.acknowledged} acknowledged operations in {statistics.seconds:g} s; "
             f"at least {thresholds.min_ops} needed (--min-ops); raise --time"
         )
-    if statistics.unknown_share >= MAX_UNKNOWN_SHARE:
+    if statistics.operations and statistics.unknown_share >= MAX_UNKNOWN_SHARE:
         if thresholds.kinds:
             advice = "choose fewer --faults, or refuse what cannot be served"
         else:

@@ -266,22 +266,27 @@ class KeyedClients(ABC, Generic[C]):
         if self.traffic.is_probing and known:  # instead, outdate a value that the idle leader has
             return await self._send(worker, node, generator.put(known[-1].keys_written[0], source.unique()))
         self._next_write_once = self.system.clock() + WRITE_ONCE_SECONDS
+        is_first = not self.traffic.sent[node]
         self.traffic.note_request(node, self._random)
         call = await self._complete(worker, node, generator.put(source.fresh_key(), source.unique()))
-        self._written_once.append(call)
+        # Of the writes that a leader gets while it is cut off, one is enough to show that it applies them.
+        if _succeeded(call) or is_first:
+            self._written_once.append(call)
         return call.outcome
 
     async def _read_back(self, worker: int, node: str, read: Callable[[Key], Request]) -> Outcome | None:
         """Read the newest key that was written once, and that this node has not served under this leader."""
         done = self.traffic.read_backs
-        answered = [call for call in self._written_once if call.outcome is not Outcome.UNKNOWN]
-        keys = [key for call in answered for key in call.keys_written if (node, key) not in done]
+        keys = [key for call in self._written_once for key in call.keys_written if (node, key) not in done]
         if not keys:
             return None
-        done.add((node, keys[-1]))
-        outcome = await self._send(worker, node, read(keys[-1]))
+        # Many nodes pass reads on to their leader, so the keys that no node has served come first.
+        served = {key for _, key in done}
+        key = next((key for key in reversed(keys) if key not in served), keys[-1])
+        done.add((node, key))
+        outcome = await self._send(worker, node, read(key))
         if outcome is not Outcome.OK:
-            done.discard((node, keys[-1]))
+            done.discard((node, key))
         return outcome
 
     async def _send_any(self, worker: int, node: str) -> Outcome | None:

@@ -30,7 +30,7 @@ BACKOFF_SECONDS = 0.05
 MAX_BACKOFF_SECONDS = 1.0
 """Back-off in seconds after a failed operation: doubled for each consecutive failure, up to the maximum."""
 
-UNKNOWN_SHARE = 0.15
+UNKNOWN_SHARE = 0.14
 """The share of indeterminate operations up to which writes are sent that will probably get no answer."""
 
 FINAL_SECONDS = 60.0

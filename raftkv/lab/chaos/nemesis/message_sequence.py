@@ -15,9 +15,16 @@ from raftkv.lab.chaos.interface import Effect
 from raftkv.lab.chaos.nemesis.sequence import REQUEST_SECONDS, FaultSequence, Stalled, Step
 from raftkv.lab.chaos.systems.maelstrom.network import MAX_COPY_BYTES, MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.protocol import Message
+from raftkv.lab.workloads.port import READ
 
-MAX_RECENT_COPIES = 40
+MAX_RECENT_COPIES = 200
 """Number of the latest messages that can be delivered again."""
+
+BEHIND_SECONDS = 2.5
+"""Seconds of work that a node misses. Nothing shows from outside when it needs a snapshot."""
+
+REPEATED_REQUESTS = 40
+"""Number of usual requests among which some key is probably written twice."""
 
 MAX_OLD_COPIES = 20
 """Number of older messages that are kept for each node: the last of each sender and type."""
@@ -28,6 +35,10 @@ class _Trigger(NamedTuple):
 
     matches: Callable[[Message], bool]
     action: Callable[[str], None]
+
+
+def _nothing(sender: str) -> None:
+    """Do nothing, for a trigger that is only waited for."""
 
 
 class MessageSequence(FaultSequence):
@@ -55,33 +66,48 @@ class MessageSequence(FaultSequence):
         elections: list[Step] = [self._figure_8, self._rival_candidates, self._stall_new_leader]
         return [
             [*idle, self._swap_leaders],
-            [*elections, self._restart_voter, self._leave_behind, self._hide_commit],
-            [*elections, self._restart_voter, self._favour_stale_log, self._swap_leaders],
+            [*elections, self._restart_voter, self._leave_behind, self._hide_commit, self._repeat_messages],
+            [*elections, self._restart_voter, self._favour_stale_log, self._swap_leaders, self._fall_behind],
         ]
 
     # ---------------------------------------------------------------- steps
 
     async def _probe_idle_leader(self, probe: str) -> None:
         """Cut off an idle leader, and ask it about a key that its successor has changed."""
-        traffic = self._traffic
         await self._commit()
         await self._sleep(IDLE_SECONDS / 2)
         self._cut_off_leader("partition-idle-leader")
-        stale, traffic.probe = self._leader, probe
+        stale, self._traffic.probe = self._leader, probe
         await self._find_leader()
-        traffic.direct({self._leader: Work.WRITE, stale: Work.PROBE}, limit=1)
-        await self._await_requests(lambda: traffic.served[self._leader] > 0, 2)
+        await self._outdate()
         await self._send(stale, Work.PROBE, 2)
         await self._strand_writes(1)
         await self._elect()
 
+    async def _fall_behind(self) -> None:
+        """Keep a deposed leader cut off while the others work, so that it has much to catch up on."""
+        await self._strand_leader()
+        self._traffic.direct(dict.fromkeys(self._minority, Work.READ), others=Work.USUAL)
+        await self._sleep(BEHIND_SECONDS)
+
+    async def _repeat_messages(self) -> None:
+        """Deliver the messages of some requests again, after later requests have changed the same keys."""
+        if "links" not in self._groups:
+            return
+        await self._settle()
+        count = min(REPEATED_REQUESTS, self._traffic.rate)
+        await self._serve(self._majority, Work.USUAL, count)
+        self._deliver_again(list(reversed(self._recent)))
+        await self._serve(self._majority, Work.USUAL, count / 2)
+
     async def _stall_new_leader(self) -> None:
-        """Let a new leader get reads before it has reached a follower, and so before it knows the commits."""
+        """Probe a new leader before it has reached a follower, and so before it knows the commits."""
         await self._cut_off_followers()
         await self._commit()
         await self._await_campaign(self._minority[0])
         self._deliver_again(list(self._old[self._minority[0]].values()))  # such as votes of earlier terms
-        await self._commit()
+        self._traffic.probe = READ
+        await self._outdate()
         self._cut_off_leader()
         minority = self._minority
 
@@ -90,7 +116,9 @@ class MessageSequence(FaultSequence):
             self._separate([winner], minority)
 
         await self._on(self._victory(self._majority, stall))
-        await self._send(self._leader, Work.READ, 2)
+        for probe in self._traffic.probes:
+            self._traffic.probe = probe
+            await self._send(self._leader, Work.PROBE, 1)
         self._cut_off(minority)
         await self._elect()
 
@@ -129,23 +157,25 @@ class MessageSequence(FaultSequence):
             waiting.remove(candidate)
             self._separate(waiting)
 
-        def admit_second(candidate: str) -> None:
-            self._separate([node for node in rivals if node != candidate])
+        def admit_both(_: str = "") -> None:
+            detail = f"{' | '.join(rivals)}, and both reach the others"
+            self._cut(partitions.between(rivals[:1], rivals[1:]), rivals, detail)
 
-        restarts_voters = "kill" in self._groups and self._random.random() < 0.75
+        restarts_voters = "kill" in self._groups and self._random.random() < 0.6
         if restarts_voters:  # that takes time, so the leader keeps one rival from campaigning for now
             self._separate(rivals[:1])
         else:
             separate_rivals()
-        await self._on(self._campaign(rivals, admit_first), self._victory(rivals, separate_rivals))
-        self._triggers.append(self._campaign(waiting, admit_second))
+        # The winner's first entry would make the voters refuse the second rival, so it is mostly held back.
+        on_victory = separate_rivals if restarts_voters or self._random.random() < 0.5 else _nothing
+        await self._on(self._campaign(rivals, admit_first), self._victory(rivals, on_victory))
+        self._triggers.append(self._campaign(waiting, lambda _: self._cut_off(())))
+        self._triggers.append(self._victory(rivals, admit_both))
         if restarts_voters:
             await self._restart(voters)
         await self._on()
         self._log.reached["elections with rival candidates"] += 1
         await self._let_deliver()
-        detail = f"{' | '.join(rivals)}, and both reach the others"
-        self._cut(partitions.between(rivals[:1], rivals[1:]), rivals, detail)
         for work, count in ((Work.WRITE, 1), (Work.READ, 2)):
             for rival in rivals:
                 await self._send(rival, work, count)
@@ -160,6 +190,11 @@ class MessageSequence(FaultSequence):
             await self._reunite()
         await self._commit()
         await self._let_deliver()
+
+    async def _outdate(self) -> None:
+        """Let the leader change a key, which the probes ask about from then on."""
+        self._traffic.direct({self._leader: Work.WRITE, self._minority[0]: Work.PROBE}, limit=1)
+        await self._await_requests(lambda: self._traffic.served[self._leader] > 0, 2)
 
     async def _commit(self) -> None:
         self._recent.clear()
@@ -214,7 +249,7 @@ class MessageSequence(FaultSequence):
 
     # ---------------------------------------------------------------- events
 
-    def _campaign(self, nodes: Sequence[str], action: Callable[[str], None] = lambda _: None) -> _Trigger:
+    def _campaign(self, nodes: Sequence[str], action: Callable[[str], None] = _nothing) -> _Trigger:
         """Return a trigger for a request for votes: a message that is neither a leader's nor a follower's."""
         return _Trigger(lambda one: one.src in nodes and _type(one) not in self._usual_types, action)
 

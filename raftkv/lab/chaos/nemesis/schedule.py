@@ -74,7 +74,7 @@ class FaultSchedule:
         self._reserved: Kind | None = None  # the kind that waits until no other fault uses a node
         self._sequence: FaultSequence | None = None
         groups = {kind.group for kind in kinds}
-        if sequences and "partition" in groups and len(system.nodes) >= 3:
+        if sequences and "partition" in groups:
             make = MessageSequence if Capability.MESSAGES in system.capabilities else FaultSequence
             self._sequence = make(system, traffic, self.log, groups, self._random)
 
@@ -115,7 +115,7 @@ class FaultSchedule:
             pause = random.uniform(0.25, 1.25) * self._interval if has_run else POLL_SECONDS
 
     async def _run_sequence(self, seconds: float) -> None:
-        if self._sequence is not None:
+        if self._sequence is not None and len(self._system.nodes) >= 3:
             now = self._clock()
             await self._sequence.run(now + seconds, min(self._end, now + SEQUENCE_GRACE * seconds))
 

@@ -33,7 +33,7 @@ DELIVERY_SECONDS = 0.15
 """Seconds for the requests in flight to get as far as the links allow, which nothing shows from outside."""
 
 READ_BACKS = 6
-"""Reads that a new leader serves. They reach back to the writes of the last three leaders."""
+"""Reads that a new leader serves. With those of its followers, they reach back about three terms."""
 
 LONG_TAIL = 5
 """Writes that make a deposed leader's log longer than that of a successor who gets only one."""
@@ -182,7 +182,7 @@ class FaultSequence:
         """Give the nodes that return writes, and the leader reads: it may soon notice that it is cut off."""
         if self._random.random() < 0.5:
             await self._commit()
-        returning = dict.fromkeys(self._minority, Work.WRITE)
+        returning = dict.fromkeys(self._minority, Work.USUAL)
         self._cut_off_leader()
         await self._find_leader(returning | {self._leader: Work.READ})
         await self._let_deliver()
@@ -191,7 +191,7 @@ class FaultSequence:
     async def _strand_writes(self, count: int) -> None:
         """Give the leader that is cut off some writes, but not so many that the run becomes inconclusive."""
         wanted = count * self._traffic.burst
-        await self._send(self._minority[0], Work.WRITE, max(1, min(wanted, self._traffic.spare_unknown)))
+        await self._send(self._minority[0], Work.WRITE, min(wanted, self._traffic.spare_unknown))
 
     async def _elect(self) -> None:
         """Wait for a new leader, and compare the two sides: each reads what the other has acknowledged."""

@@ -37,6 +37,7 @@ def assert_ends_at_a_wrong_answer(record):
         "commits-old-terms",
         "votes-twice",
         "reads-before-no-op read-index no-op",
+        "new-leader-refuses-cas",
         "unconfirmed-reads",
         "idle-leader-refuses-cas",
     ],
@@ -45,7 +46,9 @@ def test_partitions_alone_find_a_bug_in_half_a_minute(bug, run):
     assert_ends_at_a_wrong_answer(run(bug, **TUTORIAL))
 
 
-@pytest.mark.parametrize("bug", ["vote-not-saved", "counts-stale-votes", "match-from-log-end"])
+@pytest.mark.parametrize(
+    "bug", ["vote-not-saved", "counts-stale-votes", "match-from-log-end", "no-deduplication"]
+)
 def test_restarts_and_repeated_messages_find_further_bugs(bug, run):
     assert_ends_at_a_wrong_answer(run(bug))
 

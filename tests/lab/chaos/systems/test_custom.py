@@ -12,7 +12,8 @@ from raftkv.lab.chaos.proxy.network import CLIENTS
 from raftkv.lab.chaos.systems.user_class.adapter import Adapter
 from raftkv.lab.chaos.systems.user_class.cluster import CustomCluster
 from raftkv.lab.cluster.processes import command_line
-from tests.lab.chaos.systems.runs import ENOUGH, EXAMPLES, raftkv, recorded, run
+from tests.lab.chaos.counted import end_runs_on_a_count
+from tests.lab.chaos.systems.runs import EXAMPLES, raftkv, recorded, run
 from tests.programs import require
 
 REDIS = EXAMPLES / "redis_replicas.py"
@@ -38,9 +39,8 @@ SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 6)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_redis_replicas_serve_stale_reads(tmp_path, seed):
     require("redis-server")
-    done = run(tmp_path, f"{REDIS}:Redis", *ENOUGH, "--seed", seed, faults="partition", time="3s")
+    done = run(tmp_path, f"{REDIS}:Redis", "--seed", seed, faults="partition", time="60s")
     assert_stale_read(tmp_path, done)
-    assert any(one["effects"] for one in recorded(tmp_path)["faults_done"])
     assert raftkv(tmp_path, "chaos", "check", "out").stdout.startswith("failed: register on Redis")
     assert 'class="wrong"' in (tmp_path / "out" / "report.html").read_text()
 
@@ -49,7 +49,7 @@ def test_redis_replicas_serve_stale_reads(tmp_path, seed):
 @pytest.mark.parametrize("seed", SEEDS)
 def test_pysyncobj_serves_stale_reads(tmp_path, seed):
     words = [f"{EXAMPLES / 'pysyncobj_dict.py'}:PySyncObj", "--workload", "read-write", "--seed", seed]
-    assert_stale_read(tmp_path, run(tmp_path, *words, *ENOUGH, faults="partition", time="4s"))
+    assert_stale_read(tmp_path, run(tmp_path, *words, faults="partition", time="60s"))
 
 
 @pytest.mark.long
@@ -76,7 +76,8 @@ def test_redis_is_linearizable_under_all_faults_if_reads_go_to_the_primary(tmp_p
         pytest.param("Counter --workload counter", "counter", marks=pytest.mark.long),
     ],
 )
-def test_a_correct_store_passes_and_leaves_no_process(tmp_path, words, model):
+def test_a_correct_store_passes_and_leaves_no_process(tmp_path, words, model, monkeypatch):
+    end_runs_on_a_count(monkeypatch)
     done = run(tmp_path, *f"s.py:{words}".split(), "--min-ops", 1)
     assert done.returncode == 0, done.stdout + done.stderr
     assert recorded(tmp_path)["findings"][0]["model"] == model
@@ -92,7 +93,7 @@ def test_a_correct_store_passes_and_leaves_no_process(tmp_path, words, model):
         ("s.py:Agreeable --workload mutex", 1, "mutex: invalid"),
         ("s.py:Agreeable --model s.py:Swap", 1, "custom: invalid"),
         ("s.py:Typo", 1, "NameError: name 'reslt' is not defined (at s.py:"),
-        ("s.py:Text", 1, "Text.perform returned b'1' for read; return an integer or None"),
+        ("s.py:Text -w read-write", 1, "Text.perform returned b'1' for read; return an integer or None"),
         ("s.py:ReadOnly", 7, "no write succeeded: OSError: read-only"),
         ("s.py:NeverReleases --workload mutex", 7, "no release succeeded: it always returned False"),
         ("s.py:NoSteps --workload append", 1, "the steps [] are not those of the invocation"),

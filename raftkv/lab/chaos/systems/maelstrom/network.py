@@ -305,6 +305,9 @@ class MessageNetwork(System):
     def output(self, name: str) -> int:
         return self.running[name].lines if name in self.running else 0
 
+    def peer_messages(self) -> int:
+        return self.counts["node"]
+
     def restart_clock(self) -> None:
         """Set the clock to 0 and forget the messages so far. All nodes must be up."""
         self.clock.begin()
