@@ -44,7 +44,6 @@ def _nothing(sender: str) -> None:
 class MessageSequence(FaultSequence):
     """A ``FaultSequence`` that also acts on single messages."""
 
-    share = 1 / 3
     _system: MessageNetwork
     _election_seconds = 0.0  # the longest wait for a leader so far
 
@@ -66,8 +65,9 @@ class MessageSequence(FaultSequence):
         elections: list[Step] = [self._figure_8, self._rival_candidates, self._stall_new_leader]
         return [
             [*idle, self._swap_leaders],
-            [*elections, self._restart_voter, self._leave_behind, self._hide_commit, self._repeat_messages],
-            [*elections, self._restart_voter, self._favour_stale_log, self._swap_leaders, self._fall_behind],
+            [*elections, self._restart_voter, self._hide_commit, self._repeat_messages],
+            [self._swap_leaders, self._leave_behind],
+            [*elections, self._restart_voter, self._favour_stale_log, self._fall_behind],
         ]
 
     # ---------------------------------------------------------------- steps

@@ -15,7 +15,7 @@ from random import Random
 
 from raftkv.lab import partitions
 from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS
-from raftkv.lab.chaos.clients.traffic import Traffic, Work
+from raftkv.lab.chaos.clients.traffic import IDLE_SECONDS, Traffic, Work
 from raftkv.lab.chaos.errors import NotApplicable
 from raftkv.lab.chaos.interface import System
 from raftkv.lab.chaos.nemesis import targets
@@ -47,9 +47,6 @@ class Stalled(Exception):
 
 class FaultSequence:
     """The sequences of one run. They use partitions, and other faults only if those are among ``groups``."""
-
-    share = 1 / 4
-    """The share of a minute, or of a shorter run, that one sequence gets."""
 
     def __init__(
         self, system: System, traffic: Traffic, log: FaultLog, groups: Collection[str], random: Random
@@ -88,6 +85,7 @@ class FaultSequence:
         """Return the steps, in lists that are shuffled separately. A short run gets only to the first."""
         return [
             [self._hide_commit, self._swap_leaders],
+            [self._probe_idle_leaders],
             [self._hide_commit, self._leave_behind, self._favour_stale_log, self._restart_voter],
         ]
 
@@ -103,7 +101,7 @@ class FaultSequence:
         await self._commit()
         self._cut_off_leader()
         await self._strand_writes(LONG_TAIL)
-        await self._find_leader({self._minority[0]: Work.READ})  # reads may enter the log too
+        await self._find_leader_with_shorter_log()
         await self._depose_again()
 
     async def _leave_behind(self) -> None:
@@ -124,6 +122,20 @@ class FaultSequence:
         self._cut_off_leader()
         await self._find_leader()
         await self._depose_again()
+
+    async def _probe_idle_leaders(self) -> None:
+        """For each kind of probe, cut off an idle leader, and probe it while the others write."""
+        traffic = self._traffic
+        for probe in traffic.probes:
+            traffic.direct({})
+            await self._sleep(IDLE_SECONDS)
+            traffic.probe, probed = probe, {self._leader: Work.PROBE}
+            returning = dict.fromkeys(self._minority, Work.USUAL)
+            self._cut_off_leader("partition-idle-leader")
+            await self._find_leader(returning | probed)
+            traffic.direct(dict.fromkeys(self._majority, Work.USUAL) | probed)
+            await self._await_requests(lambda: traffic.served.total() >= 3 * READ_BACKS, 3 * READ_BACKS)
+            await self._let_deliver()
 
     async def _favour_stale_log(self) -> None:
         """Let a stale node reach the voters, whom the leader keeps from campaigning until that node does."""
@@ -222,6 +234,14 @@ class FaultSequence:
             await self._sleep(STATUS_POLL_SECONDS)
         raise Stalled
 
+    async def _find_leader_with_shorter_log(self) -> None:
+        """Also give the stale leader as many reads as the new one has served, in case they enter the log."""
+        traffic, stale = self._traffic, self._minority[0]
+        await self._find_leader({stale: Work.READ})
+        if self._system.recovers_unseen:  # other clients would be stuck in such reads for seconds
+            await self._sleep(STATUS_POLL_SECONDS)  # the answers come in a batch
+            await self._send(stale, Work.READ, traffic.served.total() + 2 - traffic.sent[stale])
+
     def _note_leader(self, leader: str) -> None:
         if self._leader in self._minority:
             self._log.reached["leaders deposed"] += 1
@@ -283,7 +303,8 @@ class FaultSequence:
     async def _send(self, node: str, work: Work, count: int) -> None:
         """Send requests to one node, which need not answer them."""
         self._traffic.direct({node: work}, limit=count)
-        await self._await_requests(lambda: self._traffic.sent[node] >= count, count, 2 * DELIVERY_SECONDS)
+        seconds = DELIVERY_SECONDS * (1 + count / self._traffic.burst)
+        await self._await_requests(lambda: self._traffic.sent[node] >= count, count, seconds)
 
     async def _serve(self, nodes: Sequence[str], work: Work, count: float) -> None:
         """Send requests to some nodes, and wait until they have served ``count``. The requests go on."""
