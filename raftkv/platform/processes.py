@@ -282,6 +282,11 @@ def is_port_closing(port: int) -> bool:
     return False
 
 
+def port_holders(pids: Iterable[int]) -> dict[int, int]:
+    """Return which of these processes has a TCP socket with each local port."""
+    return {one.local_port: one.pid for one in _tcp_sockets(pids)}
+
+
 def connected_ports(pids: Iterable[int]) -> set[int]:
     """Return the remote ports of the established TCP connections of these processes."""
     return {one.remote_port for one in _tcp_sockets(pids) if one.is_established}

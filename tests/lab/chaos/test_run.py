@@ -6,12 +6,13 @@ from collections.abc import Callable
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from raftkv.lab.chaos.clients.workers import OPERATION_SECONDS
 from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.chaos.interface import Clock, cancel_and_wait
+from raftkv.lab.chaos.interface import Clock, NodeState, cancel_and_wait
 from raftkv.lab.chaos.options import RunOptions, run_facts
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report.run_dir import RunDirectory, write_run_directory
@@ -156,6 +157,13 @@ async def test_nodes_that_report_different_changes_end_the_run(tmp_path, monkeyp
     verdicts = {one.model: one.verdict.validity for one in run.record.findings}
     assert [model for model in verdicts if verdicts[model] is Validity.INVALID] == ["witnesses"]
     assert verdicts.keys() & MODELS
+
+
+async def test_a_learner_that_etcd_is_left_with_is_no_violation():
+    system, record = Mock(poll=AsyncMock(return_value=[NodeState("n4", True, "learner")])), Record({})
+    system.name = "etcd"
+    await replicas.Replicas(system).settle(record)
+    assert (record.findings, len(record.reasons)) == ([], 1)
 
 
 async def test_a_system_that_does_not_start_is_an_error(tmp_path: Path) -> None:

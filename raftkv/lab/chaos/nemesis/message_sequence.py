@@ -62,12 +62,13 @@ class MessageSequence(FaultSequence):
 
     def _decks(self) -> list[list[Step]]:
         idle: list[Step] = [partial(self._probe_idle_leader, probe) for probe in self._traffic.probes]
-        elections: list[Step] = [self._figure_8, self._rival_candidates, self._stall_new_leader]
+        elections: list[Step] = [self._figure_8, self._stall_new_leader]
+        restarts: list[Step] = [self._restart_voters, partial(self._rival_candidates, restarts_voters=True)]
         return [
             [*idle, self._swap_leaders],
-            [*elections, self._restart_voter, self._hide_commit, self._repeat_messages],
-            [self._swap_leaders, self._leave_behind],
-            [*elections, self._restart_voter, self._favour_stale_log, self._fall_behind],
+            [*elections, *restarts, self._hide_commit, self._repeat_messages],
+            [self._swap_leaders, self._leave_behind, self._rival_candidates, self._fall_behind],
+            [*elections, *restarts, self._favour_stale_log],
         ]
 
     # ---------------------------------------------------------------- steps
@@ -143,7 +144,7 @@ class MessageSequence(FaultSequence):
         self._cut_off_leader()
         await self._elect()
 
-    async def _rival_candidates(self) -> None:
+    async def _rival_candidates(self, *, restarts_voters: bool = False) -> None:
         """Let two followers ask the same voters in one term, and then use both as if they had won."""
         await self._settle()
         rivals = self._random.sample(self._followers, 2)
@@ -161,8 +162,8 @@ class MessageSequence(FaultSequence):
             detail = f"{' | '.join(rivals)}, and both reach the others"
             self._cut(partitions.between(rivals[:1], rivals[1:]), rivals, detail)
 
-        restarts_voters = "kill" in self._groups and self._random.random() < 0.6
-        if restarts_voters:  # that takes time, so the leader keeps one rival from campaigning for now
+        kills = restarts_voters and "kill" in self._groups
+        if kills:  # that takes time, so the leader keeps one rival from campaigning for now
             self._separate(rivals[:1])
         else:
             separate_rivals()
@@ -171,7 +172,7 @@ class MessageSequence(FaultSequence):
         await self._on(self._campaign(rivals, admit_first), self._victory(rivals, on_victory))
         self._triggers.append(self._campaign(waiting, lambda _: self._cut_off(())))
         self._triggers.append(self._victory(rivals, admit_both))
-        if restarts_voters:
+        if kills:
             await self._restart(voters)
         await self._on()
         self._log.reached["elections with rival candidates"] += 1

@@ -86,7 +86,7 @@ class FaultSequence:
         return [
             [self._hide_commit, self._swap_leaders],
             [self._probe_idle_leaders],
-            [self._hide_commit, self._leave_behind, self._favour_stale_log, self._restart_voter],
+            [self._hide_commit, self._leave_behind, self._favour_stale_log, self._restart_voters],
         ]
 
     # ---------------------------------------------------------------- steps
@@ -148,18 +148,21 @@ class FaultSequence:
         await self._await_campaign(stale)
         await self._depose()
 
-    async def _restart_voter(self) -> None:
-        """Restart a node just after a bare majority has stored a write, and cut off the rest of them."""
+    async def _restart_voters(self) -> None:
+        """Restart a node just after a bare majority has stored a write, and cut off the rest of them.
+
+        That is done to a follower and to a leader, which save their entries in different places.
+        """
         if "kill" not in self._groups:
             return
-        if len(self._minority) < self._largest_minority:
+        if not self._minority:
             await self._cut_off_followers()
-        await self._commit()
-        voter = self._random.choice(self._majority)
-        others = [node for node in self._majority if node != voter]
-        self._cut_off(others[: self._largest_minority])
-        await self._restart([voter])
-        await self._elect()
+        for restarts_leader in self._random.sample([False, True], 2):
+            await self._commit()
+            voter = self._leader if restarts_leader else self._random.choice(self._followers)
+            self._cut_off([node for node in self._majority if node != voter][: self._largest_minority])
+            await self._restart([voter])
+            await self._elect()
 
     # ---------------------------------------------------------------- parts of steps
 

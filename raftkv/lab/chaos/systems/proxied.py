@@ -17,7 +17,7 @@ from raftkv.lab.chaos.proxy.network import CLIENTS, Network, since
 from raftkv.lab.cluster.launcher import LAST_LINES, tail
 from raftkv.lab.cluster.watchdog import Watchdog
 from raftkv.platform import require_unix
-from raftkv.platform.processes import ProcessTree, port_holder
+from raftkv.platform.processes import ProcessTree, port_holders
 
 START_SECONDS = 90.0
 """Seconds for all nodes to become ready. After that the run is aborted."""
@@ -141,6 +141,8 @@ class LocalSystem(ProxiedSystem, Generic[N]):
         self._watchdog: Watchdog | None = None
         self._logs: dict[str, Path] = {}
         self._owners: dict[int, str] = {}  # node names by pid
+        self._holders: dict[int, int] | None = None  # pids by local port, in this turn of the event loop
+        self._has_all_pids = False  # whether ``_owners`` was renewed in this turn
 
     @abstractmethod
     async def _create(self, parent: Path) -> None:
@@ -329,13 +331,23 @@ class LocalSystem(ProxiedSystem, Generic[N]):
             raise ChaosError(f"{name} exited during startup; it must stay in the foreground\n{lines}")
 
     def _owner(self, port: int) -> str:
-        """Return the node whose process has a local port, ``CLIENTS`` for the harness itself, or ""."""
-        if (pid := port_holder(port, self._owners)) is None:  # look for processes that are new
+        """Return the node whose process has a local port, ``CLIENTS`` for the harness itself, or "".
+
+        The search blocks the event loop, so it serves all connections of one turn. On a busy machine, they
+        would otherwise time out and be opened again faster than they are identified.
+        """
+        if self._holders is None:
+            self._holders = port_holders(self._owners)
+            asyncio.get_running_loop().call_soon(self._forget_holders)
+        if port not in self._holders and not self._has_all_pids:  # look for processes that are new
             trees = {node.name: node.process for node in self.by_name.values() if node.process is not None}
             self._owners = {pid: name for name, tree in trees.items() for pid in tree.pids()}
             self._owners[os.getpid()] = CLIENTS
-            pid = port_holder(port, self._owners)
-        return "" if pid is None else self._owners.get(pid, "")
+            self._holders, self._has_all_pids = port_holders(self._owners), True
+        return self._owners.get(self._holders.get(port, 0), "")
+
+    def _forget_holders(self) -> None:
+        self._holders, self._has_all_pids = None, False
 
 
 def _agree(states: Sequence[NodeState]) -> bool:

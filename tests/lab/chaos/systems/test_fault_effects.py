@@ -1,10 +1,12 @@
 """A fault counts only if its effect was seen, whatever a user's nodes do to escape it."""
 
 import asyncio
+import os
 import socket
 import sys
 from contextlib import asynccontextmanager
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 
@@ -15,6 +17,7 @@ from raftkv.lab.chaos.clients.keyed import Plan
 from raftkv.lab.chaos.errors import FaultFailed
 from raftkv.lab.chaos.nemesis import partitions, targets
 from raftkv.lab.chaos.nemesis.processes import Kill, Pause
+from raftkv.lab.chaos.proxy.network import CLIENTS
 from raftkv.lab.chaos.record import RunVerdict
 from raftkv.lab.chaos.systems.user_class.adapter import Adapter
 from raftkv.lab.chaos.systems.user_class.clients import CustomClients
@@ -136,6 +139,16 @@ async def test_an_answer_from_a_stopped_node_fails_the_fault(kind, word, tmp_pat
                 await asyncio.sleep(0.01)
         with pytest.raises(FaultFailed, match=f"n2 answered while {word}"):
             await fault.end()
+
+
+async def test_connections_that_arrive_together_share_the_search_for_their_processes(tmp_path, monkeypatch):
+    cluster = CustomCluster(Adapter(f"{__name__}:Elsewhere"), 3, tmp_path, Random(0))
+    monkeypatch.setattr("raftkv.lab.chaos.systems.proxied.port_holders", search := Mock(return_value={}))
+    assert {cluster.network.identify(0, port) for port in range(1, 20)} == {""}
+    assert search.call_count == 2
+    await asyncio.sleep(0)
+    search.return_value = {20: os.getpid()}
+    assert cluster.network.identify(0, 20) == CLIENTS
 
 
 async def test_a_connection_that_avoids_the_proxy_fails_the_partition(tmp_path):

@@ -81,6 +81,9 @@ class Replicas:
 
     async def settle(self, record: Record) -> None:
         """Wait until the nodes hold the same data, and then until each has delivered it to its watcher."""
+        if self._system.name == "etcd" and any(one.role == "learner" for one in await self._system.poll()):
+            record.reasons.append("a change of members timed out, and etcd's learners cannot be compared")
+            return
         record.ends, finding = await converge(self._system, CONVERGE_SECONDS)
         record.findings.append(finding)
         if not record.ends or finding.verdict.validity is not Validity.VALID:
