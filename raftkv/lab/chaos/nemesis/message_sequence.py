@@ -44,6 +44,7 @@ def _nothing(sender: str) -> None:
 class MessageSequence(FaultSequence):
     """A ``FaultSequence`` that also acts on single messages."""
 
+    share = 1 / 3
     _system: MessageNetwork
     _election_seconds = 0.0  # the longest wait for a leader so far
 

@@ -20,9 +20,6 @@ from raftkv.lab.chaos.nemesis.sequence import FaultSequence
 MIN_FAULT_SECONDS, MAX_FAULT_SECONDS, MAX_OUTAGE_SECONDS = 0.8, 6.0, 1.5
 """The range of a fault's duration in a round, unless its kind needs longer."""
 
-SEQUENCE_SHARE = 1 / 3
-"""The share of a minute, or of a shorter run, in which one sequence begins steps."""
-
 SEQUENCE_GRACE = 1.8
 """A sequence's last step is broken off after this multiple of the sequence's time."""
 
@@ -93,7 +90,7 @@ class FaultSchedule:
             await self._run_spaced()
             return
         self._restart_seconds = min(1.0, seconds / 10)  # a guess, until one is measured
-        sequence_seconds = min(seconds, FULL_RUN_SECONDS) * SEQUENCE_SHARE
+        sequence_seconds = min(seconds, FULL_RUN_SECONDS) * (self._sequence.share if self._sequence else 0)
         if SEQUENCE_GRACE * sequence_seconds < self._election_seconds:
             self._sequence = None
         await self._run_sequence(sequence_seconds)
@@ -146,6 +143,8 @@ class FaultSchedule:
         """Run each kind, in its lane. One that cannot start, or at first has no effect, is tried again."""
         last_fault, untried = self._clock(), self.missed()
         end = min(self._end, last_fault + FULL_RUN_SECONDS)
+        # A lane with few kinds must not use its time up, because its faults keep the other lanes waiting.
+        longest = min(longest, (end - last_fault) / max(1, len(kinds)))
 
         async def run_lane(lane: Lane) -> None:
             nonlocal last_fault

@@ -48,6 +48,9 @@ class Stalled(Exception):
 class FaultSequence:
     """The sequences of one run. They use partitions, and other faults only if those are among ``groups``."""
 
+    share = 1 / 4
+    """The share of a minute, or of a shorter run, in which one sequence begins steps."""
+
     def __init__(
         self, system: System, traffic: Traffic, log: FaultLog, groups: Collection[str], random: Random
     ) -> None:
