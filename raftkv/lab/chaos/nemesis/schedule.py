@@ -86,10 +86,10 @@ class FaultSchedule:
     async def run(self, seconds: float) -> None:
         """Inject faults for at most ``seconds``. If cancelled, it heals nothing."""
         self._end = self._clock() + seconds - min(POLL_SECONDS, seconds / 10)  # timers fire a little late
+        self._restart_seconds = min(1.0, seconds / 10)  # a guess, until one is measured
         if self._interval:
             await self._run_spaced()
             return
-        self._restart_seconds = min(1.0, seconds / 10)  # a guess, until one is measured
         sequence_seconds = min(seconds, FULL_RUN_SECONDS) * (self._sequence.share if self._sequence else 0)
         if SEQUENCE_GRACE * sequence_seconds < self._election_seconds:
             self._sequence = None
@@ -172,13 +172,7 @@ class FaultSchedule:
         """Run a fault. If it needs all nodes, keep the other lanes from disabling more until it has begun."""
         if kind.impairs and self._randoms[kind.lane].random() >= OVERLAP_PROBABILITY:
             await self._wait(self._has_spare_node, seconds * PAUSE_SHARE)
-        # A partition takes no node, so it is only in the way of a change of members.
-        if (
-            kind.impairs
-            and self._reserved
-            and (kind.group != "partition" or self._reserved.group == "members")
-        ):
-            await self._wait(lambda: self._reserved is None, RECOVERY_SECONDS)
+        await self._wait(lambda: not self._has_to_yield(kind), RECOVERY_SECONDS)
         if not kind.needs_all or self._reserved is not None:
             return await self._run_fault(kind, seconds)
         self._reserved = kind
@@ -189,6 +183,12 @@ class FaultSchedule:
                 return False
             await asyncio.sleep(POLL_SECONDS)
         return True
+
+    def _has_to_yield(self, kind: Kind) -> bool:
+        """Return whether a kind is in the way of the reserved one. A partition hinders only ``members``."""
+        if self._reserved is None or not kind.impairs:
+            return False
+        return kind.group != "partition" or self._reserved.group == "members"
 
     def _has_spare_node(self) -> bool:
         """Return whether a majority would remain if one more node were disabled."""

@@ -107,6 +107,16 @@ def test_a_misbehaving_node_is_named(statement, expected, tmp_path, capsys):
     assert len(output) < 3000
 
 
+def test_an_interrupted_run_prints_its_violation(tmp_path):
+    words = ["chaos", "run", "--node", echo("body['echo'] += '!'"), "-w", "echo", "--faults", "none"]
+    command = [sys.executable, "-m", "raftkv", *words, "--nodes", "1", "--time", "600s", "--out", tmp_path]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as harness:
+        next(line for line in harness.stderr if "run: " in line and "run: 0 ops" not in line)
+        harness.terminate()
+        output, _ = harness.communicate()
+    assert (harness.returncode, "n1 echoed a different payload" in output) == (130, True), output
+
+
 def test_a_node_that_never_answers_init_is_named(tmp_path, capsys):
     code, output = chaos(capsys, tmp_path, "sleep 600", "--timeout", "0.2s")
     assert code == 1
