@@ -97,10 +97,12 @@ class FaultSchedule:
         await together([self._disable_nodes(sequence_seconds), self._disturb()])
 
     async def run_kinds(self, names: Collection[str], end: float) -> None:
-        """Run one more round of short faults of these kinds, which ends by ``end``."""
+        """Run one more round of faults of these kinds, which ends by ``end``."""
         self._end = end
         kinds = [kind for kind in self.kinds if kind.name in names]
-        await self._run_round(kinds[:1] if self._interval else kinds, MAX_OUTAGE_SECONDS)
+        # A kind that disables no node, such as a transfer, may have had no effect because it was too short.
+        longest = MAX_OUTAGE_SECONDS if any(kind.impairs for kind in kinds) else MAX_FAULT_SECONDS
+        await self._run_round(kinds[:1] if self._interval else kinds, longest)
 
     async def _run_spaced(self) -> None:
         """Run one fault at a time. Those that depose the leader go first, because only a few may fit."""

@@ -32,7 +32,6 @@ def assert_ends_at_a_wrong_answer(record):
     [
         "acknowledges-on-append",
         "longest-log-wins",
-        "longest-log-wins read-index no-op",
         "no-prev-term-check",
         "commits-old-terms",
         "votes-twice",

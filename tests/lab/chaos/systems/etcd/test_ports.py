@@ -208,8 +208,8 @@ async def test_compaction_waits_for_the_watchers(member: Member, monkeypatch: py
             await port.call(CompactionRequest(revision=5))
             assert seen == [5]
             assert len(member.received) == 1
-            monkeypatch.setattr("raftkv.lab.chaos.systems.etcd.ports.SEEN_SECONDS", 0.05)
-            with pytest.raises(NotSent):
+            with monkeypatch.context() as patch, pytest.raises(NotSent):
+                patch.setattr("raftkv.lab.chaos.systems.etcd.ports.SEEN_SECONDS", 0.05)
                 await port.call(CompactionRequest(revision=6))
             assert len(member.received) == 1
         member.received.clear()
