@@ -15,13 +15,15 @@ from typing import Any, TypeVar
 from raftkv.cli.args import parse_seconds
 from raftkv.cli.exits import Exit
 from raftkv.cli.lab.chaos_options import run_options, shared_options
+from raftkv.cli.lab.parser import Default
 from raftkv.cli.output import print_json, print_stderr, print_table, print_verdict
 from raftkv.cli.progress import Progress
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos import matrix
 from raftkv.lab.chaos.checks.coverage import speaks_etcd
-from raftkv.lab.chaos.execute import execute
 from raftkv.lab.chaos.failover import FailoverTimes, measure_failover
+from raftkv.lab.chaos.from_options import execute
+from raftkv.lab.chaos.interface import UNFINISHED
 from raftkv.lab.chaos.recheck import check_again
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report import wording
@@ -108,8 +110,9 @@ def run(arguments: argparse.Namespace) -> int:
         out = new_run_directory() if arguments.out is None else Path(arguments.out)
         out = out / f"run-{number + 1}" if arguments.out and arguments.test_count > 1 else out
         options = run_options(arguments, out)._replace(seed=arguments.seed + number)
+        on_interrupt = partial(_print_if_failed, out=out, as_json=arguments.json)
         with _RunsProgress(arguments.test_count, options.seconds, finished=number) as progress:
-            record = run_with_cleanup(execute(options, progress.show_state))
+            record = run_with_cleanup(execute(options, progress.show_state, on_interrupt))
         _print_run(record, out, as_json=arguments.json)
         if arguments.junit:
             shutil.copyfile(out / "junit.xml", arguments.junit)
@@ -149,6 +152,11 @@ def _print_run(record: Record, out: Path, *, as_json: bool) -> None:
     print_verdict(escape_surrogates("\n".join(verdict_lines(record, out))))
 
 
+def _print_if_failed(record: Record, out: Path, *, as_json: bool) -> None:
+    if record.verdict is RunVerdict.FAILED:
+        _print_run(record, out, as_json=as_json)
+
+
 def _as_object(record: Record, out: Path) -> dict[str, Any]:
     return {
         "verdict": record.verdict.value,
@@ -175,7 +183,8 @@ def run_matrix(arguments: argparse.Namespace) -> int:
         shared_options(arguments, cell.workload, cell.faults, seconds, out / f"{cell.workload}-{cell.faults}")
         for cell in cells
     ]
-    orders = [one._replace(clients=arguments.clients or 0) for one in orders]
+    overtime = isinstance(arguments.time, Default) and not arguments.total
+    orders = [one._replace(clients=arguments.clients or 0, overtime=overtime) for one in orders]
     make_run_directory(out)
     with _RunsProgress(len(orders), seconds) as progress:
         results = run_with_cleanup(
@@ -260,7 +269,8 @@ def figures_text(record: Record) -> str:
     if not figures or not figures["operations"]:
         return "no operations ran"
     parts = [f"{figures['per_second']:.0f} ops/s", f"{figures['unknown_share']:.1%} indeterminate"]
-    if fired := sum(figures["fired"].values()):
+    unfinished = sum(fault.error == UNFINISHED for fault in record.faults)
+    if fired := sum(figures["fired"].values()) + unfinished:
         parts.append(f"{counted(fired, 'fault')} for {figures['fault_share']:.0%} of the time")
     else:
         parts.append("no faults")

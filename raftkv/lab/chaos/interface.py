@@ -129,6 +129,10 @@ class System(ABC):
     async def poll(self) -> Sequence[NodeState]:
         """Return the state of every node. Link faults do not affect this."""
 
+    def peer_messages(self) -> int | None:
+        """Return how many messages the nodes have sent each other, if that is known."""
+        return None
+
     def logs(self) -> Mapping[str, Path]:
         """Return the path of each node's log, including those of removed nodes."""
         return {}
@@ -147,6 +151,17 @@ class System(ABC):
         if not leaders:
             raise NotApplicable("there is no leader")
         return max(leaders, key=lambda state: state.term).name
+
+    async def leader_among(self, nodes: Sequence[str]) -> str:
+        """Like ``leader``, for one side of a cut. If roles are not revealed, the first node stands in."""
+        states = [one for one in await self.poll() if one.name in nodes and one.role in ("leader", RUNNING)]
+        if not states:
+            raise NotApplicable("there is no leader")
+        return max(states, key=lambda state: (state.term, -nodes.index(state.name))).name
+
+    def record_crashes(self) -> list[str]:
+        """Add the nodes that have exited unexpectedly since the last call to ``crashes``, and return them."""
+        return []
 
     # ---------------------------------------------------------------- background work of faults
 

@@ -41,6 +41,9 @@ class Replicas:
     def __init__(self, system: EtcdSystem) -> None:
         self._system = system
         self._watchers: dict[str, NodeWatcher] = {}
+        self._compared: dict[
+            str, int
+        ] = {}  # the last revision of each watcher that ``has_violation`` has seen
 
     def seen(self) -> int:
         """Return the highest revision up to which some watcher has received everything."""
@@ -66,8 +69,21 @@ class Replicas:
                 task.cancel()
             await asyncio.gather(*tasks.values(), return_exceptions=True)
 
+    def has_violation(self) -> bool:
+        """Return whether a watch was out of order, or two nodes differ in a revision that is new."""
+        watchers = self._watchers.values()
+        for watcher in watchers:
+            for revision in range(self._compared.get(watcher.name, 0) + 1, watcher.position + 1):
+                if len({one.seen[revision] for one in watchers if revision in one.seen}) > 1:
+                    return True
+            self._compared[watcher.name] = watcher.position
+        return any(watcher.anomalies for watcher in watchers)
+
     async def settle(self, record: Record) -> None:
         """Wait until the nodes hold the same data, and then until each has delivered it to its watcher."""
+        if self._system.name == "etcd" and any(one.role == "learner" for one in await self._system.poll()):
+            record.reasons.append("a change of members timed out, and etcd's learners cannot be compared")
+            return
         record.ends, finding = await converge(self._system, CONVERGE_SECONDS)
         record.findings.append(finding)
         if not record.ends or finding.verdict.validity is not Validity.VALID:

@@ -6,10 +6,11 @@ from raftkv.errors import ConfigError
 from raftkv.lab.chaos.clients.generators import LARGE_VALUE, Mix
 from raftkv.lab.chaos.clients.keyed import Plan
 from raftkv.lab.chaos.options import RunOptions
+from raftkv.lab.chaos.record import Facts
 from raftkv.lab.chaos.run import Components
-from raftkv.lab.chaos.systems.custom.adapter import Adapter
-from raftkv.lab.chaos.systems.custom.clients import CustomClients, generator_for
-from raftkv.lab.chaos.systems.custom.cluster import CustomCluster
+from raftkv.lab.chaos.systems.user_class.adapter import Adapter
+from raftkv.lab.chaos.systems.user_class.clients import CustomClients, generator_for
+from raftkv.lab.chaos.systems.user_class.cluster import CustomCluster
 from raftkv.lab.checkers.elle.levels import level_named
 from raftkv.lab.user_classes import model_named
 
@@ -27,5 +28,5 @@ def build(options: RunOptions) -> Components:
         except ValueError as error:
             raise ConfigError(f"--system {options.system}: {error}") from None
     cluster = CustomCluster(adapter, options.nodes, options.out, Random(f"{options.seed}:links"))  # noqa: S311
-    facts = {"system": adapter.name, "custom": True, "through": "perform"}
+    facts: Facts = {"system": adapter.name, "custom": True, "through": "perform"}
     return Components(cluster, CustomClients(cluster, plan), facts=facts)
