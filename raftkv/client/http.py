@@ -74,7 +74,7 @@ class Http:
         self._monitors: dict[Endpoint, tuple[Monitor, asyncio.Task[None]]] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
         self._last_requests: set[asyncio.Task[Any]] = set()
-        self._blocks: dict[asyncio.Future[None], asyncio.Task[Any] | None] = {}
+        self._blocks: dict[asyncio.Future[None], tuple[asyncio.Task[Any], int]] = {}
         self.closed = False
         """Whether the client was closed, and has not been opened again."""
 
@@ -112,7 +112,11 @@ class Http:
         try:
             for _ in range(CANCEL_ITERATIONS):
                 await asyncio.sleep(0)
-            ending = [end for end, task in self._blocks.items() if task is not caller and _is_ending(task)]
+            ending = [
+                end
+                for end, (task, earlier_cancellations) in self._blocks.items()
+                if task is not caller and not task.done() and task.cancelling() > earlier_cancellations
+            ]
             if ending:
                 await timers.wait(ending, CLEANUP_SECONDS)
             if self._last_requests:
@@ -132,7 +136,9 @@ class Http:
         If the task is cancelled, ``close`` waits for that end, so that the block can still revoke its lease.
         """
         end: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._blocks[end] = asyncio.current_task()
+        task = asyncio.current_task()
+        assert task is not None, "a block needs a task"
+        self._blocks[end] = task, task.cancelling()  # a TaskGroup that failed can leave this above 0
         end.add_done_callback(self._blocks.pop)
         return end.cancel
 
@@ -450,11 +456,6 @@ class Stream(Generic[M]):
     def close(self) -> None:
         """Close the connection, which cancels the stream on the member."""
         self._response.close()
-
-
-def _is_ending(task: asyncio.Task[Any] | None) -> bool:
-    """Return whether a task has been cancelled, and still runs its cleanup."""
-    return task is not None and task.cancelling() > 0 and not task.done()
 
 
 def _reader(reply: type[M], *, streamed: bool = False) -> Read[M]:

@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+from contextlib import suppress
 
 import pytest
 
@@ -109,6 +110,23 @@ async def test_closing_does_not_release_a_lock_whose_block_still_runs(is_cancell
         assert "/v3/lease/revoke" not in front.requests
         task.cancel()
         await asyncio.wait({task})
+
+
+async def test_closing_does_not_wait_for_a_task_that_outlived_a_cancellation_before_its_block():
+    async def work(client):
+        asyncio.current_task().cancel()
+        with suppress(asyncio.CancelledError):
+            await asyncio.sleep(1)
+        async with client.lock("job") as held:
+            await held.lost.wait()
+
+    async with network() as front:
+        async with Client(front.url) as client:
+            task = asyncio.create_task(work(client))
+            await asyncio.sleep(1)
+            began = clock.now()
+        assert round(clock.now() - began) == 0
+        await task
 
 
 async def test_a_cancelled_task_that_closes_its_client_does_not_wait_for_itself():
