@@ -44,14 +44,14 @@ MAX_QUEUES = 10
 """Queues that one check reads. If a client waits in more, they take turns."""
 
 ProbedPairs = dict[bytes, "KeyValue"]
-"""The pairs that a probe has read, by key and in the order of its response."""
+"""The pairs that a probe has read, by key and with the oldest first."""
 
 
 class Subject:
     """What a stream or a request waits for. The probe of this base class only tests the address."""
 
     key = b"\0"
-    """A key that a stream's user may read. A refusal would have no header."""
+    """A waiter's own key, or one that a stream's user may read: a refusal would have no header."""
     queue = b""
     """The prefix of a lock's or an election's keys. Waits with the same one share a probe."""
     started = True
@@ -81,7 +81,7 @@ class Turn(Subject):
 
     def __init__(self, name: bytes, lease: int) -> None:
         self.queue = name + b"/"
-        self._key = b"%s%x" % (self.queue, lease)
+        self.key = b"%s%x" % (self.queue, lease)
         self._joined_at = 0  # the revision, once a probe has found the key
         self._was_probed = False
 
@@ -96,10 +96,11 @@ class Turn(Subject):
 
     def note_probe(self, pairs: ProbedPairs, revision: int) -> None:
         """Record that a response is due if the key is at the front of the queue, or not in it."""
-        if self._key in pairs:
-            self._joined_at = pairs[self._key].create_revision
-            self.is_due = all(pair.create_revision >= self._joined_at for pair in pairs.values())
+        if self.key in pairs:
+            self._joined_at = pairs[self.key].create_revision
+            self.is_due = self.key == next(iter(pairs))
         else:
+            self._joined_at = 0  # a request that is repeated after a login creates the key again
             self.is_due = self._was_probed  # at the first probe, the request may only just have been sent
         self._was_probed = True
 
@@ -135,6 +136,8 @@ class Wait:
         self.due_since = math.inf
         """When a probe first showed that a response is due."""
         self.probed_at = self.silent_since
+        self.place = 0
+        """The index of a waiter's key among those that its last probe read."""
 
     def end(self, reason: RaftKvError) -> None:
         """Make the wait fail."""
@@ -154,6 +157,19 @@ def _shows_an_outage(failure: BaseException | None) -> bool:
     return isinstance(failure, TimeoutError)
 
 
+def _shared_read(waits: list[Wait]) -> "RangeRequest":
+    """Return one read that covers the probes of all ``waits``."""
+    reads = [wait.subject.probe() for wait in waits]
+    if all(read.max_create_revision for read in reads):
+        # Extend the last waiter's read to the first waiter. Keys between them can leave, but none can join.
+        last = max(reads, key=lambda read: read.max_create_revision)
+        last.limit += max(wait.place for wait in waits) - min(wait.place for wait in waits)
+        return last
+    if all(read == reads[0] for read in reads):
+        return reads[0]
+    return oldest_keys(waits[0].subject.queue, limit=0)
+
+
 class Probe(Call):
     """The ``request`` that some ``waits`` share, and its retry state. It retries through an election."""
 
@@ -164,10 +180,7 @@ class Probe(Call):
         self.reads_keys = reads_keys
         self.is_inconclusive = False
         """Whether it has asked only for a header, which shows that the keys must be read too."""
-        first, *others = (wait.subject for wait in waits)
-        self.request = first.probe() if reads_keys else _header_only(first.key)
-        if any(other.probe() != self.request for other in others):
-            self.request = oldest_keys(first.queue, limit=0)  # the whole queue serves all waits
+        self.request = _shared_read(waits) if reads_keys else _header_only(waits[0].subject.key)
 
     def heard(self, now: float) -> float:
         """Let a response that is arriving take as long as it needs."""
@@ -209,7 +222,9 @@ class Monitor:
 
     def answered(self, probe: Probe, reply: "RangeResponse") -> None:
         """End the waits that have received nothing, although two probes in a row found a response due."""
-        pairs, now = {pair.key: pair for pair in reply.kvs}, clock.now()
+        now = clock.now()
+        pairs = {pair.key: pair for pair in sorted(reply.kvs, key=lambda pair: pair.create_revision)}
+        places = {key: place for place, key in enumerate(pairs)}
         member, revision = (reply.header.member_id, reply.header.revision) if reply.header else (0, 0)
         for wait in probe.waits:
             has_received = wait.silent_since > min(wait.due_since, probe.began_at)
@@ -218,6 +233,7 @@ class Monitor:
             if not probe.reads_keys:
                 probe.is_inconclusive = not is_alive and wait.subject.may_be_due(revision)
                 continue
+            wait.place = places.get(wait.subject.key, 0)
             wait.subject.note_probe(pairs, revision)
             if not wait.subject.is_due or is_alive:
                 wait.due_since = math.inf

@@ -364,6 +364,38 @@ async def test_a_waiter_in_the_middle_of_a_queue_reads_two_keys_and_keeps_its_pl
         assert front.requests["/v3/lock/lock"] == 1
 
 
+async def test_several_waiters_read_only_their_part_of_a_queue_and_keep_their_places():
+    async with network() as front, AsyncExitStack() as stack:
+        operator = await stack.enter_async_context(Client(front.store_url))
+        client = await stack.enter_async_context(Client(front.url))
+        await stack.enter_async_context(operator.lock("job", ttl=TTL))
+        waiters = []
+        for contender in (operator, operator, client, operator, client, operator):
+            waiters.append(asyncio.create_task(take_turn(contender, "job", [], 0)))
+            stack.push_async_callback(stop, waiters[-1])
+            await asyncio.sleep(0.1)
+        await asyncio.sleep(11)
+        await stop(waiters[1])
+        await stop(waiters[3])
+        await asyncio.sleep(15)
+        assert [read.get("limit") for read in front.reads] == [None, "4", "4", "3", "3"]
+        assert front.requests["/v3/lock/lock"] == 2
+
+
+async def test_a_waiter_whose_key_was_created_again_keeps_its_new_place():
+    async with network() as front, AsyncExitStack() as stack:
+        operator = await stack.enter_async_context(Client(front.store_url))
+        client = await stack.enter_async_context(Client(front.url))
+        await stack.enter_async_context(operator.lock("job", ttl=TTL))
+        await queue_up(stack, client, operator, "job", 1)
+        await asyncio.sleep(6)
+        _, queued = (await operator.get_prefix("job/")).kvs
+        await operator.delete(queued.key)
+        await operator.put(queued.key, lease=queued.lease)  # as when the request is repeated after a login
+        await asyncio.sleep(20)
+        assert front.requests["/v3/lock/lock"] == 1
+
+
 async def test_a_stream_with_heartbeats_is_resumed_after_eight_silent_seconds():
     async with network() as front, Client(front.url) as client, client.watch("key") as watch:
         await client.put("key")

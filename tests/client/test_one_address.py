@@ -268,7 +268,7 @@ async def test_waiters_leave_a_dead_connection_when_their_turn_comes(site, monke
     ("probes", "are_due"),
     [
         ([{b"q/b": 2}], [True]),  # at the front
-        ([{b"q/a": 1, b"q/b": 2}, {b"q/b": 2, b"q/a": 1}, {b"q/b": 2}], [False, False, True]),  # behind
+        ([{b"q/a": 1, b"q/b": 2}, {b"q/a": 1, b"q/b": 2}, {b"q/b": 2}], [False, False, True]),  # behind
         ([{b"q/a": 1}, {b"q/a": 1}], [False, True]),  # it never arrives
         ([{b"q/a": 1}, {b"q/a": 1, b"q/b": 2}], [False, False]),  # it arrives late
         ([{b"q/a": 1, b"q/b": 2}, {b"q/c": 3}], [False, True]),  # its key was deleted
@@ -281,7 +281,7 @@ def test_the_probes_of_a_queue_show_whether_a_response_is_due(probes, are_due):
     for keys, is_due in zip(probes, are_due, strict=True):
         turn.note_probe({key: KeyValue(key, create_revision=created) for key, created in keys.items()}, 9)
         assert turn.is_due == is_due
-    assert turn.probe().limit == (2 if any(b"q/b" in keys for keys in probes) else 0)
+    assert turn.probe().limit == (2 if b"q/b" in probes[-1] else 0)
 
 
 @pytest.mark.medium
