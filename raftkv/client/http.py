@@ -7,6 +7,7 @@ import math
 import socket
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from contextvars import ContextVar
 from functools import partial
 from ssl import SSLContext
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
@@ -48,6 +49,9 @@ CLEANUP_SECONDS = 5.0
 
 CANCEL_ITERATIONS = 8
 """Loop iterations that ``close`` gives a cancellation to reach child tasks, one level in each."""
+
+_own_blocks: ContextVar[tuple[asyncio.Future[None], ...]] = ContextVar("own_blocks", default=())
+"""The ends of the blocks around the running code. ``close`` must not wait for those, even in a child task."""
 
 
 class Http:
@@ -106,16 +110,18 @@ class Http:
 
     async def close(self) -> None:
         """Close all connections. This goes on if the caller is cancelled."""
-        await asyncio.shield(self._close(asyncio.current_task()))
+        await asyncio.shield(self._close())
 
-    async def _close(self, caller: asyncio.Task[Any] | None) -> None:
+    async def _close(self) -> None:
         try:
             for _ in range(CANCEL_ITERATIONS):
                 await asyncio.sleep(0)
             ending = [
                 end
                 for end, (task, earlier_cancellations) in self._blocks.items()
-                if task is not caller and not task.done() and task.cancelling() > earlier_cancellations
+                if end not in _own_blocks.get()
+                and not task.done()
+                and task.cancelling() > earlier_cancellations
             ]
             if ending:
                 await timers.wait(ending, CLEANUP_SECONDS)
@@ -140,6 +146,7 @@ class Http:
         assert task is not None, "a block needs a task"
         self._blocks[end] = task, task.cancelling()  # a TaskGroup that failed can leave this above 0
         end.add_done_callback(self._blocks.pop)
+        _own_blocks.set((*(outer for outer in _own_blocks.get() if not outer.done()), end))
         return end.cancel
 
     def spawn(self, work: Coroutine[Any, Any, T], *, finish: bool = False) -> asyncio.Task[T]:

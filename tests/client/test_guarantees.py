@@ -129,6 +129,20 @@ async def test_closing_does_not_wait_for_a_task_that_outlived_a_cancellation_bef
         await task
 
 
+async def test_a_cancelled_task_that_closes_through_another_task_does_not_wait_for_itself():
+    async def work(client):
+        async with client.lease(60), client.lock("job"):
+            asyncio.current_task().cancel()
+            with suppress(asyncio.CancelledError):
+                await asyncio.sleep(1)
+            began = clock.now()
+            await asyncio.shield(client.close())
+            return clock.now() - began
+
+    async with network() as front, Client(front.url) as client:
+        assert round(await asyncio.create_task(work(client))) == 0
+
+
 async def test_a_cancelled_task_that_closes_its_client_does_not_wait_for_itself():
     async with network() as front, Client(front.url) as client, client.lock("job"):
         began = clock.now()
