@@ -13,8 +13,8 @@ from raftkv.lab.chaos.checks.verdict import judge, verdict_of, violation
 from raftkv.lab.chaos.clients.traffic import Traffic, together
 from raftkv.lab.chaos.ending import Ending
 from raftkv.lab.chaos.errors import ChaosError, ChaosViolation
+from raftkv.lab.chaos.fault_log import FaultLog
 from raftkv.lab.chaos.interface import System
-from raftkv.lab.chaos.nemesis.fault_log import FaultLog
 from raftkv.lab.chaos.record import Facts, Record, RunVerdict, Sample
 from raftkv.lab.chaos.report.report import write_reports
 from raftkv.lab.chaos.report.run_dir import write_run_directory

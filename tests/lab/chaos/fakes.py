@@ -8,8 +8,8 @@ from pathlib import Path
 from raftkv.client.endpoint import Endpoint, Endpoints
 from raftkv.client.http import Http
 from raftkv.errors import RaftKvError
+from raftkv.lab.chaos.fault_log import FaultLog
 from raftkv.lab.chaos.interface import Capability, Effect, FaultRecord, NodeState, System
-from raftkv.lab.chaos.nemesis.fault_log import FaultLog
 from raftkv.lab.chaos.run import Progress
 from raftkv.lab.cluster import free_ports
 from raftkv.lab.member import build

@@ -11,9 +11,9 @@ from random import Random
 
 from raftkv.lab.chaos.checks.coverage import FULL_RUN_SECONDS, KILLS_ALL, MIN_OPS, RECOVERY_SECONDS
 from raftkv.lab.chaos.clients.traffic import IDLE_SECONDS, Traffic, Work, together
+from raftkv.lab.chaos.fault_log import FaultLog
 from raftkv.lab.chaos.interface import Capability, System
 from raftkv.lab.chaos.nemesis.catalogue import ELECTION_SECONDS, Kind, Lane
-from raftkv.lab.chaos.nemesis.fault_log import FaultLog
 from raftkv.lab.chaos.nemesis.message_sequence import MessageSequence
 from raftkv.lab.chaos.nemesis.sequence import FaultSequence
 

@@ -17,10 +17,10 @@ from raftkv.lab import partitions
 from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS
 from raftkv.lab.chaos.clients.traffic import IDLE_SECONDS, Traffic, Work
 from raftkv.lab.chaos.errors import NotApplicable
+from raftkv.lab.chaos.fault_log import FaultLog
 from raftkv.lab.chaos.interface import System
 from raftkv.lab.chaos.nemesis import targets
 from raftkv.lab.chaos.nemesis.catalogue import ELECTION_SECONDS
-from raftkv.lab.chaos.nemesis.fault_log import FaultLog
 from raftkv.lab.chaos.nemesis.processes import Kill
 from raftkv.lab.chaos.proxy.link import LinkId
 
