@@ -8,6 +8,7 @@ from enum import Enum, auto
 from math import floor, inf
 from random import Random
 
+from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.workloads.port import READ
 
@@ -122,7 +123,8 @@ class Traffic:
     def spare_unknown(self) -> int:
         """How many more indeterminate operations the run can afford, if it keeps a quarter of its pace."""
         now = max(self._clock(), 1.0)
-        expected = len(self.acknowledged) * (1 + max(0.0, self._seconds - now) / now / 4)
+        seconds_left = max(0.0, self._seconds - now - RECOVERY_SECONDS)  # the last ones may go to an election
+        expected = len(self.acknowledged) * (1 + seconds_left / now / 4)
         return floor(UNKNOWN_SHARE * (expected + self.unknown)) - self.unknown
 
     # ---------------------------------------------------------------- for the clients

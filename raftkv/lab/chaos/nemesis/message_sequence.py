@@ -68,6 +68,7 @@ class MessageSequence(FaultSequence):
         return [
             [*idle, self._swap_leaders],
             [*elections, *restarts, self._hide_commit, self._repeat_messages],
+            [self._repeat_messages],
             [self._swap_leaders, self._leave_behind, self._rival_candidates, self._fall_behind],
             [*elections, *restarts, self._favour_stale_log],
         ]

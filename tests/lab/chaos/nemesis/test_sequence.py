@@ -65,7 +65,7 @@ def test_the_steps_that_see_no_messages_let_a_stale_log_win(nodes, run, monkeypa
         {"election": 2},
         {"election": 2, "seconds": 30},
         {"election": 2, **MAELSTROM_DEFAULTS},
-        {"election": 2, **MAELSTROM_DEFAULTS, "seconds": 10},
+        {"election": 2, **MAELSTROM_DEFAULTS, "seconds": 15},
         {"nodes": 1, "seconds": 20},
     ],
     ids=str,
