@@ -61,3 +61,14 @@ def test_the_picture_highlights_what_the_steps_sentence_names(course_page):
         course_page.click(f"#learn-{button}")
         expect(course_page.locator("#learn-caption mark")).to_have_text(names)
         expect(named).to_have_text(names)
+
+
+def test_the_prompt_mentions_lines_only_where_they_can_be_cut(course_page):
+    for screen, targets in (("lose-a-write", "a server, a line or a button"), ("3", "a server or a button")):
+        visit(course_page, f"learn/one-server/{screen}")
+        expect(course_page.locator("#learn-caption")).to_contain_text(f"Click {targets}.")
+
+
+def test_a_summary_says_what_the_next_chapter_offers(course_page):
+    visit(course_page, "learn/one-server/5")
+    expect(course_page.locator("#screen-text")).to_contain_text("“Copies”. Lose a write")

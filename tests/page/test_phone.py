@@ -109,3 +109,24 @@ def test_a_readers_own_moves_keep_the_picture_the_buttons_and_the_advice_in_view
     expect(page.locator("#lesson .won")).to_be_visible()
     assert hidden_parts(page, "#learn-caption", "#requests", "#lesson .won", "#lesson .rule") == []
     assert hidden_parts(page, "#learn-cluster .slot") == []
+
+
+def test_open_notes_do_not_cover_the_step_that_next_or_back_shows(page):
+    visit(page, "learn/one-server/4")
+    for button in ("#learn-next", "#learn-back"):
+        page.click("#more")
+        expect(page.locator("#learn-notes")).to_be_visible()
+        page.click(button)
+        assert hidden_parts(page, "#learn-caption") == []
+
+
+def test_a_tablet_folds_nothing_away_and_keeps_the_picture_near_its_text(page):
+    page.set_viewport_size({"width": 768, "height": 950})
+    for place in ("committing/3", "watches/4"):
+        visit(page, f"learn/{place}")
+        expect(page.locator("#lesson .goal")).to_be_visible()
+        assert hidden_parts(page, "#screen-text p", "#lesson .actions button", "#learn-moves button") == []
+    visit(page, "learn/one-server/4")
+    assert hidden_parts(page, "#learn-notes > a") == []
+    text, picture = (page.locator(part).bounding_box() for part in ("#screen-text", "#learn-cluster"))
+    assert picture["y"] - (text["y"] + text["height"]) < 40

@@ -251,11 +251,12 @@ export class Challenge {
     } = this.#shown;
     const turn = ends.findIndex((end) => end >= position);
     if (turn <= 0) {
+      const targets = this.canCut ? "a server, a line or a button" : "a server or a button";
       at("learn-caption").replaceChildren(
         make(
           "span",
           "prompt",
-          this.#shown.turningPoint ? "" : "Your move. Click a server, or press a button.",
+          this.#shown.turningPoint ? "" : `Your move. Click ${targets}.`,
         ),
       );
       return;

@@ -151,8 +151,9 @@ export function learnView(course) {
         "p",
         "",
         neighbour(1)
-          ? `Next comes \u201c${neighbour(1).title}\u201d.`
+          ? `Next comes \u201c${neighbour(1).title}\u201d. `
           : "You have reached the end of the path.",
+        markup("span", "", neighbour(1)?.summary ?? ""),
       ),
       ...section(
         "Exercises, now or later",
@@ -245,16 +246,22 @@ export function learnView(course) {
     else location.hash = isSummary() ? "#write" : "";
   }
 
+  // On a phone, open notes would cover the step that Next or Back shows.
+  const closeNotes = () => at("more").setAttribute("aria-expanded", false);
+
   function next() {
+    closeNotes();
     if (!activity.next.isDisabled && !activity.forward()) leave();
   }
 
   function present() {
+    closeNotes();
     if (!activity.present) next();
     else if (!activity.present()) leave();
   }
 
   function back() {
+    closeNotes();
     if (!isSummary() && activity.backward()) return;
     const previous = neighbour(-1);
     arrivesBackwards = number > 1;
