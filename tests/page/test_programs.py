@@ -203,6 +203,10 @@ def test_the_install_sheet_closes_onto_the_last_screen_which_has_no_link_to_a_mi
     click(page, "Close")
     expect(page.locator("#screen-title")).to_be_visible()
     assert page.url.endswith("#learn/controllers/end")
+    page.locator("#screen-text a[href='#install']").first.click()
+    page.go_back()
+    expect(page.locator("#install")).to_be_hidden()
+    assert page.url.endswith("#learn/controllers/end")
     for name in ("recipes", "drills"):
         expect(page.locator(f"a[href='#{name}']")).to_have_count(0)
         expect(page.locator("#screen-text")).to_contain_text(f"docs/{name}.md")

@@ -27,8 +27,10 @@ export function installSheet({ wheel, drills, recipes }) {
   document.addEventListener("click", (event) => {
     if (!event.target.closest("a[href='#install']") || event.ctrlKey || event.metaKey) return;
     event.preventDefault();
+    history.pushState(null, ""); // so that the browser's Back leaves only the sheet
     sheet.showModal();
   });
+  window.addEventListener("popstate", () => sheet.close());
   sheet.addEventListener("close", () => {
     if (ADDRESSES.includes(location.hash) && !sheet.open) history.replaceState(null, "", "#");
   });
