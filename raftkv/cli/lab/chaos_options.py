@@ -18,7 +18,7 @@ from raftkv.lab.checkers.elle.levels import level_of_list
 from raftkv.platform import console
 
 MAELSTROM_NODES, MAELSTROM_RATE, MAELSTROM_INTERVAL = 5, 5.0, 10.0
-"""Maelstrom's defaults, for ``--bin``. The interval applies only with ``--availability``."""
+"""Maelstrom's defaults, for ``--bin``. For the interval, see ``_needs_spaced_faults``."""
 
 
 def shared_options(
@@ -55,13 +55,13 @@ def run_options(arguments: argparse.Namespace, out: Path) -> RunOptions:
     options = shared_options(
         arguments, _workload(arguments, node), faults, parse_seconds(arguments.time), out
     )
-    interval = MAELSTROM_INTERVAL if as_maelstrom and faults != "none" and arguments.availability else 0.0
+    interval = 0.0
     if arguments.nemesis_interval is not None:
         interval = parse_seconds(arguments.nemesis_interval, "--nemesis-interval")
     usual_rate = MAELSTROM_RATE if as_maelstrom else inf
     # Maelstrom takes --consistency-models with every workload, and uses it only for transactions.
     ignores_consistency = as_maelstrom and workload_title(options.workload) not in TRANSACTIONAL
-    return options._replace(
+    options = options._replace(
         nodes=count,
         node_names=names,
         node=node,
@@ -78,6 +78,20 @@ def run_options(arguments: argparse.Namespace, out: Path) -> RunOptions:
         key_count=arguments.key_count,
         max_txn_length=arguments.max_txn_length,
         max_writes_per_key=arguments.max_writes_per_key,
+    )
+    if as_maelstrom and faults != "none" and not interval and _needs_spaced_faults(options):
+        return options._replace(nemesis_interval=MAELSTROM_INTERVAL)
+    return options
+
+
+def _needs_spaced_faults(options: RunOptions) -> bool:
+    """Return whether a correct node would serve too few requests under faults that leave no pauses."""
+    return (
+        options.availability > 0
+        or options.nodes < 3
+        or options.clients < options.nodes
+        or options.rate < MAELSTROM_RATE
+        or options.seconds < MAELSTROM_INTERVAL
     )
 
 

@@ -185,8 +185,23 @@ def test_bin_selects_maelstroms_defaults():
 @pytest.mark.parametrize(
     ("flags", "interval"), [("", 0), ("--availability 0.5", 10), ("--nemesis-interval 3", 3)]
 )
-def test_bin_spaces_its_faults_only_if_a_flag_depends_on_their_pace(flags, interval):
+def test_bin_spaces_its_faults_if_a_flag_depends_on_their_pace(flags, interval):
     assert options_of(f"test --bin {sys.executable} --nemesis partition {flags}").nemesis_interval == interval
+
+
+@pytest.mark.parametrize(
+    ("small", "enough"),
+    [
+        ("--rate 4", "--rate 5"),
+        ("--node-count 2", "--node-count 3"),
+        ("--concurrency 4", "--concurrency 5"),
+        ("--time-limit 9", "--time-limit 10"),
+    ],
+)
+def test_a_run_that_is_too_small_to_cover_dense_faults_keeps_maelstroms_pace(small, enough):
+    command = f"test --bin {sys.executable} --nemesis partition"
+    assert options_of(f"{command} {small}").nemesis_interval == 10
+    assert options_of(f"{command} {enough}").nemesis_interval == 0
 
 
 @pytest.mark.parametrize("flags", ["", "--time-limit 60", "--time 60s --rate 0"])
