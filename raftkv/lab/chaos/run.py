@@ -181,7 +181,8 @@ class Run:
                 await _first_of(self._all_phases(nemesis, overtime=overtime), self._until_violation())
             finally:
                 nemesis.log.close()
-                record.facts["reached"] = dict(nemesis.log.reached)
+                has_no_leader = self._system.peer_messages() == 0
+                record.facts["reached"] = {} if has_no_leader else dict(nemesis.log.reached)
                 if 0 < clock() < record.facts["time"]:
                     record.facts["stopped"] = clock()
 

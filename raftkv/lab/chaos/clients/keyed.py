@@ -260,7 +260,10 @@ class KeyedClients(ABC, Generic[C]):
     async def _write_once(self, worker: int, node: str) -> Outcome | None:
         """Write a key that is never written again, so that the loss of this write stays visible."""
         generator, source = self.plan.generator, self._source
-        if generator.put is None:
+        # A user who has raised --max-writes-per-key may have no further keys, so a usual one has to do.
+        # Transactions number the values of such a key themselves.
+        reuses_key = self.plan.mix.max_writes_per_key > Mix().max_writes_per_key
+        if generator.put is None or (reuses_key and generator.model == RW_REGISTER):
             return await self._send(worker, node, generator.write(source, worker))
         known = [call for call in self._written_once if _succeeded(call)]
         if self.traffic.is_probing and known:  # instead, outdate a value that the idle leader has
@@ -268,7 +271,8 @@ class KeyedClients(ABC, Generic[C]):
         self._next_write_once = self.system.clock() + WRITE_ONCE_SECONDS
         is_first = not self.traffic.sent[node]
         self.traffic.note_request(node, self._random)
-        call = await self._complete(worker, node, generator.put(source.fresh_key(), source.unique()))
+        key = source.key() if reuses_key else source.fresh_key()
+        call = await self._complete(worker, node, generator.put(key, source.unique()))
         # Of the writes that a leader gets while it is cut off, one is enough to show that it applies them.
         if _succeeded(call) or is_first:
             self._written_once.append(call)
