@@ -65,6 +65,7 @@ async def execute(
         options.seed,
         options.nemesis_interval,
         sequences=has_clients and not options.availability,
+        overtime=options.overtime,
     )
     facts: Facts = {"clients": parts.clients.count, "kinds": [[kind.name, kind.group] for kind in kinds]}
     run = Run(parts, Record(run_facts(options) | facts))

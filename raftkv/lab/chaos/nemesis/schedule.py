@@ -23,6 +23,9 @@ MIN_FAULT_SECONDS, MAX_FAULT_SECONDS, MAX_OUTAGE_SECONDS = 0.8, 6.0, 1.5
 SEQUENCE_GRACE = 1.8
 """A sequence's last step is broken off after this multiple of the sequence's time."""
 
+SECONDS_PER_KIND = 1.5
+"""The time of a round, divided by its number of kinds, if all lanes are full."""
+
 ACTIVE_SHARE = 0.6
 """Fraction of its time slot for which a fault is active. The rest is for setup, recovery and a pause."""
 
@@ -42,7 +45,8 @@ class FaultSchedule:
     """The faults of one run, which go into ``log``.
 
     With an ``interval``, faults come one at a time, and they and the pauses between them last that many
-    seconds on average. Without ``sequences``, there are only rounds.
+    seconds on average. Without ``sequences``, there are only rounds. Without ``overtime``, the first
+    sequence leaves the time that the kinds need.
     """
 
     def __init__(
@@ -54,6 +58,7 @@ class FaultSchedule:
         interval: float = 0.0,
         *,
         sequences: bool = False,
+        overtime: bool = False,
     ) -> None:
         # Faults that disable nodes share one lane if only the clients' progress shows a recovery, or if there
         # are fewer than three nodes, so that each such fault is an outage.
@@ -65,6 +70,7 @@ class FaultSchedule:
         self._system = system
         self._traffic = traffic
         self._interval = interval
+        self._has_overtime = overtime
         self._clock = system.clock
         self._randoms = {lane: Random(f"{seed}:faults:{lane}") for lane in Lane}  # noqa: S311
         self._random = Random(f"{seed}:faults")  # noqa: S311
@@ -93,7 +99,12 @@ class FaultSchedule:
         sequence_seconds = min(seconds, FULL_RUN_SECONDS) * (self._sequence.share if self._sequence else 0)
         if SEQUENCE_GRACE * sequence_seconds < self._election_seconds:
             self._sequence = None
-        await self._run_sequence(sequence_seconds)
+        for kind in self.kinds:
+            if kind.group == "transfer":  # it needs a healthy cluster, which later faults rarely leave
+                await self._inject(kind, MIN_FAULT_SECONDS)
+        kinds_needed = len(self.kinds) * min(1.0, seconds / FULL_RUN_SECONDS)
+        spare_seconds = seconds if self._has_overtime else seconds - SECONDS_PER_KIND * kinds_needed
+        await self._run_sequence(min(sequence_seconds, spare_seconds))
         await together([self._disable_nodes(sequence_seconds), self._disturb()])
 
     async def run_kinds(self, names: Collection[str], end: float) -> None:

@@ -335,3 +335,10 @@ def test_a_fault_that_leaks_is_recorded_as_failed(loop):
 
     records = run(loop, schedule(loop, 1, KINDS[:1], Leaking), 5)
     assert {(one.leak, one.effects) for one in records} == {("n1 answered while paused", ())}
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_a_transfer_gets_a_healthy_cluster(loop, seed):
+    first, second, *_ = sorted(run(loop, schedule(loop, seed), 60), key=lambda one: one.begun)
+    assert first.kind == "transfer-leader"
+    assert first.ended <= second.begun
