@@ -131,7 +131,14 @@ class FaultSchedule:
             await self._run_round([kind for kind in kinds if kind.impairs], longest)
             await self._run_round([kind for kind in self.missed() if kind.impairs], MIN_FAULT_SECONDS)
             if elects:
+                if kinds:
+                    await self._cover_last_fault()
                 await self._run_sequence(sequence_seconds)
+
+    async def _cover_last_fault(self) -> None:
+        """Wait for the operations that cover a fault. A sequence with slow elections would allow too few."""
+        needed = len(self._traffic.acknowledged) + MIN_OPS
+        await self._wait(lambda: len(self._traffic.acknowledged) >= needed, ELECTION_SECONDS)
 
     async def _disturb(self) -> None:
         """Run rounds of the kinds that disable no node."""
@@ -154,6 +161,9 @@ class FaultSchedule:
             self._randoms[lane].shuffle(deck)
             # First come the kinds that the verdict needs, and those that take long.
             deck.sort(key=lambda kind: (kind in untried, kind.name == KILLS_ALL, kind.is_long), reverse=True)
+            if self._takes_turns and self.log.reached["leaders deposed"]:
+                # Probing idle leaders can take the rest of a short run, so two other kinds go before it.
+                deck[:3] = sorted(deck[:3], key=lambda kind: kind.idle)
             while deck and self._clock() < min(end, last_fault + RECOVERY_SECONDS):
                 slot_seconds = (end - self._clock()) / len(deck)
                 kind = deck.pop(0)

@@ -94,3 +94,9 @@ def test_sequences_keep_to_the_chosen_faults_rate_and_clients_and_say_what_they_
 def test_a_run_whose_pace_matters_has_no_sequences(flag, run):
     record = run(**TUTORIAL | {"seconds": 10}, **flag)
     assert (bool(record.faults), record.facts["reached"]) == (True, {})
+
+
+@pytest.mark.parametrize(("seconds", "seed"), [(30, 15), (60, 3)])
+def test_slow_elections_leave_time_and_operations_to_cover_the_short_faults(seconds, seed, run):
+    record = run(election=2, seed=seed, **MAELSTROM_DEFAULTS | {"seconds": seconds})
+    assert record.verdict is RunVerdict.PASSED, record.reasons
