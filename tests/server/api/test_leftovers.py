@@ -165,7 +165,7 @@ CALLS = {
     "gRPC health watch": (grpc("grpc.health.v1.Health/Watch", HealthCheckRequest()), b"application/grpc"),
     "gRPC backup": (grpc("etcdserverpb.Maintenance/Snapshot", SnapshotRequest()), b"application/grpc"),
 }
-"""What a client sends, and the bytes of the response for which it waits before it leaves."""
+"""Each client's request, and the bytes of the response for which it waits before it leaves."""
 
 
 def read_until(client, wanted):

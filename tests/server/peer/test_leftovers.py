@@ -100,7 +100,8 @@ def assert_nothing_is_left(peers, open_before):
 
     wait_until(lambda: not surplus(), surplus)
     wait_until(lambda: descriptors() <= open_before, lambda: "a descriptor is still open")
-    assert new_objects(STORE).total() <= 1
+    # A background task frees a replaced store, in slices.
+    wait_until(lambda: new_objects(STORE).total() <= 1, lambda: "a replaced store is still in memory")
     assert cycles_of("raftkv.", "aiohttp.") == {}
 
 
