@@ -141,7 +141,8 @@ def _up(root: Path, arguments: argparse.Namespace) -> int:
         print(f"the data is temporary and is deleted by: {command_hint('down')}")
     print()
     print("try:", *_examples(cluster), f"open {_live_page_url(cluster)} in a browser", sep="\n  ")
-    if all(member.client_port not in DEFAULT_PORTS for member in cluster.layout.members):
+    has_usual_ports = any(member.client_port in DEFAULT_PORTS for member in cluster.layout.members)
+    if not ports and not has_usual_ports:  # a user who has listed the ports knows them
         _print_addresses(cluster.layout)
     return Exit.OK
 
