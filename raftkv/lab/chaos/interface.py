@@ -100,6 +100,9 @@ class System(ABC):
     capabilities: frozenset[Capability] = frozenset()
     on_request: frozenset[str] = frozenset()
     """The fault groups that ``--faults all`` leaves out."""
+    faults_end_at = float("inf")
+    """The time after which a fault of several steps begins no further one. The schedule sets it."""
+
     election_seconds = 0.0
     """How long the system says that it takes to replace a leader, or 0 if it does not say."""
     recovers_unseen = False

@@ -79,6 +79,8 @@ class RollingRestart:
         for name in self._names:
             self._restarted += await self._system.kill([name], gently=True)
             await self._system.start([name])
+            if self._system.clock() >= self._system.faults_end_at:
+                return
 
 
 class Pause(NodeFault[System]):

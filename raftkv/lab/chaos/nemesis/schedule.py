@@ -283,6 +283,7 @@ class FaultSchedule:
 
         if self._clock() >= end:
             return False
+        system.faults_end_at = self._end
         has_begun = await self.log.inject(kind.name, kind.group, kind.make(), self._randoms[kind.lane], hold)
         if has_begun and kind.restarts == 1:
             self._restart_seconds = self._clock() - held_until

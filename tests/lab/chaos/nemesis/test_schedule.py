@@ -342,3 +342,22 @@ def test_a_transfer_gets_a_healthy_cluster(loop, seed):
     first, second, *_ = sorted(run(loop, schedule(loop, seed), 60), key=lambda one: one.begun)
     assert first.kind == "transfer-leader"
     assert first.ended <= second.begun
+
+
+def test_a_slow_rolling_restart_stops_no_node_after_the_end(loop):
+    stopped_at = []
+
+    class SlowToStop(NoNodes):
+        async def kill(self, names, *, gently=False):
+            stopped_at.append(loop.time())
+            await asyncio.sleep(8)
+            return len(names)
+
+        async def start(self, names):
+            pass
+
+    system = SlowToStop()
+    system.clock = loop.time
+    kinds = [kind for kind in KINDS if kind.name == "restart-rolling"]
+    run(loop, FaultSchedule(system, kinds, Traffic(loop.time), 0), 10)
+    assert len(stopped_at) == 2
