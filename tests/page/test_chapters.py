@@ -368,7 +368,7 @@ def test_first_chapter_runs_in_firefox(course_url, tmp_path):
     with firefox(tmp_path, int(re.search(r":(\d+)/", course_url)[1])) as browser:
         browser.send("WebDriver:SetWindowRect", width=PROJECTOR["width"], height=PROJECTOR["height"] + 100)
         browser.send("WebDriver:Navigate", url=course_url)
-        browser.click("//a[@id='begin']")
+        browser.click("//section[@id='front-view' and not(@hidden)]//a[@id='begin']")
         press("Skip")
         for screen in FIRST_SCREENS[1:]:
             browser.find(f"//h2[@id='screen-title' and .='{screen.title}']")
