@@ -58,6 +58,7 @@ KNOWN = {
     "0.4.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
     "0.5.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
     "0.6.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
+    "0.7.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
 }
 *_, LATEST = RELEASES
 

@@ -21,6 +21,7 @@ RELEASES = {
     "0.4.0": "003865b8",
     "0.5.0": "9c7fe0cc",
     "0.6.0": "20bfb7e5",
+    "0.7.0": "25be3d71",
 }
 """The commit of each released version."""
 

@@ -7,11 +7,14 @@ directory as JSON. What it returned under the released code is stored beside the
 import dataclasses
 import json
 import shutil
+import socket
 import subprocess
 import sys
 from contextlib import ExitStack, contextmanager
 from enum import Enum
+from functools import partial
 from pathlib import Path
+from unittest import mock
 
 from raftkv.lab import checkers
 from raftkv.lab.cluster.launcher import bundled_etcd
@@ -41,6 +44,9 @@ MEMBER = (*IDENTITY, "--data-dir", "data")
 
 LOCAL_PORTS = range(9371, 9377)
 """Of the local cluster. Its members store them, so they are fixed, and outside the range of free_ports."""
+
+MOVED_PORTS = range(9381, 9387)
+"""Of the local cluster after a move. The reservation of ``LOCAL_PORTS`` covers them."""
 
 PASSWORDS = {"root": "root password", "early": "pässword 1", "late": "password 2"}
 YEAR_SECONDS = 365 * 24 * 3600
@@ -357,6 +363,38 @@ def read_local_cluster(directory):
     return content
 
 
+def write_moved_cluster(directory):
+    """A local cluster with remembered settings, which has moved because one of its ports was taken."""
+    write_local_cluster(directory)
+    flags = ("--ports", ",".join(map(str, MOVED_PORTS)), "--cors", "https://hub.example")
+    with (
+        socket.create_server(("127.0.0.1", LOCAL_PORTS[1])),
+        local_cluster(directory, *flags, "--host-whitelist", "hub.example"),
+    ):
+        pass
+
+
+def read_moved_cluster(directory):
+    with local_cluster(directory) as members:
+        content = {api.url: read_member(api) for api in members}
+        settings = [word for word in members[0].get("/debug/vars")["cmdline"] if "hub.example" in word]
+    assert len(settings) == 2
+    return content | {"settings": settings}
+
+
+def write_interrupted_move(directory, *, is_committed):
+    """A local cluster whose move ended after it had written the new members, and before it installed them."""
+    from raftkv.lab.cluster import layout, moving
+
+    write_local_cluster(directory)
+    before = layout.load(directory / ".raftkv")
+    with mock.patch.object(moving, "settle_move"):
+        moving.move(before.with_ports(MOVED_PORTS))
+    if not is_committed:
+        layout.save(before)
+    assert len(before.unsettled_moves()) == 3
+
+
 def write_export(directory):
     with filled_member(directory) as api:
         (directory / "export.jsonl").write_text(run(directory, "export", *as_root(api)), encoding="utf-8")
@@ -570,6 +608,9 @@ KINDS = {
     "imported-separate-wal": (write_imported_separate_wal, read_separate_wal),
     "excluded-directories": (write_excluded_directories, read_excluded_directories),
     "local-cluster": (write_local_cluster, read_local_cluster),
+    "moved-cluster": (write_moved_cluster, read_moved_cluster),
+    "committed-move": (partial(write_interrupted_move, is_committed=True), read_local_cluster),
+    "uncommitted-move": (partial(write_interrupted_move, is_committed=False), read_local_cluster),
     "export": (write_export, read_export),
     "chaos-run": (write_chaos_run, read_chaos_run),
     "scenarios": (write_scenarios, read_scenarios),

@@ -12,6 +12,8 @@ from tests.release.harness import b64, losses, serving
 pytestmark = pytest.mark.e2e
 
 
+MOVES = ("moved-cluster", "committed-move", "uncommitted-move")
+
 UNCHANGED = {
     "0.2.0": ("backup", "chaos-run", "core-records", "course", "export"),
     "0.3.0": ("chaos-run", "core-records", "course", "etcd-backup", "export", "schedules"),
@@ -24,6 +26,7 @@ UNCHANGED = {
         *("local-cluster", "restored-directory", "schedules", "separate-wal"),
     ),
     "0.6.0": tuple(files.KINDS.keys() - {"kit"}),
+    "0.7.0": tuple(files.KINDS.keys() - {"chaos-run", *MOVES}),
 }
 """Kinds of files that have the format of the release before. Only ``--long`` reads both."""
 
@@ -33,6 +36,7 @@ BY_DEFAULT = files.KINDS.keys() - {
     "imported-separate-wal",
     "excluded-directories",
     "kit",
+    *MOVES,
 }
 """The kinds of files that the default tests open. Most others are arrangements of data directories."""
 
