@@ -4,13 +4,29 @@ from typing import Any, NamedTuple
 
 from raftkv.errors import FormatTooNew, PeerProtocolError
 from raftkv.raft import Configuration, EntryKind, decode_configuration
-from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
-from raftkv.schema.lease import LeaseGrantRequest
-from raftkv.server.state.commands import Command, PublishMember, decode_command
+from raftkv.schema.kv import (
+    CompactionRequest,
+    Compare,
+    CompareResult,
+    CompareTarget,
+    DeleteRangeRequest,
+    PutRequest,
+    RangeRequest,
+    TxnRequest,
+)
+from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
+from raftkv.server.state.commands import Command, ExpireLease, PublishMember, decode_command
 from raftkv.server.state.membership import MemberChange, MemberInfo, decode_context
 
 MAX_QUOTED_BYTES = 320
 """A longer key or value is cut. A command's text shows 80 characters, each of at most four bytes."""
+
+_OPERATORS: dict[int, str] = {
+    CompareResult.EQUAL: "=",
+    CompareResult.GREATER: ">",
+    CompareResult.LESS: "<",
+    CompareResult.NOT_EQUAL: "!=",
+}
 
 
 class DecodedEntry(NamedTuple):
@@ -51,23 +67,50 @@ def _request(request: Any) -> str:
         case PutRequest():
             return f"put {_text(request.key)} {_text(request.value)}"
         case DeleteRangeRequest():
-            return f"delete {_text(request.key)}"
+            return f"delete {_keys(request)}"
         case RangeRequest():
-            return f"get {_text(request.key)}"
+            return f"get {_keys(request)}"
         case CompactionRequest():
             return f"compact {request.revision}"
         case PublishMember():
             return f"publish {request.name}"
         case LeaseGrantRequest():
             return f"grant a lease of {request.TTL} s"
+        case LeaseRevokeRequest():
+            return "revoke a lease"
+        case ExpireLease():
+            return "expire a lease"
         case TxnRequest():
-            wanted = " and ".join(f"{_text(one.key)}@{one.mod_revision}" for one in request.compare)
-            then = ", ".join(
-                _request(one.request_range or one.request_put or one.request_delete_range)
-                for one in request.success
-            )
-            return f"if {wanted}: {then}" if wanted else then
+            return _txn(request)
     return type(request).__name__
+
+
+def _txn(request: TxnRequest) -> str:
+    wanted = " and ".join(map(_compare, request.compare))
+    then = ", ".join(
+        _request(one.request_range or one.request_put or one.request_delete_range or one.request_txn)
+        for one in request.success
+    )
+    return f"if {wanted}: {then}" if wanted else then
+
+
+def _compare(compare: Compare) -> str:
+    """Describe a condition in etcdctl's words. ``key@5`` is short for ``mod(key) = 5``."""
+    if (compare.target, compare.result) == (CompareTarget.MOD, CompareResult.EQUAL):
+        return f"{_text(compare.key)}@{compare.mod_revision}"
+    targets: dict[int, tuple[str, object]] = {
+        CompareTarget.VERSION: ("version", compare.version),
+        CompareTarget.CREATE: ("create", compare.create_revision),
+        CompareTarget.MOD: ("mod", compare.mod_revision),
+        CompareTarget.VALUE: ("value", _text(compare.value)),
+        CompareTarget.LEASE: ("lease", f"{compare.lease:x}"),
+    }
+    target, operand = targets.get(compare.target, ("unknown", ""))
+    return f"{target}({_text(compare.key)}) {_OPERATORS.get(compare.result, 'unknown')} {operand}"
+
+
+def _keys(request: DeleteRangeRequest | RangeRequest) -> str:
+    return f"a range from {_text(request.key)}" if request.range_end else _text(request.key)
 
 
 def _text(data: bytes) -> str:

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from functools import partial
 from typing import Any
 
 from aiohttp import web
@@ -9,6 +10,7 @@ from aiohttp import web
 from raftkv.server.api.http import replies, streams
 from raftkv.server.api.http.replies import EndpointHandler, Query
 from raftkv.server.api.stream_scope import ClientGone
+from raftkv.server.node.display import entry_text
 from raftkv.server.node.display_json import configuration_json, entry_json, ids, member_json
 from raftkv.server.node.node import Node
 from raftkv.server.storage.snapshot_format import SnapshotRef
@@ -117,7 +119,8 @@ class DebugEndpoints:
         entries = self._node.status().log.slice(low, min(high, low + limit - 1), MAX_ENTRY_BYTES)
         shown = []
         for number, entry in enumerate(entries, 1):
-            shown.append({**entry_json(entry), **_entry_progress(entry.index, indexes)})
+            text = entry_text(entry, partial(member_name, self._node))
+            shown.append({**entry_json(entry), "text": text, **_entry_progress(entry.index, indexes)})
             if number % ENTRIES_PER_ITERATION == 0:
                 await asyncio.sleep(0)
         following = entries[-1].index + 1 if entries else 0
@@ -162,6 +165,16 @@ class DebugEndpoints:
             except ClientGone:
                 streams.drop(request)
             return reply
+
+
+def member_name(node: Node, member: int) -> str:
+    """Return a member's name as this node knows it, or else its id in hexadecimal; "" for id 0."""
+    if member == node.member_id:
+        return node.config.name
+    for one in node.machine.membership.members():
+        if one.id == member and one.name:
+            return one.name
+    return f"{member:x}" if member else ""
 
 
 def json_response(value: Any, status: int = 200) -> web.Response:

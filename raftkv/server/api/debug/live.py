@@ -32,7 +32,7 @@ from aiohttp import web
 
 import raftkv
 from raftkv.raft import Message
-from raftkv.server.api.debug.endpoints import error_response
+from raftkv.server.api.debug.endpoints import error_response, member_name
 from raftkv.server.api.debug.message_tap import MessageTap
 from raftkv.server.api.http import replies, streams
 from raftkv.server.api.http.cors import still_authorized
@@ -164,12 +164,7 @@ class LiveFrames:
         return state_of(self._node.status(), self._name)
 
     def _name(self, member: int) -> str:
-        if member == self._node.member_id:
-            return self._node.config.name
-        for one in self._node.machine.membership.members():
-            if one.id == member and one.name:
-                return one.name
-        return f"{member:x}" if member else ""
+        return member_name(self._node, member)
 
     # ---------------------------------------------------------------- entries
 
