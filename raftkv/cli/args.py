@@ -24,6 +24,8 @@ _SYNONYMS = {
     "start": ("up", "restart NAME"),
     "ls": ("list", 'get --prefix "" --keys-only', "ps"),
     "rm": ("del", "remove"),
+    "backup": ("snapshot save FILE",),
+    "restore": ("up --restore FILE", "snapshot restore FILE"),
 }
 """Subcommands of other programs, and raftkv's command lines for what they can mean."""
 
@@ -341,7 +343,8 @@ _CLIENT_OPTIONS: dict[str, dict[str, Any]] = {
         "dest": "endpoint",
         "action": "append",
         "metavar": "URL,...",
-        "help": "client URLs of members (default: the local cluster's, else http://127.0.0.1:2379)",
+        "help": "client URLs of members, or names such as n2 in the local cluster "
+        "(default: the local cluster's members, else http://127.0.0.1:2379)",
     },
     "--command-timeout": {"metavar": "DURATION", "help": "timeout for a request (default: 5s)"},
     "--dial-timeout": {"metavar": "DURATION", "help": "timeout for connecting to a member (default: 2s)"},

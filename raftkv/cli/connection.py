@@ -15,7 +15,7 @@ from raftkv.text.switches import parse_switch
 from raftkv.tls.trust import Tls
 
 if TYPE_CHECKING:
-    from raftkv.cli.transport import ConnectionOptions
+    from raftkv.cli.transport import CommandClient, ConnectionOptions
     from raftkv.client import SyncClient
     from raftkv.lab.cluster.layout import Layout
 
@@ -25,6 +25,9 @@ MAINTENANCE_TIMEOUT_SECONDS = 300.0
 COMMAND_TIMEOUT_SECONDS = 5.0
 DIAL_TIMEOUT_SECONDS = 2.0
 """etcdctl's default timeouts."""
+
+SEARCH_SHARE = 0.9
+"""The part of a command's timeout that the search for a majority may use. The request gets the rest."""
 
 
 def resolve_output_options(arguments: argparse.Namespace) -> None:
@@ -38,18 +41,42 @@ def resolve_output_options(arguments: argparse.Namespace) -> None:
 
 
 def connect(
-    arguments: argparse.Namespace, urls: list[str] | None = None, *, slow: bool = False
+    arguments: argparse.Namespace,
+    urls: list[str] | None = None,
+    *,
+    slow: bool = False,
+    serializable: bool = False,
 ) -> "SyncClient":
     """Return a client for ``urls``, or by default for the configured endpoints.
 
     ``slow`` marks a call that processes the whole store: its default timeout is minutes instead of seconds.
+    ``serializable`` marks one that needs no majority, so that the endpoints keep their order.
     Raises ConfigError for an invalid URL or duration.
     """
+    keeps_order = serializable or bool(urls)
     urls, options = urls or endpoints(arguments), connection_options(arguments)
     if layout := local_layout(arguments):
         options = options._replace(check_server=partial(_check_own_member, layout))
     login, tls = credentials(arguments), tls_settings(arguments)
-    return _client(arguments, urls, options, login, tls, slow=slow)
+    if keeps_order or layout is None:
+        return _client(arguments, urls, options, login, tls, slow=slow)
+    begin = time.monotonic()
+    client = _client(arguments, endpoints_for_majority(arguments), options, login, tls, slow=slow)
+    client.shorten_first_call(min(time.monotonic() - begin, SEARCH_SHARE * client.response_timeout))
+    return client
+
+
+def endpoints_for_majority(arguments: argparse.Namespace) -> list[str]:
+    """Return ``endpoints``. If the local cluster has chosen them, begin with one that reaches a majority."""
+    urls, layout = endpoints(arguments), local_layout(arguments)
+    if layout is None or _given_endpoints(arguments):
+        return urls
+    from raftkv.cli.progress import StatusLine
+    from raftkv.lab.cluster.routing import serving_first
+
+    timeout = _timeout_seconds(arguments, "command_timeout")
+    members = serving_first(layout, SEARCH_SHARE * timeout if timeout else None, StatusLine())
+    return [member.client_url for member in members]
 
 
 def _check_own_member(layout: "Layout", url: str) -> None:
@@ -69,7 +96,7 @@ def _client(
     tls: Tls | None,
     *,
     slow: bool = False,
-) -> "SyncClient":
+) -> "CommandClient":
     from raftkv.cli.transport import CommandClient  # imported late: some subcommands never contact a member
 
     wanted = _timeout_seconds(arguments, "command_timeout") or (
@@ -174,27 +201,54 @@ def _login(user: str, separate_password: str | None, advice: str) -> tuple[str, 
 def endpoints(arguments: argparse.Namespace) -> list[str]:
     """Return the given client URLs, or else the local cluster's, or else the default URL.
 
-    The first call warns about etcdctl's variables, since the user may expect another cluster.
+    The first call warns if the environment suggests that the user expects another cluster.
     """
     if arguments.discovery:
         raise ConfigError("--discovery-srv is not supported: list the members in --endpoints")
     urls = _chosen_endpoints(arguments)
+    if not getattr(arguments, "has_warned", False):
+        arguments.has_warned = True
+        _warn_of_etcdctl_variables(arguments, urls)
+        _warn_of_foreign_port(arguments, urls)
+    return urls
+
+
+def _warn_of_foreign_port(arguments: argparse.Namespace, urls: list[str]) -> None:
+    """Warn if a command falls back to the usual port, although RAFTKV_PORTS asks for other ports."""
+    ports = os.environ.get("RAFTKV_PORTS", "")
+    if not ports or _given_endpoints(arguments) or local_layout(arguments):
+        return
+    from raftkv.lab.cluster.advice import for_missing_cluster
+    from raftkv.lab.cluster.layout import DEFAULT_PORTS
+
+    if str(DEFAULT_PORTS[0]) not in (port.strip() for port in ports.split(",")):
+        print(
+            f"raftkv: warning: there is no local cluster here, so this goes to {urls[0]}, which may be "
+            f"someone else's: you have set RAFTKV_PORTS={ports}",
+            *for_missing_cluster().splitlines(),
+            sep="\n  ",
+            file=sys.stderr,
+        )
+
+
+def _warn_of_etcdctl_variables(arguments: argparse.Namespace, urls: list[str]) -> None:
     harmless = {"ETCDCTL_API": "3"}
     if layout := local_layout(arguments):
         harmless |= etcdctl_variables(layout)
+        first = layout.members[0].client_url
+        if os.environ.get("ETCDCTL_ENDPOINTS") == first:  # etcdctl's `snapshot save` takes only one
+            harmless["ETCDCTL_ENDPOINTS"] = first
     ignored = sorted(
         name
         for name, value in os.environ.items()
         if name.startswith("ETCDCTL_") and value not in ("", harmless.get(name))
     )
-    if ignored and not getattr(arguments, "has_warned", False):
-        arguments.has_warned = True
+    if ignored:
         print(
             f"raftkv: warning: ignoring {', '.join(ignored)} (raftkv reads RAFTKV_* variables); "
             f"using {','.join(urls)}",
             file=sys.stderr,
         )
-    return urls
 
 
 def etcdctl_variables(layout: "Layout") -> dict[str, str]:
@@ -206,9 +260,10 @@ def etcdctl_variables(layout: "Layout") -> dict[str, str]:
 
 
 def _chosen_endpoints(arguments: argparse.Namespace) -> list[str]:
-    if given := _given_endpoints(arguments):
-        return given
-    if layout := local_layout(arguments):
+    given, layout = _given_endpoints(arguments), local_layout(arguments)
+    if given:
+        return [layout.member(one).client_url if layout and is_member_name(one) else one for one in given]
+    if layout:
         return [member.client_url for member in layout.members]
     from raftkv.lab.cluster.layout import DEFAULT_PORTS, HOST
 
@@ -221,13 +276,31 @@ def _given_endpoints(arguments: argparse.Namespace) -> list[str]:
     return [url.strip() for text in texts for url in text.split(",") if url.strip()]
 
 
+def is_member_name(text: str) -> bool:
+    """Return whether a word is meant as a member of the local cluster. An address would have a port."""
+    return re.fullmatch("n?[0-9]{1,2}|leader|follower", text) is not None
+
+
 def local_layout(arguments: argparse.Namespace) -> "Layout | None":
     """Return the local cluster from which a client command takes its addresses, if any.
 
-    Raises NoCluster if ``--data`` is given and has no cluster.
+    Raises NoCluster if ``--data`` is given and has no cluster, and ConfigError for a name without a cluster.
     """
-    if _given_endpoints(arguments):
+    given = _given_endpoints(arguments)
+    names = [one for one in given if is_member_name(one)]
+    if given and not names:
         return None
+    layout = find_layout(arguments)
+    if names and layout is None:
+        raise ConfigError(
+            f"endpoint {names[0]!r}: there is no local cluster here; choose one with --data, or for a host "
+            f"add the port, as in http://{names[0]}:2379"
+        )
+    return layout
+
+
+def find_layout(arguments: argparse.Namespace) -> "Layout | None":
+    """Return the local cluster, if there is one. Raises NoCluster if ``--data`` is given and has none."""
     from raftkv.lab.cluster.errors import NoCluster
     from raftkv.lab.cluster.layout import default_root, load
 

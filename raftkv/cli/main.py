@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from itertools import pairwise
 
-from raftkv.cli.connection import local_layout, resolve_output_options
+from raftkv.cli.connection import endpoints, find_layout, local_layout, resolve_output_options
 from raftkv.cli.encoding import escape_controls
 from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.output import discard_stdout, print_json
@@ -100,13 +100,29 @@ def _local_advice(error: Exception, arguments: argparse.Namespace) -> str:
             from raftkv.lab.cluster.advice import for_missing_cluster  # slow to import
 
             return for_missing_cluster()
-        case "Unreachable" if hasattr(arguments, "endpoint"):
-            with suppress(RaftKvError, OSError):  # the cluster's directory has changed meanwhile
-                if layout := local_layout(arguments):
-                    from raftkv.lab.cluster.advice import for_stopped_cluster
-
-                    return for_stopped_cluster(layout)
+        case "Unreachable" | "NoAnswer" | "OutcomeUnknown" | "Refused" if hasattr(arguments, "endpoint"):
+            with suppress(RaftKvError, OSError, ValueError):  # the cluster's directory has changed meanwhile
+                return "" if exit_for(error) is Exit.FAILED else _cluster_state(error, arguments)
     return ""
+
+
+def _cluster_state(error: Exception, arguments: argparse.Namespace) -> str:
+    """Return why the local cluster did not serve a request, or "" if it was not asked or shows no reason."""
+    layout = find_layout(arguments)
+    if layout is None:
+        return ""
+    from raftkv.cli.transport import parse_endpoint
+    from raftkv.lab.cluster.advice import for_stopped_cluster  # slow to import
+    from raftkv.lab.cluster.layout import HOST
+    from raftkv.lab.cluster.quorum import explain_failure
+
+    if stopped := for_stopped_cluster(layout):
+        return stopped if local_layout(arguments) else ""
+    addresses = [parse_endpoint(url, "http") for url in endpoints(arguments)]
+    ports = [address.port for address in addresses if address.host in (HOST, "localhost")]
+    asked = [member.name for member in layout.members if member.client_port in ports]
+    state = explain_failure(layout, asked) if asked else ""
+    return f"{state}\n{advice_for(error)}" if state and exit_for(error) is Exit.UNKNOWN else state
 
 
 def advice_for(error: Exception) -> str:

@@ -39,7 +39,10 @@ class Group(NamedTuple):
 
 _LOCAL = Group(
     "Run a local cluster",
-    ["up", "down", "status", "ps", "top", "logs", "leader", "add", "remove", "doctor", "demo", "clean"],
+    [
+        *("up", "down", "status", "ps", "top", "log", "logs"),
+        *("leader", "add", "remove", "doctor", "demo", "clean"),
+    ],
     "up -n 3",
 )
 _FAULTS = Group(

@@ -139,7 +139,8 @@ class Completer:
             "keys_only": True,
         }
         try:
-            response = connect(self._arguments).read("/v3/kv/range", {**wanted, "serializable": True})
+            client = connect(self._arguments, serializable=True)
+            response = client.read("/v3/kv/range", {**wanted, "serializable": True})
         except RaftKvError:
             return []  # offer nothing; the subcommand will report the error
         keys = [os.fsdecode(from_base64(raw["key"])) for raw in response.get("kvs", [])]

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from raftkv.client import SyncClient, WrongAnswer
 from raftkv.client.endpoint import Endpoint
+from raftkv.client.retry import Call
 from raftkv.errors import ConfigError
 from raftkv.platform.network import set_keepalive_times, unix_socket
 from raftkv.platform.signals import interruptible
@@ -100,6 +101,19 @@ class CommandClient(SyncClient):
     def __init__(self, urls: Sequence[str], options: ConnectionOptions, *times: float, **more: Any) -> None:
         super().__init__(urls, *times, **more)
         self._options = options
+        self._spent_seconds = 0.0
+
+    def shorten_first_call(self, seconds: float) -> None:
+        """Count time that the command has already spent against the timeout of its first call."""
+        self._spent_seconds = seconds
+
+    @property
+    def response_timeout(self) -> float:
+        """The seconds for which the next call waits for its response."""
+        return super().response_timeout - self._spent_seconds
+
+    def _call(self, *, repeatable: bool) -> Call:
+        return Call(self.endpoints, self._clock() + self.response_timeout, repeatable=repeatable, rounds=1)
 
     def read(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
         """See ``SyncClient``. Raises ConfigError if the request is too large."""
@@ -119,4 +133,5 @@ class CommandClient(SyncClient):
         return parse_endpoint(url, scheme)
 
     def _connection(self, endpoint: Endpoint) -> http.client.HTTPConnection:
+        self._spent_seconds = 0.0  # the first call has its deadline now
         return Connection(endpoint, self._timeout, self._ssl_context(), self._options)

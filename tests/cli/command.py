@@ -3,6 +3,7 @@
 import io
 import json
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -121,6 +122,19 @@ class Here(Command):
             signal.signal(signal.SIGTERM, before)
         output.seek(0)
         return subprocess.CompletedProcess(words, code, output.read(), errors.getvalue())
+
+
+def must(command, *words, **more):
+    """Run a subcommand that has to succeed, and return its output."""
+    done = command(*words, **more)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def follow(command, message, goal):
+    """Run the commands that a message gives after ``goal``, and confirm any question."""
+    for line in message.partition(f"{goal}: ")[2].splitlines()[0].split("; "):
+        must(command, *shlex.split(line)[1:], stdin="y\n")
 
 
 def ports_text(ports: list[int]) -> str:

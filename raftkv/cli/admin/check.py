@@ -150,7 +150,8 @@ def _errors(writes: LoadResult) -> list[str]:
 def _urls(arguments: argparse.Namespace) -> tuple[str, ...]:
     """Return the URLs for the load generator, which does not check who has a stopped member's port."""
     urls, layout = endpoints(arguments), local_layout(arguments)
-    running = [one.client_url for one in layout.members if serving_pid(layout, one)] if layout else []
+    stopped = [one.client_url for one in layout.members if not serving_pid(layout, one)] if layout else []
+    running = [url for url in urls if url not in stopped]
     return tuple(running or urls)  # if no member runs, the first read fails before the load begins
 
 

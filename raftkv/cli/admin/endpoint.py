@@ -25,7 +25,7 @@ def urls_of(arguments: argparse.Namespace) -> list[str]:
     """
     if not arguments.cluster:
         return endpoints(arguments)
-    members = connect(arguments).members(serializable=True)
+    members = connect(arguments, serializable=True).members(serializable=True)
     return [url for member in members for url in member.get("clientURLs", [])]
 
 

@@ -4,7 +4,7 @@ import argparse
 
 from raftkv.cli.admin.endpoint import urls_of
 from raftkv.cli.admin.members import member_id
-from raftkv.cli.connection import connect, endpoints
+from raftkv.cli.connection import connect, endpoints_for_majority
 from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.output import Summary, print_result, print_stderr
 from raftkv.client import SyncClient
@@ -73,7 +73,7 @@ def _leader(arguments: argparse.Namespace) -> tuple[int, SyncClient]:
 
     If all endpoints are followers, the leader's URL is taken from their member list.
     """
-    urls, followers = endpoints(arguments), []
+    urls, followers = endpoints_for_majority(arguments), []
     for url in urls:
         client = connect(arguments, [url])
         try:

@@ -15,7 +15,7 @@ from raftkv.errors import ConfigError
 def list_members(arguments: argparse.Namespace) -> int:
     """Print the members, one per line."""
     serializable = arguments.serializable or IS_SERIALIZABLE[arguments.consistency]
-    raw = connect(arguments).members(serializable=serializable)
+    raw = connect(arguments, serializable=serializable).members(serializable=serializable)
     members = [_fields(member) for member in raw]
     lines = []
     for member in members:

@@ -240,13 +240,14 @@ def _add_certs(subparsers: Any) -> None:
 
 def _add_wal(subparsers: Any) -> None:
     wal = nested(subparsers, "wal", "inspect a member's write-ahead log", "Nothing is modified.")
-    directory = parent("directory", metavar="DIR", help="the member's data directory, or its member/wal")
+    text = "the member's data directory, its member/wal, or a name such as n1 in the local cluster"
+    directory = parent("directory", metavar="DIR", help=text)
     dump = subcommand(
-        wal, "dump", "print every record", LazyHandler("admin.wal.run", "dump"), directory, JSON
+        wal, "dump", "print every record", LazyHandler("admin.wal.run", "dump"), directory, DATA, JSON
     )
     dump.add_argument("--limit", type=int, metavar="N", help="print only the last N records")
     text = "verify the log and its snapshots; exit with 1 if acknowledged data is corrupt"
-    subcommand(wal, "verify", text, LazyHandler("admin.wal.run", "verify"), directory, JSON)
+    subcommand(wal, "verify", text, LazyHandler("admin.wal.run", "verify"), directory, DATA, JSON)
 
 
 BUILDERS = {

@@ -8,11 +8,13 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from raftkv.cli.connection import connect
+from raftkv.cli.connection import connect, find_layout
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import Summary, format_size, print_result, print_stderr, print_table
 from raftkv.errors import ConfigError, DataDirInUse
-from raftkv.platform import files
+from raftkv.lab.cluster import LocalError, advice
+from raftkv.lab.cluster.errors import command_hint
+from raftkv.platform import console, files
 from raftkv.server.backup import (
     Backup,
     format_of,
@@ -125,7 +127,27 @@ def restore_member(arguments: argparse.Namespace) -> int:
     print_result(
         Summary([line], {"data_dir": config.data_folder, "revision": revision, "keys": keys}), arguments
     )
+    if not arguments.json:
+        print_stderr(_next_step(arguments, config))
     return Exit.OK
+
+
+def _next_step(arguments: argparse.Namespace, config: Config) -> str:
+    """Say how to run a restored member, since a restore alone changes nothing that clients see."""
+    try:
+        layout = find_layout(arguments)
+    except (LocalError, OSError):  # the restore has succeeded, whatever is wrong with the local cluster
+        layout = None
+    directory = Path(config.data_folder).resolve()
+    if layout and any(layout.data(member).resolve() == directory for member in layout.members):
+        return f"once every member is restored from this file, start them with: {command_hint('up')}"
+    serve = command_hint(console.join(["serve", "--name", config.name, "--data-dir", config.data_folder]))
+    goal = "replace the local cluster with the backup" if layout else "make a local cluster from the backup"
+    return (
+        f"this is a member of a new cluster; no running cluster has changed\n"
+        f"  to {goal}: {advice.for_restore(layout, Path(arguments.file))}\n"
+        f"  or start only this member, with any flags for its URLs, and reach it with --endpoints: {serve}"
+    )
 
 
 def _check_bump(arguments: argparse.Namespace) -> None:

@@ -8,6 +8,7 @@ from enum import IntEnum
 from pathlib import Path
 from typing import Any
 
+from raftkv.cli.connection import find_layout, is_member_name
 from raftkv.cli.encoding import format_lease_id
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_json
@@ -40,7 +41,7 @@ MAX_KEY_CHARS = 60
 
 def run(action: str, arguments: argparse.Namespace) -> int:
     """Run ``wal dump`` or ``wal verify``. The exit code is 1 if the WAL or a snapshot is corrupt."""
-    directory = find_wal_directory(Path(arguments.directory))
+    directory = _named_directory(arguments)
     pid = lock_holder(str(directory / LOCK_NAME))
     found = asyncio.run(_inspect(directory, records=action == "dump", written=pid is not None))
     if action == "dump" and arguments.limit is not None:
@@ -54,6 +55,17 @@ def run(action: str, arguments: argparse.Namespace) -> int:
         for line in _lines(report):
             print(line)
     return Exit.OK if found.is_intact else Exit.FAILED
+
+
+def _named_directory(arguments: argparse.Namespace) -> Path:
+    """Return the WAL directory at the given path, or else that of the local member with that name."""
+    try:
+        return find_wal_directory(Path(arguments.directory))
+    except ConfigError:
+        layout = find_layout(arguments) if is_member_name(arguments.directory) else None
+        if layout is None:
+            raise
+        return find_wal_directory(layout.data(layout.member(arguments.directory)))
 
 
 def find_wal_directory(directory: Path) -> Path:

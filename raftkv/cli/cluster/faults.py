@@ -1,11 +1,13 @@
 """Fault injection for the local cluster: ``partition``, ``slow``, ``drop``, ``heal``, ``clock``, ``disk``."""
 
 import argparse
+import re
 
 from raftkv.cli.cluster.lifecycle import open_cluster, report
+from raftkv.cli.cluster.names import LEADER, current_leader
 from raftkv.cli.output import print_stderr
 from raftkv.errors import ConfigError
-from raftkv.lab.cluster import LocalCluster
+from raftkv.lab.cluster import Layout, LocalCluster
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.fault_client import ClusterFaults, Delivery
 from raftkv.lab.cluster.fault_text import (
@@ -15,6 +17,7 @@ from raftkv.lab.cluster.fault_text import (
     parse_groups,
     parse_links,
 )
+from raftkv.lab.cluster.quorum import survey
 from raftkv.lab.faults.spec import DiskFault
 from raftkv.text.durations import parse_duration
 
@@ -63,20 +66,38 @@ def parse_fraction(text: str) -> float:
 
 def _partition(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
     names = _names(cluster)
-    sides = parse_groups(arguments.groups, names)
+    sides = parse_groups(re.sub(rf"\b{LEADER}\b", lambda _: current_leader(cluster), arguments.groups), names)
+    leader = cluster.roles().leader
     delivery = faults.partition(cuts_between(sides, oneway=arguments.oneway))
     between = " | ".join(", ".join(side) for side in sides)
     named = {name for side in sides for name in side}
     rest = [name for name in names if name not in named]
     text = f"partitioned: {between}" + (" (only messages from the first group)" if arguments.oneway else "")
     text += f"; {', '.join(rest)} can still reach all members" if rest else ""
-    return _done(
+    code = _done(
         arguments,
         delivery,
         f"{text}; undo with: {command_hint('heal')}",
         sides=sides,
         oneway=arguments.oneway,
     )
+    if leader and not arguments.json and not survey(cluster.layout).reaches_majority(leader):
+        print_stderr(_step_down_note(cluster.layout, leader))
+    return code
+
+
+def _step_down_note(layout: Layout, leader: str) -> str:
+    """Say how long a leader without a majority goes on. It counts its followers once per election timeout."""
+    seconds = layout.election_seconds
+    condition = ", if its core has CheckQuorum" if layout.core_of(layout.member(leader)) else ""
+    note = (
+        f"the leader, {leader}, has lost its majority, and steps down in {seconds:g} to {2 * seconds:g} s"
+        f"{condition}. Until then it appends writes that it cannot commit: "
+        f"{command_hint(f'put KEY VALUE --endpoints {leader}')}"
+    )
+    if not layout.setting("election-timeout"):
+        note += f"\nfor more time, start the cluster with: {command_hint('up --election-timeout 5000')}"
+    return note
 
 
 def _slow(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:

@@ -1,4 +1,4 @@
-"""Subcommands that start, stop and inspect the local cluster and its processes."""
+"""Subcommands that start, stop and inspect the local cluster as a whole."""
 
 import argparse
 import json
@@ -8,7 +8,7 @@ import time
 from functools import partial
 from pathlib import Path
 
-from raftkv.cli.admin.flags import FLAGS
+from raftkv.cli.cluster.settings import describe_settings, given_settings, warn_of_variables
 from raftkv.cli.cluster.view import ClusterStatus, process_json
 from raftkv.cli.connection import credentials, etcdctl_variables
 from raftkv.cli.exits import Exit
@@ -23,43 +23,16 @@ from raftkv.platform import console
 
 WATCH_SECONDS = 1.0
 
-RESTART_FLAGS = ("force-new-cluster", "initial-cluster-state", "initial-cluster", "quota-backend-bytes")
-"""The flags of ``serve`` that ``restart`` passes on."""
-
-PROXY_FLAGS = ("host-whitelist", "cors")
-"""The flags of ``serve`` that ``up`` passes on, and that the cluster remembers."""
-
 AUTO = "auto"
 """The value of ``--ports`` that asks for any free ports."""
 
 
 def run(name: str, arguments: argparse.Namespace) -> int:
     """Run the subcommand ``name`` and return its exit code."""
-    if name in ("up", "restart"):
-        _warn_of_variables()
     if name == "up":
         return _up(cluster_directory(arguments), arguments)
-    actions = {
-        "down": _down,
-        "ps": _ps,
-        "status": _status,
-        "clean": _clean,
-        "kill": _kill,
-        "stop": _stop,
-        "restart": _restart,
-        "pause": _pause,
-        "resume": _resume,
-    }
+    actions = {"down": _down, "ps": _ps, "status": _status, "clean": _clean}
     return actions[name](open_cluster(arguments), arguments)
-
-
-def _warn_of_variables() -> None:
-    """Name the variables of ``serve`` that are set. They would give every member the same value."""
-    takers = dict.fromkeys(RESTART_FLAGS, "restart NAME") | dict.fromkeys(PROXY_FLAGS, "up")
-    for flag in FLAGS:
-        if os.environ.get(flag.variable):
-            hint = f"; give its flag to: {command_hint(takers[flag.name])}" if flag.name in takers else ""
-            print_stderr(f"raftkv: warning: the local cluster ignores {flag.variable}{hint}")
 
 
 def cluster_directory(arguments: argparse.Namespace) -> Path:
@@ -104,10 +77,8 @@ def report(arguments: argparse.Namespace, text: str, **fields: object) -> int:
     return Exit.OK
 
 
-# ---------------------------------------------------------------- the whole cluster
-
-
 def _up(root: Path, arguments: argparse.Namespace) -> int:
+    warn_of_variables()
     ports = requested_ports(arguments)
     size = arguments.size if arguments.size is not None or not ports else len(ports) // 2
     core = None if arguments.core is None else _core(arguments.core)
@@ -127,7 +98,8 @@ def _up(root: Path, arguments: argparse.Namespace) -> int:
         temporary=arguments.tmp,
         tls=arguments.tls,
         any_ports=wants_any_ports(arguments),
-        settings=_proxy_settings(arguments),
+        settings=given_settings(arguments),
+        backup=None if arguments.restore is None else Path(arguments.restore),
     )
     started = cluster.up()
     status = ClusterStatus(cluster, with_connectivity=False)
@@ -137,30 +109,17 @@ def _up(root: Path, arguments: argparse.Namespace) -> int:
     if not started:
         print_stderr("the cluster is already running; nothing was changed")
     status.print()
+    for line in describe_settings(cluster.layout):
+        print(line)
     if cluster.layout.temporary:
         print(f"the data is temporary and is deleted by: {command_hint('down')}")
     print()
-    print("try:", *_examples(cluster), f"open {_live_page_url(cluster)} in a browser", sep="\n  ")
+    title = "try (Zm9v and YmFy are foo and bar in base64):" if console.IS_POSIX else "try:"
+    print(title, *_examples(cluster), f"open {_live_page_url(cluster)} in a browser", sep="\n  ")
     has_usual_ports = any(member.client_port in DEFAULT_PORTS for member in cluster.layout.members)
     if not ports and not has_usual_ports:  # a user who has listed the ports knows them
         _print_addresses(cluster.layout)
     return Exit.OK
-
-
-def _proxy_settings(arguments: argparse.Namespace) -> dict[str, str]:
-    """Return the given ``PROXY_FLAGS``. Raises ConfigError.
-
-    Each list keeps ``own``, without which the members would refuse these commands and each other's pages.
-    """
-    settings = {}
-    for flag in PROXY_FLAGS:
-        field = flag.replace("-", "_")
-        if (text := getattr(arguments, field)) is not None:
-            from raftkv.server.config import OWN, Config  # imported late: it is rarely needed here
-
-            added = [item for item in getattr(Config.from_flags({field: text}), field) if item != OWN]
-            settings[flag] = ",".join([OWN, *added]) if added else ""
-    return settings
 
 
 def _print_addresses(layout: Layout) -> None:
@@ -292,51 +251,3 @@ def _confirmed(question: str) -> bool:
     except EOFError:
         print()
         return False
-
-
-# ---------------------------------------------------------------- one process
-
-
-def _kill(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
-    return _report_exit(cluster, arguments, cluster.kill(arguments.name), "killed")
-
-
-def _stop(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
-    return _report_exit(cluster, arguments, cluster.stop(arguments.name), "stopped")
-
-
-def _report_exit(cluster: LocalCluster, arguments: argparse.Namespace, pid: int | None, how: str) -> int:
-    name = cluster.layout.member(arguments.name).name
-    text = f"{how} {name} (pid {pid}); start it again with: {command_hint(f'restart {name}')}"
-    return report(arguments, text if pid else f"{name} was not running", member=name, pid=pid)
-
-
-def _restart(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
-    values = {flag: getattr(arguments, flag.replace("-", "_")) for flag in RESTART_FLAGS}
-    flags = {flag: str(value) for flag, value in values.items() if value}
-    healthy = cluster.restart(arguments.name, flags=flags)
-    name = cluster.layout.member(arguments.name).name
-    pid = next(member.pid for member in cluster.processes() if member.name == name)
-    text = f"{name} is running again (pid {pid})"
-    if not healthy:
-        text += f", but there is no leader: {_why_no_leader(cluster, name)}"
-    report(arguments, text, member=name, pid=pid, healthy=healthy)
-    return Exit.OK if healthy else Exit.NO_LEADER
-
-
-def _why_no_leader(cluster: LocalCluster, name: str) -> str:
-    if cluster.has_quorum(name):
-        return f"the network is partitioned; undo with: {command_hint('heal')}"
-    return "too few members are running"
-
-
-def _pause(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
-    pid, name = cluster.pause(arguments.name), cluster.layout.member(arguments.name).name
-    text = f"paused {name} (pid {pid}); resume it with: {command_hint(f'resume {name}')}"
-    return report(arguments, text if pid else f"{name} was not running", member=name, pid=pid)
-
-
-def _resume(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
-    pid, name = cluster.resume(arguments.name), cluster.layout.member(arguments.name).name
-    text = f"{name} (pid {pid}) was resumed" if pid else f"{name} was not paused"
-    return report(arguments, text, member=name, pid=pid)

@@ -3,14 +3,16 @@
 import argparse
 
 from raftkv.cli.cluster.lifecycle import AUTO, open_cluster, report
+from raftkv.cli.cluster.names import wait_for_election
 from raftkv.cli.connection import MAINTENANCE_TIMEOUT_SECONDS
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import format_size, print_stderr
-from raftkv.errors import NoLeader
-from raftkv.lab.cluster import LocalCluster
+from raftkv.errors import NoLeader, RaftKvError
+from raftkv.lab.cluster import Layout, LocalCluster
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.layout import parse_ports
 from raftkv.lab.cluster.processes import wait_until
+from raftkv.lab.cluster.status import STATUS_PATH
 
 TRANSFER_TIMEOUT_SECONDS = 5.0
 
@@ -22,6 +24,7 @@ def run(name: str, arguments: argparse.Namespace) -> int:
 
 
 def _leader(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
+    wait_for_election(cluster)
     if arguments.transfer:
         target = cluster.layout.member(arguments.transfer).name
         before = cluster.transfer(target)
@@ -87,11 +90,30 @@ def _take_snapshot(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
         cluster.require_running([member]), response_timeout=MAINTENANCE_TIMEOUT_SECONDS
     )
     client.post_json("/v3/maintenance/defragment", {})
-    taken = client.get_json("/raftkv/v1/snapshots")["snapshots"][-1]
+    snapshots = client.get_json("/raftkv/v1/snapshots")["snapshots"]
+    if not snapshots:
+        raise RaftKvError(f"{member.name} took no snapshot; its core must list Part.SNAPSHOTS in `parts`")
+    taken = snapshots[-1]
     text = (
         f"{member.name} took a snapshot at index {taken['index']}, term {taken['term']}, "
-        f"{format_size(taken['bytes'])}; it will restart from this snapshot"
+        f"{format_size(taken['bytes'])}; it will restart from this snapshot\n"
+        f"{_kept_log(cluster.layout, client.get_json(STATUS_PATH)['first_index'], taken['index'])}"
     )
     return report(
         arguments, text, member=member.name, index=taken["index"], term=taken["term"], bytes=taken["bytes"]
     )
+
+
+def _kept_log(layout: Layout, first_index: int, snapshot_index: int) -> str:
+    """Say how much of the log before a snapshot remains, which decides whether a follower ever gets it."""
+    if first_index > snapshot_index:
+        return (
+            "it keeps no entry up to there, so as a leader it sends the snapshot to a follower that lacks one"
+        )
+    text = (
+        f"it keeps entries {first_index} to {snapshot_index} too, so a follower that lacks only those "
+        f"needs no snapshot"
+    )
+    count = layout.setting("snapshot-count")
+    option = f"a --snapshot-count below {count}" if count else command_hint("up --snapshot-count 10")
+    return f"{text}\nto keep fewer, stop the cluster, and start it with {option}"

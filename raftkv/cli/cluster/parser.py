@@ -65,6 +65,11 @@ def _add_up(subparsers: Any) -> None:
     add("--tls", action="store_true", help="create the cluster with TLS, using certificates in its directory")
     text = "enable the members' fault-injection API, which accepts only local requests with a token"
     add("--chaos", action=argparse.BooleanOptionalAction, help=text)
+    add("--restore", metavar="FILE", help="create the cluster from this backup of raftkv or etcd")
+    text = "take a snapshot and shorten the log about every N entries; '' returns to the default, 100000"
+    add("--snapshot-count", metavar="N", help=text)
+    text = "500 to 5000 ms; a long one leaves time to write to a cut-off leader; '' returns to 1000"
+    add("--election-timeout", metavar="MS", help=text)
     add("--core", metavar="FILE:CLASS", help="run this consensus core; '' switches back to the built-in one")
     text = "run --core only on these members, and the built-in core on the others (default: all)"
     add("--core-on", metavar="NAME,...", help=text)
@@ -94,7 +99,15 @@ def _add_views(subparsers: Any) -> None:
     subcommand(subparsers, "ps", "list the members' processes", _lifecycle("ps"), *_CLUSTER)
     text = "show a full-screen view of the local cluster, refreshed every second"
     subcommand(subparsers, "top", text, LazyHandler("cluster.top.run"), USER, PASSWORD, DATA)
-    text = "print the members' log messages"
+    text = "show the members' Raft logs side by side; for their log messages, see `logs`"
+    add = subcommand(
+        subparsers, "log", text, LazyHandler("cluster.log.run"), *_CLUSTER_WITH_LOGIN
+    ).add_argument
+    text = "members to show, such as n1 or leader (default: all)"
+    add("names", nargs="*", default=[], type=local_member, metavar="NAME", help=text)
+    text = "show the last N entries (default: 20)"
+    add("-n", dest="count", type=positive, default=20, metavar="N", help=text)
+    text = "print the members' log messages; for their Raft logs, see `log`"
     add = subcommand(subparsers, "logs", text, LazyHandler("cluster.logs.run"), DATA).add_argument
     text = "one member (default: all, merged by time)"
     add("name", nargs="?", type=local_member, metavar="NAME", help=text)
@@ -115,14 +128,16 @@ def _add_membership(subparsers: Any) -> None:
 
 
 def _add_process_faults(subparsers: Any) -> None:
-    for name, text in (
-        ("kill", "crash a member with SIGKILL"),
-        ("stop", "shut a member down with SIGTERM"),
-        ("restart", "start a member, stopping it first if it is running"),
-        ("pause", "pause a member with SIGSTOP"),
-        ("resume", "resume a paused member"),
+    names = "members of the local cluster: n1, n2, ..."
+    for name, text, names_help in (
+        ("kill", "crash members with SIGKILL", f"{names}, or leader"),
+        ("stop", "shut members down with SIGTERM", f"{names}, or leader"),
+        ("restart", "start members in turn, stopping each first if it is running", names),
+        ("pause", "pause members with SIGSTOP", f"{names}, or leader"),
+        ("resume", "resume paused members", names),
     ):
-        subcommand(subparsers, name, text, _lifecycle(name), *_ONE_MEMBER)
+        parser = subcommand(subparsers, name, text, LazyHandler("cluster.processes.run", name), *_CLUSTER)
+        parser.add_argument("names", nargs="+", type=local_member, metavar="NAME", help=names_help)
     restart = subparsers.choices["restart"]
     add = restart.add_argument_group("flags of serve", "These apply to this start only.").add_argument
     text = "after a loss of quorum, turn this member's data into a new one-member cluster"
@@ -140,7 +155,7 @@ def _add_network_faults(subparsers: Any) -> None:
     link = parent("link", metavar="LINK", help="two members, such as n1-n2, or one for all of its links")
     text = "cut the network between groups of members; needs `up --chaos`"
     partition = subcommand(subparsers, "partition", text, _faults("partition"), *shared)
-    text = "groups such as '1|2,3'; a single group is isolated from all other members"
+    text = "groups such as '1|2,3'; a single group, such as n1 or leader, is isolated from all other members"
     partition.add_argument("groups", metavar="GROUPS", help=text)
     text = "delay the messages on a link; needs `up --chaos`"
     slow = subcommand(subparsers, "slow", text, _faults("slow"), link, *shared)

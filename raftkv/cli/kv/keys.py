@@ -31,7 +31,7 @@ _FILTERS = {
 def get(arguments: argparse.Namespace) -> int:
     """Print a key or a range with the values. A missing single key exits with ``NOT_FOUND``."""
     body = range_body(arguments)
-    client = connect(arguments)
+    client = connect(arguments, serializable=body["serializable"])
     raw = _read_in_pages(client, body) if arguments.stream else client.read("/v3/kv/range", body)
     response = RangePrinter(raw, arguments)
     print_result(response, arguments)

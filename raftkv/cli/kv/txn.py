@@ -47,8 +47,9 @@ def run(arguments: argparse.Namespace) -> int:
                 f"three parts, and every empty line ends one"
             )
     operations = [*body["success"], *body["failure"]]
-    client = connect(arguments)
     only_reads = all("request_range" in operation for operation in operations)
+    serializable = only_reads and all(one["request_range"]["serializable"] for one in operations)
+    client = connect(arguments, serializable=serializable and bool(operations))
     response = TxnPrinter((client.read if only_reads else client.write)("/v3/kv/txn", body), arguments)
     print_result(response, arguments)
     return Exit.OK if response.succeeded else Exit.COMPARE_FAILED

@@ -3,11 +3,12 @@
 ``up``, ``restart``, ``doctor`` and the client commands share it, so that they never disagree.
 """
 
+import os
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from raftkv.lab.cluster.errors import command_hint
-from raftkv.lab.cluster.layout import DEFAULT_PORTS, Layout, MemberPlace, names_of
+from raftkv.lab.cluster.layout import DEFAULT_PORTS, Layout, MemberPlace, default_root, names_of
 from raftkv.lab.cluster.ports import is_free, owner
 from raftkv.lab.cluster.processes import running_clusters
 from raftkv.lab.cluster.serving import is_data_in_use, serving_pid
@@ -141,6 +142,37 @@ def _for_lost_majority(layout: Layout, survivor: MemberPlace) -> str:
         f"too few members have their data for a majority. If you are restoring a backup, restore it for "
         f"{names_of(lost)} too. Otherwise make {survivor.name} a new cluster: {commands(steps)}"
     )
+
+
+def for_core_without_snapshots(layout: Layout) -> str:
+    """Return the advice for members whose core cannot install the snapshots that the other members take."""
+    steps = commands_for(layout, [["up", "--core", ""]])
+    return (
+        f"the core on {', '.join(layout.core_on)} has no snapshots, so it cannot catch up once the leader "
+        f"has discarded the entries that it lacks. Then stop the members, and use raftkv's core: {steps}"
+    )
+
+
+def for_restore(existing: Layout | None, backup: Path) -> str:
+    """Return the commands that make a local cluster from a backup, in the place of an ``existing`` one."""
+    words = ["up", "--restore", str(backup)]
+    if existing is None:
+        return command_hint(console.join(words))
+    if existing.ports != DEFAULT_PORTS[: len(existing.ports)]:
+        words += ["--ports", ",".join(map(str, existing.ports))]
+    elif len(existing.members) != 3:
+        words += ["-n", str(len(existing.members))]
+    options = (("--chaos", existing.chaos), ("--tls", existing.tls), ("--tmp", existing.temporary))
+    words += [flag for flag, is_on in options if is_on]
+    removal = [["down"]] if existing.temporary else [["down"], ["clean"]]
+    return commands_for(existing, [*removal, words])
+
+
+def commands_for(layout: Layout, subcommands: Iterable[Sequence[str]]) -> str:
+    """Return subcommands as one line to paste, with ``--data`` if they would otherwise miss this cluster."""
+    is_default = default_root(os.environ, Path.cwd()).resolve() == layout.root.resolve()
+    directory = [] if is_default else ["--data", layout.temporary or str(layout.root)]
+    return commands(console.join([*words, *directory]) for words in subcommands)
 
 
 def _replacing(members: Sequence[MemberPlace]) -> list[str]:

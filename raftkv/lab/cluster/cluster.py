@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from raftkv.client import OutcomeUnknown, SyncClient
 from raftkv.errors import NoLeader, RaftKvError
-from raftkv.lab.cluster import advice, launcher, processes
+from raftkv.lab.cluster import advice, creation, launcher, processes
 from raftkv.lab.cluster import layout as layouts
 from raftkv.lab.cluster.clients import Clients
 from raftkv.lab.cluster.errors import (
@@ -28,7 +28,8 @@ from raftkv.lab.cluster.kube import ApiServer
 from raftkv.lab.cluster.layout import API_SERVER, Layout, MemberPlace, names_of
 from raftkv.lab.cluster.lock import exclusive
 from raftkv.lab.cluster.membership import Membership
-from raftkv.lab.cluster.ports import free_ports, is_free, turn_to_start
+from raftkv.lab.cluster.ports import free_ports, turn_to_start
+from raftkv.lab.cluster.routing import serving_first
 from raftkv.lab.cluster.serving import is_data_in_use, serving_pid
 from raftkv.lab.cluster.status import (
     NOT_RUNNING,
@@ -119,6 +120,7 @@ class LocalCluster:
         tls: bool = False,
         any_ports: bool = False,
         settings: Mapping[str, str] | None = None,
+        backup: Path | None = None,
     ) -> "LocalCluster":
         """Open the cluster in ``root``, or create one there, without starting it.
 
@@ -126,7 +128,8 @@ class LocalCluster:
         ``any_ports`` free ones. An existing cluster moves to other ports only if its own are taken. With
         ``temporary``, the data lives in a temporary directory and ``down`` deletes it. With ``tls``, a new
         cluster uses TLS with generated certificates. ``core`` runs on the members in ``core_on``, or on all.
-        ``settings`` has new values for flags of ``raftkv serve``, by name.
+        ``settings`` has new values for flags of ``raftkv serve``, by name. With ``backup``, the cluster
+        must be new, and gets the content of that file.
 
         Raises ``WrongArguments`` if an existing cluster does not match the arguments, ``ClusterRunning`` if
         ``chaos``, ``core`` or a setting would change while a member is running, and ``UnknownMember`` for an
@@ -147,15 +150,19 @@ class LocalCluster:
                 layout = layout.with_ports(free_ports(len(layout.ports)))
             link = str(root.absolute()) if temporary else ""
             layout = layout._replace(chaos=bool(chaos), temporary=link)
-            layout = _with_core(layout, core, core_on)
-            layout = _create(layout.with_tls() if tls else layout)
-        _check_matches(layout, size, temporary=temporary, tls=tls)
+            layout = creation.with_core(layout, core, core_on)
+            layout = layout.with_tls() if tls else layout
+            layout = creation.create_from_backup(layout, backup, say) if backup else creation.create(layout)
+        else:
+            if backup:
+                raise creation.refusal_to_replace(layout, backup)
+        creation.check_matches(layout, size, temporary=temporary, tls=tls)
         cluster = cls(layout, say, note)
         cluster._is_behind_link = root.is_symlink()
         if any_ports or (ports and tuple(ports) != layout.ports):
-            cluster._leave_taken_ports(ports)
+            cluster._leave_taken_ports(ports, core, core_on)
         wanted = cluster.layout if chaos is None else cluster.layout._replace(chaos=chaos)
-        cluster._change_options(_with_core(wanted, core, core_on).with_flags(settings or {}))
+        cluster._change_options(creation.with_core(wanted, core, core_on).with_flags(settings or {}))
         return cluster
 
     def up(self, seconds: float = START_SECONDS) -> list[str]:
@@ -298,16 +305,19 @@ class LocalCluster:
                 quorum = self.has_quorum(name)
                 # An injected partition may keep it from finding a leader, so then wait only briefly.
                 if self._restore_partitions([member], seconds):
-                    return wait_until(
-                        lambda: fetch_member_status(member, _STATUS_SECONDS).healthy,
-                        PARTITIONED_SECONDS,
-                        _POLL_SECONDS,
-                    )
+                    return self.is_healthy_soon(name)
                 self._wait([member], lambda: _why_not_ready(member, quorum=quorum), seconds)
             except MemberDied:
                 self._stop_members([member])
                 raise
             return quorum
+
+    def is_healthy_soon(self, name: str) -> bool:
+        """Return whether a member becomes healthy within ``PARTITIONED_SECONDS``."""
+        member = self.layout.member(name)
+        return wait_until(
+            lambda: fetch_member_status(member, _STATUS_SECONDS).healthy, PARTITIONED_SECONDS, _POLL_SECONDS
+        )
 
     def has_quorum(self, name: str) -> bool:
         """Return whether a majority of a member's voters is running. A forced cluster has fewer of them."""
@@ -347,11 +357,11 @@ class LocalCluster:
         with exclusive(self.layout.root):
             before = layouts.load(self.layout.root)
             member = layouts.next_member(before, ports)
-            if not ports and not (member.client_port and _are_free([member])):
+            if not ports and not (member.client_port and creation.are_free([member])):
                 client, peer = free_ports(2)
                 member = member._replace(client_port=client, peer_port=peer)
-            _check_ports([member], lambda: "stop that process, or choose other ports with --ports")
-            membership = Membership(self.require_running(before.members), self._note, self.clients)
+            creation.check_ports([member], lambda: "stop that process, or choose other ports with --ports")
+            membership = Membership(self.require_running(serving_first(before)), self._note, self.clients)
             try:
                 member_id = membership.add_learner(member)
             except OutcomeUnknown:
@@ -374,7 +384,7 @@ class LocalCluster:
         with exclusive(self.layout.root):
             self.layout = layouts.load(self.layout.root)
             member = self.layout.member(name)
-            others = [other for other in self.layout.members if other != member]
+            others = [other for other in serving_first(self.layout) if other != member]
             if not others:
                 raise WrongArguments(f"{member.name} is the only member; to stop it: {command_hint('down')}")
             Membership(self.require_running(others), self._note, self.clients).remove(member)
@@ -470,10 +480,17 @@ class LocalCluster:
 
     def look(self, timeout: float = _STATUS_SECONDS) -> ClusterView:
         """Fetch every member's status, waiting at most ``timeout`` seconds for each request."""
+        return fetch_cluster_status(self.layout.members, timeout, self.silent_members())
+
+    def roles(self, timeout: float = _STATUS_SECONDS) -> ClusterView:
+        """Like ``look``, without the health checks, which hang on a member that has just been cut off."""
+        return fetch_cluster_status(self.layout.members, timeout, self.silent_members(), with_health=False)
+
+    def silent_members(self) -> dict[str, str]:
+        """Return the members that must not be contacted, by name, each with the reason."""
         # Another program may have taken a stopped member's port.
         silent = {member.name: NOT_RUNNING for member in self.stopped_members()}
-        silent |= {process.name: PAUSED for process in self.processes() if process.paused}
-        return fetch_cluster_status(self.layout.members, timeout, silent)
+        return silent | {process.name: PAUSED for process in self.processes() if process.paused}
 
     def stopped_members(self) -> list[MemberPlace]:
         """Return the members that have no process, not even one that was started by hand."""
@@ -592,33 +609,40 @@ class LocalCluster:
         raise DataLost("\n".join(lines))
 
     def _check_own_ports(self, members: Sequence[MemberPlace]) -> None:
-        _check_ports(members, lambda: advice.for_ports_of_existing_cluster(self.layout))
+        creation.check_ports(members, lambda: advice.for_ports_of_existing_cluster(self.layout))
 
-    def _leave_taken_ports(self, ports: Sequence[int]) -> None:
+    def _leave_taken_ports(self, ports: Sequence[int], core: str | None, core_on: Sequence[str]) -> None:
         """Move the cluster to ``ports``, or to any free ones, if another program has one of its own.
 
-        Raises ``WrongArguments`` if ``ports`` are given and the cluster does not have to move.
+        Raises ``WrongArguments`` if ``ports`` are given and the cluster does not have to move, and
+        ``PortsInUse`` if the core that it is about to run could not start after a move.
         """
         with exclusive(self.layout.root):
             layout = self.layout = layouts.load(self.layout.root)
             self._settle_move()
-            must_move = not _are_free(self.stopped_members())
+            must_move = not creation.are_free(self.stopped_members())
             if ports and (not must_move or len(ports) != len(layout.ports)):
-                raise _mismatch(layout, f"uses the ports {','.join(map(str, layout.ports))}")
+                raise creation.mismatch(layout, f"uses the ports {','.join(map(str, layout.ports))}")
             if not must_move:
                 return
             self.check_stopped()
             moved = layout.with_ports(ports or free_ports(len(layout.ports)))
-            _check_ports(moved.members, lambda: f"choose free ports with: {command_hint('up --ports auto')}")
-            with uninterrupted():
-                if any(map(layout.has_data, layout.members)):
-                    from raftkv.lab.cluster.moving import move  # imports the whole server
+            moved = creation.with_core(moved, core, core_on)
+            creation.check_ports(
+                moved.members, lambda: f"choose free ports with: {command_hint('up --ports auto')}"
+            )
+            old_files = ""
+            if any(map(layout.has_data, layout.members)):
+                from raftkv.lab.cluster.moving import describe_old_files, move  # imports the whole server
 
+                creation.check_can_move(moved)
+                with uninterrupted():
                     move(moved)
-                    self.layout = layouts.load(layout.root)
-                else:
-                    self._save(moved)
-        self._say("the cluster's ports were taken, so it has moved to others, with its data")
+                self.layout = layouts.load(layout.root)
+                old_files = f"\n{describe_old_files(self.layout)}"
+            else:
+                self._save(moved)
+        self._say(f"the cluster's ports were taken, so it has moved to others, with its data{old_files}")
 
     def _settle_move(self) -> None:
         """Finish or undo a move to other ports that was interrupted. The caller holds the cluster's lock."""
@@ -675,6 +699,8 @@ class LocalCluster:
     def _why_not_healthy(self, seconds: float) -> str:
         view = self.look()
         lines = [f"  {member.name}: {member.reason}" for member in view.members if member.reason]
+        if self.layout.core_on and view.leader and creation.lacks_snapshots(self.layout):
+            lines.append(advice.for_core_without_snapshots(self.layout))
         problem = f"led by {view.leader}" if view.leader else "without a leader"
         return "\n".join([f"the cluster is {problem} and not healthy after {seconds:g} s", *lines])
 
@@ -718,50 +744,3 @@ def _why_not_ready(member: MemberPlace, *, quorum: bool) -> str:
     if view.healthy or view.is_full or (responds and not quorum):
         return ""
     return f"{member.name}: {view.reason}"
-
-
-def _with_core(layout: Layout, core: str | None, names: Sequence[str]) -> Layout:
-    """Return the layout with ``core`` on the named members, or on all. None changes nothing."""
-    if core is None:
-        return layout
-    return layout._replace(core=core, core_on=tuple(layout.member(name).name for name in names))
-
-
-def _create(layout: Layout) -> Layout:
-    """Create a cluster's directory and return its layout, which a concurrent command may have written."""
-    _check_ports(layout.members, lambda: advice.for_ports_of_new_cluster(layout))
-    if layout.tls:
-        from raftkv.lab.cluster import certs  # noqa: F401 - fails early if cryptography is missing
-    if layout.temporary:
-        layouts.link_to(layout.root, Path(layout.temporary))
-    layouts.make_directory(layout)
-    with exclusive(layout.root):
-        if not (layout.root / layouts.MARKER).exists():
-            layouts.save(layout)
-        return layouts.load(layout.root)
-
-
-def _are_free(members: Sequence[MemberPlace]) -> bool:
-    return all(is_free(member.client_port) and is_free(member.peer_port) for member in members)
-
-
-def _check_ports(members: Sequence[MemberPlace], advise: Callable[[], str]) -> None:
-    if taken := advice.taken_ports(members):
-        raise PortsInUse("\n".join([*taken, advise()]))
-
-
-def _check_matches(layout: Layout, size: int | None, *, temporary: bool, tls: bool) -> None:
-    """Raise ``WrongArguments`` if an existing cluster differs from what the arguments ask for."""
-    if size is not None and size != len(layout.members):
-        raise _mismatch(layout, f"has {len(layout.members)} members, not {size}")
-    if temporary and not layout.temporary:
-        raise _mismatch(layout, "is not temporary")
-    if tls and not layout.tls:
-        raise _mismatch(layout, "was created without TLS")
-
-
-def _mismatch(layout: Layout, difference: str) -> WrongArguments:
-    return WrongArguments(
-        f"the cluster in {layout.root} {difference}; to create another one, choose a directory with --data "
-        f"or remove this one: {command_hint('clean')}"
-    )

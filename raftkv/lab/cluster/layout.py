@@ -14,6 +14,7 @@ from raftkv.tls.trust import Tls
 
 DEFAULT_FOLDER = ".raftkv"
 MARKER = "raftkv-cluster.json"
+MARKER_DRAFT = f"{MARKER}.new"
 LOCK = "lock"
 TOKEN = "chaos-token"  # noqa: S105 - a file's name
 CERTS = "certs"
@@ -25,6 +26,8 @@ RENEW_WITHIN_DAYS = 30
 DEFAULT_PORTS = (2379, 2380, 22379, 22380, 32379, 32380, 42379, 42380, 52379, 52380)
 """Client and peer ports of n1, n2, ..., following the convention of etcd's local cluster."""
 MAX_MEMBERS = len(DEFAULT_PORTS) // 2
+DEFAULT_ELECTION_SECONDS = 1.0
+"""The election timeout of ``raftkv serve``, whose configuration is too slow to import here."""
 TEMPORARY_PREFIX = "raftkv-"
 """Name prefix of the directories of temporary clusters, which ``down`` deletes."""
 MOVE_PREFIX = "moving-"
@@ -145,6 +148,17 @@ class Layout(NamedTuple):
         kept = [word for word in self.flags if word in wanted or not word.startswith(replaced)]
         return self._replace(flags=(*kept, *(word for word in wanted if word not in kept)))
 
+    def setting(self, name: str) -> str:
+        """Return the value that ``with_flags`` has given a flag, or ""."""
+        values = [word.partition("=")[2] for word in self.flags if word.startswith(f"--{name}=")]
+        return values[-1] if values else ""
+
+    @property
+    def election_seconds(self) -> float:
+        """The members' election timeout, as ``up`` has set it."""
+        milliseconds = self.setting("election-timeout")
+        return int(milliseconds) / 1000 if milliseconds.isdecimal() else DEFAULT_ELECTION_SECONDS
+
     def with_tls(self) -> "Layout":
         """Return this layout with TLS enabled. ``make_certificates`` creates the files it needs."""
         members = tuple(member._replace(certs=str(self.certs)) for member in self.members)
@@ -161,7 +175,8 @@ class Layout(NamedTuple):
             if name in (member.name, member.name[1:]):
                 return member
         names = ", ".join(member.name for member in self.members)
-        raise UnknownMember(f"there is no member {name!r} in this cluster; its members are {names}")
+        hint = f"; to see their roles: {command_hint('status')}" if name in ("leader", "follower") else ""
+        raise UnknownMember(f"there is no member {name!r} in this cluster; its members are {names}{hint}")
 
     def initial_cluster(self) -> str:
         """Return the value of ``--initial-cluster``."""
@@ -299,10 +314,16 @@ def make_directory(layout: Layout) -> None:
     if root.is_dir() and any(
         path.name != LOCK and not files.is_left_by_system(path.name) for path in root.iterdir()
     ):
-        raise NotOurs(
+        message = (
             f"{root} is not empty and raftkv did not create it (it has no {MARKER}); "
             f"choose another directory with --data"
         )
+        if any(layout.folder(member).exists() for member in layout.members):
+            message += (
+                f"\nif you are restoring a backup, move that directory away, and run: "
+                f"{command_hint('up --restore FILE')}"
+            )
+        raise NotOurs(message)
     root.mkdir(mode=0o700, parents=True, exist_ok=True)
 
 
@@ -324,7 +345,7 @@ def save(layout: Layout) -> None:
             for member in layout.members
         ],
     }
-    draft = layout.root / f"{MARKER}.new"
+    draft = layout.root / MARKER_DRAFT
     with draft.open("w", encoding="utf-8") as file:
         print(json.dumps(content, indent=2), file=file, flush=True)
         files.sync_all(file.fileno())

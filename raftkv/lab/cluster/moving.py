@@ -55,6 +55,13 @@ def settle_move(saved: Layout) -> None:
         shutil.rmtree(directory)
 
 
+def describe_old_files(layout: Layout) -> str:
+    """Return where this move and earlier ones have left the members' old files, and how large they are."""
+    pattern = f"n*/data/{OLD_MEMBER_PREFIX}local-*"
+    size = sum(path.lstat().st_size for path in layout.root.glob(f"{pattern}/**/*"))
+    return f"its old files remain, and take {size / 1e6:.0f} MB; you may delete {layout.root / pattern}"
+
+
 async def _write_new_members(layout: Layout) -> None:
     machine, last = await _newest_state(layout)
     members = [_member_info(layout, member) for member in layout.members]

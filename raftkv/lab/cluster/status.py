@@ -92,7 +92,7 @@ class ClusterView(NamedTuple):
 
 
 def fetch_cluster_status(
-    members: Sequence[MemberPlace], timeout: float, silent: Mapping[str, str]
+    members: Sequence[MemberPlace], timeout: float, silent: Mapping[str, str], *, with_health: bool = True
 ) -> ClusterView:
     """Fetch the status of all members concurrently, so that a hung one does not hide the others.
 
@@ -103,7 +103,7 @@ def fetch_cluster_status(
     def fetch(member: MemberPlace) -> MemberView:
         if member.name in silent:
             return _no_status(member, silent[member.name])
-        return fetch_member_status(member, timeout)
+        return fetch_member_status(member, timeout, with_health=with_health)
 
     with ThreadPoolExecutor(max_workers=len(members)) as pool:
         return ClusterView(tuple(pool.map(fetch, members)))
@@ -122,7 +122,7 @@ def not_listening(members: Iterable[MemberPlace]) -> str:
     return f"not listening yet: {', '.join(names)}" if names else ""
 
 
-def fetch_member_status(member: MemberPlace, timeout: float) -> MemberView:
+def fetch_member_status(member: MemberPlace, timeout: float, *, with_health: bool = True) -> MemberView:
     """Fetch one member's status and health, without logging in, because a login needs a leader."""
     client = SyncClient([member.client_url], timeout, tls=member.tls)
     try:
@@ -135,6 +135,8 @@ def fetch_member_status(member: MemberPlace, timeout: float) -> MemberView:
     errors = status.get("errors") or []
     if errors:
         return view._replace(reason=", ".join(str(text).strip() for text in errors))
+    if not with_health:
+        return view
     try:
         healthy, reason = client.health()
     except RaftKvError as error:
@@ -255,10 +257,10 @@ def fetch_details(
             member.name: status for member, status in zip(reachable, found, strict=True) if status is not None
         }
     members = {member.name: _member_details(statuses.get(member.name), statuses) for member in layout.members}
-    return ClusterDetails(members, tuple(describe_faults(_faults(layout, unreachable))))
+    return ClusterDetails(members, tuple(describe_faults(fetch_faults(layout, unreachable))))
 
 
-def _faults(layout: Layout, unreachable: Sequence[str]) -> dict[str, dict[str, Any] | None]:
+def fetch_faults(layout: Layout, unreachable: Sequence[str]) -> dict[str, dict[str, Any] | None]:
     """Return each member's injected faults by name (None if it does not respond), or {} if unavailable."""
     if not layout.chaos:
         return {}

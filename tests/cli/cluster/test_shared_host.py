@@ -19,7 +19,7 @@ from raftkv.lab.cluster.errors import PortsInUse
 from raftkv.lab.cluster.layout import MARKER, load
 from raftkv.lab.cluster.ports import _reserved
 from raftkv.platform import files
-from tests.cli.command import SECONDS, Here, ports_text
+from tests.cli.command import SECONDS, Here, follow, must, ports_text
 
 pytestmark = pytest.mark.e2e
 
@@ -39,12 +39,6 @@ def command_in(directory):
     command = Here(directory)
     yield command
     command.end()
-
-
-def must(command, *words):
-    done = command(*words)
-    assert done.returncode == Exit.OK, done.stderr
-    return done.stdout
 
 
 @contextmanager
@@ -70,6 +64,8 @@ def test_no_command_reaches_the_cluster_that_took_the_ports(mine, theirs, one_po
 
     for line in (
         "del thesis",
+        "del thesis --endpoints n1",
+        "log",
         "get thesis",
         "watch thesis",
         "lock l",
@@ -156,7 +152,7 @@ def test_a_cluster_moves_with_all_its_data(mine):
         assert mine("up").stderr.endswith("raftkv down; raftkv up --ports auto\n")
         assert "still running" in mine("up", "--ports", "auto").stderr
         must(mine, "down")
-        must(mine, "up", "--ports", "auto")
+        assert re.search(r"old files remain, and take [1-9]\d* MB", mine("up", "--ports", "auto").stderr)
     moved = load(mine.root).ports
     assert ports[0] not in moved
     assert must(mine, "history", "k") == history
@@ -171,6 +167,40 @@ def test_a_cluster_moves_with_all_its_data(mine):
     with socket.create_server(("127.0.0.1", moved[0])):
         assert "cannot move" in mine("up", "--ports", "auto").stderr
     assert load(mine.root).ports == moved
+
+
+FIGURE_2 = "raftkv.raft.figure2:Figure2"
+
+
+@pytest.mark.parametrize("keeps_data", [True, False])
+def test_a_core_without_snapshots_is_not_moved_and_the_advice_works(mine, keeps_data):
+    must(mine, "up", "-n", "1", "--ports", "auto", "--core", FIGURE_2)
+    must(mine, "put", "k", "v")
+    assert "took no snapshot" in mine("snapshot", "take", "n1").stderr
+    must(mine, "down")
+    before = load(mine.root)
+    with socket.create_server(("127.0.0.1", before.ports[0])):
+        refusal = mine("up", "--ports", "auto").stderr
+        assert load(mine.root) == before
+        follow(mine, refusal, "give up the core" if keeps_data else "delete the data")
+    assert (mine("get", "k").stdout, load(mine.root).core) == (
+        ("k\nv\n", "") if keeps_data else ("", FIGURE_2)
+    )
+    if keeps_data:
+        must(mine, "down")
+        assert "`raftkv up --core ''`" in mine("up", "--core", FIGURE_2).stderr
+        must(mine, "up", "--core", "")
+
+
+def test_a_fallback_to_the_usual_port_is_announced_to_a_user_of_other_ports(mine, json_member, monkeypatch):
+    url = json_member({}).url
+    port = int(url.rpartition(":")[2])
+    monkeypatch.setattr("raftkv.lab.cluster.layout.DEFAULT_PORTS", (port,))
+    for ports in ("auto", "1,2"):
+        assert f"this goes to {url}" in mine("put", "k", "v", RAFTKV_PORTS=ports).stderr
+    for ports in ("", f"{port},2"):
+        assert mine("put", "k", "v", RAFTKV_PORTS=ports).stderr == ""
+    assert mine("put", "k", "v", "--endpoints", url, RAFTKV_PORTS="auto").stderr == ""
 
 
 @pytest.mark.parametrize("failing", ["n2/*/wal/*", MARKER, "n2/data/member"])

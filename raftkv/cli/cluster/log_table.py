@@ -1,0 +1,154 @@
+"""The table of ``raftkv log``: a row for each index, a column for each member, and notes below."""
+
+import textwrap
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+from typing import NamedTuple
+
+from rich.cells import cell_len, set_cell_size
+
+from raftkv.cli.encoding import escape_controls
+from raftkv.lab.cluster.raft_logs import NO_ANSWER, MemberLog, leader_of
+from raftkv.lab.cluster.status import NOT_RUNNING, PAUSED
+
+GAP = "  "
+UNCOMMITTED = " ?"
+SNAPSHOT = "(snapshot)"
+INTERNAL = "(internal)"
+
+INTERNAL_COMMANDS = frozenset({"PublishMember", "RecordStorage", "RaiseLevel", "GrantToken"})
+"""Bookkeeping that no user has asked for. Consecutive entries of it share a row."""
+
+MIN_COLUMN_WIDTH = 11
+"""In a terminal that leaves a member less than this, the lines wrap."""
+
+
+class Cell(NamedTuple):
+    """What one member has at one index. ``term`` is None if it has no entry there."""
+
+    text: str = ""
+    term: int | None = None
+    is_uncommitted: bool = False
+
+    def format(self, width: int | None = None) -> str:
+        """Return the cell, with its text shortened so that it fits into ``width``."""
+        before = "" if self.term is None else f"t{self.term} "
+        after = UNCOMMITTED if self.is_uncommitted else ""
+        text = self.text if width is None else _shortened(self.text, width - len(before) - len(after))
+        return f"{before}{text}{after}"
+
+
+class Row(NamedTuple):
+    """The cells of one index, or of a range of indexes."""
+
+    label: str
+    cells: tuple[Cell, ...]
+
+
+def format_logs(logs: Sequence[MemberLog], indexes: range, columns: int) -> list[str]:
+    """Return the lines that show these indexes of the logs, for a terminal of this many columns."""
+    rows = list(_rows(logs, indexes))
+    label_width = max(map(len, ["INDEX", *(row.label for row in rows)]))
+    titles = [f"{log.name} ({_state(log)})" for log in logs]
+    needed = [
+        max(map(cell_len, [title, *(row.cells[number].format() for row in rows)]))
+        for number, title in enumerate(titles)
+    ]
+    widths = _share(columns - label_width - len(GAP) * len(logs), needed)
+
+    def line(label: str, texts: Sequence[str]) -> str:
+        padded = (text + " " * (width - cell_len(text)) for text, width in zip(texts, widths, strict=True))
+        return GAP.join([label.ljust(label_width), *padded]).rstrip()
+
+    if all(len(title) <= width for title, width in zip(titles, widths, strict=True)):
+        lines = [line("INDEX", titles)]
+    else:
+        lines = [line("", [log.name for log in logs]), line("INDEX", [_state(log) for log in logs])]
+    for row in rows:
+        lines.append(line(row.label, list(map(Cell.format, row.cells, widths))))
+    for note in (_legend(rows), *_findings(logs, indexes)):
+        lines += textwrap.wrap(escape_controls(note), columns)
+    return lines
+
+
+def _state(log: MemberLog) -> str:
+    if not log.problem:
+        return log.role
+    return log.problem if log.problem in (NOT_RUNNING, PAUSED) else NO_ANSWER
+
+
+def _rows(logs: Sequence[MemberLog], indexes: range) -> Iterator[Row]:
+    """Yield a row for each index. Equal rows become one if they have only snapshots and bookkeeping."""
+    oldest = min(log.first_index for log in logs if not log.problem)
+    if oldest > max(1, indexes.start - 1):
+        yield Row(_label(1, oldest - 1), tuple(Cell("" if log.problem else SNAPSHOT) for log in logs))
+    remaining = range(max(oldest, indexes.start), indexes.stop)
+    for cells, group in groupby(remaining, lambda index: tuple(_cell(log, index) for log in logs)):
+        equal = list(group)
+        if all(cell.text in ("", SNAPSHOT, INTERNAL) for cell in cells):
+            yield Row(_label(equal[0], equal[-1]), cells)
+        else:
+            yield from (Row(str(index), cells) for index in equal)
+
+
+def _label(first: int, last: int) -> str:
+    return str(first) if first == last else f"{first}-{last}"
+
+
+def _cell(log: MemberLog, index: int) -> Cell:
+    entry = log.entries.get(index)
+    if entry is None:
+        return Cell(SNAPSHOT if index < log.first_index else "")
+    # A no-op has no text, and a member of release 0.7 sends none.
+    text = escape_controls(entry.get("text") or entry.get("command") or entry["kind"])
+    if entry.get("command") in INTERNAL_COMMANDS:
+        text = INTERNAL
+    elif text.rstrip().endswith("?"):  # a value must not look like the mark
+        text = f'"{text}"'
+    return Cell(text, entry["term"], is_uncommitted=not entry["committed"])
+
+
+def _share(room: int, needed: Sequence[int]) -> list[int]:
+    """Return the widths of the columns: the widest ones shrink until all fit into ``room``."""
+    limit = max(needed)
+    while limit > MIN_COLUMN_WIDTH and sum(min(width, limit) for width in needed) > room:
+        limit -= 1
+    return [min(width, limit) for width in needed]
+
+
+def _shortened(text: str, width: int) -> str:
+    """Cut out the middle of a text. Its end, which has the value, usually tells two writes apart."""
+    if cell_len(text) <= width:
+        return text
+    start = set_cell_size(text, width // 2).rstrip()
+    end = set_cell_size(text[::-1], width - cell_len(start) - 1)[::-1]
+    return f"{start}…{end.lstrip()}"
+
+
+def _legend(rows: Sequence[Row]) -> str:
+    cells = [cell for row in rows for cell in row.cells if cell.term is not None]
+    parts = [f"t{cells[-1].term}: term {cells[-1].term}."] if cells else []
+    if any(cell.text == INTERNAL for cell in cells):
+        parts.append(f"{INTERNAL}: the members' bookkeeping.")
+    if any(cell.is_uncommitted for cell in cells):
+        parts.append("?: not known to be committed.")
+    return " ".join(parts)
+
+
+def _findings(logs: Sequence[MemberLog], indexes: range) -> Iterator[str]:
+    leader = leader_of(logs)
+    for log in logs:
+        if log.problem:
+            if log.problem != _state(log):
+                yield f"{log.name}: {log.problem}"
+            continue
+        if log.role == "leader" and log is not leader:
+            yield f"{log.name} still claims to lead, in term {log.term}."
+        if leader and (index := log.first_difference(leader)):
+            yield f"{log.name} differs from the leader from index {index}."
+        if log.last_index < indexes.start:
+            yield f"The log of {log.name} ends at index {log.last_index}."
+    if snapshots := [f"{log.name} up to index {log.snapshot_index}" for log in logs if log.snapshot_index]:
+        yield f"Snapshots: {', '.join(snapshots)}."
+    if any(0 < log.first_index < indexes.start for log in logs):
+        yield f"For the entries before index {indexes.start}, raise -n."

@@ -1,0 +1,88 @@
+"""``raftkv kill``, ``stop``, ``restart``, ``pause`` and ``resume``, for one member or several."""
+
+import argparse
+from collections.abc import Iterator, Sequence
+from functools import partial
+from typing import Any, NamedTuple
+
+from raftkv.cli.cluster.lifecycle import open_cluster
+from raftkv.cli.cluster.names import named_members, split_names
+from raftkv.cli.cluster.settings import RESTART_FLAGS, warn_of_variables
+from raftkv.cli.exits import Exit
+from raftkv.cli.output import print_json
+from raftkv.errors import ConfigError
+from raftkv.lab.cluster import LocalCluster
+from raftkv.lab.cluster.errors import command_hint
+
+
+class Outcome(NamedTuple):
+    """The result for one member, as a line and as the fields of ``--json``."""
+
+    text: str
+    fields: dict[str, Any]
+
+
+def run(action: str, arguments: argparse.Namespace) -> int:
+    """Run the subcommand ``action``. No member is touched unless all names are valid."""
+    cluster = open_cluster(arguments)
+    # After `kill leader`, `restart leader` would hit the successor, and not the member that the user means.
+    names = named_members(cluster, arguments.names, takes_leader=action not in ("restart", "resume"))
+    if action == "restart":
+        outcomes = _restart(cluster, names, arguments)
+    else:
+        outcomes = map(partial(_signal, cluster, action), names)
+    results = []
+    for text, fields in outcomes:
+        results.append(fields)
+        if not arguments.json:
+            print(text)
+    if arguments.json:
+        print_json(results if len(split_names(arguments.names)) > 1 else results[0])
+    return Exit.OK if all(fields.get("healthy", True) for fields in results) else Exit.NO_LEADER
+
+
+def _signal(cluster: LocalCluster, action: str, name: str) -> Outcome:
+    send = {"kill": cluster.kill, "stop": cluster.stop, "pause": cluster.pause, "resume": cluster.resume}
+    pid = send[action](name)
+    if action == "resume":
+        text = f"{name} (pid {pid}) was resumed" if pid else f"{name} was not paused"
+    elif not pid:
+        text = f"{name} was not running"
+    elif action == "pause":
+        text = f"paused {name} (pid {pid}); resume it with: {command_hint(f'resume {name}')}"
+    else:
+        done = "killed" if action == "kill" else "stopped"
+        text = f"{done} {name} (pid {pid}); start it again with: {command_hint(f'restart {name}')}"
+    return Outcome(text, {"member": name, "pid": pid})
+
+
+def _restart(cluster: LocalCluster, names: Sequence[str], arguments: argparse.Namespace) -> Iterator[Outcome]:
+    """Restart the members in turn. One that finds no majority is judged after the last has started."""
+    warn_of_variables()
+    values = {flag: getattr(arguments, flag.replace("-", "_")) for flag in RESTART_FLAGS}
+    flags = {flag: str(value) for flag, value in values.items() if value}
+    if "force-new-cluster" in flags and len(names) > 1:
+        raise ConfigError("--force-new-cluster would make each member a cluster of its own; name only one")
+    without_leader = []
+    for name in names:
+        if cluster.restart(name, flags=flags):
+            yield _restarted(cluster, name, healthy=True)
+        else:
+            without_leader.append(name)
+    for name in without_leader:
+        may_have_changed = name != names[-1] and cluster.has_quorum(name)
+        yield _restarted(cluster, name, healthy=may_have_changed and cluster.is_healthy_soon(name))
+
+
+def _restarted(cluster: LocalCluster, name: str, *, healthy: bool) -> Outcome:
+    pid = next(member.pid for member in cluster.processes() if member.name == name)
+    text = f"{name} is running again (pid {pid})"
+    if not healthy:
+        text += f", but there is no leader: {_why_no_leader(cluster, name)}"
+    return Outcome(text, {"member": name, "pid": pid, "healthy": healthy})
+
+
+def _why_no_leader(cluster: LocalCluster, name: str) -> str:
+    if cluster.has_quorum(name):
+        return f"the network is partitioned; undo with: {command_hint('heal')}"
+    return "too few members are running"

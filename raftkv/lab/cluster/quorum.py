@@ -1,0 +1,122 @@
+"""Which members of a local cluster can reach a majority, and the explanation of a request that failed."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from raftkv.client import SyncClient
+from raftkv.lab.cluster.advice import commands
+from raftkv.lab.cluster.cluster import LocalCluster
+from raftkv.lab.cluster.errors import command_hint
+from raftkv.lab.cluster.fault_text import Ends
+from raftkv.lab.cluster.layout import Layout
+from raftkv.lab.cluster.status import ClusterView, fetch_faults, fetch_member_list
+
+ANSWER_SECONDS = 0.5
+"""Seconds after which the survey does without a member's view."""
+
+
+class Quorum(NamedTuple):
+    """The voters by name, and what keeps members from talking to each other."""
+
+    voters: Sequence[str]
+    stopped: Sequence[str] = ()
+    paused: Sequence[str] = ()
+    cuts: frozenset[Ends] = frozenset()
+    has_short_delays: bool = False
+
+    @property
+    def majority(self) -> int:
+        """The size of the smallest majority."""
+        return len(self.voters) // 2 + 1
+
+    @property
+    def running(self) -> list[str]:
+        """The voters that are neither stopped nor paused."""
+        return [name for name in self.voters if name not in (*self.stopped, *self.paused)]
+
+    @property
+    def is_possible(self) -> bool:
+        """Whether any voter could win an election."""
+        return any(map(self.reaches_majority, self.running))
+
+    @property
+    def is_only_delayed(self) -> bool:
+        """Whether there are slow links, and every member that accepts a request can reach the others."""
+        return self.has_short_delays and not (self.paused or self.cuts)
+
+    def reaches_majority(self, name: str) -> bool:
+        """Return whether a member can exchange messages with a majority, itself included."""
+        reached = [other for other in self.running if self.cuts.isdisjoint({(name, other), (other, name)})]
+        return len(reached) >= self.majority
+
+
+def survey(layout: Layout) -> Quorum:
+    """Look at the processes, the injected faults and the membership. None of this needs a leader."""
+    cluster = LocalCluster(layout)
+    stopped = [member.name for member in cluster.stopped_members()]
+    paused = [process.name for process in cluster.processes() if process.paused]
+    states = fetch_faults(layout, [*stopped, *paused]).values()
+    links = [link for state in states if state is not None for link in state["links"]]
+    cuts = frozenset((link["from"], link["to"]) for link in links if link["cut"] or link["drop"] == 1)
+    # A link whose round trip exceeds the election timeout can depose a leader, as a cut does.
+    round_trip_seconds = 2 * max((link["delay_ms"] for link in links), default=0) / 1000
+    has_short_delays = 0 < round_trip_seconds <= layout.election_seconds
+    return Quorum(_voters(layout, [*stopped, *paused]), stopped, paused, cuts, has_short_delays)
+
+
+def _voters(layout: Layout, unreachable: Sequence[str]) -> list[str]:
+    """Return the voters as a member lists them, or else all members. They differ during a recovery."""
+    names = {member.peer_url: member.name for member in layout.members}
+    urls = [member.client_url for member in layout.members if member.name not in unreachable]
+    listed = fetch_member_list(SyncClient(urls, ANSWER_SECONDS, tls=layout.members[0].tls)) if urls else []
+    voters = [names.get(one.peer_url, one.name or one.peer_url) for one in listed if not one.is_learner]
+    return sorted(voters or names.values())
+
+
+def explain_failure(layout: Layout, asked: Sequence[str]) -> str:
+    """Return what the cluster shows after a request to the ``asked`` members failed, or "" if all is well."""
+    quorum = survey(layout)
+    if not quorum.is_possible:
+        return _why_no_majority(layout, quorum)
+    view = LocalCluster(layout).roles(ANSWER_SECONDS)
+    lines = [line for name in asked if (line := _why_member_fails(name, quorum, view))]
+    if not view.leader or not quorum.reaches_majority(view.leader):
+        lines.append(f"the majority has not elected a leader yet; see: {command_hint('status')}")
+    elif lines:
+        lines.append(f"{view.leader} leads the majority")
+    return "\n".join(lines)
+
+
+def _why_no_majority(layout: Layout, quorum: Quorum) -> str:
+    voters, running = ", ".join(quorum.voters), quorum.running
+    if len(running) >= quorum.majority:
+        return (
+            f"no side of the partition has a majority, which is {quorum.majority} running members of "
+            f"{voters}; undo it with: {command_hint('heal')}"
+        )
+    subject = f"only {', '.join(running)}" if running else "none"
+    verb = "are" if len(running) > 1 else "is"
+    finding = f"{subject} of {voters} {verb} running, and a majority is {quorum.majority}"
+    if any(map(layout.has_lost_data, layout.members)):
+        return f"{finding}; see: {command_hint('doctor')}"
+    cures = (("resume", quorum.paused), ("restart", quorum.stopped))
+    steps = [" ".join([subcommand, *names]) for subcommand, names in cures if names]
+    return f"{finding}; to go on: {commands(steps)}"
+
+
+def _why_member_fails(name: str, quorum: Quorum, view: ClusterView) -> str:
+    if name in quorum.stopped:
+        return f"{name} is not running; start it with: {command_hint(f'restart {name}')}"
+    if name in quorum.paused:
+        return f"{name} is paused; resume it with: {command_hint(f'resume {name}')}"
+    member = next(member for member in view.members if member.name == name)
+    if not quorum.reaches_majority(name):
+        state = "it still claims to lead, but" if member.role == "leader" else "it does not lead now, and"
+        return (
+            f"{name} is cut off from the majority: {state} can neither commit a write nor confirm a read\n"
+            f"to see what is in its log: {command_hint('log')}; to read its own copy of a key: "
+            f"{command_hint(f'get KEY --endpoints {name} --consistency s')}"
+        )
+    if view.leader and member.member_id and not member.leader:
+        return f"{name} does not hear from the leader"
+    return ""

@@ -1,0 +1,96 @@
+"""The table of ``raftkv log``, for logs that no cluster has to produce."""
+
+from urllib.parse import parse_qsl, urlsplit
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from rich.cells import cell_len
+
+from raftkv.cli.cluster.log_table import format_logs
+from raftkv.lab.cluster.raft_logs import MemberLog, fetch_logs
+
+
+def log(name, role, *entries, first=1, commit=None):
+    """Return a log of (term, text) entries. A text in CamelCase is also the entry's command."""
+    last = first + len(entries) - 1
+    commit = last if commit is None else commit
+    by_index = {
+        index: {"term": term, "text": text, "command": text, "kind": "no-op", "committed": index <= commit}
+        for index, (term, text) in enumerate(entries, first)
+    }
+    term = entries[-1][0] if entries else 1
+    return MemberLog(name, "", role, term, first - 1, first, commit, last, by_index)
+
+
+def test_a_diverging_log_is_marked_and_bookkeeping_takes_one_row():
+    common = (2, "PublishMember"), (2, "RecordStorage"), (2, "put x 1"), (2, "put x 1")
+    logs = [
+        log("n1", "leader", *common, (2, "put x 2"), commit=4),
+        log("n2", "leader", *common, (3, ""), (3, "put x 3")),
+        MemberLog("n3", "paused"),
+    ]
+    assert format_logs(logs, range(1, 7), 80) == [
+        "INDEX  n1 (leader)    n2 (leader)    n3 (paused)",
+        "1-2    t2 (internal)  t2 (internal)",
+        "3      t2 put x 1     t2 put x 1",
+        "4      t2 put x 1     t2 put x 1",
+        "5      t2 put x 2 ?   t3 no-op",
+        "6                     t3 put x 3",
+        "t3: term 3. (internal): the members' bookkeeping. ?: not known to be committed.",
+        "n1 still claims to lead, in term 2.",
+        "n1 differs from the leader from index 5.",
+    ]
+
+
+def test_a_snapshot_stands_for_the_entries_that_it_replaced():
+    logs = [log("n1", "leader", (2, "put x 1"), first=40), log("n2", "follower", first=41)]
+    assert format_logs(logs, range(21, 41), 80)[1:3] == [
+        "1-39   (snapshot)   (snapshot)",
+        "40     t2 put x 1   (snapshot)",
+    ]
+
+
+def test_a_log_that_is_only_behind_does_not_differ():
+    logs = [log("n1", "no leader", (2, "a")), log("n2", "leader", (2, "a"), (2, "b"))]
+    assert format_logs(logs, range(2, 3), 80)[3:] == [
+        "The log of n1 ends at index 1.",
+        "For the entries before index 2, raise -n.",
+    ]
+
+
+class FakeMember:
+    """The two routes of a member whose entries have these terms, of which only the first is committed."""
+
+    def __init__(self, role, terms):
+        self.role, self.terms = role, terms
+
+    def get_json(self, path):
+        indexes = {"snapshot_index": 0, "first_index": 1, "commit_index": 1, "last_index": len(self.terms)}
+        if not (query := dict(parse_qsl(urlsplit(path).query))):
+            state = {"role": self.role, "term": self.terms[-1], "leader": "1", "member_id": "1"}
+            return indexes | state | {"configuration": {"learners": []}}
+        entries = [{"index": index, "term": term} for index, term in enumerate(self.terms, 1)]
+        return indexes | {"entries": entries[int(query["from"]) - 1 : int(query["to"])], "next": 0}
+
+
+def test_a_difference_before_the_latest_entries_is_found():
+    members = {"n1": FakeMember("follower", [1, 2, 2, 2]), "n2": FakeMember("leader", [1, 2] + [3] * 50)}
+    (behind, leader), indexes = fetch_logs(members, 5)
+    assert (behind.first_difference(leader), indexes) == (3, range(48, 53))
+
+
+@pytest.mark.parametrize(("value", "shown"), [("1 ?", '"put x 1 ?"'), ("\x1b[2J\n", r"put x \x1b[2J\n")])
+def test_a_value_stays_text(value, shown):
+    lines = format_logs([log("n1", "leader", (2, f"put x {value}"))], range(1, 2), 80)
+    assert lines[1] == f"1      t2 {shown}"
+
+
+@given(st.text("ab 二é\x1b?", max_size=80), st.integers(1, 999), st.integers(1, 10**9))
+def test_five_members_fit_into_80_columns(value, term, index):
+    logs = [log(f"n{n}", "no leader", (term, f"put {value}"), first=index, commit=0) for n in range(1, 6)]
+    lines = format_logs(logs, range(index, index + 1), 80)
+    assert max(map(cell_len, lines)) <= 80
+    (row,) = (line for line in lines if line.startswith(f"{index} ") and f"t{term} " in line)
+    assert row.count(f"t{term} ") == 5
+    assert row.endswith(" ?")

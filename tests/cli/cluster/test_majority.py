@@ -1,0 +1,168 @@
+"""Commands during faults: they reach the majority, take members by name, and explain a failure."""
+
+import json
+
+import pytest
+
+from raftkv.cli.exits import Exit
+from raftkv.cli.transport import CommandClient, ConnectionOptions
+from raftkv.client import SyncClient
+from raftkv.lab.cluster import LocalCluster
+from raftkv.lab.cluster.layout import load
+from raftkv.lab.cluster.routing import serving_first
+from tests.cli.command import SECONDS, Here, must
+
+PATIENT = ("--command-timeout", "30s")  # a busy machine may need several elections
+IMPATIENT = ("--command-timeout", "500ms")
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory):
+    command = Here(tmp_path_factory.mktemp("majority"))
+    must(command, "up", "--chaos", "--tls", "--ports", "auto")
+    yield command
+    command.end()
+
+
+@pytest.fixture
+def cluster(shared):
+    """A healthy cluster with TLS, which n1 leads."""
+    for words in (("resume", "1", "2", "3"), ("heal",), ("up",)):
+        must(shared, *words)
+    LocalCluster.open(shared.root).wait_healthy()
+    must(shared, "leader", "--transfer", "n1")
+    return shared
+
+
+def order_without_a_wait(command):
+    def note(reason):
+        assert not reason
+
+    return [member.name for member in serving_first(load(command.root), SECONDS, note)]
+
+
+@pytest.mark.e2e
+@pytest.mark.parametrize(
+    "fault", ["partition 1|2,3", "partition 2,3|leader --oneway", "pause leader", "kill leader"]
+)
+def test_a_write_that_is_typed_during_the_election_reaches_the_majority_once(cluster, fault):
+    assert "n1" in must(cluster, *fault.split())
+    must(cluster, "put", fault, "v", *PATIENT)
+    assert cluster.json("get", fault, *PATIENT)["kvs"][0]["version"] == 1
+
+
+@pytest.mark.e2e
+def test_a_cut_off_member_gets_the_requests_that_are_meant_for_it(cluster):
+    must(cluster, "put", "x", "old", "--endpoints", "n1")
+    assert "n1, has lost its majority, and steps down in 1 to 2 s" in cluster("partition", "n1").stderr
+    url = load(cluster.root).members[0].client_url
+    for endpoints in (("n1,n2",), (url, "--insecure-skip-tls-verify")):
+        done = cluster("put", "x", "lost", *IMPATIENT, "--endpoints", *endpoints)
+        assert done.returncode == Exit.UNKNOWN
+        assert "n1 is cut off from the majority" in done.stderr
+    must(cluster, "put", "x", "new", *PATIENT)
+    assert must(cluster, "get", "x", "--consistency", "s") == "x\nold\n"
+    assert cluster.json("endpoint", "status")[0]["endpoint"] == url
+
+
+@pytest.mark.e2e
+@pytest.mark.parametrize(
+    ("fault", "reason"),
+    [
+        (
+            "kill n2 n3",
+            "only n1 of n1, n2, n3 is running, and a majority is 2; to go on: raftkv restart n2 n3",
+        ),
+        ("pause 1,3", "only n2 of n1, n2, n3 is running, and a majority is 2; to go on: raftkv resume n1 n3"),
+        ("partition 1|2|3", "no side of the partition has a majority"),
+    ],
+)
+def test_without_a_majority_nothing_waits_and_the_error_says_why(cluster, fault, reason):
+    must(cluster, *fault.split())
+    assert order_without_a_wait(cluster) == ["n1", "n2", "n3"]
+    for words, code in ((("put", "k", "v"), Exit.UNKNOWN), (("get", "k"), Exit.NO_LEADER)):
+        done = cluster(*words, *IMPATIENT, "--endpoints", "n2" if "pause" in fault else "n1")
+        assert done.returncode == code
+        assert reason in done.stderr
+
+
+@pytest.mark.e2e
+def test_slow_links_are_not_crossed_twice(cluster):
+    must(cluster, "slow", "n1", "300ms")
+    assert len(order_without_a_wait(cluster)) == 3
+
+
+@pytest.mark.e2e
+@pytest.mark.parametrize("alarm", ["NOSPACE", "CORRUPT"])
+def test_an_alarm_is_repaired_during_a_partition(cluster, alarm):
+    member = load(cluster.root).members[0]
+    body = {"action": "ACTIVATE", "memberID": "7", "alarm": alarm}
+    SyncClient([member.client_url], tls=member.tls).write("/v3/maintenance/alarm", body)
+    must(cluster, "partition", "n1")
+    assert serving_first(load(cluster.root), SECONDS)[0].name != "n1"
+    assert alarm in must(cluster, "alarm", "disarm", *PATIENT)
+
+
+def test_the_search_counts_against_the_first_call_only(json_member):
+    client = CommandClient([json_member({}).url], ConnectionOptions(), SECONDS, SECONDS)
+    client.shorten_first_call(4)
+    assert client._call(repeatable=False).attempt_timeout(0) == SECONDS - 4
+    client.write("/v3/kv/put", {})
+    assert client.response_timeout == SECONDS
+
+
+@pytest.mark.e2e
+def test_several_members_are_signalled_only_if_all_names_are_valid(cluster):
+    pids = cluster.pids()
+    for line in ("kill n2 n7", "restart leader", "restart 1 2 --force-new-cluster", "get k --endpoints n7"):
+        assert cluster(*line.split()).returncode == Exit.USAGE, line
+    assert cluster.pids() == pids
+    assert cluster.json("kill", "3") == {"member": "n3", "pid": pids["n3"]}
+    assert cluster.json("kill", "1", "n1", "n2") == [{"member": n, "pid": pids[n]} for n in ("n1", "n2")]
+    restarted = json.loads(must(cluster, "restart", "n1", "n2", "--json"))
+    assert {one["member"]: one["healthy"] for one in restarted} == {"n1": True, "n2": True}
+
+
+@pytest.mark.e2e
+def test_wal_takes_a_name_unless_that_is_a_data_directory(cluster):
+    assert cluster.json("wal", "dump", "n2")["member"]["name"] == "n2"
+    (cluster.directory / "n2").symlink_to(cluster.root / "n3/data")
+    assert cluster.json("wal", "dump", "n2")["member"]["name"] == "n3"
+
+
+@pytest.mark.e2e
+def test_log_pages_through_large_entries_and_names_a_silent_member(cluster):
+    for key in "abc":
+        must(cluster, "put", key, "v" * 200_000, "--endpoints", "n1")
+    must(cluster, "pause", "n3")
+    first, third = cluster.json("log", "n1", "3", "-n", "3")["members"]
+    assert [entry["text"][:7] for entry in first["entries"]] == ["put a v", "put b v", "put c v"]
+    assert (third["problem"], third["entries"]) == ("paused", [])
+    assert cluster("log", "n3").returncode == Exit.UNREACHABLE
+
+
+@pytest.mark.e2e
+def test_log_tells_what_a_txn_a_deletion_and_a_revocation_do(cluster):
+    cluster("txn", stdin='value("t") != "a"\nmod("t") = "5"\n\nput t b\n\n\n')
+    must(cluster, "del", "t", "--prefix")
+    must(cluster, "lease", "revoke", cluster.json("lease", "grant", "60")["id"])
+    table = must(cluster, "log", "leader")
+    for text in ("if value(t) != a and t@5: put t b", "delete a range from t", "revoke a lease"):
+        assert text in table
+
+
+@pytest.mark.e2e
+def test_log_needs_root_and_shows_no_password(tmp_path):
+    command = Here(tmp_path)
+    try:
+        must(command, "up", "-n", "2", "--ports", "auto")
+        for line in ("log --user a:b", "user add root:sesame", "user add guest:sesame", "auth enable"):
+            must(command, *line.split())
+        assert "permission denied" in command("log", "--user", "guest:sesame").stderr
+        assert "--user" in command("log").stderr
+        output = must(command, "log", "--user", "root:sesame", "--json")
+        assert all(member["entries"] for member in json.loads(output)["members"])
+        assert "sesame" not in output
+        assert "$2" not in output  # a bcrypt hash
+    finally:
+        command.end()
