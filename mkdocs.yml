@@ -66,6 +66,7 @@ nav:
       - course/programs.md
   - Use a cluster:
       - local-cluster.md
+      - experiments.md
       - drills.md
       - live-page.md
       - cli.md

@@ -8,6 +8,7 @@ and a prepared virtual environment.
   of ``learn`` is deterministic, so it is not normalised.
 - ``raftkv`` is the checkout's, and ``etcdctl`` talks to its cluster. A command may fail if the page shows an
   ``Error:``. A membership change that is refused for the moment is repeated, as the pages say.
+- The variables of an ``export`` reach the later commands.
 - An embedded member warns on stderr when the machine stalls. That warning is ignored.
 - A Python block gives its expected output in a comment after each ``print``. Without such comments, its
   output is not compared.
@@ -15,7 +16,6 @@ and a prepared virtual environment.
   is not run. So is a Python block whose first line is a comment with only a file name.
 """
 
-import contextlib
 import os
 import re
 import shutil
@@ -27,9 +27,9 @@ from typing import NamedTuple
 
 import pytest
 
-from raftkv.lab.cluster import LocalCluster, NoCluster, free_ports
+from raftkv.lab.cluster import LocalCluster, free_ports
 from raftkv.lab.cluster.launcher import bundled_etcd
-from raftkv.lab.cluster.layout import DEFAULT_PORTS
+from raftkv.lab.cluster.layout import DEFAULT_PORTS, MARKER
 from raftkv.lab.cluster.membership import RETRY_SECONDS, TEMPORARY_REFUSALS
 from raftkv.platform.processes import wait_until
 from tests.checkout import ROOT
@@ -123,10 +123,16 @@ def fits(shown: str, output: str, *, exactly: bool = False) -> bool:
 
 
 class Checkout(NamedTuple):
-    """A temporary checkout whose cluster uses free ports."""
+    """A temporary checkout whose cluster uses free ports, and the variables that the page has exported."""
 
     directory: Path
     ports: tuple[int, ...]
+    exported: dict[str, str]
+
+    def export(self, step: Step) -> None:
+        show = step.text.replace("export", r"printf '%s\n'", 1)
+        lines = self.run(Step(["/bin/sh", "-c", show], show, None)).stdout.splitlines()
+        self.exported.update(line.split("=", 1) for line in lines)
 
     def localise(self, text: str) -> str:
         for usual, own in zip(DEFAULT_PORTS, self.ports, strict=False):
@@ -172,15 +178,15 @@ class Checkout(NamedTuple):
             and not (self.directory / ".raftkv").exists()
         ):
             environ["RAFTKV_PORTS"] = ",".join(map(str, self.ports[: 2 * size]))
-        return environ
+        return environ | self.exported
 
 
 @pytest.fixture
 def checkout(tmp_path: Path) -> Iterator[Checkout]:
     prepare_checkout(tmp_path)
-    yield Checkout(tmp_path, tuple(free_ports(6)))
-    with contextlib.suppress(NoCluster):  # the page started no cluster, or deleted it
-        LocalCluster.open(tmp_path / ".raftkv").down()
+    yield Checkout(tmp_path, tuple(free_ports(6)), {})
+    for marker in list(tmp_path.glob(f"*/{MARKER}")):
+        LocalCluster.open(marker.parent).down()
 
 
 def prepare_checkout(directory: Path) -> None:
@@ -212,6 +218,8 @@ def test_examples_run_as_documented(
     for step in steps(page):
         if step.text.startswith("curl "):
             require("curl")
+        if step.text.startswith("export "):
+            checkout.export(step)
         done = checkout.run_patiently(step)
         assert done.returncode == 0 or "Error: " in (step.shown or ""), f"{step.text}\n{done.stdout}"
         if step.shown is not None:
