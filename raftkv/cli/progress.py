@@ -1,7 +1,6 @@
 """Progress indicators that overwrite one terminal line. They print nothing to a file or pipe."""
 
 import os
-import shutil
 import sys
 import threading
 import time
@@ -131,6 +130,8 @@ class StatusLine:
 
 def _overwrite_line(stream: TextIO, text: str) -> None:
     """Replace the terminal's current line. The text is cut, because a wrapped line cannot be overwritten."""
+    import shutil  # slow to import, and every client command imports this module
+
     try:
         columns = os.get_terminal_size(stream.fileno()).columns  # stdout may be a file
     except (OSError, ValueError):

@@ -29,7 +29,7 @@ def test_version_names_raftkv_the_api_and_python(command: Command) -> None:
 
 @pytest.mark.parametrize(
     "words",
-    [["start"], ["kill"], ["kill", "n1", "n2"], ["up", "--js"], ["up", "-n", "three"], ["--verbose"]],
+    [["start"], ["kill"], ["remove", "1", "2"], ["up", "--js"], ["up", "-n", "three"], ["--verbose"]],
 )
 def test_invalid_command_line_is_a_usage_error(words: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as ended:

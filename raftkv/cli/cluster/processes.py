@@ -24,6 +24,8 @@ class Outcome(NamedTuple):
 
 def run(action: str, arguments: argparse.Namespace) -> int:
     """Run the subcommand ``action``. No member is touched unless all names are valid."""
+    if action == "restart":
+        warn_of_variables()
     cluster = open_cluster(arguments)
     # After `kill leader`, `restart leader` would hit the successor, and not the member that the user means.
     names = named_members(cluster, arguments.names, takes_leader=action not in ("restart", "resume"))
@@ -58,7 +60,6 @@ def _signal(cluster: LocalCluster, action: str, name: str) -> Outcome:
 
 def _restart(cluster: LocalCluster, names: Sequence[str], arguments: argparse.Namespace) -> Iterator[Outcome]:
     """Restart the members in turn. One that finds no majority is judged after the last has started."""
-    warn_of_variables()
     values = {flag: getattr(arguments, flag.replace("-", "_")) for flag in RESTART_FLAGS}
     flags = {flag: str(value) for flag, value in values.items() if value}
     if "force-new-cluster" in flags and len(names) > 1:

@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -281,13 +280,19 @@ def make_certificates(layout: Layout) -> None:
 
 def temporary_directory() -> Path:
     """Return an unused path in the system's temporary directory."""
-    return Path(tempfile.gettempdir()).resolve() / f"{TEMPORARY_PREFIX}{_random_hex(6)}"
+    return _system_temporary_directory() / f"{TEMPORARY_PREFIX}{_random_hex(6)}"
 
 
 def is_temporary(folder: Path) -> bool:
     """Return whether ``temporary_directory`` could have produced this path."""
     has_generated_name = re.fullmatch(f"{TEMPORARY_PREFIX}[0-9a-f]{{12}}", folder.name) is not None
-    return has_generated_name and folder.parent == Path(tempfile.gettempdir()).resolve()
+    return has_generated_name and folder.parent == _system_temporary_directory()
+
+
+def _system_temporary_directory() -> Path:
+    import tempfile  # imported late: every client command imports this module
+
+    return Path(tempfile.gettempdir()).resolve()
 
 
 def link_to(folder: Path, link: Path) -> None:

@@ -102,6 +102,7 @@ async def test_log_shows_the_newest_entries_and_their_progress(tmp_path: Path) -
         newest = log["entries"][-1]
         assert newest["request_id"].pop("sequence") > 0
         assert newest == {
+            "text": "put greeting hello",
             "index": log["last_index"],
             "term": node.status().term,
             "bytes": newest["bytes"],
