@@ -69,7 +69,7 @@ def connect(
 def endpoints_for_majority(arguments: argparse.Namespace) -> list[str]:
     """Return ``endpoints``. If the local cluster has chosen them, begin with one that reaches a majority."""
     urls, layout = endpoints(arguments), local_layout(arguments)
-    if layout is None or _given_endpoints(arguments):
+    if layout is None or given_endpoints(arguments):
         return urls
     from raftkv.cli.progress import StatusLine
     from raftkv.lab.cluster.routing import serving_first
@@ -216,7 +216,7 @@ def endpoints(arguments: argparse.Namespace) -> list[str]:
 def _warn_of_foreign_port(arguments: argparse.Namespace, urls: list[str]) -> None:
     """Warn if a command falls back to the usual port, although RAFTKV_PORTS asks for other ports."""
     ports = os.environ.get("RAFTKV_PORTS", "")
-    if not ports or _given_endpoints(arguments) or local_layout(arguments):
+    if not ports or given_endpoints(arguments) or local_layout(arguments):
         return
     from raftkv.lab.cluster.advice import for_missing_cluster
     from raftkv.lab.cluster.layout import DEFAULT_PORTS
@@ -260,7 +260,7 @@ def etcdctl_variables(layout: "Layout") -> dict[str, str]:
 
 
 def _chosen_endpoints(arguments: argparse.Namespace) -> list[str]:
-    given, layout = _given_endpoints(arguments), local_layout(arguments)
+    given, layout = given_endpoints(arguments), local_layout(arguments)
     if given:
         return [layout.member(one).client_url if layout and is_member_name(one) else one for one in given]
     if layout:
@@ -271,7 +271,8 @@ def _chosen_endpoints(arguments: argparse.Namespace) -> list[str]:
     return [f"{scheme}://{HOST}:{DEFAULT_PORTS[0]}"]
 
 
-def _given_endpoints(arguments: argparse.Namespace) -> list[str]:
+def given_endpoints(arguments: argparse.Namespace) -> list[str]:
+    """Return the URLs and names of ``--endpoints`` or its variable."""
     texts = arguments.endpoint or ([] if arguments.data else [os.environ.get("RAFTKV_ENDPOINTS", "")])
     return [url.strip() for text in texts for url in text.split(",") if url.strip()]
 
@@ -286,7 +287,7 @@ def local_layout(arguments: argparse.Namespace) -> "Layout | None":
 
     Raises NoCluster if ``--data`` is given and has no cluster, and ConfigError for a name without a cluster.
     """
-    given = _given_endpoints(arguments)
+    given = given_endpoints(arguments)
     names = [one for one in given if is_member_name(one)]
     if given and not names:
         return None

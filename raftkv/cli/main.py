@@ -9,7 +9,13 @@ from collections.abc import Sequence
 from contextlib import suppress
 from itertools import pairwise
 
-from raftkv.cli.connection import endpoints, find_layout, local_layout, resolve_output_options
+from raftkv.cli.connection import (
+    endpoints,
+    find_layout,
+    given_endpoints,
+    local_layout,
+    resolve_output_options,
+)
 from raftkv.cli.encoding import escape_controls
 from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.output import discard_stdout, print_json
@@ -121,7 +127,11 @@ def _cluster_state(error: Exception, arguments: argparse.Namespace) -> str:
     addresses = [parse_endpoint(url, "http") for url in endpoints(arguments)]
     ports = [address.port for address in addresses if address.host in (HOST, "localhost")]
     asked = [member.name for member in layout.members if member.client_port in ports]
-    state = explain_failure(layout, asked) if asked else ""
+    if not asked:
+        return ""
+    # Without given endpoints, the request has avoided the minority, so that is not the reason.
+    is_routed = not given_endpoints(arguments)
+    state = explain_failure(layout, () if is_routed else asked)
     return f"{state}\n{advice_for(error)}" if state and exit_for(error) is Exit.UNKNOWN else state
 
 

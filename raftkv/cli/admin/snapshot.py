@@ -142,12 +142,14 @@ def _next_step(arguments: argparse.Namespace, config: Config) -> str:
     if layout and any(layout.data(member).resolve() == directory for member in layout.members):
         return f"once every member is restored from this file, start them with: {command_hint('up')}"
     serve = command_hint(console.join(["serve", "--name", config.name, "--data-dir", config.data_folder]))
-    goal = "replace the local cluster with the backup" if layout else "make a local cluster from the backup"
-    return (
-        f"this is a member of a new cluster; no running cluster has changed\n"
-        f"  to {goal}: {advice.for_restore(layout, Path(arguments.file))}\n"
-        f"  or start only this member, with any flags for its URLs, and reach it with --endpoints: {serve}"
-    )
+    lines = ["this is a member of a new cluster; no running cluster has changed"]
+    if not (arguments.skip_hash_check or arguments.bump_revision):  # `up --restore` has neither
+        goal = "replace the local cluster with" if layout else "make a local cluster from"
+        lines.append(f"to {goal} the backup: {advice.for_restore(layout, Path(arguments.file))}")
+    lines.append(f"to start this member, add any flags for its URLs to: {serve}")
+    if layout:
+        lines.append("commands in this directory then reach it only with --endpoints")
+    return "\n  ".join(lines)
 
 
 def _check_bump(arguments: argparse.Namespace) -> None:

@@ -96,7 +96,7 @@ def _step_down_note(layout: Layout, leader: str) -> str:
         f"{command_hint(f'put KEY VALUE --endpoints {leader}')}"
     )
     if not layout.setting("election-timeout"):
-        note += f"\nfor more time, start the cluster with: {command_hint('up --election-timeout 5000')}"
+        note += f"\nfor more time, stop the cluster, and then: {command_hint('up --election-timeout 5000')}"
     return note
 
 

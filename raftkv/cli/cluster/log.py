@@ -38,7 +38,7 @@ def run(arguments: argparse.Namespace) -> int:
     fetched, indexes = fetch_logs(clients, arguments.count)
     by_name = {log.name: log for log in fetched}
     logs = [by_name.get(name) or MemberLog(name, silent[name]) for name in names]
-    if options.token and any(log.problem for log in fetched):
+    if options.token and any(log.problem == NO_ANSWER for log in fetched):
         print_stderr("a login is a log entry, so a member that is cut off from the leader cannot accept it")
     if all(log.problem for log in logs):
         raise _error(logs)

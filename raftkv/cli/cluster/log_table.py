@@ -66,7 +66,10 @@ def format_logs(logs: Sequence[MemberLog], indexes: range, columns: int) -> list
         lines = [line("", [log.name for log in logs]), line("INDEX", [_state(log) for log in logs])]
     for row in rows:
         lines.append(line(row.label, list(map(Cell.format, row.cells, widths))))
-    for note in (_legend(rows), *_findings(logs, indexes)):
+    notes = [_legend(rows), *_findings(logs, indexes)]
+    if len(logs) > 1 and any("…" in one for one in lines):
+        notes.append("To see more of each entry, name one member.")
+    for note in notes:
         lines += textwrap.wrap(escape_controls(note), columns)
     return lines
 

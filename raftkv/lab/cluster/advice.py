@@ -32,7 +32,7 @@ def taken_ports(members: Sequence[MemberPlace]) -> list[str]:
     ]
 
 
-def for_ports_of_new_cluster(layout: Layout) -> str:
+def for_ports_of_new_cluster(layout: Layout, backup: Path | None = None) -> str:
     """Return the advice for a cluster that cannot be created, because some of its ports are taken."""
     lines = []
     if not is_free(DEFAULT_PORTS[0]):
@@ -42,7 +42,8 @@ def for_ports_of_new_cluster(layout: Layout) -> str:
         )
     if other := running_clusters().get(port_holder(layout.members[0].client_port) or 0):
         lines.append(f"to use that cluster from here: {selecting(other)}")
-    return "\n".join([*lines, f"to start a cluster on free ports: {command_hint('up --ports auto')}"])
+    again = console.join(["up", "--ports", "auto", *(("--restore", str(backup)) if backup else ())])
+    return "\n".join([*lines, f"to start a cluster on free ports: {command_hint(again)}"])
 
 
 def for_ports_of_existing_cluster(layout: Layout) -> str:
@@ -158,12 +159,17 @@ def for_restore(existing: Layout | None, backup: Path) -> str:
     words = ["up", "--restore", str(backup)]
     if existing is None:
         return command_hint(console.join(words))
+    if backup.resolve().is_relative_to(existing.root.resolve()):
+        return f"first move the backup out of {existing.root}, where `clean` could delete it"
     if existing.ports != DEFAULT_PORTS[: len(existing.ports)]:
         words += ["--ports", ",".join(map(str, existing.ports))]
     elif len(existing.members) != 3:
         words += ["-n", str(len(existing.members))]
     options = (("--chaos", existing.chaos), ("--tls", existing.tls), ("--tmp", existing.temporary))
     words += [flag for flag, is_on in options if is_on]
+    for flag in ("snapshot-count", "election-timeout"):
+        if value := existing.setting(flag):
+            words += [f"--{flag}", value]
     removal = [["down"]] if existing.temporary else [["down"], ["clean"]]
     return commands_for(existing, [*removal, words])
 

@@ -38,7 +38,7 @@ def create_from_backup(layout: Layout, path: Path, say: Callable[[str], None]) -
             "in `parts`; leave out --core"
         )
     backup = LoadedBackup(path)
-    _make_directory(layout)
+    _make_directory(layout, path)
     with exclusive(layout.root):
         if (layout.root / layouts.MARKER).exists():
             raise refusal_to_replace(layout, path)
@@ -53,8 +53,8 @@ def create_from_backup(layout: Layout, path: Path, say: Callable[[str], None]) -
     return layout
 
 
-def _make_directory(layout: Layout) -> None:
-    check_ports(layout.members, lambda: advice.for_ports_of_new_cluster(layout))
+def _make_directory(layout: Layout, backup: Path | None = None) -> None:
+    check_ports(layout.members, lambda: advice.for_ports_of_new_cluster(layout, backup))
     if layout.tls:
         from raftkv.lab.cluster import certs  # noqa: F401 - fails early if cryptography is missing
     if layout.temporary:

@@ -22,7 +22,7 @@ class Quorum(NamedTuple):
     stopped: Sequence[str] = ()
     paused: Sequence[str] = ()
     cuts: frozenset[Ends] = frozenset()
-    has_short_delays: bool = False
+    has_slow_links: bool = False
 
     @property
     def majority(self) -> int:
@@ -39,11 +39,6 @@ class Quorum(NamedTuple):
         """Whether any voter could win an election."""
         return any(map(self.reaches_majority, self.running))
 
-    @property
-    def is_only_delayed(self) -> bool:
-        """Whether there are slow links, and every member that accepts a request can reach the others."""
-        return self.has_short_delays and not (self.paused or self.cuts)
-
     def reaches_majority(self, name: str) -> bool:
         """Return whether a member can exchange messages with a majority, itself included."""
         reached = [other for other in self.running if self.cuts.isdisjoint({(name, other), (other, name)})]
@@ -58,10 +53,8 @@ def survey(layout: Layout) -> Quorum:
     states = fetch_faults(layout, [*stopped, *paused]).values()
     links = [link for state in states if state is not None for link in state["links"]]
     cuts = frozenset((link["from"], link["to"]) for link in links if link["cut"] or link["drop"] == 1)
-    # A link whose round trip exceeds the election timeout can depose a leader, as a cut does.
-    round_trip_seconds = 2 * max((link["delay_ms"] for link in links), default=0) / 1000
-    has_short_delays = 0 < round_trip_seconds <= layout.election_seconds
-    return Quorum(_voters(layout, [*stopped, *paused]), stopped, paused, cuts, has_short_delays)
+    has_slow_links = any(link["delay_ms"] or 0 < link["drop"] < 1 for link in links)
+    return Quorum(_voters(layout, [*stopped, *paused]), stopped, paused, cuts, has_slow_links)
 
 
 def _voters(layout: Layout, unreachable: Sequence[str]) -> list[str]:
@@ -71,6 +64,12 @@ def _voters(layout: Layout, unreachable: Sequence[str]) -> list[str]:
     listed = fetch_member_list(SyncClient(urls, ANSWER_SECONDS, tls=layout.members[0].tls)) if urls else []
     voters = [names.get(one.peer_url, one.name or one.peer_url) for one in listed if not one.is_learner]
     return sorted(voters or names.values())
+
+
+def leader_of_majority(layout: Layout, quorum: Quorum) -> str:
+    """Return the leader of the highest term if it reaches a majority, or else ""."""
+    leader = LocalCluster(layout).roles(ANSWER_SECONDS).leader
+    return leader if leader and quorum.reaches_majority(leader) else ""
 
 
 def explain_failure(layout: Layout, asked: Sequence[str]) -> str:
@@ -84,6 +83,8 @@ def explain_failure(layout: Layout, asked: Sequence[str]) -> str:
         lines.append(f"the majority has not elected a leader yet; see: {command_hint('status')}")
     elif lines:
         lines.append(f"{view.leader} leads the majority")
+    if quorum.has_slow_links:
+        lines.append(f"some links delay or drop messages; undo that with: {command_hint('heal')}")
     return "\n".join(lines)
 
 

@@ -50,29 +50,38 @@ def serving_first(
         search.probe(running[:1])
         if search.goes_on():
             search.probe(running[1:])
-            if search.goes_on() and _is_worth_waiting(layout):
-                while search.goes_on() and search.has_probes():
-                    note("waiting for the majority to elect a leader")
+            if search.goes_on():
+                _wait_for_leader(layout, search, note)
     finally:
         search.ended.set()
         note("")
-    first = search.healthy[:1]
+    first = search.found[:1]
     return first + [member for member in layout.members if member not in first]
 
 
-def _is_worth_waiting(layout: Layout) -> bool:
-    from raftkv.lab.cluster.quorum import survey  # slow to import
+def _wait_for_leader(layout: Layout, search: "_Search", note: Callable[[str], None]) -> None:
+    """Go on with the search while a majority could have a leader, and has none.
+
+    A leader that no known fault separates from a majority is taken without its probe's answer. Over slow
+    links, that answer would cost the request its time.
+    """
+    from raftkv.lab.cluster.quorum import leader_of_majority, survey  # slow to import
 
     quorum = survey(layout)
-    # Over links that are only slow, waiting for a probe would double the latency that the user wants to see.
-    return quorum.is_possible and not quorum.is_only_delayed
+    while quorum.is_possible and not search.found:
+        if leader := leader_of_majority(layout, quorum):
+            search.found.append(layout.member(leader))
+        elif search.goes_on() and search.has_probes():
+            note("waiting for the majority to elect a leader")
+        else:
+            return
 
 
 class _Search:
     """Concurrent health probes, which are repeated until one succeeds or the time is up."""
 
     def __init__(self, seconds: float) -> None:
-        self.healthy: list[MemberPlace] = []
+        self.found: list[MemberPlace] = []
         self.ended = threading.Event()
         self._deadline = now() + seconds
         self._threads: list[threading.Thread] = []
@@ -105,5 +114,5 @@ class _Search:
                     return  # no election would change this
                 self.ended.wait(STEP_SECONDS)
             else:
-                self.healthy.append(member)
+                self.found.append(member)
                 self.ended.set()

@@ -87,9 +87,13 @@ def test_without_a_majority_nothing_waits_and_the_error_says_why(cluster, fault,
 
 
 @pytest.mark.e2e
-def test_slow_links_are_not_crossed_twice(cluster):
-    must(cluster, "slow", "n1", "300ms")
-    assert len(order_without_a_wait(cluster)) == 3
+@pytest.mark.parametrize("cut_off", ["n1", "n3"])
+def test_a_majority_with_slow_links_is_found_without_its_health(cluster, cut_off):
+    must(cluster, "partition", cut_off)
+    must(cluster, "put", "k", "before", *PATIENT)
+    must(cluster, "slow", "n2", "300ms")
+    assert order_without_a_wait(cluster)[0] != cut_off
+    must(cluster, "put", "k", "slowly", *PATIENT)
 
 
 @pytest.mark.e2e

@@ -2,6 +2,7 @@
 
 import errno
 import re
+import shutil
 from fnmatch import fnmatch
 from pathlib import Path
 
@@ -64,6 +65,12 @@ def test_an_existing_cluster_stays_until_the_advice_is_followed(here, backups):
 @pytest.mark.e2e
 def test_snapshot_restore_names_a_next_step_that_works(here, backups):
     must(here, "up", "-n", "1", "--ports", "auto")
+    inside = shutil.copy(backups / "etcd", here.root / "n1")
+    for words in (
+        ("up", "--restore", inside),
+        ("snapshot", "restore", str(backups / "etcd"), "--skip-hash-check", "--data-dir", "unchecked"),
+    ):
+        assert "raftkv clean" not in here(*words).stderr  # the restore would fail after that
     follow(here, here("snapshot", "restore", str(backups / "etcd")).stderr, "with the backup")
     assert must(here, "get", "k") == "k\nsaved\n"
 
