@@ -11,7 +11,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from raftkv.platform import usable_cores
-from tests import examples, guardian, levels, programs
+from tests import examples, guardian, levels, libraries, programs
 from tests.levels import TESTS, Level
 from tests.programs import SKIP_PREFIX, how_to_install
 
@@ -43,14 +43,17 @@ SOURCE_READERS = ("test_tidy.py", "test_seam.py")
 YOUNG_OBJECTS = 20_000
 """New objects between garbage collections. Python 3.11's 700 would cost a tenth of the tests' time."""
 
+KEPT_VARIABLES = ("RAFTKV_TEST_", "RAFTKV_TREE")
+"""Prefixes of the tests' own settings, and of the marks by which a process finds its descendants."""
+
 _skip_reasons: dict[str, str] = {}
 
 
 def pytest_addoption(parser):
     for level, text in (
         (Level.QUICK, "run only the fast in-process tests of the store"),
-        (Level.DEFAULT, "run only the tests of ./cluster.sh test, which need nothing but Python"),
-        (Level.ALL, "run all tests that are not marked long, as without an option"),
+        (Level.DEFAULT, "run only the tests that need nothing but Python, as a bare pytest does"),
+        (Level.ALL, "run all tests that are not marked long; implied by a path, -k, -m or --lf"),
         (Level.LONG, "add the tests marked long, and try many more seeds"),
     ):
         parser.addoption(level.option, action="store_true", help=text)
@@ -65,11 +68,19 @@ def pytest_xdist_auto_num_workers():
 
 def pytest_configure(config):
     gc.set_threshold(YOUNG_OBJECTS)
+    forget_cluster_settings()
     examples.load_profile(long=config.getoption("--long"))
     programs.are_allowed = levels.level_of(config) in (Level.ALL, Level.LONG)
     # A background job ignores SIGINT, and would pass that on to the processes that tests start.
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+def forget_cluster_settings():
+    """Keep the settings of a developer's own cluster from the members and clients that tests start."""
+    for name in list(os.environ):
+        if name.startswith(("ETCD_", "ETCDCTL_", "RAFTKV_")) and not name.startswith(KEPT_VARIABLES):
+            del os.environ[name]
 
 
 def pytest_ignore_collect(collection_path, config):
@@ -138,6 +149,22 @@ def long(request):
     return bool(request.config.getoption("--long"))
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector):
+    report = yield
+    if report.failed:
+        libraries.skip_if_missing(report, collector.path, report.call.excinfo.value)
+    return report
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item, call):
+    report = yield
+    if report.failed and call.excinfo:
+        libraries.skip_if_missing(report, item.path, call.excinfo.value)
+    return report
+
+
 def pytest_runtest_logreport(report):
     pytest_collectreport(report)
     if report.failed and "PYTEST_XDIST_WORKER" not in os.environ:
@@ -164,16 +191,21 @@ def pytest_sessionfinish(session, exitstatus):
 
 def pytest_terminal_summary(terminalreporter):
     write = terminalreporter.write_line
-    packages = [
-        one.removeprefix(SKIP_PREFIX) for one in _skip_reasons.values() if one.startswith(SKIP_PREFIX)
-    ]
-    if packages:
+    if modules := skipped_for(libraries.SKIP_PREFIX):
+        advice = libraries.how_to_install(modules)
+        write(f"{len(modules)} tests or whole files skipped for a missing library; {advice}")
+    if packages := skipped_for(SKIP_PREFIX):
         write(f"{len(packages)} skipped for a missing program; {how_to_install(packages)}")
     for test in forbidden_skips():
         write(f"a skip is a failure in CI: {test}")
     ran, skipped = (recorded_sum(terminalreporter, f"commands {what}") for what in ("run", "skipped"))
     if ran:
         write(f"commands in the documentation: {ran} run, {skipped} skipped")
+
+
+def skipped_for(prefix):
+    """Return the rest of each reason for a skip that begins with ``prefix``."""
+    return [reason.removeprefix(prefix) for reason in _skip_reasons.values() if reason.startswith(prefix)]
 
 
 def recorded_sum(reporter, name):

@@ -9,6 +9,8 @@ from enum import IntEnum
 from functools import cache
 from pathlib import Path
 
+import pytest
+
 TESTS = Path(__file__).parent
 
 
@@ -26,8 +28,16 @@ class Level(IntEnum):
 
 
 def level_of(config):
-    """Return the level that pytest's options ask for; ``ALL`` without any."""
-    return next((level for level in Level if config.getoption(level.option)), Level.ALL)
+    """Return the level that pytest's options ask for.
+
+    If they name none, a bare ``pytest`` runs ``DEFAULT``, and a selection of tests is made from ``ALL``.
+    """
+    for level in Level:
+        if config.getoption(level.option):
+            return level
+    has_paths = config.args_source is not pytest.Config.ArgsSource.TESTPATHS
+    has_filter = any(config.getoption(name, None) for name in ("-k", "-m", "--lf", "--beyond-default"))
+    return Level.ALL if has_paths or has_filter else Level.DEFAULT
 
 
 def first_level(markers):

@@ -1,10 +1,8 @@
 from collections.abc import AsyncIterator
 
 import pytest
-from grpclib.client import Channel
 
 from raftkv.server import api
-from tests.server.api.grpc.client import connected
 from tests.server.service.fake_node import FakeNode
 
 
@@ -22,6 +20,8 @@ async def port(clients: api.ClientListener) -> int:
 
 
 @pytest.fixture
-async def channel(port: int) -> AsyncIterator[Channel]:
+async def channel(port: int):
+    from tests.server.api.grpc.client import connected  # late: grpclib may be missing
+
     async with connected(port) as channel:
         yield channel
