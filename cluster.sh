@@ -47,22 +47,24 @@ pip() { # a progress message, then pip's arguments; pip's output is shown only i
 }
 
 # $1 is "run", "quick", "default" or "test"; each includes those before it. A stamp file holds the checksum of what
-# was installed, so this does nothing until pyproject.toml or requirements.txt changes. Runtime dependencies are
+# was installed, so this does nothing until pyproject.toml or a pinned version changes. Runtime dependencies are
 # installed only with the versions and hashes in requirements.txt. That file includes setuptools, so that building
 # raftkv fetches nothing else, and cryptography, so that `up --tls` and `certs` work on a fresh clone.
+# The test tools get the versions in constraints.txt, so that a new release of one cannot fail the tests.
 install() {
     stamp=$venv/.installed-$1
-    wanted=$(printf '%s %s' "$(cat "$here/pyproject.toml" "$here/requirements.txt" | cksum)" "$here")
+    pins=$here/constraints.txt
+    wanted=$(printf '%s %s' "$(cat "$here/pyproject.toml" "$here/requirements.txt" "$pins" | cksum)" "$here")
     if [ -x "$python" ] && [ "$(cat "$stamp" 2>/dev/null)" = "$wanted" ]; then return; fi
     make_venv
     pip "installing what raftkv needs" --require-hashes --requirement "$here/requirements.txt"
     pip "installing raftkv" --no-deps --no-build-isolation --editable "$here"
     # Compiling only what the tests import, when they import it, is faster.
     if [ "$1" = test ]; then
-        pip "installing the test tools" --no-compile --editable "${here}[test]"
+        pip "installing the test tools" --no-compile --constraint "$pins" --editable "${here}[test]"
     elif [ "$1" != run ]; then
-        pip "upgrading pip, for dependency groups" 'pip>=25.1'
-        pip "installing the test tools" --no-compile --group "$here/pyproject.toml:$1"
+        pip "upgrading pip, for dependency groups" --constraint "$pins" pip
+        pip "installing the test tools" --no-compile --constraint "$pins" --group "$here/pyproject.toml:$1"
     fi
     for included in run quick default test; do
         printf '%s' "$wanted" >"$venv/.installed-$included"

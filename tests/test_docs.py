@@ -185,7 +185,7 @@ def checkout(tmp_path: Path) -> Iterator[Checkout]:
 
 def prepare_checkout(directory: Path) -> None:
     """Set up a checkout in which cluster.sh has nothing to install."""
-    installed_from = ("pyproject.toml", "requirements.txt")
+    installed_from = ("pyproject.toml", "requirements.txt", "constraints.txt")
     for name in ("cluster.sh", *installed_from):
         shutil.copy(ROOT / name, directory / name)
     scripts = directory / ".venv" / "bin"

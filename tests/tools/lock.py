@@ -1,10 +1,12 @@
-"""Regenerates ``requirements.txt``: the runtime and build dependencies, with versions and hashes.
+"""Regenerates the two files of pinned versions from which ``cluster.sh`` installs.
 
     python -m tests.tools.lock [--upgrade]
 
-It includes the extras for certificates and JWT. It needs uv (``pip install uv``), which resolves versions for
-all platforms. Pinned versions are kept unless they no longer fit or ``--upgrade`` is given. ``cluster.sh``
-installs from the file.
+``requirements.txt`` has the runtime and build dependencies and the extras for certificates and JWT, with
+hashes. ``constraints.txt`` has the version of every test tool, of which each test level installs a part.
+
+It needs uv (``pip install uv``), which resolves versions for all platforms and Pythons. Pinned versions are
+kept unless they no longer fit or ``--upgrade`` is given.
 """
 
 import re
@@ -14,27 +16,38 @@ import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
 LOCK = ROOT / "requirements.txt"
+CONSTRAINTS = ROOT / "constraints.txt"
 EXTRAS = ("certs", "jwt")
 """The extras that a member uses; the others are for tools."""
 
+PIP = "pip>=25.1"
+"""A pip that installs dependency groups."""
 
-def pinned() -> dict[str, str]:
-    """Return the version of each package in the file."""
-    text = LOCK.read_text(encoding="utf-8")
+
+def pinned(file: Path = LOCK) -> dict[str, str]:
+    """Return the version of each package in a file."""
+    text = file.read_text(encoding="utf-8")
     return {pin[1]: pin[2] for pin in re.finditer(r"^([\w.-]+)==(\S+)", text, re.MULTILINE)}
 
 
-def main() -> int:
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
-    oldest = project["project"]["requires-python"].removeprefix(">=")
-    command = ["uv", "pip", "compile", "--quiet", "--universal", "--generate-hashes", "--no-annotate"]
+def write_pins(file: Path, requirements: list[str], *options: str) -> None:
+    """Pin the project's dependencies and these further requirements. Exits if uv fails."""
+    oldest = PROJECT["project"]["requires-python"].removeprefix(">=")
+    command = ["uv", "pip", "compile", "--quiet", "--universal", "--no-annotate", *options]
     command += ["--python-version", oldest, "--custom-compile-command", "python -m tests.tools.lock"]
-    command += [f"--extra={extra}" for extra in EXTRAS]
-    command += ["--output-file", LOCK.name, *sys.argv[1:], "pyproject.toml", "-"]
-    to_build = "\n".join(project["build-system"]["requires"])
-    return subprocess.run(command, cwd=ROOT, input=to_build, text=True, check=False).returncode
+    command += ["--output-file", file.name, *sys.argv[1:], "pyproject.toml", "-"]
+    done = subprocess.run(command, cwd=ROOT, input="\n".join(requirements), text=True, check=False)
+    if done.returncode:
+        sys.exit(done.returncode)
+
+
+def main() -> None:
+    extras = [f"--extra={extra}" for extra in EXTRAS]
+    write_pins(LOCK, PROJECT["build-system"]["requires"], "--generate-hashes", *extras)
+    write_pins(CONSTRAINTS, [PIP], "--extra=test", f"--constraint={LOCK.name}")
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

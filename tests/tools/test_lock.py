@@ -1,25 +1,35 @@
-"""The lock file, ``requirements.txt``."""
+"""The pinned versions in ``requirements.txt`` and ``constraints.txt``."""
 
 import re
-import tomllib
 
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from tests.tools.lock import EXTRAS, LOCK, ROOT, pinned
+from tests.tools.lock import CONSTRAINTS, EXTRAS, LOCK, PIP, PROJECT, pinned
 
 pytestmark = pytest.mark.slow
 
 
 def test_lock_file_satisfies_pyproject() -> None:
     """To fix a failure, run ``python -m tests.tools.lock``."""
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
-    optional = project["project"]["optional-dependencies"]
-    texts = (*project["project"]["dependencies"], *(text for extra in EXTRAS for text in optional[extra]))
-    for text in (*texts, *project["build-system"]["requires"]):
+    optional = PROJECT["project"]["optional-dependencies"]
+    texts = (*PROJECT["project"]["dependencies"], *(text for extra in EXTRAS for text in optional[extra]))
+    for text in (*texts, *PROJECT["build-system"]["requires"]):
         wanted = Requirement(text)
         assert pinned()[canonicalize_name(wanted.name)] in wanted.specifier, text
+
+
+def test_every_test_tool_is_pinned() -> None:
+    optional, versions = PROJECT["project"]["optional-dependencies"], pinned(CONSTRAINTS)
+    for text in {PIP, *optional["dev"], *optional["test"]} - {"raftkv[dev]"}:
+        wanted = Requirement(text)
+        assert versions[canonicalize_name(wanted.name)] in wanted.specifier, text
+    assert "://" not in CONSTRAINTS.read_text(encoding="utf-8")
+
+
+def test_the_test_tools_change_no_runtime_dependency() -> None:
+    assert pinned().items() <= pinned(CONSTRAINTS).items()
 
 
 def test_every_pin_has_a_hash_and_no_url() -> None:
