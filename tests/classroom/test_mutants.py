@@ -19,8 +19,8 @@ def test_no_mutant_survives(long):
 
 
 @pytest.mark.long
-def test_each_listed_mutant_exists_and_has_a_reason(long):
-    for target in (one for one in TARGETS if long or one.isdigit()):
+def test_each_listed_mutant_exists_and_has_a_reason():
+    for target in TARGETS:
         reasons = equivalent(target)
         assert not reasons or reasons.keys() <= {mutant.name for mutant in mutants(target)}
         assert all(reasons.values())

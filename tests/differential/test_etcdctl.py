@@ -65,9 +65,10 @@ def test_session_matches_etcd(name: str, version: str, clusters: list[ComparedCl
     check_alike(lines_of(SESSIONS[name]), version, clusters)
 
 
-def test_long_sessions_match_etcd(clusters: list[ComparedCluster], long: bool) -> None:
-    for session in LONG.values() if long else ():
-        check_alike(lines_of(session), "3.5.1", clusters)
+@pytest.mark.long
+@pytest.mark.parametrize("name", LONG)
+def test_long_session_matches_etcd(name: str, clusters: list[ComparedCluster]) -> None:
+    check_alike(lines_of(LONG[name]), "3.5.1", clusters)
 
 
 def check_alike(lines: list[str], version: str, clusters: list[ComparedCluster]) -> None:

@@ -21,7 +21,7 @@ from tests.e2e.package import built as built
 pytestmark = pytest.mark.e2e
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
-EXTRA_OF = {"cryptography": "certs", "distributed": "dask", "jwt": "jwt", "pytest": "test"}
+EXTRA_OF = {"cryptography": "certs", "distributed": "dask", "jwt": "jwt", "pytest": "dev"}
 """Optional module -> the extra that installs it."""
 
 CALLED = {"markdown_it": "markdown-it-py", "jwt": "pyjwt", "yaml": "pyyaml"}
@@ -41,6 +41,7 @@ def files_of_the_package() -> set[str]:
 
 def test_distributions_contain_every_file(built: Built, long: bool) -> None:
     with zipfile.ZipFile(built.wheel) as wheel:
+        assert wheel.testzip() is None
         names = set(wheel.namelist())
         metadata = BytesParser().parsebytes(wheel.read(f"{NAME}.dist-info/METADATA"))
     assert {name for name in names if name.startswith("raftkv/")} == files_of_the_package()
@@ -48,13 +49,15 @@ def test_distributions_contain_every_file(built: Built, long: bool) -> None:
     assert {name.partition("/")[0] for name in names} == {"raftkv", f"{NAME}.dist-info", f"{NAME}.data"}
     assert metadata["License-Expression"] == "Apache-2.0"
     assert metadata["License-File"] == "LICENSE"
-    assert set(metadata.get_all("Provides-Extra", ())) == {"uvloop", "certs", "dask", "docs", "jwt", "test"}
+    extras = {"uvloop", "certs", "dask", "dev", "docs", "jwt", "test"}
+    assert set(metadata.get_all("Provides-Extra", ())) == extras
     with tarfile.open(built.source) as source:
         folders = {name.split("/")[1] for name in source.getnames() if "/" in name}
     wanted = {
         "raftkv",
         "docs",
         "cluster.sh",
+        "constraints.txt",
         "requirements.txt",
         "mkdocs.yml",
         "pyproject.toml",
@@ -106,11 +109,9 @@ def check_serving(command: Path, directory: Path) -> None:
         assert "hello" in run(command, "get", "greeting", "--endpoint", place.client_url, cwd=directory)
 
 
-def test_common_installers_accept_the_wheel(built: Built, tmp_path: Path, long: bool) -> None:
-    """The installers need a package index, so pipx and uvx run only with --long."""
-    assert run(sys.executable, "-m", "zipfile", "--test", built.wheel) == "Done testing\n"
-    if not long:
-        return
+@pytest.mark.long
+def test_common_installers_accept_the_wheel(built: Built, tmp_path: Path) -> None:
+    """The installers need a package index."""
     tools = tmp_path / "tools"
     venv.create(tools, with_pip=True, symlinks=True)
     run(tools / "bin" / "pip", "install", "--quiet", "pipx", "uv")
@@ -150,4 +151,6 @@ def test_the_extra_for_tests_includes_the_smaller_sets() -> None:
     extras = PROJECT["project"]["optional-dependencies"]
     groups = PROJECT["dependency-groups"]
     beyond_quick = [one for one in groups["default"] if one != {"include-group": "quick"}]
-    assert {*extras["docs"], *groups["quick"], *beyond_quick} <= set(extras["test"])
+    assert groups["dev"] == [{"include-group": "default"}]
+    assert {*groups["quick"], *beyond_quick} == set(extras["dev"])
+    assert {*extras["docs"], "raftkv[dev]"} <= set(extras["test"])

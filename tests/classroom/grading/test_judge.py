@@ -98,7 +98,9 @@ def test_exercise_0_gets_the_same_verdict_as_in_learn_check(tmp_path: Path, long
 
 def test_exercise_13_gets_the_same_verdict_as_in_learn_check(tmp_path: Path, long: bool) -> None:
     solution = lessons()[13].solution.read_text(encoding="utf-8")
-    wrong = answers_to(13, "wrong") if long else {}
+    wrong = answers_to(13, "wrong")
+    if not long:
+        wrong = dict(list(wrong.items())[:1])
     for name, answer in wrong.items():  # inline the solution, which the sandbox does not have
         wrong[name] = answer.replace(IMPORTED, f"{MADE}exec({solution!r}, vars(solution))")
     if long:
@@ -190,12 +192,13 @@ PROTOCOL_VARIANTS = {
 
 @pytest.mark.parametrize("number", PROTOCOL_VARIANTS)
 def test_a_solution_passes_in_the_sandbox(number: int, tmp_path: Path) -> None:
+    assert number in can_be_graded()
     check_solution(number, tmp_path, seeds=(0,))
 
 
-def test_all_solutions_pass_in_the_sandbox(tmp_path: Path, long: bool) -> None:
-    assert PROTOCOL_VARIANTS.keys() <= set(can_be_graded())
-    for number in can_be_graded() if long else ():
+@pytest.mark.long
+def test_all_solutions_pass_in_the_sandbox(tmp_path: Path) -> None:
+    for number in can_be_graded():
         check_solution(number, tmp_path / str(number), seeds=tuple(range(20)))
 
 
@@ -268,7 +271,9 @@ def test_a_generated_class_gets_its_expected_grades(tmp_path: Path, long: bool) 
     make_class(tmp_path, 20, EXERCISES)
     students = find_students(tmp_path / "handed-in", tmp_path / "roster.csv")
     assert [one[:2] for one in students][::19] == [("ada", "Ada Berg"), ("tara", "Tara Nair")]
-    for one in grade(students, EXERCISES, "term") if long else ():
+    grades = grade(students, EXERCISES, "term") if long else grade(students[:6], [2], "term")
+    assert {one.points > 0 for one in grades} == {True, False}
+    for one in grades:
         is_right = kind_of(one.student.id, one.exercise) == "right"
         assert one.points == (one.max_points if is_right else 0), one
 

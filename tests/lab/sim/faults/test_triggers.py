@@ -146,14 +146,12 @@ heal at 8 with n1 n2 n3
 """
 
 
-def test_configuration_that_survives_its_truncation_is_found_and_shrunk(monkeypatch, long):
+def test_configuration_that_survives_its_truncation_is_found_and_shrunk(monkeypatch):
     scenario = scenario_of(ROLLED_BACK_CHANGE)
     result = run_scenario(scenario)
     assert result.passed and result.coverage["configuration rolled back"] == 1
     monkeypatch.setattr(ConfigurationHistory, "truncate_from", lambda self, index: False)
     assert run_scenario(scenario).check.startswith("rule ")
-    if not long:
-        return
     shrunk = shrink(scenario)
     assert Counter(fault.kind for fault in shrunk.scenario.faults) == {"when": 1, "remove": 1}
     assert run_scenario(parse_scenario(format_scenario(shrunk.scenario))).digest == shrunk.result.digest
