@@ -19,7 +19,18 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from systems import ROOT, BenchError, Cluster, System, cpu_seconds, environment, new_parser, run, running
+from systems import (
+    ROOT,
+    BenchError,
+    Cluster,
+    System,
+    cpu_seconds,
+    environment,
+    find_etcd,
+    new_parser,
+    run,
+    running,
+)
 
 from raftkv.client import Client
 from raftkv.lab.cluster import free_ports
@@ -134,6 +145,7 @@ def compare_balancers(directory: Path) -> None:
 
 def measure(directory: Path, options: argparse.Namespace) -> None:
     """Run the chosen part."""
+    find_etcd()  # fail before the first round
     if options.part == "idle":
         compare_idle(directory, [*(checkout.resolve() for checkout in options.beside), ROOT])
     else:

@@ -27,7 +27,7 @@ from typing import Any
 import generator
 from growth_report import markdown
 from loads import Samples, SnapshotWatch, background_load, load_keys, steady_puts
-from systems import BenchError, Cluster, Member, System, new_parser, run, running
+from systems import BenchError, Cluster, Member, System, find_etcd, new_parser, run, running
 
 SYSTEMS: tuple[System, ...] = ("raftkv", "etcd")
 MEMBERS = 3
@@ -299,6 +299,8 @@ PARTS: dict[str, Callable[[Path, argparse.Namespace], dict[str, Any]]] = {
 
 
 def main(directory: Path, options: argparse.Namespace) -> None:
+    if options.parts != ["join"]:  # the only part without etcd
+        find_etcd()  # fail before raftkv is measured
     result: dict[str, Any] = {
         "keys": options.keys,
         "value_bytes": 256,

@@ -2,13 +2,14 @@
 
 Both get the same flags where possible, the same directory and their default timeouts. Members are observed
 only from outside: through the pid, /proc and the client port. etcd is the program named in
-``RAFTKV_TEST_ETCD``, or else the packaged 3.5.1.
+``RAFTKV_TEST_ETCD``, or else the one on ``PATH``.
 """
 
 import argparse
 import json
 import os
 import platform
+import shlex
 import shutil
 import signal
 import subprocess
@@ -29,7 +30,6 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.cluster import LocalError
 from raftkv.lab.cluster.launcher import MemberChild, MemberConfig, bundled_etcd
 
-ETCD = Path(os.environ.get("RAFTKV_TEST_ETCD") or bundled_etcd() or "etcd")
 ROOT = Path(__file__).parent.parent
 WATCHED = Path("bench", "watched_member.py")
 HOST = "127.0.0.1"
@@ -42,6 +42,24 @@ System = Literal["raftkv", "etcd"]
 
 class BenchError(Exception):
     """The run is invalid, for the reason given."""
+
+
+def find_etcd() -> str:
+    """Return the path of the etcd to compare with. Raises BenchError, which says how to get one."""
+    named = os.environ.get("RAFTKV_TEST_ETCD")
+    directories = os.get_exec_path()
+    if bundled_etcd():  # the tests' old release, whose script is beside this Python
+        directories = [one for one in directories if Path(one) != Path(sys.executable).parent]
+    if found := shutil.which(named or "etcd", path=os.pathsep.join(directories)):
+        return found
+    problem = (
+        f"RAFTKV_TEST_ETCD is {named}, which is not a program" if named else "found no etcd to compare with"
+    )
+    raise BenchError(
+        f"{problem}.\nDownload etcd 3.5 from https://github.com/etcd-io/etcd/releases, and set "
+        "RAFTKV_TEST_ETCD to the program's path.\n"
+        f"On Debian: export RAFTKV_TEST_ETCD=$({shlex.quote(str(ROOT / '.ci' / 'debian-etcd'))})"
+    )
 
 
 class Memory(NamedTuple):
@@ -184,7 +202,7 @@ class Member:
     def program(self) -> list[str]:
         """Return the command line without the member's flags."""
         if self.system == "etcd":
-            return [str(ETCD)]
+            return [find_etcd()]
         return [sys.executable, str(self._checkout / WATCHED), str(self._pauses), "serve"]
 
 
@@ -390,7 +408,7 @@ def versions(baseline: Path | None) -> str:
     ours = f"raftkv {_commit(ROOT)} on CPython {platform.python_version()} with {others}"
     if baseline is not None:
         return f"{ours}; baseline {_commit(baseline)}."
-    return f"{ours}; etcd {_output(str(ETCD), '--version').split()[2]}."
+    return f"{ours}; etcd {_output(find_etcd(), '--version').split()[2]}."
 
 
 def _commit(checkout: Path) -> str:

@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from loads import background_load, load_keys
-from systems import BenchError, Member, System, median_round, new_parser, run, running
+from systems import BenchError, Member, System, find_etcd, median_round, new_parser, run, running
 
 WATCHERS = Path(__file__).with_name("watchers.py")
 KEYS = 1000
@@ -106,6 +106,7 @@ def fan_out(system: System, directory: Path, arguments: argparse.Namespace) -> R
 
 
 def measure(directory: Path, arguments: argparse.Namespace) -> dict[str, Any]:
+    find_etcd()  # fail before the first round
     rounds = [fan_out(system, directory, arguments) for _ in range(arguments.rounds) for system in SYSTEMS]
     pairs = zip(rounds[1::2], rounds[::2], strict=True)
     theirs, ours, _ = median_round(pairs, lambda one: one.events_per_second)
