@@ -267,10 +267,14 @@ def generate(versions, examples, number, wanted=""):
     )
     try:
         run_state_machine_as_test(seed(number)(make), settings=options)
-    except Exception as error:
-        actions = ", ".join(_shrunk(latest, error))
-        error.add_note(f"founders {latest.founders} on {latest.first.package}: {actions}")
-        raise
+    except Exception as error:  # noqa: BLE001 - raised below
+        failure = error
+    else:
+        return
+    # Inside the handler, the failure would be the context of the members' errors, whose tracebacks they drop.
+    actions = ", ".join(_shrunk(latest, failure))
+    failure.add_note(f"founders {latest.founders} on {latest.first.package}: {actions}")
+    raise failure
 
 
 def perform(operator, line):

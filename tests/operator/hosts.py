@@ -263,6 +263,11 @@ class Host:
         response = self.call(lambda node: service(node).range(request), HEARTBEAT_SECONDS)
         return response and {pair.key for pair in response.kvs}
 
+    def last_keys(self):
+        """Return the keys in the store of the latest process, even if that has ended."""
+        request = self.version("schema.kv").RangeRequest(b"\0", b"\0")
+        return {pair.key for pair in self.last_node.machine.store.range(request).kvs}
+
     def member(self, verb, **fields):
         """Run ``raftkv member VERB`` against this member; return whether it succeeded."""
         request = getattr(self.version("schema.cluster"), f"Member{verb.title()}Request")(**fields)

@@ -36,6 +36,7 @@ class Cluster:
 
     writes: dict = field(default_factory=dict)
     founders: dict = field(default_factory=dict)  # name -> its first directory, or None until it has one
+    storage_ids: dict = field(default_factory=dict)  # member id -> the storage id that its log names
     id: int = 0
     is_protected: bool = False
     is_exposed: bool = False
@@ -50,6 +51,8 @@ class Directory:
 
     cluster: Cluster
     has_data: bool
+    member_id: int = 0
+    storage_id: int = 0
     is_mistake: bool = False
     is_restored: bool = False
     is_lost: bool = False
@@ -245,7 +248,10 @@ class Operator:
         self.seen[f"restore with {tool}"] += 1
 
     def _restore_over_an_import(self, name, path, keys, tool):
-        """Replace only ``member/snap`` and ``member/wal``. The member must serve the backup, or refuse."""
+        """Replace only ``member/snap`` and ``member/wal``. The member must load the backup, or refuse.
+
+        Peers that are not restored yet may then stop it, as when a backup is restored host by host.
+        """
         host = self.hosts[name]
         if not host.was_imported or not self._guards_files(host.version) or self._directories[name].exclusion:
             return
@@ -255,6 +261,8 @@ class Operator:
         self._wait(4 * HEARTBEAT_SECONDS)
         if host.last_node is None:
             assert "To serve the new restore" in host.refusal, host.refusal
+        elif host.exclusion == "refused" or "voters refuse this member" in host.refusal:
+            assert host.last_keys() == keys, f"{name} ignores a second restore"
         else:
             assert host.read(serializable=True) == keys, f"{name} ignores a second restore"
         self.seen["restore over an import"] += 1
@@ -363,6 +371,10 @@ class Operator:
             return
         cluster = directory.cluster
         cluster.id = cluster.id or node.cluster_id
+        directory.member_id, directory.storage_id = node.member_id, node.wal.storage_id
+        for member in node.members():
+            if storage_id := node.machine.storage_ids.of(member.id):
+                cluster.storage_ids[member.id] = storage_id
         directory.has_data |= node.member_id in node.status().configuration.members
         directory.is_named |= node.machine.storage_ids.of(node.member_id) == node.wal.storage_id
         directory.has_top_level |= (
@@ -469,13 +481,23 @@ class Operator:
         for name in names:
             host, directory = self.hosts[name], self._directories.get(name)
             advice = re.search(r"If the refusal was a mistake, .* delete (.+)", host.refusal)
-            if advice and directory is not None and not directory.is_mistake:
+            if advice and directory is not None and self._is_right_directory(name):
                 assert host.version is not self._newest, f"{name} needs a manual step: {host.refusal}"
                 Path(advice[1]).unlink()
                 directory.exclusion = host.exclusion = ""
                 self.seen["readmitted"] += 1
         self.run_only(names)
         self.check()
+
+    def _is_right_directory(self, name):
+        """Return False for a mistake, and for a directory that replaces a lost one that the log names.
+
+        A wiped newcomer can begin such a directory through a member that missed its first start.
+        """
+        directory = self._directories[name]
+        named = directory.cluster.storage_ids.get(directory.member_id, directory.storage_id)
+        replaces_lost_data = name in self._emptied and named != directory.storage_id
+        return not directory.is_mistake and not replaces_lost_data
 
     def _check_quorum_is_lost(self):
         voters = [name for name, member in self.members().items() if not member.is_learner]

@@ -233,6 +233,28 @@ def test_data_one_level_away_is_not_passed_over_in_silence(history):
     assert operator.seen["one level off"] == 1
 
 
+def test_a_wiped_newcomer_that_joins_through_a_member_that_missed_it_must_be_replaced():
+    with closing(OrdinaryOperator(CURRENT, CURRENT, "abc")) as operator:
+        operator.run_only("abc")
+        operator.check()
+        operator.add("d")
+        absent = next(name for name in "abc" if not operator.hosts[name].node.is_leader())
+        others = "abcd".replace(absent, "")
+        for line in (f"run_only {others}", "wipe d", f"run_only {absent}d", "run_only abcd", "supervise"):
+            perform(operator, line)
+            operator.check()
+        assert "was refused before" in operator.hosts["d"].refusal
+        operator.recover()
+        assert operator.seen["recovered with raftkv member remove"] == 1
+
+
+def test_a_second_restore_is_loaded_although_peers_of_the_first_still_run():
+    operator = OrdinaryOperator(CURRENT, CURRENT, "abc")
+    restore = "restore 0 abc abc etcdutl, run_only abc"
+    play(operator, f"run_only abc, back_up, {restore}, {restore}")
+    assert operator.seen["restore over an import"] == 3
+
+
 def test_a_restored_member_starts_despite_the_refusal_that_a_release_stored(release_0_4):
     with closing(OrdinaryOperator(release_0_4, CURRENT, "abc")) as operator:
         for line in ("run_only abc", "back_up", "restore 0 abc a", "start a"):
