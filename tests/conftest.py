@@ -43,9 +43,6 @@ SOURCE_READERS = ("test_tidy.py", "test_seam.py")
 YOUNG_OBJECTS = 20_000
 """New objects between garbage collections. Python 3.11's 700 would cost a tenth of the tests' time."""
 
-KEPT_VARIABLES = ("RAFTKV_TEST_", "RAFTKV_TREE")
-"""Prefixes of the tests' own settings, and of the marks by which a process finds its descendants."""
-
 _skip_reasons: dict[str, str] = {}
 
 
@@ -79,7 +76,7 @@ def pytest_configure(config):
 def forget_cluster_settings():
     """Keep the settings of a developer's own cluster from the members and clients that tests start."""
     for name in list(os.environ):
-        if name.startswith(("ETCD_", "ETCDCTL_", "RAFTKV_")) and not name.startswith(KEPT_VARIABLES):
+        if name.startswith(("ETCD_", "ETCDCTL_", "RAFTKV_")) and name != "RAFTKV_TEST_ETCD":
             del os.environ[name]
 
 

@@ -1,0 +1,98 @@
+"""pytest as developers type it: bare or with a selection, and with few libraries."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.checkout import ROOT
+from tests.libraries import OF_DEV, OF_TEST
+
+pytestmark = pytest.mark.slow
+
+WITHOUT_LIBRARIES = f"""
+import sys, pytest
+sys.modules.update(dict.fromkeys({sorted(OF_DEV | OF_TEST)}))
+sys.exit(pytest.main(["-p", "no:xdist", *sys.argv[1:]]))
+"""
+
+LEVELS = """
+import os, pytest
+def test_plain(): ...
+@pytest.mark.slow
+def test_slow(): assert "FAIL" not in os.environ
+@pytest.mark.long
+def test_long(): ...
+"""
+
+
+def run_pytest(directory, *arguments, **variables):
+    """Return the exit code and the output of a pytest that has none of the optional libraries."""
+    done = subprocess.run(
+        [sys.executable, "-P", "-c", WITHOUT_LIBRARIES, *arguments],
+        cwd=directory,
+        env=os.environ | {"PYTHONPATH": str(ROOT), "CI": ""} | variables,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    return done.returncode, done.stdout + done.stderr
+
+
+@pytest.fixture
+def run(tmp_path):
+    """A function that runs pytest with this project's settings on the source of one test file."""
+    shutil.copy(ROOT / "pyproject.toml", tmp_path)
+    (tmp_path / "tests").mkdir()
+
+    def run(source, *arguments, **variables):
+        (tmp_path / "tests" / "test_sample.py").write_text(source)
+        return run_pytest(tmp_path, "-p", "tests.conftest", "-v", *arguments, **variables)
+
+    return run
+
+
+def passed(output):
+    return re.findall(r"::test_(\w+) PASSED", output)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [("", ["plain"]), ("tests", ["plain", "slow"]), ("-k test_slow", ["slow"]), ("-m slow", ["slow"])],
+)
+def test_only_a_selection_reaches_beyond_the_default_tests(run, arguments, expected):
+    code, output = run(LEVELS, *arguments.split())
+    assert (code, passed(output)) == (0, expected), output
+
+
+def test_last_failed_repeats_a_slow_test(run):
+    assert run(LEVELS, "--all", FAIL="1")[0] == 1
+    assert passed(run(LEVELS, "--lf")[1]) == ["slow"]
+
+
+@pytest.mark.parametrize(("ci", "exit_code"), [("", 0), ("true", 1)])
+def test_a_missing_library_is_counted_and_fails_only_in_ci(run, tmp_path, ci, exit_code):
+    (tmp_path / "tests" / "test_other.py").write_text("from h2.events import Event")
+    code, output = run("def test_certificates(): import raftkv.tls.generate", CI=ci)
+    assert code == exit_code, output
+    assert "2 tests or whole files skipped for a missing library; pip install -e '.[dev]'" in output
+
+
+def test_a_misspelt_import_is_an_error(run):
+    code, output = run("import trustmee")
+    assert code == pytest.ExitCode.INTERRUPTED and "No module named 'trustmee'" in output
+
+
+def test_the_default_tests_are_collected_without_the_optional_libraries():
+    code, output = run_pytest(ROOT, "--collect-only", "-qq", "-p", "no:cacheprovider")
+    assert code == 0 and "pip install -e '.[dev]'" in output, output[-3000:]
+
+
+def test_the_settings_of_a_cluster_do_not_reach_the_tests(run):
+    names = ("ETCD_NAME", "ETCDCTL_USER", "RAFTKV_PORTS", "RAFTKV_TEST_ETCD")
+    source = f"import os\ndef test_it(): assert os.environ.keys() & {names} == {{'RAFTKV_TEST_ETCD'}}"
+    code, output = run(source, **dict.fromkeys(names, "1"))
+    assert code == 0, output
