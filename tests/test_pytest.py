@@ -9,13 +9,13 @@ import sys
 import pytest
 
 from tests.checkout import ROOT
-from tests.libraries import OF_DEV, OF_TEST
+from tests.libraries import OF_DEV
 
 pytestmark = pytest.mark.slow
 
 WITHOUT_LIBRARIES = f"""
 import sys, pytest
-sys.modules.update(dict.fromkeys({sorted(OF_DEV | OF_TEST)}))
+sys.modules.update(dict.fromkeys({sorted(OF_DEV)}))
 sys.exit(pytest.main(["-p", "no:xdist", *sys.argv[1:]]))
 """
 
@@ -30,7 +30,7 @@ def test_long(): ...
 
 
 def run_pytest(directory, *arguments, **variables):
-    """Return the exit code and the output of a pytest that has none of the optional libraries."""
+    """Return the exit code and the output of a pytest that lacks the libraries of the extra ``dev``."""
     done = subprocess.run(
         [sys.executable, "-P", "-c", WITHOUT_LIBRARIES, *arguments],
         cwd=directory,
