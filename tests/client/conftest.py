@@ -1,7 +1,4 @@
-"""Fixtures that run a test with both clients against both systems, each of which is started once.
-
-By default each client meets one system, and ``--long`` adds the other two pairs.
-"""
+"""Fixtures that run a test with both clients against both systems, each of which is started once."""
 
 import asyncio
 import inspect
@@ -17,18 +14,13 @@ from tests.client.systems import SYSTEMS
 from tests.client.threaded import CLIENTS
 from tests.virtual_time import skip_waits
 
-USUAL_PAIRS = [("blocking", "raftkv"), ("asyncio", "etcd")]
-LONG_PAIRS = [("asyncio", "raftkv"), ("blocking", "etcd")]
+PAIRS = [("blocking", "raftkv"), ("asyncio", "etcd"), ("asyncio", "raftkv"), ("blocking", "etcd")]
 _numbers = count()
 
 
 def pytest_generate_tests(metafunc):
     if "pair" in metafunc.fixturenames:
-        e2e, long = pytest.mark.e2e, pytest.mark.long
-        params = [
-            pytest.param(pair, id="-".join(pair), marks=[e2e, long] if pair in LONG_PAIRS else [e2e])
-            for pair in USUAL_PAIRS + LONG_PAIRS
-        ]
+        params = [pytest.param(pair, id="-".join(pair), marks=pytest.mark.e2e) for pair in PAIRS]
         metafunc.parametrize("pair", params)
 
 

@@ -78,7 +78,8 @@ def surroundings(seed):
     [
         *range(0, 16, 3),
         *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(16) if seed % 3),
-        *(pytest.param(seed, marks=pytest.mark.long) for seed in range(16, 160)),
+        *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(16, 120)),
+        *(pytest.param(seed, marks=pytest.mark.long) for seed in range(120, 160)),
     ],
 )
 async def test_healthy_surroundings_disturb_nobody(seed, block_loop, caplog):

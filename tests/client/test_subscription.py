@@ -144,7 +144,7 @@ async def test_stream_cut_at_any_byte_resumes_on_another_member(
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(5), *(pytest.param(n, marks=pytest.mark.long) for n in range(5, 40))]
+    "seed", [*range(5), *(pytest.param(n, marks=pytest.mark.slow) for n in range(5, 40))]
 )
 async def test_stream_survives_repeated_cuts(client: Client, store: Store, seed: int) -> None:
     random = Random(seed)

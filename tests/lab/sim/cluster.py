@@ -81,7 +81,7 @@ def light(seed: int, profile: str = "default") -> Scenario:
 
 
 def one_for_each_check(bugs: Iterable[Any], check_of: Callable[[Any], str]) -> list[Any]:
-    """Return test parameters in which all but the first bug of each check are marked ``long``."""
+    """Return test parameters in which all but the first bug of each check are marked ``slow``."""
     first: dict[str, Any] = {}
     marked = [(bug, first.setdefault(check_of(bug), bug) is not bug) for bug in bugs]
-    return [pytest.param(bug, marks=[pytest.mark.long] * is_further) for bug, is_further in marked]
+    return [pytest.param(bug, marks=[pytest.mark.slow] * is_further) for bug, is_further in marked]

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import shutil
 import socket
 import struct
 from base64 import b64encode
@@ -264,6 +265,7 @@ def member(request, tmp_path_factory):
     factory = loop_factory() if request.param == "fastest" else asyncio.SelectorEventLoop
     with serving(Config.from_flags(flags), factory) as running:
         yield Member(running.server, authority.calling())
+    shutil.rmtree(directory)  # each case has a member of its own, with 128 MB of WAL
 
 
 def leftovers():
@@ -282,12 +284,10 @@ BY_DEFAULT = (
 
 
 def cases():
-    """Yield each event loop with each call, with and without TLS. Most of them are long tests."""
+    """Yield each event loop with each call, with and without TLS. Most of them are not default tests."""
     for loop, call, uses_tls in product(("fastest", "asyncio"), CALLS, (False, True)):
         marks = []
-        if loop == "asyncio" or (uses_tls and call not in BY_DEFAULT):
-            marks.append(pytest.mark.long)
-        elif uses_tls or call not in BY_DEFAULT:
+        if loop == "asyncio" or uses_tls or call not in BY_DEFAULT:
             marks.append(pytest.mark.slow)
         yield pytest.param(
             loop, call, uses_tls, marks=marks, id=f"{loop}-{call}-{'TLS' if uses_tls else 'plain'}"

@@ -177,7 +177,7 @@ def attempt(write: Write, machine: Machine) -> None:
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(15), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(15, 60))]
+    "seed", [*range(15), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(15, 60))]
 )
 async def test_every_watch_receives_every_event_exactly_once(
     seed: int, monkeypatch: pytest.MonkeyPatch

@@ -144,7 +144,7 @@ def play(text):
     return run_scenario(parse_scenario(text))
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("text", dict.fromkeys(bug[1] for bug in BUGS), ids=lambda text: str(len(text)))
 def test_correct_store_passes(text):
     result = play(text)
