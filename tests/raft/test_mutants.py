@@ -105,7 +105,7 @@ def test_mutant_of_the_catalogue_fails_its_property(name):
     assert fails_property(FOUND_BY[name], CATALOGUE[name])
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("name", FURTHER)
 def test_further_mutant_is_caught(name):
     assert is_caught(FURTHER[name], seeds=100)

@@ -44,7 +44,7 @@ class Peer:
         self._process.crash()
 
 
-@pytest.fixture(params=["http", pytest.param("https", marks=pytest.mark.slow)])
+@pytest.fixture(params=["http", pytest.param("https", marks=pytest.mark.long)])
 def cluster(request, tmp_path):
     """Yield a member that runs in this process, its two peers, and the client URLs of all three."""
     configs = [MemberConfig.on_free_ports(name, tmp_path / name) for name in ("n1", "n2", "n3")]
