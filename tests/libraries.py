@@ -24,9 +24,9 @@ SKIP_PREFIX = "needs the library "
 
 
 def require(module):
-    """Skip a test whose failed import would not reach pytest, because a command reports it."""
+    """Skip a test or a file whose failed import would not reach pytest, because a command reports it."""
     if module in MISSING:
-        pytest.skip(SKIP_PREFIX + module)
+        pytest.skip(SKIP_PREFIX + module, allow_module_level=True)
 
 
 def skip_if_missing(report, path, error):

@@ -9,7 +9,10 @@ import pytest
 from raftkv.cli.main import main
 from raftkv.tls.contexts import Files, client_context, server_context
 from raftkv.tls.x509 import common_name, matches_host
+from tests import libraries
 from tests.tls.handshake import handshake
+
+libraries.require("cryptography")
 
 
 def mode(path: Path) -> int:
