@@ -140,6 +140,12 @@ def end_with_parent():
         yield
 
 
+@pytest.fixture(scope="session", autouse=True)
+def _hide_reference_etcd():
+    """The tests read this variable when they are imported. A member would warn that it is unknown."""
+    os.environ.pop("RAFTKV_TEST_ETCD", None)
+
+
 @pytest.fixture(scope="session")
 def long(request):
     """Whether ``--long`` was given."""

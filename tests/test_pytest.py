@@ -93,6 +93,10 @@ def test_the_default_tests_are_collected_without_the_optional_libraries():
 
 def test_the_settings_of_a_cluster_do_not_reach_the_tests(run):
     names = ("ETCD_NAME", "ETCDCTL_USER", "RAFTKV_PORTS", "RAFTKV_TEST_ETCD")
-    source = f"import os\ndef test_it(): assert os.environ.keys() & {names} == {{'RAFTKV_TEST_ETCD'}}"
+    source = f"""
+import os
+assert os.environ.keys() & {names} == {{"RAFTKV_TEST_ETCD"}}
+def test_it(): assert not os.environ.keys() & {names}
+"""
     code, output = run(source, **dict.fromkeys(names, "1"))
     assert code == 0, output
