@@ -47,7 +47,8 @@ def order_without_a_wait(command):
 )
 def test_a_write_that_is_typed_during_the_election_reaches_the_majority_once(cluster, fault):
     assert "n1" in must(cluster, *fault.split())
-    must(cluster, "put", fault, "v", *PATIENT)
+    done = cluster("put", fault, "v", "--debug", *PATIENT)
+    assert (done.stdout, done.stderr.count("/v3/kv/put")) == ("OK\n", 1)
     assert cluster.json("get", fault, *PATIENT)["kvs"][0]["version"] == 1
 
 
