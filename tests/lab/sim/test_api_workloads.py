@@ -262,7 +262,7 @@ BUGS = {
         "model watch",
     ),
     "cancel is not confirmed": (
-        (WatchStream._cancel, "if watch is None", "if True"),
+        (WatchStream._cancel, "self._watches.get(request.watch_id)", "None"),
         script("watch key=a watch_id=3; cancel watch_id=3"),
         "model watch",
     ),

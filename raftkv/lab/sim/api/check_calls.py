@@ -7,6 +7,8 @@ Four log indexes bound a call. ``floor`` and ``ceiling`` are the highest committ
 sent it and got the result. ``before`` and ``after`` are its member's applied index at its arrival and end.
 """
 
+import re
+from base64 import b64decode
 from collections import Counter
 from dataclasses import replace
 from math import ceil
@@ -68,6 +70,8 @@ LEASE_QUERIES = (LeaseKeepAliveRequest, LeaseTimeToLiveRequest, LeaseLeasesReque
 
 CONCURRENCY_REQUESTS = tuple(method.request for method in METHODS if method.is_concurrency)
 """The requests of locks and elections, whose entries the services compose. See ``check_sessions``."""
+
+BCRYPT_HASH = re.compile(r"\$2[abxy]\$\d\d\$[./A-Za-z0-9]{53}")
 
 PROPOSAL_OVERHEAD_BYTES = 20
 """A request within this many bytes of ``--max-request-bytes`` may be refused as too large."""
@@ -186,6 +190,32 @@ def _has_empty_range(request: Any) -> bool:
     return not key or (end not in (b"", UNBOUNDED) and end <= key)
 
 
+def _hash_to_store(request: auth.AuthUserAddRequest | auth.AuthUserChangePasswordRequest) -> str | None:
+    """Return the hash that a request gives its user, or None if its ``hashedPassword`` is malformed.
+
+    No password matches the hash "".
+    """
+    if isinstance(request, auth.AuthUserAddRequest):
+        if not request.name or (request.options and request.options.no_password):
+            return ""
+    elif not request.password and not request.hashedPassword:
+        return ""  # such a change locks the user out, whereas a new user gets the empty password
+    if request.password or not request.hashedPassword:
+        return password_hash(request.password.encode())
+    try:
+        hashed = b64decode(request.hashedPassword, validate=True).decode().strip()
+    except ValueError:
+        return None
+    return hashed if BCRYPT_HASH.fullmatch(hashed) else None
+
+
+def _error_of_malformed(request: Any) -> type[errors.RequestError] | None:
+    """Return the error with which a member refuses to propose a request even for an authorized user."""
+    if isinstance(request, auth.AuthUserAddRequest | auth.AuthUserChangePasswordRequest):
+        return errors.InvalidRequest if _hash_to_store(request) is None else None
+    return errors.InvalidAuthManagement if _has_empty_range(request) else None
+
+
 def _is_judged_elsewhere(call: ApiCall) -> bool:
     """Return whether a call is left to the checks of tokens, or of locks and elections."""
     if isinstance(call.result, errors.InvalidAuthToken) and call.metadata.token:
@@ -260,14 +290,9 @@ class CallCheck:
         match request:
             case LeaseGrantRequest():
                 request = replace(request, TTL=max(request.TTL, config.min_lease_ttl))
-            case auth.AuthUserAddRequest(name=name, options=options) if not name or (
-                options and options.no_password
-            ):
-                request = replace(request, password="", hashedPassword="")
             case auth.AuthUserAddRequest() | auth.AuthUserChangePasswordRequest():
-                request = replace(
-                    request, password="", hashedPassword=password_hash(request.password.encode())
-                )
+                if (hashed := _hash_to_store(request)) is not None:
+                    request = replace(request, password="", hashedPassword=hashed)
             case auth.AuthenticateRequest():
                 request = GrantToken(request.name, secret="")
         return self._key(request)
@@ -377,7 +402,7 @@ class CallCheck:
         writes = self._unclaimed.get(self._key_of(call, config), [])
         candidates = [write for write in writes if call.floor < write.index <= call.ceiling]
         candidates = [write for write in candidates if write.command.principal.user == call.user]
-        if not _has_empty_range(call.request):  # such a request must be refused before it is proposed
+        if _error_of_malformed(call.request) is None:  # a malformed request must not be proposed
             for write in candidates:
                 if write.result == observed:
                     writes.remove(write)
@@ -422,9 +447,8 @@ class CallCheck:
         for state in states:
             refusals.append(outcome(state.authorize, call.request, call.user))
             refusals.append(outcome(state.authorize, call.request, call.user, auth_revision_on_arrival))
-        # An authorized user is still refused a permission for a range that can hold no key.
-        if _has_empty_range(call.request) and None in refusals:
-            refusals.append(errors.InvalidAuthManagement)
+        if None in refusals:
+            refusals.append(_error_of_malformed(call.request))
         return refusals
 
     # ---------------------------------------------------------------- lease queries

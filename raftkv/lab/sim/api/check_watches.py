@@ -8,7 +8,7 @@ from itertools import pairwise
 from math import inf
 
 from raftkv.lab.sim.api.history import History
-from raftkv.lab.sim.api.model import READ, State
+from raftkv.lab.sim.api.model import READ, State, may_be_another_user
 from raftkv.lab.sim.api.record import StreamRecord, StreamReply
 from raftkv.lab.sim.api.store_model import UNBOUNDED, inside
 from raftkv.lab.sim.difference import difference
@@ -219,9 +219,10 @@ class StreamCheck:
                 self._refute(watch.on_progress(revision), watch)
 
     def _may_need_login(self) -> bool:
-        """Whether auth was enabled under a watch. Its stream may then report its progress and end."""
-        start = min(watch.call.before for watch in self._watches.values())
-        return any(new.auth.enabled and not old.auth.enabled for new, old in pairwise(self._since(start)))
+        """Whether the user may have become unknown. The stream may then report its progress and end."""
+        states = self._since(min(watch.call.before for watch in self._watches.values()))
+        was_enabled = any(new.auth.enabled and not old.auth.enabled for new, old in pairwise(states))
+        return was_enabled or may_be_another_user(self._user, states)
 
     def _check_created(self, response: WatchResponse, revision: int) -> None:
         """Check that the oldest unanswered create request was rightly refused or accepted."""

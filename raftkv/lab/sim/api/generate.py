@@ -9,6 +9,7 @@ is repeated among the choices of a draw is that much more likely.
 """
 
 import sys
+from base64 import b64encode
 from collections.abc import Callable, Iterator, Sequence
 from itertools import accumulate, product
 from operator import itemgetter
@@ -123,6 +124,9 @@ LOGINS, FIRST_LOGIN_CLIENT = 8, 170
 ALARM_CLEARINGS = 6
 """How often all alarms are cleared, so that they block only a part of a run."""
 
+ENCODED_HASH = b64encode(b"$2b$04$" + b"a" * 53).decode()
+"""A well-formed ``hashedPassword``, which no password matches."""
+
 Steps = Iterator[tuple[float, OperationWords]]
 """The operations of one session, each with its time."""
 
@@ -132,7 +136,9 @@ Session = Callable[[Random, "RequestGenerator", float], Steps]
 
 def _strings_for(cls: type, name: str) -> tuple[str, ...]:
     """Return the choices for the string field ``name`` of a request."""
-    if "password" in name.lower():
+    if name == "hashedPassword":
+        return (ENCODED_HASH, ENCODED_HASH, "p2")  # the last one is malformed
+    if name == "password":
         # The setup gives every user "p1", so that one is twice as likely.
         return ("p1", "p1", "p2")
     is_role = name == "role" or cls.__name__.startswith("AuthRole")

@@ -293,3 +293,15 @@ class State:
 
 def _is_auth(request: Any) -> bool:
     return type(request).__module__ == auth.__name__
+
+
+def may_be_another_user(name: str, states: list[State]) -> bool:
+    """Return whether a snapshot that skips some of ``states`` may hide that a new user has taken a name.
+
+    Only an unchanged auth revision or password hash shows that the user is still the same.
+    """
+    auths = [state.auth for state in states]
+    if auths[0].revision == auths[-1].revision or not any(auth.enabled for auth in auths):
+        return False
+    hashes = {auth.users[name].hashed if name in auth.users else None for auth in auths}
+    return bool(name) and (len(hashes) > 1 or not all(hashes))

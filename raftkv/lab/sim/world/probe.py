@@ -165,6 +165,10 @@ class Probe(StepObserver):
         """Intercept a slice of freeing compacted revisions."""
         self.node.compactor._remove_some = partial(hook, self.node.compactor._remove_some)
 
+    def around_checkpoint_clearing(self, hook: Hook) -> None:
+        """Intercept the proposal with which a leader clears a lease's checkpoint before a renewal."""
+        self.node.lessor._propose_and_wait = partial(hook, self.node.lessor._propose_and_wait)
+
     def around_corruption_alarm(self, hook: Hook) -> None:
         """Intercept the proposal of a CORRUPT alarm."""
         self.node.corruption_check._propose = partial(hook, self.node.corruption_check._propose)

@@ -5,6 +5,8 @@ from contextlib import aclosing
 import pytest
 
 from raftkv import errors
+from raftkv.lab.sim.api.generate import ENCODED_HASH
+from raftkv.lab.sim.checks.steps.calls import CallErrorCheck
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import parse_scenario
 from raftkv.server.api import routes
@@ -15,7 +17,7 @@ from raftkv.server.node import background
 from raftkv.server.node.node import Node
 from raftkv.server.node.tasks.lessor import Lessor
 from raftkv.server.runtime.streams import OpenStreams
-from raftkv.server.service import kv
+from raftkv.server.service import auth, kv
 from raftkv.server.service.auth import AuthService
 from raftkv.server.service.election import ElectionService
 from raftkv.server.service.lease import LeaseService
@@ -139,6 +141,78 @@ BUGS += [
     ("call status", SHUTDOWN, OpenStreams, "stop", 'NodeStopped("the member is stopping")', "NoLeader()"),
     ("call status", FULL, OpenStreams, "add", ">= self._max_streams", ">= self._max_streams - 1"),
 ]
+
+
+PASSWORDS = api(
+    *at_n1("user-add name=empty", "user-add name=bob hashedPassword=p", "user-add hashedPassword=p"),
+    *at_n1(f"user-add name=bob hashedPassword={ENCODED_HASH}", "user-password name=bob hashedPassword=p"),
+    *USERS,
+    *at_n1("user-password name=ann hashedPassword=p as=ann", "user-password name=ann as=root"),
+    *at_n1("login name=empty", "login name=bob", "login name=ann", "login name=ann password=p"),
+    *at_n1("user-password name=ann password=q hashedPassword=p as=root", "login name=ann password=q"),
+)
+
+
+def watch_across_snapshot(changed_user):
+    """Root watches at n3, which learns of a user's new password only from a snapshot."""
+    return api(
+        "option snapshot-count 4",
+        *USERS,
+        "at 1.5 c2 via n3 watch key=a as=root",
+        "at 1.6 isolate n3 both for 1",
+        f"at 1.7 c1 via n1 user-password name={changed_user} password=q as=root",
+        *["at 1.7 c1 via n1 put key=a as=root"] * 20,
+        end=4,
+    )
+
+
+RENEWAL_AT_FULL_LEADER = api(
+    "option checkpoint-seconds 1",
+    "option uncommitted-bytes 1000",
+    *at_n1("grant ID=1 TTL=60"),
+    "at 3 hold n1>* append for 0.3",
+    "at 3.01 c1 via n1 put key=a value=v*1000",
+    "at 3.05 c2 via n1 renew 1",
+    "at 3.05 c3 via n2 renew 1",
+    "at 3.3 release n1>*",
+    end=4,
+)
+
+BUGS += [
+    ("durability", PASSWORDS, AuthService, "user_change_password", 'else ""', 'else await self._hash("")'),
+    ("durability", PASSWORDS, AuthService, "user_add", "elif request.hashedPassword", "elif False"),
+    ("durability", PASSWORDS, auth, "_decode_hash", "raise InvalidRequest", 'return ""  # '),
+    ("model response", PASSWORDS, auth, "_decode_hash", "return hashed", "pass"),
+    ("call status", watch_across_snapshot("ann"), AuthStore, "may_be_replaced", "(hashed and", "(False and"),
+]
+
+
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [(watch_across_snapshot("root"), errors.LoginRequired), (RENEWAL_AT_FULL_LEADER, errors.TooManyRequests)],
+    ids=["a snapshot hides who the user is", "the leader cannot clear a checkpoint"],
+)
+def test_stream_may_end_for_a_rare_reason(monkeypatch, text, error):
+    answers, closed = [], CallErrorCheck._closed
+
+    def record(check, stream):
+        if not stream.is_unary:
+            answers.append(type(stream.call.answer))
+        closed(check, stream)
+
+    monkeypatch.setattr(CallErrorCheck, "_closed", record)
+    result = run_scenario(parse_scenario(text))
+    assert result.passed, f"{result.check}: {result.detail}"
+    assert error in answers
+
+
+def test_renewal_that_is_refused_without_a_reason_fails(monkeypatch):
+    async def refuse(*_):
+        raise errors.TooManyRequests
+
+    monkeypatch.setattr(Node, "forward_to_leader_with_retry", refuse)
+    result = run_scenario(parse_scenario(api(*at_n1("grant ID=1 TTL=60"), "at 2 c2 via n2 renew 1")))
+    assert result.check == "call status", result.detail
 
 
 @pytest.mark.slow

@@ -1,17 +1,19 @@
 """Step checks of what any call may rely on: its deadline, "require leader", and an error that is true."""
 
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from itertools import pairwise
 from math import inf
 
 from raftkv import errors
 from raftkv.lab.sim.api.history import history_of
-from raftkv.lab.sim.api.model import READ, State, outcome
+from raftkv.lab.sim.api.model import READ, State, may_be_another_user, outcome
 from raftkv.lab.sim.checks.steps.base import StepCheck
 from raftkv.lab.sim.world.calls import ApiCall, ClientStream
 from raftkv.lab.sim.world.handlers import on
 from raftkv.lab.sim.world.wire import UNARY_METHODS, DeadlineExceeded, InternalError
-from raftkv.raft import NO_NODE
+from raftkv.lab.sim.world.world import World
+from raftkv.raft import NO_NODE, Snapshot
 from raftkv.schema.election import LeaderRequest
 from raftkv.schema.kv import RangeRequest
 from raftkv.schema.lease import LeaseKeepAliveRequest
@@ -101,6 +103,22 @@ class CallOptionsCheck(StepCheck):
             self.fail(STATUS, f"answered with the internal error '{call.answer}'", **call.facts())
 
 
+class _RefusedRenewals:
+    """When any leader last refused a renewal, because its log had no room to clear the lease's checkpoint."""
+
+    def __init__(self, world: World) -> None:
+        self._loop = world.loop
+        self.last_at = -inf
+
+    async def record(self, propose: Callable[[object], Awaitable[object]], command: object) -> object:
+        """Propose a command, and note the time if too many bytes are uncommitted."""
+        try:
+            return await propose(command)
+        except errors.TooManyRequests:
+            self.last_at = self._loop.now
+            raise
+
+
 class CallErrorCheck(StepCheck):
     """Requires a reason for the error that ends a stream, since its client simply opens another one.
 
@@ -114,6 +132,9 @@ class CallErrorCheck(StepCheck):
         self._long_leaderless_at = -inf  # when the member was last leaderless for too long
         self._crowded_at = -inf  # when the member last had more streams than it allows
         self._just_closed: list[int] = [0] * SLACK_TICKS  # streams by tick; the member may still count them
+        self._installed_index = 0  # of the last snapshot from a leader
+        self._refused_renewals = self.world.get(_RefusedRenewals)
+        self.probe.around_checkpoint_clearing(self._refused_renewals.record)
         on(self.probe.connection, "opened", self._opened)
         on(self.probe.connection, "responded", self._responded)
         on(self.probe.connection, "closed", self._closed)
@@ -123,6 +144,9 @@ class CallErrorCheck(StepCheck):
         self._note_leaderless_time()
         if self.node.has_leader:
             self._led_at = self.probe.local_time()
+
+    def installed(self, snapshot: Snapshot) -> None:
+        self._installed_index = snapshot.index
 
     def _note_leaderless_time(self) -> None:
         now, limit = self.probe.local_time(), LEADERLESS_TIMEOUTS * self.node.config.election_timeout / 1000
@@ -177,9 +201,19 @@ class CallErrorCheck(StepCheck):
             return "" if has_waited else "it had not waited in vain for a leader or a quorum"
         if isinstance(call.request, LeaseKeepAliveRequest) and isinstance(error, errors.RequestError):
             return ""  # the answer to one request, which ``CallCheck`` judges
+        return "" if type(error) in self._allowed_errors(stream) else "the model has no reason for that"
+
+    def _allowed_errors(self, stream: ClientStream) -> set[object]:
+        """Return the errors for which the states and events during a stream give a reason."""
+        call = stream.call
         states = history_of(self.world).between(call.before, call.after)
         allowed = _errors_in_model(stream, states, has_responded=stream in self._has_responded)
-        return "" if type(error) in allowed else "the model has no reason for that"
+        if isinstance(call.request, LeaseKeepAliveRequest):
+            if self._refused_renewals.last_at >= call.begun:
+                allowed.add(errors.TooManyRequests)
+        elif self._installed_index > call.before and may_be_another_user(call.user, states):
+            allowed.add(errors.LoginRequired)
+        return allowed
 
 
 def _errors_in_model(stream: ClientStream, states: list[State], *, has_responded: bool) -> set[object]:
