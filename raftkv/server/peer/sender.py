@@ -16,7 +16,7 @@ from raftkv.raft.messages import Message
 from raftkv.raft.types import PeerEvent
 from raftkv.server.node.transport import Connection, Handshake, Refusal
 from raftkv.server.peer.codec import encode_message
-from raftkv.server.peer.context import RefusalLog, TransportContext, check_storage
+from raftkv.server.peer.context import MAX_CAUSES, RefusalLog, TransportContext, check_storage
 from raftkv.server.peer.dialer import Dialer
 from raftkv.server.peer.handshake import (
     STREAM_PATH,
@@ -74,7 +74,7 @@ class PeerSender:
         self._outbox: Outbox | None = None
         self._connection: Connection | None = None
         self._arrived = asyncio.Event()
-        self._logged_down = False
+        self._logged_reasons: set[str] = set()  # for the current outage
         self._was_connected = False
         self._lost = False
         self._overflowed = False
@@ -197,7 +197,8 @@ class PeerSender:
         self._outbox = Outbox(transport, self._context.queue_bytes, self._traffic)
         self._traffic.connected = True
         self._connection = Connection(asyncio.get_running_loop().time(), hello.level)
-        self._logged_down = self._lost = False
+        self._logged_reasons.clear()
+        self._lost = False
         self._was_connected = True
         self._arrived.clear()
         self._context.emit(PeerUp(self._peer))
@@ -235,8 +236,9 @@ class PeerSender:
         self._arrived.clear()
 
     def _report_down(self, reason: str, *, was_up: bool) -> None:
-        if reason and not self._logged_down:
-            self._logged_down = True
+        """Report a failed stream. Each reason is logged once in an outage, and not at every retry."""
+        if reason and reason not in self._logged_reasons and len(self._logged_reasons) < MAX_CAUSES:
+            self._logged_reasons.add(reason)
             self._context.emit(PeerDown(self._peer, reason))
         self._traffic.connected = False
         self._traffic.disconnects += was_up

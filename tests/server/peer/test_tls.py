@@ -1,6 +1,7 @@
 """Peers over TLS: members authenticate each other by certificate, and all others are refused."""
 
 import asyncio
+import socket
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
@@ -194,6 +195,23 @@ async def test_member_sends_nothing_to_a_server_with_a_bad_certificate(
     else:
         await one.connected(2)
     await end(one, two)
+
+
+async def test_bad_certificate_of_a_peer_that_was_down_is_logged_once(authority: Authority) -> None:
+    one = Member(1, timing=PATIENT, tls=with_(authority.issue("n1", "127.0.0.1")))
+    two = Member(2, timing=PATIENT, tls=with_(authority.issue("n2", "localhost", file="late")))
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        url = f"https://127.0.0.1:{free.getsockname()[1]}"
+    await one.start(HTTPS)
+    one.transport.set_peers({2: [url]})
+    await one.until(lambda: bool(one.traced(PeerDown)))
+    await two.start([url])
+    for _ in range(4):  # the next failed attempt reports each lost message
+        one.reports.clear()
+        one.transport.send([heartbeat(1, 2)])
+        await one.until(lambda: bool(one.reports))
+    await end(one, two)
+    assert ["IP address mismatch" in down.reason for down in one.traced(PeerDown)] == [False, True]
 
 
 async def test_member_with_a_revoked_certificate_is_cut_off(tmp_path: Path) -> None:

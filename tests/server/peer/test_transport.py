@@ -110,6 +110,18 @@ async def test_unreachable_peer_is_logged_once_and_reported_for_each_loss() -> N
         assert NOWHERE in down.reason
 
 
+async def test_an_outage_logs_a_limited_number_of_reasons(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("raftkv.server.peer.sender.MAX_CAUSES", 2)
+    one = Member(1)
+    async with running(one):
+        one.transport.set_peers({2: [f"{NOWHERE}/{path}" for path in "abcd"]})
+        for _ in range(4):
+            one.reports.clear()
+            one.transport.send([heartbeat(1, 2)])
+            await one.until(lambda: bool(one.reports))
+        assert len(one.traced(PeerDown)) == 2
+
+
 async def test_the_next_url_is_tried_when_one_fails() -> None:
     one, two = Member(1), Member(2)
     async with running(one, two):
@@ -142,8 +154,9 @@ async def test_a_restarted_peer_is_connected_to_again() -> None:
             one.transport.send([heartbeat(1, 2, 2)])
             await again.until(lambda: bool(again.messages))
             assert again.messages == [heartbeat(1, 2, 2)], "messages sent while it was down stay lost"
+            one.trace.clear()
             await again.transport.close()
-            await one.until(lambda: len(one.traced(PeerDown)) == 2)
+            await one.until(lambda: bool(one.traced(PeerDown)))
         finally:
             await again.transport.close()
 
@@ -164,7 +177,7 @@ async def test_sending_peer_with_a_closed_port_is_not_reported_as_gone() -> None
         await one.connected(2)
         await two.connected(1)
         await two.transport._server.close()
-        await one.until(lambda: len(one.traced(PeerDown)) == 1)
+        await one.until(lambda: bool(one.traced(PeerDown)))
         for number in range(5):
             one.reports.clear()
             one.transport.send([heartbeat(1, 2, number)])
