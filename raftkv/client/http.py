@@ -45,7 +45,7 @@ MAX_LOGIN_SECONDS = 30.0
 """Longest timeout of a login. Other calls wait for it, so even a call without a timeout needs one."""
 
 CLEANUP_SECONDS = 5.0
-"""Seconds that ``close`` waits for cancelled tasks to leave their blocks. Then their leases must expire."""
+"""Seconds that ``close`` waits in all for cancelled tasks and for releases. Then their leases must expire."""
 
 CANCEL_ITERATIONS = 8
 """Loop iterations that ``close`` gives a cancellation to reach child tasks, one level in each."""
@@ -79,12 +79,14 @@ class Http:
         self._tasks: set[asyncio.Task[Any]] = set()
         self._last_requests: set[asyncio.Task[Any]] = set()
         self._blocks: dict[asyncio.Future[None], tuple[asyncio.Task[Any], int]] = {}
+        self.closes_at = math.inf
+        """The time of ``clock.now`` at which ``close`` stops waiting, once it has been called."""
         self.closed = False
         """Whether the client was closed, and has not been opened again."""
 
     async def open(self) -> None:
         """Create the connection pool without connecting. Raises ConfigError for unusable TLS files."""
-        self.closed = False
+        self.closed, self.closes_at = False, math.inf
         self._pool()
 
     def _pool(self) -> aiohttp.ClientSession:
@@ -110,6 +112,7 @@ class Http:
 
     async def close(self) -> None:
         """Close all connections. This goes on if the caller is cancelled."""
+        self.closes_at = min(self.closes_at, clock.now() + CLEANUP_SECONDS)
         await asyncio.shield(self._close())
 
     async def _close(self) -> None:
@@ -124,17 +127,17 @@ class Http:
                 and task.cancelling() > earlier_cancellations
             ]
             if ending:
-                await timers.wait(ending, CLEANUP_SECONDS)
+                await timers.wait(ending, self.closes_at - clock.now())
             if self._last_requests:
-                await asyncio.wait(self._last_requests)
+                await timers.wait(self._last_requests, self.closes_at - clock.now())
         finally:
             session, self._session, self.closed = self._session, None, True
             self.endpoints.suspicions.discard(self._retire_connections)
-            for task in self._tasks:
+            for task in self._tasks | self._last_requests:
                 task.cancel()
             if session is not None:
                 await session.close()
-            await asyncio.gather(*self._tasks, return_exceptions=True)
+            await asyncio.gather(*self._tasks, *self._last_requests, return_exceptions=True)
 
     def enter_block(self) -> Callable[[], object]:
         """Record that this task enters the block of a lease or lock, and return the function that ends it.
@@ -150,7 +153,7 @@ class Http:
         return end.cancel
 
     def spawn(self, work: Coroutine[Any, Any, T], *, finish: bool = False) -> asyncio.Task[T]:
-        """Start a task that ``close`` cancels, or with ``finish`` waits for."""
+        """Start a task that ``close`` cancels. With ``finish``, it first waits for it until ``closes_at``."""
         task = asyncio.create_task(work)
         tasks = self._last_requests if finish else self._tasks
         tasks.add(task)

@@ -122,13 +122,16 @@ class Lease(LeaseRef):
     async def release(self) -> None:
         """Revoke the lease if a member is reachable; otherwise let it expire.
 
-        This goes on if the caller is cancelled, and closing the client waits for it.
+        This goes on if the caller is cancelled, and closing the client waits up to 5 seconds for it.
         """
         self._end()
         if not self._http.closed:
-            with suppress(RaftKvError):
-                seconds = min(self.ttl, self._http.timeout)
-                await asyncio.shield(self._http.spawn(self._revoke(seconds), finish=True))
+            seconds = min(self.ttl, self._http.timeout, self._http.closes_at - clock.now())
+            revoking = self._http.spawn(self._revoke(seconds), finish=True)
+            await asyncio.wait({revoking})  # a cancellation passes neither to that task nor from it
+            if not revoking.cancelled():
+                with suppress(RaftKvError):
+                    revoking.result()
 
     async def stop(self) -> None:
         """Stop renewing and set ``lost``. The lease expires within ``ttl`` seconds."""

@@ -112,6 +112,44 @@ async def test_closing_does_not_release_a_lock_whose_block_still_runs(is_cancell
         await asyncio.wait({task})
 
 
+@pytest.mark.parametrize("kind", BLOCKS)
+@pytest.mark.parametrize("timeout", [10, None])
+async def test_closing_waits_5_seconds_in_all_for_a_store_that_does_not_answer(kind, timeout):
+    async with network() as front:
+        async with Client(front.url, timeout=timeout) as client:
+            task = asyncio.create_task(hold(BLOCKS[kind](client), cleanup_seconds=2))
+            await asyncio.sleep(1)
+            front.running.clear()
+            task.cancel()
+            began = clock.now()
+        await asyncio.wait({task})
+        assert round(clock.now() - began) == 5
+
+
+async def test_closing_ends_an_earlier_release_without_cancelling_its_caller():
+    async with network() as front:
+        async with Client(front.url, timeout=None) as client:
+            lease = await client.lease(600)
+            front.running.clear()
+            releasing = asyncio.create_task(lease.release())
+            await asyncio.sleep(1)
+            began = clock.now()
+        await releasing
+        assert round(clock.now() - began) == 5
+
+
+async def test_a_release_during_closing_leaves_a_frozen_member_in_time():
+    async with network() as front, Member(succeeds).serving() as other:
+        async with Client([front.url, other.url], timeout=60) as client:
+            task = asyncio.create_task(hold(BLOCKS["lease"](client), cleanup_seconds=0))
+            await asyncio.sleep(1)
+            front.running.clear()
+            task.cancel()
+            began = clock.now()
+        assert len(other.received) == 1
+        assert clock.now() - began < 5
+
+
 async def test_closing_does_not_wait_for_a_task_that_outlived_a_cancellation_before_its_block():
     async def work(client):
         asyncio.current_task().cancel()
