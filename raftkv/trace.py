@@ -142,7 +142,7 @@ class PeerUp(NamedTuple):
 
 
 class PeerDown(NamedTuple):
-    """The stream to a peer was lost."""
+    """The stream to a peer was lost, or cannot be opened for a new reason."""
 
     peer: int
     reason: str
@@ -160,6 +160,12 @@ class ConnectionsFull(NamedTuple):
 
     connections: int
     limit: str
+
+
+class LargeTxnRefused(NamedTuple):
+    """A txn got "too many requests". Its ranges cover about ``keys`` keys, including deleted ones."""
+
+    keys: int
 
 
 class PeerLostEntries(NamedTuple):
@@ -339,6 +345,7 @@ Event = (
     | RecordEnded
     | OpenToAll
     | ConnectionsFull
+    | LargeTxnRefused
     | CertificatesRead
     | CertificateRefused
     | ClientRefused
@@ -400,6 +407,7 @@ def describe(event: Event, name: Callable[[int], str]) -> str:
             | PeerRefused()
             | SnapshotSent()
             | ConnectionsFull()
+            | LargeTxnRefused()
             | SlowStep()
             | LooseEnd()
             | RecordEnded()
@@ -537,6 +545,7 @@ def _describe_runtime(
     | PeerRefused
     | SnapshotSent
     | ConnectionsFull
+    | LargeTxnRefused
     | SlowStep
     | LooseEnd
     | RecordEnded,
@@ -547,6 +556,12 @@ def _describe_runtime(
             return f"unhandled exception in a background task: {event.text}"
         case ConnectionsFull():
             return f"turned a client away: {event.limit} allows only {event.connections} connections"
+        case LargeTxnRefused():
+            return (
+                f'refused a txn over about {event.keys} keys with "too many requests". Deleted keys count '
+                "too, such as those of a lock's past holders. A compaction removes them: run "
+                "raftkv compaction REVISION, or set --auto-compaction-retention"
+            )
         case RecordEnded():
             return f"recording of the core stopped after {event.records} calls: {event.reason}"
         case SlowStep():

@@ -135,6 +135,7 @@ class Node:
         self.watchers_behind = asyncio.Event()
         self.streams = OpenStreams(config.election_timeout / 1000, config.max_streams)
         self.scheduler = Scheduler(loop, config.max_pending_writes, config.request_timeout)
+        self.emit = emit
         self.latency = LoopLatency(loop.time, emit)
         self.metrics = Metrics(stopwatch or loop.time)
         last_index = core.status().log.last_index

@@ -15,8 +15,9 @@ import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import ExitStack
 from dataclasses import replace
+from math import inf
 
-from raftkv.errors import NotSupportedForLearner
+from raftkv.errors import NotSupportedForLearner, TooManyWrites
 from raftkv.schema.kv import (
     CompactionRequest,
     CompactionResponse,
@@ -36,13 +37,14 @@ from raftkv.server.auth.principal import current_principal
 from raftkv.server.node.node import Node
 from raftkv.server.service.checks import MESSAGE_OVERHEAD_BYTES, check_message, check_proposal
 from raftkv.server.service.header import fill_header, new_header
-from raftkv.server.service.txn_cost import check_keys, estimate_cost
+from raftkv.server.service.txn_cost import Cost, check_keys, estimate_cost
 from raftkv.server.state.auth.permissions import check_request
 from raftkv.server.state.mvcc import validate
 from raftkv.server.state.mvcc.range import RangeScan
 from raftkv.server.state.mvcc.slicing import finish
 from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.mvcc.txn import OpenTxn, is_read_only, is_serializable, plan_txn
+from raftkv.trace import LargeTxnRefused
 
 RANGE_SLICE_KEYS = 1000
 """Keys scanned per slice, 1 to 2 ms. A longer range yields to other requests between slices."""
@@ -52,6 +54,9 @@ RANGE_CHUNK_BYTES = 256 * 1024
 
 COMPACTION_POLL_SECONDS = 0.005
 """Interval at which a physical compaction checks whether the old versions have been removed."""
+
+REFUSAL_LOG_SECONDS = 60.0
+"""Minimum time between two log lines about refused txns."""
 
 
 class KvService:
@@ -68,6 +73,7 @@ class KvService:
         self._node = node
         self._max_request_bytes = node.config.max_request_bytes
         self._max_txn_ops = node.config.max_txn_ops
+        self._refusal_logged_at = -inf
 
     @property
     def _store(self) -> Store:
@@ -159,16 +165,20 @@ class KvService:
         cost = estimate_cost(request, self._store.table, self._max_txn_ops)
         read_only = is_read_only(request)
         is_local = read_only and is_serializable(request)
-        # Only large txns wait here.
-        async with self._node.scheduler.admit(cost.total, is_local=is_local, of_waiter=of_waiter):
-            check_keys(cost, self._store.table)
-            if read_only:
-                if not is_local:
-                    await self._node.read_barrier()
-                response = await self._read_txn(request)
-            else:
-                check_proposal(size, self._max_request_bytes)
-                response = await self._write_txn(request)
+        try:
+            # Only large txns wait here.
+            async with self._node.scheduler.admit(cost.total, is_local=is_local, of_waiter=of_waiter):
+                check_keys(cost, self._store.table)
+                if read_only:
+                    if not is_local:
+                        await self._node.read_barrier()
+                    response = await self._read_txn(request)
+                else:
+                    check_proposal(size, self._max_request_bytes)
+                    response = await self._write_txn(request)
+        except TooManyWrites:
+            self._log_refusal(cost)
+            raise
         fill_header(response.header, self._node)
         return response
 
@@ -181,6 +191,13 @@ class KvService:
             await wait_for_compaction(self._node, request.revision)
         fill_header(response.header, self._node)
         return response
+
+    def _log_refusal(self, cost: Cost) -> None:
+        """Advise a compaction if a refused txn is large because of its ranges. etcd's error text cannot."""
+        now = asyncio.get_running_loop().time()
+        if cost.is_mostly_keys and now - self._refusal_logged_at >= REFUSAL_LOG_SECONDS:
+            self._refusal_logged_at = now
+            self._node.emit(LargeTxnRefused(cost.keys))
 
     async def _write_txn(self, request: TxnRequest) -> TxnResponse:
         """Propose a txn, and then read its ranges as they were when it was applied."""

@@ -27,6 +27,11 @@ class Cost(NamedTuple):
         """The total cost, in operations."""
         return self.operations + self.keys // KEYS_PER_OPERATION
 
+    @property
+    def is_mostly_keys(self) -> bool:
+        """Whether scanning the ranges costs more than the operations do."""
+        return self.keys // KEYS_PER_OPERATION > self.operations
+
 
 def estimate_cost(request: TxnRequest, table: VersionTable, max_txn_ops: int) -> Cost:
     """Estimate the cost of a txn. Raises TooManyOps first, since counting keys is itself expensive."""

@@ -30,7 +30,7 @@ from raftkv.server.state.membership import (
 )
 from raftkv.server.state.watch.watchers import Watches
 from raftkv.server.storage.wal import WalCounters
-from raftkv.trace import discard
+from raftkv.trace import Event, discard
 
 MEMBER = 0x8E9E05C52164694D
 CLUSTER = 0xCDF818194E3A8C32
@@ -88,6 +88,8 @@ class FakeNode:
         self.is_disk_stalled = False
         self.waiting = 0
         self.reads_slow_and_failed = (0, 0)
+        self.events: list[Event] = []
+        self.emit = self.events.append
         self.latency = LoopLatency(asyncio.get_running_loop().time, discard)
         self.expiry = self._make_expiry()
         self.fail_question: RaftKvError | None = None

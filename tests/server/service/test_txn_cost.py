@@ -4,11 +4,13 @@ import asyncio
 
 import pytest
 
-from raftkv.errors import TooManyOps
-from raftkv.schema.kv import Compare, RequestOp, TxnRequest
+from raftkv.errors import TooManyOps, TooManyWrites
+from raftkv.schema.kv import CompactionRequest, Compare, RequestOp, TxnRequest
+from raftkv.server.config import Config
 from raftkv.server.service import KvService, txn_cost
 from raftkv.server.service.txn_cost import Cost, count_keys, count_operations
 from raftkv.server.state.mvcc.store import Store
+from raftkv.trace import describe
 from tests.server.service.fake_node import FakeNode
 from tests.server.state.requests import EVERYTHING, delete, nested, put, read, store_with
 
@@ -92,3 +94,26 @@ async def test_a_serializable_txn_does_not_queue_behind_writes() -> None:
     assert local.responses[0].response_range.count == 600
     node.hold.set()
     await asyncio.gather(*writers)
+
+
+async def test_refusals_for_deleted_keys_are_logged_once_with_advice_that_cures_them() -> None:
+    node = FakeNode(Config(max_pending_writes=10))
+    kv, store = KvService(node), node.machine.store  # type: ignore[arg-type]
+    for number in range(3000):
+        store.put(put(b"lock/%d" % number).request_put)  # type: ignore[arg-type]
+    await kv.txn(TxnRequest(success=[delete(b"lock/", b"lock0")]))
+
+    async def refusals(*operations: RequestOp) -> int:
+        node.hold.clear()
+        asyncio.get_running_loop().call_later(0.01, node.hold.set)
+        calls = [kv.txn(TxnRequest(success=list(operations))) for _ in range(20)]
+        return list(map(type, await asyncio.gather(*calls, return_exceptions=True))).count(TooManyWrites)
+
+    assert await refusals(*(put(b"%d" % number) for number in range(100)))
+    assert not node.events, "a compaction does not make many puts cheaper"
+    join = put(b"lock/new"), read(b"lock/", b"lock0", limit=1, sort_order=1, sort_target=2)
+    assert await refusals(*join) > 1
+    (event,) = node.events
+    assert "raftkv compaction REVISION" in describe(event, str)
+    await kv.compact(CompactionRequest(store.revision, physical=True))
+    assert await refusals(*join) == 0
