@@ -113,10 +113,10 @@ async def test_closing_does_not_release_a_lock_whose_block_still_runs(is_cancell
 
 
 @pytest.mark.parametrize("kind", BLOCKS)
-@pytest.mark.parametrize("timeout", [10, None])
-async def test_closing_waits_5_seconds_in_all_for_a_store_that_does_not_answer(kind, timeout):
+@pytest.mark.parametrize("seconds", [10, None])
+async def test_closing_waits_5_seconds_in_all_for_a_store_that_does_not_answer(kind, seconds):
     async with network() as front:
-        async with Client(front.url, timeout=timeout) as client:
+        async with Client(front.url, timeout=seconds) as client:
             task = asyncio.create_task(hold(BLOCKS[kind](client), cleanup_seconds=2))
             await asyncio.sleep(1)
             front.running.clear()
