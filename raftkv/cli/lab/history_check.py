@@ -5,11 +5,12 @@ import json
 import os
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from raftkv.cli.exits import Exit
-from raftkv.cli.output import print_verdict
+from raftkv.cli.output import format_size, print_verdict
 from raftkv.errors import ConfigError
 from raftkv.lab import junit
 from raftkv.lab.checkers import (
@@ -139,8 +140,22 @@ def _initial(text: str, model: str) -> Any:
 
 
 def _check_file(file: str, model: str | None, custom: Model | None, arguments: argparse.Namespace) -> _Result:
-    start = time.process_time()
+    """Check one file, or refuse it if the memory runs out."""
     name = "stdin" if file == _STDIN else file
+    with suppress(MemoryError):  # leaving the block frees the history, so that the message has room
+        return _read_and_check(file, name, model, custom, arguments)
+    size = 0  # unknown, as for a pipe
+    with suppress(OSError):
+        size = (os.fstat(sys.stdin.fileno()) if file == _STDIN else Path(file).stat()).st_size
+    history = f"this history of {format_size(size)}" if size else "this history"
+    problem = f"not enough memory to check {history}; allow more memory, or record a shorter history"
+    return _refuse(name, HistoryError(name, problem), as_json=arguments.json)
+
+
+def _read_and_check(
+    file: str, name: str, model: str | None, custom: Model | None, arguments: argparse.Namespace
+) -> _Result:
+    start = time.process_time()
     try:
         with gc_suspended():  # a history has no reference cycles, and GC took a quarter of the time
             text = to_text(sys.stdin.buffer.read(), name) if file == _STDIN else read_text(Path(file))

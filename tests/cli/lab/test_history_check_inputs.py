@@ -4,6 +4,8 @@ import gzip
 import io
 import json
 import shlex
+import subprocess
+import sys
 
 import pytest
 
@@ -579,3 +581,17 @@ def test_a_null_read_of_a_counter_is_reported_once(check):
 
 def test_a_duration_of_completions_is_not_a_timestamp(check):
     assert check(timed(done("write", 1) + read(1), [None, 9, None, 2], "time_ms"))["verdict"] == "valid"
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux enforces a limit on the address space")
+def test_a_history_that_does_not_fit_into_memory_is_refused_and_the_next_is_checked(tmp_path):
+    text = as_json([*done("write", 1), *read(1)])
+    (tmp_path / "small").write_text(text)
+    (tmp_path / "large").write_text(text * (40_000_000 // len(text)))
+    limited = ["sh", "-c", 'ulimit -v 200000 && exec "$@"', "-", sys.executable, "-m", "raftkv"]
+    command = [*limited, "history", "check", "--model", "cas-register", "large", "small"]
+    ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert ended.returncode == 2
+    assert ended.stderr.startswith("raftkv: large: not enough memory to check this history of 40 MB;")
+    assert ended.stdout.startswith("small: valid")
