@@ -207,14 +207,16 @@ class ScriptCheck(ABC):
                 worst = _worst(self._outcomes(self.specs, answer))
                 spec, state = worst.spec, worst.state
                 assert state is not None, "the report has a state"
-                seen = debugger.runcall(observe, spec, code, state)  # None if the student quits
-                mismatch = spec.mismatch(state, seen or {})
+                seen = _run_in(debugger, observe, spec, code, state)
+                mismatch = spec.mismatch(state, seen)
                 return f"{mismatch.claim} is violated: {mismatch}" if mismatch else "no failure in this state"
             stage = self.stage(code, card.steps[0].command)
             for earlier in card.steps[1 : step - 1]:
                 if not earlier.command.startswith(EXPECT):
                     stage.do(earlier.command)
-            debugger.runcall(stage.do, card.steps[step - 1].command)
+            _run_in(debugger, stage.do, card.steps[step - 1].command)
+        except _DebuggerQuit:
+            return "you quit the debugger, so nothing was checked"
         except Broken as error:
             return f"{error.claim.name} is violated: {error}"
         except KeyboardInterrupt:
@@ -439,6 +441,19 @@ class Parts:
             verb = card.steps[0].command.split()[0]
             check = next(one for one in self._checks if one.begin(0).split()[0] == verb)
         return check.debug(answer, card, step)
+
+
+class _DebuggerQuit(Exception):
+    """The student has quit pdb before the call returned."""
+
+
+def _run_in(debugger: "Pdb", function: Callable[..., Any], *arguments: object) -> Any:
+    """Call a function in the debugger, and return its result. Raises _DebuggerQuit."""
+    results = []  # ``runcall`` returns None after a quit, which the function may return too
+    debugger.runcall(lambda: results.append(function(*arguments)))
+    if not results:
+        raise _DebuggerQuit
+    return results[0]
 
 
 def _debugger(methods: Iterable[Callable[..., Any]], path: Path) -> "Pdb":

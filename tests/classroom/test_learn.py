@@ -235,6 +235,15 @@ def test_learn_pdb_stops_in_the_failing_state(workspace: Path) -> None:
     assert "(Pdb) (3, 2)" in done.stdout and "one_vote_a_term is violated: it returns True" in done.stdout
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(("step", "typed"), [([], "q\n"), (["5"], "q\n"), ([], "")])
+def test_quitting_learn_pdb_gives_no_verdict(workspace: Path, step: list[str], typed: str) -> None:
+    (workspace / "ex02_vote.py").write_text(VOTES_TWICE.read_text(encoding="utf-8"), encoding="utf-8")
+    command = [sys.executable, "-m", "raftkv", "learn", "pdb", "2", *step]
+    done = subprocess.run(command, input=typed, capture_output=True, text=True, check=True)
+    assert done.stdout.rpartition("(Pdb)")[2].strip() == "you quit the debugger, so nothing was checked"
+
+
 def test_hints_are_about_the_method_that_fails(workspace: Path, capsys: pytest.CaptureFixture[str]) -> None:
     for name, method in (
         ("trusts_the_hint", "backup_next_index"),

@@ -127,7 +127,7 @@ def _warn(warnings: Iterable[str]) -> list[str]:
 
 
 def _write_all(directory: Path, texts: Mapping[str, str]) -> None:
-    """Write the result in every format into a directory."""
+    """Write the result into a directory: in the chosen format, and in all that need no special roster."""
     try:
         directory.mkdir(parents=True, exist_ok=True)
         for name, text in texts.items():

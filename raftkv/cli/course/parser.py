@@ -136,7 +136,11 @@ def _add_grade(subparsers: Any) -> None:
         action="store_true",
         help="scale the points to the assignment's maximum in Canvas or Moodle",
     )
-    add("--into", metavar="DIR", help="also write every format into this directory, to avoid grading again")
+    add(
+        "--into",
+        metavar="DIR",
+        help="also write the formats into DIR; canvas or moodle only if --out names it",
+    )
     add(
         "--partial",
         action="store_true",

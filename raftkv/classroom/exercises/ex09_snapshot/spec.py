@@ -134,7 +134,9 @@ def judge_offer(state: State, seen: Seen) -> None:
         if snapshot.index == len(state.log):  # no entry follows it, so the log may also be discarded
             seen.expect("newer_entries_stay", "the log", kept, ())
         else:
-            seen.expect("newer_entries_stay", "the log", kept)
+            newer = state.log[snapshot.index :]
+            has_newer = seen["the log"][-len(newer) :] == newer
+            seen.expect("unapplied_entries_stay" if has_newer else "newer_entries_stay", "the log", kept)
         seen.expect("committed_is_on_majority", "commitIndex", *range(state.commit, snapshot.index + 1))
     else:
         claim = "follower_behind" if snapshot.index > len(state.log) else "conflicting_log_goes"
