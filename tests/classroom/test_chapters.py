@@ -285,6 +285,13 @@ def test_an_attempt_that_can_no_longer_succeed_says_so(address, moves, reason):
     assert reason in Attempt(challenge(address), moves.split("; ")).result()["deadEnd"]
 
 
+@pytest.mark.parametrize("moves", ["write; isolate n1; wait", "write; isolate n1; wait; write; wait"])
+def test_a_reader_who_writes_too_early_is_pointed_to_a_move_that_wins(moves):
+    first = challenge("one-server/lose-a-write")
+    assert "n1 still takes writes" in Attempt(first, moves.split("; ")).result()["nearMiss"]
+    assert Attempt(first, [*moves.split("; "), "write n1"]).harm is not None
+
+
 def test_small_configurations_that_differ_are_no_dead_end():
     attempt = Attempt(challenge("years/3"), ["isolate n1", "remove n3", "timeout n2", "remove n1"])
     assert attempt.result()["deadEnd"] == ""

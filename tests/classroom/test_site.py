@@ -22,7 +22,7 @@ from raftkv.classroom.lecture import LECTURES
 from raftkv.classroom.site import builder, bytecode, packages, runtime
 from raftkv.classroom.site.calls import Player, call, pack, unpack
 from raftkv.classroom.site.chapter import read_chapters
-from raftkv.classroom.site.front import SERVERS, play_clicks
+from raftkv.classroom.site.front import SERVERS, FrontCluster, play_clicks
 from raftkv.classroom.site.packages import Package, fetch
 from raftkv.classroom.site.playground import MAX_MOVES
 from raftkv.classroom.site.recording import record_demonstration, record_trace
@@ -376,3 +376,12 @@ def test_bad_arguments_change_nothing(tmp_path, capsys):
         assert main(["learn", "site", *arguments]) == 2
         assert error in capsys.readouterr().err
     assert [one.read_text() for one in tmp_path.iterdir()] == ["my page"]
+
+
+def test_the_front_pages_writes_skip_no_number_after_a_retry():
+    cluster = FrontCluster(())
+    for server in ("n1", "n2", "n3", "n1", "n2", "n1"):
+        cluster.click(server)
+    commands = [request.command for request in cluster.scene.requests]
+    assert len(set(commands)) < len(commands), "the client has retried"
+    assert sorted(set(commands)) == ["x=1", "x=2", "x=3", "x=4"]

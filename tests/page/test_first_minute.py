@@ -1,6 +1,7 @@
 """A visitor's first minute: the front page and the first screens, mostly before Python has loaded."""
 
 import pytest
+from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 
 from tests.page.course import (
@@ -32,6 +33,7 @@ def test_a_visitor_stops_a_cluster_and_loses_a_write_without_python(browser, cou
         for server, mood, down in (("n1", "working", 1), ("n2", "stopped", 2), ("n1", "working", 1)):
             click_server(page, server, mood)
             expect(page.locator("#front-cluster .is-off")).to_have_count(down)
+        expect(page.locator("#front-caption")).to_contain_text("chapter 1")
         page.click("#begin")
         make_move(page, "n1", "Cut off from the others")
         make_move(page, "", "Write x=2")
@@ -69,6 +71,33 @@ def test_the_prompt_mentions_lines_only_where_they_can_be_cut(course_page):
         expect(course_page.locator("#learn-caption")).to_contain_text(f"Click {targets}.")
 
 
+def test_the_prompt_mentions_messages_where_they_can_be_clicked(course_page):
+    visit(course_page, "learn/copies/3")
+    course_page.get_by_role("button", name="Start over").click(force=True)
+    expect(course_page.locator("#learn-caption")).to_contain_text("a message")
+
+
+def test_hints_say_where_they_begin_once_the_reader_has_left_their_way(browser, course_url):
+    with page_without_python(browser, viewport=PROJECTOR, reduced_motion="reduce") as page:
+        page.goto(f"{course_url}#learn/one-server/lose-a-write")
+        make_move(page, "", "Write x=2")
+        click(page, "Hint")
+        expect(page.locator(".about-hints")).to_be_visible()
+        click(page, "Start over")
+        make_move(page, "n1", "Cut off from the others")
+        expect(page.locator(".about-hints")).to_have_count(0)
+
+
 def test_a_summary_says_what_the_next_chapter_offers(course_page):
     visit(course_page, "learn/one-server/5")
     expect(course_page.locator("#screen-text")).to_contain_text("“Copies”. Lose a write")
+
+
+@pytest.mark.parametrize("address", ["", "learn/crashes/2", "learn/elections/4", "learn/controllers/end"])
+def test_servers_are_named_by_their_visible_words_and_programs_scroll_by_keyboard(course_page, address):
+    course_page.set_viewport_size(PHONE)
+    visit(course_page, address)
+    expect(course_page.locator("[data-member]:visible, #screen-text pre:visible").first).to_be_visible()
+    rules = ["label-content-name-mismatch", "scrollable-region-focusable"]
+    found = Axe().run(course_page, options={"runOnly": rules})
+    assert found.violations_count == 0, found.generate_report()

@@ -118,7 +118,7 @@ def test_figure_8_with_a_wrong_commit_rule_loses_an_entry_and_says_so(page):
     scenario.locator("#position").fill("3")
     expect(scenario.locator("#caption-text")).to_contain_text("(b)")
     click(page, "Take over from this step")
-    expect(member(page, "n5")).to_have_attribute("aria-label", "n5: leader, term 3")
+    expect(member(page, "n5")).to_have_attribute("aria-label", "n5: term 3, leader")
     page.get_by_label("Core").select_option(label="Use my code: exercise 6")
     expect(page.locator("#read")).to_be_enabled()  # the paper's core has no reads
     expect(page.locator("#invariants")).to_contain_text("have held")

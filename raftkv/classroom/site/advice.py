@@ -63,6 +63,14 @@ def _about_writes(scene: Scene, last: Request) -> str:
     return ""
 
 
+def overlooked_move(core: str, allowed: Collection[str], scene: Scene) -> str:
+    """Point to a replaced leader that would still answer a write. The button Write goes to the newest one."""
+    leaders = scene.moment.leaders
+    if core != "answers-at-once" or "write" not in allowed or len(leaders) < 2:
+        return ""
+    return f"{name(leaders[0])} still takes writes: click it, and write there."
+
+
 def dead_end(core: str, goal: str, allowed: Collection[str], scene: Scene) -> str:
     """Return why no further moves can reach the goal, or "" if they can, or if that is not known.
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from itertools import combinations
 from typing import Any, NamedTuple
 
-from raftkv.classroom.site.advice import dead_end, near_miss
+from raftkv.classroom.site.advice import dead_end, near_miss, overlooked_move
 from raftkv.classroom.site.client import PAYMENT, Place
 from raftkv.classroom.site.cores import CORES
 from raftkv.classroom.site.goals import GOALS
@@ -119,10 +119,14 @@ class Attempt:
             "moves": self.moves,
             "ends": self.ends,
             "harm": self.harm.for_page() if self.harm else None,
-            "nearMiss": "" if self.harm or not self.moves else near_miss(self._goal, self.scene),
+            "nearMiss": "" if self.harm or not self.moves else self._advice(),
             "deadEnd": "" if self.harm else dead_end(self._core, self._goal, self._allowed, self.scene),
             "offers": [offer._asdict() for offer in self.offers()],
         }
+
+    def _advice(self) -> str:
+        reason = near_miss(self._goal, self.scene)
+        return f"{reason} {overlooked_move(self._core, self._allowed, self.scene)}".strip()
 
     def offers(self) -> list[Offer]:
         """Return the moves that the reader can make now."""

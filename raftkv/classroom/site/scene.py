@@ -156,9 +156,9 @@ class Scene:
     # ---------------------------------------------------------------- the client
 
     def next_write(self) -> str:
-        """Return the command that ``write`` sends."""
-        writes = sum(request.command.startswith("x=") for request in self.requests)
-        return f"x={writes + 1}"
+        """Return the command that ``write`` sends. A retry uses up no number."""
+        writes = {request.command for request in self.requests if request.command.startswith("x=")}
+        return f"x={len(writes) + 1}"
 
     def _ask(self, command: str, server: int = NO_NODE) -> None:
         """Begin a request at a server, or else at the leader. Without a leader, it waits for one."""

@@ -251,12 +251,13 @@ export class Challenge {
     } = this.#shown;
     const turn = ends.findIndex((end) => end >= position);
     if (turn <= 0) {
-      const targets = this.canCut ? "a server, a line or a button" : "a server or a button";
+      const hasMessages = this.#task.challenge.allowed.includes("messages");
+      const targets = ["a server", hasMessages && "a message", this.canCut && "a line"].filter(Boolean);
       at("learn-caption").replaceChildren(
         make(
           "span",
           "prompt",
-          this.#shown.turningPoint ? "" : `Your move. Click ${targets}.`,
+          this.#shown.turningPoint ? "" : `Your move. Click ${targets.join(", ")} or a button.`,
         ),
       );
       return;
@@ -335,6 +336,7 @@ export class Challenge {
           ...task.hints
             .slice(0, this.#hints)
             .map((hint, position) => box("hint", `Hint ${position + 1}:`, hint)),
+          ...this.#startOfHints(),
           ...this.#wayOut(),
           actions(...this.#helpButtons()),
         ];
@@ -368,6 +370,14 @@ export class Challenge {
     const miss = (title, text) => [make("p", "box miss", make("strong", "", `${title} `), text)];
     if (deadEnd) return miss("The goal is out of reach now.", `${deadEnd} Undo, or start over.`);
     return nearMiss ? miss("Not yet.", nearMiss) : [];
+  }
+
+  // The hints lead along the solution, and may not work once the reader has left it.
+  #startOfHints() {
+    const { moves } = this.#task.solution;
+    if (this.#hints === 0 || this.#attempt.moves.every((move, turn) => move === moves[turn])) return [];
+    const text = "The hints assume the opening position. Start over takes you back to it.";
+    return [make("p", "prompt about-hints", text)];
   }
 
   // Some moves put the goal out of reach, and the picture does not show that.

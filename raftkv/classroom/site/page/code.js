@@ -44,6 +44,7 @@ export function addCopyButtons(root) {
     });
     copyButton.addEventListener("blur", () => copyButton.replaceChildren("Copy"));
     const frame = make("div", "copyable", copyButton);
+    block.tabIndex = 0; // so that the keyboard can scroll a long line
     block.replaceWith(frame);
     frame.append(block);
   }

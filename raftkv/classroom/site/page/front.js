@@ -15,6 +15,7 @@ const INVITATIONS = [
   "Raft would rather wait than lose a write. Click a crashed server to restart it.",
   "Click a server to restart it.",
 ];
+const ONWARD = "How does Raft do that? Find out in chapter 1, or crash another server.";
 
 function frontCluster({ film: opening, unknown, clicks: recorded }) {
   const root = at("front-cluster");
@@ -51,7 +52,9 @@ function frontCluster({ film: opening, unknown, clicks: recorded }) {
     say("", result.event);
     if (!(await film.playTo(film.lastPosition, SPEED))) return;
     const down = film.members.filter((member) => member.state !== "up").length;
-    const prompt = servers.length < MAX_CLICKS ? INVITATIONS[down] : "Your next click gets a new cluster.";
+    const hasRecovered = result.isAnswered && new Set(servers).size < servers.length; // after a restart
+    let prompt = hasRecovered ? ONWARD : INVITATIONS[down];
+    if (servers.length === MAX_CLICKS) prompt = "Your next click gets a new cluster.";
     say(result.isAnswered ? "working" : "stopped", `${result.event} ${result.outcome}`, prompt);
   }
 
