@@ -25,7 +25,7 @@ from raftkv.server.logs.events import EventLog
 from raftkv.server.node.node import Node
 from raftkv.server.node.transport import Transport
 from raftkv.server.storage.disk import Disk
-from raftkv.trace import Emit, FaultsAllowed
+from raftkv.trace import Emit, FaultsAllowed, FaultSet
 
 CHAOS_SEGMENT_BYTES: Final = 64 * 1024
 """Size of a WAL segment with ``--chaos``. Small segments make a full disk take effect soon."""
@@ -96,6 +96,10 @@ class FaultHooks(CoreHooks):
     def transport(self, transport: Transport, member_id: int) -> Transport:
         """Wrap the transport so that it can drop and delay messages."""
         return self._faults.wrap_transport(transport, member_id)
+
+    def faults(self) -> list[FaultSet]:
+        """Return the faults that are in effect."""
+        return self._faults.active()
 
     def routes(self, node: Node, names: Names, emit: Emit) -> Mapping[str, EndpointHandler]:
         """Return the fault-injection endpoints, and log a warning that they are enabled."""

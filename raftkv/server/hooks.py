@@ -13,7 +13,7 @@ from raftkv.server.node.node import Node
 from raftkv.server.node.transport import Transport
 from raftkv.server.storage.disk import Disk
 from raftkv.server.storage.wal import SEGMENT_BYTES
-from raftkv.trace import Emit
+from raftkv.trace import Emit, FaultSet
 
 LOG: Final = "log"
 SNAPSHOTS: Final = "snapshots"
@@ -45,6 +45,10 @@ class Hooks:
     def transport(self, transport: Transport, member_id: int) -> Transport:
         """Return the peer transport that the node uses."""
         return transport
+
+    def faults(self) -> list[FaultSet]:
+        """Return the injected faults that are in effect."""
+        return []
 
     def routes(self, node: Node, names: Names, emit: Emit) -> Mapping[str, EndpointHandler]:
         """Return additional endpoints for the client port."""

@@ -25,8 +25,8 @@ Times are seconds from the start of the run. A *lane* is a position in ``lanes``
 step
     ``t``, ``lane`` (null if it concerns no member) and ``text``. ``weight``? is 2 for an important step such
     as a role change or a crash, 0 for a heartbeat, and 1 by default. ``message``? is the message that the
-    step receives. ``set``? has the fields that changed: ``state`` (up, paused, down, unseen), ``role``,
-    ``term``, ``vote`` and ``leader`` (names, or "" for none), and the indexes ``commit``, ``applied``,
+    step receives. ``set``? has the fields that changed: ``state`` (up, paused, down, unseen, removed),
+    ``role``, ``term``, ``vote`` and ``leader`` (names, or "" for none), the indexes ``commit``, ``applied``,
     ``durable``, ``first``, ``snapshot`` and ``last``. It may also have the election timer in ticks
     (``elapsed`` and ``timeout``, which is 0 if unknown), a leader's ``progress`` (name -> [matchIndex,
     nextIndex]), and the ``voters`` and ``learners`` of the member's configuration (names, separated by

@@ -121,7 +121,7 @@ function drawRun(trace, onPaint = () => {}, onPause = () => {}, actions = {}) {
   const MAX_CHAPTER_MILLISECONDS = 4000;
   const READING_MILLISECONDS = 3000;
   const LIVE_FLIGHT_MILLISECONDS = 450;
-  const paintCluster = clusterView(at("stage"), trace, actions);
+  const paintCluster = clusterViewWithoutRemoved(at("stage"), trace, actions);
   const paintReference = trace.reference && referenceView(trace.reference);
   const firstSeen = new WeakMap(); // when each live message was first drawn
   let motion = null; // the animation towards `current`: its start time in the run, its duration, and how much has passed

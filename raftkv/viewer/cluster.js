@@ -346,10 +346,12 @@ function clusterView(root, trace, actions = {}) {
     const role = statusOf(lanes[lane], state);
     const hasTimer = isUp && state.timeout && state.role !== "leader";
     const left = hasTimer ? Math.max(0, state.timeout - state.elapsed) : null;
+    // The label begins with the visible words in their order, so that voice control finds the member.
     const facts = [
-      role,
       state.term && `term ${state.term}`,
-      ballot?.text,
+      !ballot?.tally && ballot?.text,
+      role,
+      ballot?.tally && ballot.text,
       hasTimer && `election timeout in ${left} of ${state.timeout} ticks`,
     ];
     const label = `${lanes[lane]}: ${facts.filter(Boolean).join(", ")}`;
@@ -580,7 +582,7 @@ function clusterView(root, trace, actions = {}) {
     if (!lanes.length) return;
     const { width, height } = measure(ring);
     const canCut = actions.canCut?.() ?? false;
-    const wanted = [width, height, lanes.length, canCut, Boolean(trace.client)].join();
+    const wanted = [width, height, lanes, canCut, Boolean(trace.client)].join();
     if (wanted !== layout) arrange(width, height, canCut);
     layout = wanted;
     const cuts = trace.cuts.filter((one) => one.begin <= t && (t < one.end || one.end >= trace.end));
@@ -598,6 +600,7 @@ function clusterView(root, trace, actions = {}) {
     const size = measure(logs);
     const key = JSON.stringify([
       trace.version,
+      lanes,
       size.width,
       size.height,
       offence,
@@ -606,6 +609,28 @@ function clusterView(root, trace, actions = {}) {
     ]);
     if (key !== logsKey) paintLogs(states, offence, span, size.width, size.height);
     logsKey = key;
+  };
+}
+
+// Like `clusterView`, but without the members whose state is "removed". The others are numbered anew.
+function clusterViewWithoutRemoved(root, trace, actions) {
+  const shown = { ...trace, lanes: [] };
+  const paint = clusterView(root, shown, actions);
+  return (states, t, flights, offence, span) => {
+    const kept = [...states.keys()].filter((lane) => states[lane].state !== "removed");
+    const placeOf = (lane) => kept.indexOf(lane);
+    const isKept = ({ from, to }) => kept.includes(from) && kept.includes(to);
+    const renumbered = (link) => ({ ...link, from: placeOf(link.from), to: placeOf(link.to) });
+    shown.lanes.splice(0, Infinity, ...kept.map((lane) => trace.lanes[lane]));
+    shown.cuts = trace.cuts.filter(isKept).map(renumbered);
+    shown.end = trace.end;
+    paint(
+      kept.map((lane) => ({ ...states[lane], granted: states[lane].granted.map(placeOf) })),
+      t,
+      flights.filter(([message]) => isKept(message)).map(([message, share]) => [renumbered(message), share]),
+      offence && { ...offence, lane: placeOf(offence.lane) },
+      span,
+    );
   };
 }
 

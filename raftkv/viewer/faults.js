@@ -60,7 +60,8 @@ function showFaults(members, crashed) {
   // Update a member's links. `edit` returns the fields to change, and the other fields are preserved.
   async function updateLinks(name, edit) {
     const { links } = await chaos(name);
-    const others = members.names().filter((other) => other !== name);
+    const peers = members.about(name).members; // a member refuses names that it does not know
+    const others = peers.map((peer) => peer.name).filter((other) => other !== name);
     const wanted = others
       .flatMap((other) => [
         [name, other],

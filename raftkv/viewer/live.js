@@ -10,6 +10,7 @@
   const SAME_FAILURE_SECONDS = 1;
   const REPLICATION_SECONDS = 0.6; // after a response, until every member has reported the commit
   const UNREACHABLE = "is unreachable from this page";
+  const LOOPBACK = /^https?:\/\/(127\.|localhost\b|\[::1\])/;
   const HINTS = {
     chaos: "Click a link to cut or heal it, or a member to crash it.",
     plain:
@@ -17,7 +18,7 @@
   };
 
   const recording = new Recording();
-  const cluster = new Map(); // name -> { name, urls, about, seen, source, isUnseen }
+  const cluster = new Map(); // name -> see `newMember`
   const pendingUpdates = []; // applied at the next redraw, so that the document is constant between redraws
   let view;
   let faults;
@@ -32,17 +33,30 @@
   const inOrder = (a, b) => a.localeCompare(b, "en", { numeric: true });
 
   const members = {
-    names: () => [...cluster.keys()],
-    urlOf: (name) => cluster.get(name).urls[0],
+    names: () => [...cluster.keys()].sort(inOrder),
+    urlOf: (name) => cluster.get(name)?.urls[0],
     about: (name) => cluster.get(name)?.about,
-    reachable: () => [...cluster.values()].filter(isReachable).map((one) => one.name),
+    reachable: () => members.names().filter((name) => isReachable(cluster.get(name))),
   };
 
   // ---------------------------------------------------------------- connections
 
+  // `about` and `applied` are what the member has reported, last at the time `seen`. `source` is its open stream.
+  const newMember = (name, urls) => ({
+    name,
+    urls,
+    about: null,
+    applied: 0,
+    seen: -Infinity,
+    source: null,
+    connectingSince: Infinity,
+    isUnseen: false,
+  });
+  const isRemoved = (one) => one.name !== "" && cluster.get(one.name) !== one;
+
   // The member that served this page. Its member list decides which others the page may connect to; see HomePage in
   // raftkv/server/api/debug/live.py.
-  const home = { name: "", urls: [HOME_URL], about: null, seen: -Infinity, source: null };
+  const home = newMember("", [HOME_URL]);
 
   // Open an iframe whose policy allows connections to the current members. Older iframes stay, because they own open
   // streams.
@@ -64,7 +78,9 @@
   // Stream frames from a member, whose name may still be unknown. After an error, reconnect at its next URL.
   function listen(one) {
     const source = new requestWindow.EventSource(`${one.urls[0]}/raftkv/v1/live`);
+    one.connectingSince = now();
     source.onmessage = (event) => {
+      if (isRemoved(one) && one !== home) return source.close();
       one.source = source;
       onFrame(one, JSON.parse(event.data));
     };
@@ -72,16 +88,20 @@
       const wasOpen = one.source !== null;
       source.close();
       one.source = null;
+      one.connectingSince = Infinity;
       one.urls.push(one.urls.shift());
-      if (one.name) markUnreachable(one);
-      else explainRefusal();
+      if (!one.name) explainRefusal();
+      else if (!isRemoved(one)) markUnreachable(one);
+      else if (one !== home) return;
       if (at("asked").value === one.name && wasOpen) at("asked").value = members.reachable()[0] ?? one.name;
       setTimeout(() => listen(one), RETRY_MILLISECONDS);
     };
   }
 
   // Return whether a member runs although this page has never reached it, as behind a proxy for a single port.
-  const isUnseen = (one) => one.about === null && isReachable(home) && home.about.sees.includes(one.name);
+  const isUnseen = (one) => one.about === null && witnessOf(one.name) !== undefined;
+  const witnessOf = (name) =>
+    [home, ...cluster.values()].find((one) => isReachable(one) && one.about.sees.includes(name));
 
   function markUnreachable(one) {
     one.isUnseen = isUnseen(one);
@@ -104,40 +124,51 @@
     if (frame.about?.begun) one.about.upFrom = frame.t - frame.about.begun - now();
     one.seen = now();
     one.isUnseen = false;
-    if (!one.name) {
+    one.applied = frame.set?.applied ?? one.applied;
+    if (cluster.get(one.name) !== one) {
       one.name = one.about.name;
       cluster.set(one.name, one);
+      writeTargets();
     }
     recording.syncClock(one.name, frame.t);
-    if (one === home && frame.about?.members) addMembers(frame.about.members);
+    followMemberList();
+    if (isReachable(home)) connectToNewMembers();
+    for (const other of cluster.values()) if (!other.urls.length) markUnreachable(other);
     queueUpdate(() => recording.addFrame(one.name, frame));
   }
 
-  // Add newly listed members. Each keeps its row and its lane while the page is open.
-  function addMembers(known) {
-    const fresh = known.filter(({ name }) => !cluster.has(name));
-    const names = known.map(({ name }) => name).sort(inOrder);
-    queueUpdate(() => names.forEach((name) => recording.lane(name)));
-    const others = fresh.map(({ name, urls }) => ({
-      name,
-      urls: [...urls],
-      about: null,
-      seen: -Infinity,
-      source: null,
-    }));
-    for (const one of others) cluster.set(one.name, one);
-    const connectable = others.filter((one) => one.urls.length);
-    if (connectable.length) openWindow(() => connectable.forEach(listen));
-    const sorted = [...cluster].sort(([a], [b]) => inOrder(a, b));
-    cluster.clear();
-    for (const [name, one] of sorted) cluster.set(name, one);
-    writeTargets();
+  // Follow the member list of the member that has applied the most, since one that is cut off has an old list. A
+  // removed member stays for as long as it runs.
+  function followMemberList() {
+    const [newest] = [...cluster.values()].filter(isReachable).sort((a, b) => b.applied - a.applied);
+    if (!newest) return;
+    const listed = newest.about.members.map(({ name }) => name).sort(inOrder);
+    const added = listed.filter((name) => !cluster.has(name));
+    const removed = [...cluster.values()].filter((one) => !listed.includes(one.name) && !isReachable(one));
+    if (added.length) queueUpdate(() => listed.forEach((name) => recording.lane(name)));
+    for (const name of added) cluster.set(name, newMember(name, []));
+    for (const one of removed) {
+      cluster.delete(one.name);
+      queueUpdate(() => recording.remove(one.name));
+    }
+    if (added.length || removed.length) writeTargets();
   }
 
-  // Detect paused processes, which keep their connections open but send nothing.
+  // Connect to the new members that `home` lists.
+  function connectToNewMembers() {
+    const fresh = home.about.members.filter(
+      ({ name, urls }) => urls.length && cluster.get(name)?.urls.length === 0,
+    );
+    const others = fresh.map(({ name, urls }) => Object.assign(cluster.get(name), { urls: [...urls] }));
+    if (others.length) openWindow(() => others.forEach(listen));
+  }
+
+  // Detect paused processes, which accept connections and keep them open, but send nothing. Silence from the start
+  // shows that only on this machine: elsewhere, a firewall may be the cause.
   function detectPauses() {
     for (const one of cluster.values()) {
-      if (one.source && !isReachable(one)) {
+      const isIgnored = one.connectingSince < now() - SILENT_SECONDS && LOOPBACK.test(one.urls[0]);
+      if (one.source ? !isReachable(one) : isIgnored) {
         queueUpdate(() => recording.markUnreachable(one.name, "paused", "stopped responding"));
       }
     }
@@ -200,6 +231,7 @@
     let status = "unreachable";
     if (isUp) status = state.role;
     else if (state?.state === "unseen") status = "unseen";
+    else if (state?.state === "paused" && !one.about) status = "paused";
     else if (!isPaused && one.about) status = `last seen ${time(now() - one.seen)} ago`;
     const about = isPaused ? null : one.about;
     const texts =
@@ -251,7 +283,9 @@
     const { lanes } = recording.trace;
     const maxCommit = Math.max(0, ...states.map((one) => one.commit));
     const rows = members.names().map((name) => writeRow(name, states[lanes.indexOf(name)], maxCommit));
-    if (rows.some((row, place) => at("rows").children[place] !== row)) at("rows").replaceChildren(...rows);
+    const { children } = at("rows");
+    const isSame = children.length === rows.length && rows.every((row, place) => children[place] === row);
+    if (!isSame) at("rows").replaceChildren(...rows);
     const opinions = opinionsOf(states);
     if (at("opinions").textContent !== opinions) at("opinions").textContent = at("opinions").title = opinions;
     at("faults").hidden = at("heal").hidden = !isChaos();
@@ -281,8 +315,9 @@
 
   function writeUnseen() {
     const unseen = members.names().filter((name) => cluster.get(name).isUnseen);
+    const witness = witnessOf(unseen[0]) ?? home;
     const text =
-      `This is the view of ${members.reachable().join(", ")} only. ${home.name} is connected to ` +
+      `This is the view of ${members.reachable().join(", ")} only. ${witness.name} is connected to ` +
       `${unseen.join(", ")}, which this page cannot reach.`;
     if (home.about) showNotice(unseen.length ? text : "");
   }

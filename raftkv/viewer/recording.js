@@ -237,6 +237,7 @@ class Recording {
   // Start or end a fault, and return whether that is new. A link fault lasts until both ends report its end.
   #fault(lane, name, t, { place, fault, ends }) {
     const isLink = ends.length > 0;
+    if (!ends.every((end) => this.#isMember(end))) return false;
     const key = isLink ? ends.join(" ") : `${name} ${place}`;
     const open = this.#faults.get(key);
     open?.holders.delete(name);
@@ -258,7 +259,7 @@ class Recording {
       if (open) open.item.open = false;
       const item = { ...where, begin, end: t, open: true };
       list.push(item);
-      this.#faults.set(key, { fault, item, holders: new Set([name]) });
+      this.#faults.set(key, { fault, ends, item, holders: new Set([name]) });
     } else {
       if (open?.holders.size) return false;
       if (!open) return !isLink;
@@ -289,6 +290,25 @@ class Recording {
     for (const [key, fault] of this.#faults) {
       // a fault ends with its process
       if (state !== "down" || !fault.holders.delete(name) || fault.holders.size) continue;
+      fault.item.open = false;
+      this.#faults.delete(key);
+    }
+  }
+
+  #isMember(name) {
+    const lane = this.trace.lanes.indexOf(name);
+    return lane >= 0 && this.#known[lane].state !== "removed";
+  }
+
+  // Record that a member has left the cluster, and with it the faults of its links. Its lane keeps its past.
+  remove(name) {
+    this.markUnreachable(name, "down", "has stopped");
+    this.crashed.delete(name);
+    const lane = this.lane(name);
+    const set = this.#different(lane, { state: "removed" });
+    this.#add({ t: now(), lane, text: "is no longer a member", weight: 2, set });
+    for (const [key, fault] of this.#faults) {
+      if (!fault.ends.includes(name)) continue;
       fault.item.open = false;
       this.#faults.delete(key);
     }

@@ -55,7 +55,8 @@ async function call(url, path, body) {
 // Yield a watch's responses until it is aborted or its member disconnects.
 async function* watching(url, request, signal) {
   const body = JSON.stringify({ create_request: request });
-  const answer = await requestWindow.fetch(`${url}/v3/watch`, { method: "POST", body, signal });
+  const headers = { Accept: "text/event-stream" }; // otherwise jupyter-server-proxy waits for the stream's end
+  const answer = await requestWindow.fetch(`${url}/v3/watch`, { method: "POST", headers, body, signal });
   const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
   for (let rest = ""; ;) {
     const { value, done } = await reader.read();

@@ -122,14 +122,55 @@ def test_crash_by_click_leads_to_an_election_and_can_be_undone(tab: Tab) -> None
     tab.leader()
 
 
-def test_added_member_appears_without_a_reload(tab: Tab, cluster: LocalCluster) -> None:
+def test_members_come_and_go_without_a_reload(tab: Tab, cluster: LocalCluster) -> None:
     joined = cluster.add(free_ports(2)).name
     expect(tab.role(joined)).to_have_text("follower")
     tab.page.get_by_label("via").select_option(joined)
     tab.click("put")
     expect(tab.page.locator("#answer")).to_have_text(re.compile(rf"^{joined} after .* revision \d+$"))
     cluster.remove(joined)
-    expect(tab.row(joined)).to_have_class("gone")
+    expect(tab.page.locator(f"[data-member={joined}]")).to_have_count(0)
+    expect(tab.page.get_by_label("via").locator("option")).to_have_text(["n1", "n2", "n3"])
+    tab.page.get_by_label("groups").fill("1|2,3")
+    tab.click("partition")
+    expect(tab.page.locator("#outcome")).to_have_text("applied by n1, n2, n3")
+    expect(tab.page.locator(".link.cut")).to_have_count(2)
+    tab.page.click("#heal")
+    expect(tab.page.locator(".link.cut")).to_have_count(0)
+    tab.leader()
+
+
+def test_page_that_is_opened_during_faults_shows_them_until_they_end(tab: Tab) -> None:
+    page = tab.page
+    for button, bars in (("#slow", 2), ("#partition", 1)):
+        page.get_by_label("groups").fill("1|2,3")
+        page.click(button)
+        expect(page.locator("#outcome")).to_contain_text("applied by")
+        page.reload()
+        expect(page.locator("#picture .fault").nth(bars - 1)).to_be_attached()
+        expect(page.locator("#rows .gone")).to_have_count(0)
+    expect(page.locator(".link.cut")).to_have_count(2)
+    page.click("#heal")
+    expect(page.locator(".link.cut")).to_have_count(0)
+    page.reload()
+    tab.leader()
+    expect(page.locator(".link.cut, #picture .fault")).to_have_count(0)
+
+
+def test_page_that_is_opened_during_a_pause_shows_it(tab: Tab, cluster: LocalCluster) -> None:
+    cluster.pause("n3")
+    try:
+        tab.page.reload()
+        expect(tab.page.locator("#stage [data-member=n3] .status")).to_have_text("paused")
+    finally:
+        cluster.resume("n3")
+    tab.leader()
+
+
+def test_watch_asks_a_notebooks_proxy_to_stream_it(tab: Tab) -> None:
+    with tab.page.expect_request("**/v3/watch") as sent:
+        tab.click("watch")
+    assert sent.value.headers["accept"] == "text/event-stream"
 
 
 def test_paused_page_and_saved_page_show_past_state(tab: Tab, tmp_path: Path) -> None:

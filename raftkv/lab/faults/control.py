@@ -102,8 +102,16 @@ class FaultController:
             deadline = loop.time() + fault.seconds
             self._expiries[component] = _Expiry(deadline, loop.call_at(deadline, self._expire, component))
         if was_active or _is_active(fault):
-            ends = tuple(map(self._name, component)) if isinstance(component, tuple) else ()
-            self._emit(FaultSet(self._label(component), _describe(fault), ends))
+            self._emit(self._event(component, fault))
+
+    def active(self) -> list[FaultSet]:
+        """Return an event for each fault that is in effect."""
+        faults = {component: self._fault(component) for component in self._components()}
+        return [self._event(component, fault) for component, fault in faults.items() if _is_active(fault)]
+
+    def _event(self, component: Component, fault: Fault) -> FaultSet:
+        ends = tuple(map(self._name, component)) if isinstance(component, tuple) else ()
+        return FaultSet(self._label(component), _describe(fault), ends)
 
     def _expire(self, component: Component) -> None:
         self._set(component, _cleared(self._fault(component)))

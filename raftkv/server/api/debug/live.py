@@ -17,7 +17,8 @@ once however many viewers there are, and no work is done without viewers.
 Every key but ``t`` is omitted when nothing has changed. A message consists of its time, whether it was sent
 (or received), the peer's name, its type, text and weight. A frame holds only its first messages and its
 newest entries; ``skipped`` counts the messages left out. The event for an injected fault also has ``fault``,
-with the fault's place, its description and, for a link, its ``ends``.
+with the fault's place, its description and, for a link, its ``ends``. The first frame has such an event for
+each fault that is in effect.
 """
 
 import asyncio
@@ -49,8 +50,8 @@ from raftkv.server.node.display import (
     state_of,
 )
 from raftkv.server.node.node import Node
-from raftkv.server.runtime.event_bus import EventBus, TimedEvent
-from raftkv.trace import FaultSet, describe
+from raftkv.server.runtime.event_bus import EventBus
+from raftkv.trace import Event, FaultSet, describe
 from raftkv.viewer import LivePageText, live_page
 
 MAX_EVENTS = 200
@@ -73,6 +74,7 @@ class LiveFrames:
     """Builds one member's frames. Call ``start``, then ``next`` repeatedly, then ``stop``.
 
     ``now`` is a monotonic clock in seconds. ``wall`` returns Unix time, which events are stamped with.
+    ``faults`` returns the injected faults that are in effect.
     """
 
     def __init__(
@@ -82,12 +84,15 @@ class LiveFrames:
         transport: MessageTap,
         now: Callable[[], float],
         wall: Callable[[], float],
+        *,
+        faults: Callable[[], list[FaultSet]] = list,
     ) -> None:
         self._node = node
         self._events = events
         self._tap = transport
         self._now = now
         self._wall = wall
+        self._faults = faults
         self._started_at = now()
         self._stack = ExitStack()
         self._messages: list[tuple[float, Message]] = []
@@ -114,7 +119,11 @@ class LiveFrames:
         """Return a frame with the full current state, for a new viewer."""
         last = self._node.status().log.last_index
         entries = self._entries(last - FIRST_ENTRIES + 1)
-        return {"t": self._now(), "about": self.about(), "set": self._state_now(), "entries": entries}
+        now = self._now()
+        frame = {"t": now, "about": self.about(), "set": self._state_now(), "entries": entries}
+        if faults := self._faults():
+            frame["events"] = [self._event(fault, now) for fault in faults]
+        return frame
 
     def next(self) -> dict[str, Any] | None:
         """Return the changes since the last call, or None if there are none and no keepalive frame is due."""
@@ -195,10 +204,9 @@ class LiveFrames:
     def _new_events(self, now: float) -> list[dict[str, Any]]:
         _, heard = self._listener.take()
         ahead = self._wall() - now
-        return [self._event(one, min(now, one.at.timestamp() - ahead)) for one in heard]
+        return [self._event(one.event, min(now, one.at.timestamp() - ahead)) for one in heard]
 
-    def _event(self, heard: TimedEvent, at: float) -> dict[str, Any]:
-        event = heard.event
+    def _event(self, event: Event, at: float) -> dict[str, Any]:
         found = {"t": round(at, 6), "text": describe(event, self._name), "weight": event_weight(event)}
         found |= {"set": event_state(event, self._node.config.name, self._name), "rule": event_rule(event)}
         if isinstance(event, FaultSet):
