@@ -71,8 +71,10 @@ FORMAT = 1
 MAX_PAGE_BYTES = 2_000_000
 
 STYLES = ("theme.css", "style.css", "cluster.css")
-CLUSTER_SCRIPTS = ("common.js", "cluster.js", "replay.js")
-SCRIPTS = (*CLUSTER_SCRIPTS, "app.js")
+RING_SCRIPTS = ("ring.js", "ring-members.js", "ring-links.js", "ring-messages.js", "ring-client.js")
+CLUSTER_SCRIPTS = ("common.js", *RING_SCRIPTS, "logs.js", "legend.js", "cluster.js", "replay.js")
+PANEL_SCRIPTS = ("head.js", "stage.js", "diagram-layout.js", "diagram.js", "step.js", "tables.js")
+SCRIPTS = (*CLUSTER_SCRIPTS, "cursor.js", "playback.js", "controls.js", *PANEL_SCRIPTS, "app.js")
 """Assets of a recorded run. They are joined into one style and one script."""
 
 LIVE_SCRIPTS = ("recording.js", "store.js", "faults.js", "live.js")

@@ -23,3 +23,13 @@ function draw(name, attributes, text, title) {
 }
 
 const line = (x1, y1, x2, y2, kind) => draw("line", { x1, y1, x2, y2, class: kind });
+
+// Return a function that calls `write` only if its `key` has changed. A live run is repainted ten times a second.
+function onlyIfNew(write) {
+  let writtenKey;
+  return (key, ...values) => {
+    if (key === writtenKey) return;
+    writtenKey = key;
+    write(...values);
+  };
+}

@@ -1,0 +1,117 @@
+// The tables of the members' logs and of the clients' requests.
+
+const MAX_ROWS = 120;
+const MAX_LIVE_ROWS = 40;
+
+// Return the function that writes the table of logs for the members' states.
+function logTable({ lanes, steps, entries }, cursor) {
+  function laneHead(lane, state) {
+    const what = roleText(state);
+    const chip = make("span", `chip ${state.state === "up" ? state.role : state.state}`);
+    const detail = `term ${state.term}, vote ${state.vote || "\u2013"}, follows ${state.leader || "\u2013"}`;
+    const marks =
+      `commit ${state.commit}, applied ${state.applied}, on disk ${state.durable}` +
+      (state.snapshot ? `, snapshot ${state.snapshot}` : "");
+    const known = [state.term > 0 && detail, state.hasLog ? marks : "log not visible"].filter(Boolean);
+    return make(
+      "th",
+      state.state === "up" ? "" : "off",
+      chip,
+      `${lanes[lane]} ${what}`,
+      ...known.map((text) => make("small", "", text)),
+    );
+  }
+
+  function cell(state, index, changed) {
+    if (index > state.last) return make("td", "");
+    if (index < state.first) {
+      return make("td", "gone", index <= state.snapshot ? "in the snapshot" : "compacted");
+    }
+    const entry = entries[state.log.get(index)];
+    if (!entry) return make("td", "gone", "not recorded");
+    const [, term, kind, text] = entry;
+    const kinds = ["entry", termClass(term)];
+    if (index <= state.commit) kinds.push("committed");
+    if (changed.has(state.log.get(index))) kinds.push("changed");
+    if (state.state !== "up") kinds.push("off");
+    const marks =
+      (index <= state.applied ? "\u2713" : "") +
+      (index > state.durable ? "~" : "") +
+      (index === state.snapshot ? "S" : "");
+    const found = make("td", kinds.join(" "), make("b", "", String(term)));
+    if (marks) found.append(make("em", "", marks));
+    if (kind !== "command") found.append(make("em", "", kind));
+    found.append(text);
+    found.title = `index ${index}, term ${term}, ${kind}${text ? `: ${text}` : ""}`;
+    return found;
+  }
+
+  function writeLogs(states) {
+    const step = steps[cursor.current];
+    const changed = new Set(step.add ?? []);
+    const last = Math.max(0, ...states.map((one) => one.last));
+    const low = Math.max(
+      1,
+      last - (cursor.following ? MAX_LIVE_ROWS : MAX_ROWS) + 1,
+      Math.min(...states.filter((one) => one.last).map((one) => one.commit), last) - 20,
+    );
+    const head = make(
+      "thead",
+      "",
+      make("tr", "", make("th", "index", "index"), ...states.map((state, lane) => laneHead(lane, state))),
+    );
+    const body = make("tbody", "");
+    for (let index = last; index >= low; index--) {
+      const held = new Set(
+        states.filter((one) => index <= one.last && index >= one.first).map((one) => one.log.get(index)),
+      );
+      const cells = states.map((state, lane) => cell(state, index, lane === step.lane ? changed : new Set()));
+      body.append(
+        make(
+          "tr",
+          held.size > 1 ? "differs" : "",
+          make("th", "index", held.size > 1 ? `\u2260 ${index}` : String(index)),
+          ...cells,
+        ),
+      );
+    }
+    if (low > 1) body.append(make("tr", "", make("th", "index", "\u2026")));
+    at("log").replaceChildren(head, body);
+    at("log").style.minWidth = `${48 + lanes.length * 108}px`;
+  }
+
+  at("log-legend").textContent =
+    "Number and colour: term. Frame: solid = committed here, dashed = not. " +
+    "\u2713 applied, ~ not on disk yet, S the snapshot ends here, \u2260 logs differ at this index, bright frame: new in this step.";
+  const writeLogsIfNew = onlyIfNew(writeLogs);
+  return (states) => {
+    const shown = states.map(({ log, sees, revision, elapsed, timeout, ...values }) => values);
+    writeLogsIfNew(JSON.stringify([cursor.current, cursor.following, shown]), states);
+  };
+}
+
+// Write each client's latest request at time `t`.
+function writeClients(trace, clients, t) {
+  const rows = [];
+  for (const client of clients) {
+    const begun = trace.operations.filter((one) => one.client === client && one.begin <= t);
+    const one = begun.at(-1);
+    if (!one) continue;
+    const ended = one.end !== null && one.end <= t;
+    const outcome = ended ? one.outcome : "pending";
+    rows.push(
+      make(
+        "tr",
+        "",
+        make("th", "", client),
+        make("td", "", `via ${trace.lanes[one.lane]}`),
+        make("td", "", one.text),
+        make("td", `outcome-${outcome}`, outcome),
+        make("td", "", ended ? one.answer : ""),
+        make("td", "", `since ${seconds(ended ? one.end : one.begin)}`),
+      ),
+    );
+  }
+  at("requests").replaceChildren(make("tbody", "", ...rows));
+  at("clients").hidden = !clients.length;
+}
