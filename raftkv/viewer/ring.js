@@ -20,7 +20,7 @@ function redrawIfNew(item, key, label, target, parts) {
   item.target ??= item.group.appendChild(target());
   item.target.replaceChildren(draw("title", {}, label));
   while (item.target.nextSibling) item.target.nextSibling.remove();
-  item.group.append(...parts());
+  item.group.append(...parts().flatMap((part) => [part, " "])); // assistive tools would join the words
 }
 
 // Return the `centres` and the `radius` of the members in a picture of this size.
