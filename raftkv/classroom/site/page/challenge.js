@@ -253,13 +253,9 @@ export class Challenge {
     if (turn <= 0) {
       const hasMessages = this.#task.challenge.allowed.includes("messages");
       const targets = ["a server", hasMessages && "a message", this.canCut && "a line"].filter(Boolean);
-      at("learn-caption").replaceChildren(
-        make(
-          "span",
-          "prompt",
-          this.#shown.turningPoint ? "" : `Your move. Click ${targets.join(", ")} or a button.`,
-        ),
-      );
+      const opening = hasMessages ? "" : "Your move. "; // the prompt must fit into one line of a phone
+      const prompt = `${opening}Click ${targets.join(", ")} or a button.`;
+      at("learn-caption").replaceChildren(make("span", "prompt", this.#shown.turningPoint ? "" : prompt));
       return;
     }
     let text = frames[position].caption;
