@@ -323,7 +323,8 @@
   }
 
   function onPaint(states, step) {
-    writeUnseen();
+    if (isRemoved(home)) showNotice(`${home.name} was removed. To send requests, open another member's page.`);
+    else writeUnseen();
     writeTable(states);
     if (!isPaused) writeElection();
     if (!isPaused) return store.showRevisions(null);
