@@ -7,9 +7,9 @@ moves that fails on a new node.
 
 from collections.abc import Sequence
 
-from raftkv.classroom.project.dialect import APPENDED, VOTE, Append, Reply, Sent
 from raftkv.classroom.project.peers import Peers
-from raftkv.classroom.project.rules import Broken, Rule
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import APPENDED, VOTE, Append, Reply, Sent
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken, Rule
 
 
 def with_cause(error: Broken, peers: Peers) -> Broken:

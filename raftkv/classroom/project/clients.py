@@ -5,9 +5,6 @@ import re
 from dataclasses import dataclass, field
 from itertools import count
 
-from raftkv.classroom.project.dialect import Entry, Log, Place, Sent
-from raftkv.classroom.project.rules import Broken, Rule
-from raftkv.classroom.project.wire import Wire
 from raftkv.lab.chaos.systems.maelstrom.protocol import (
     DEFINITE_ERRORS,
     KEY_DOES_NOT_EXIST,
@@ -16,6 +13,9 @@ from raftkv.lab.chaos.systems.maelstrom.protocol import (
     check_reply,
     excerpt,
 )
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import Entry, Log, Place, Sent
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken, Rule
+from raftkv.lab.chaos.systems.maelstrom.raft.wire import Wire
 
 FIRST_KEY, FIRST_VALUE = 6_100_001, 8_100_001
 """Keys and values count up from here. A value is long, so that it can be found inside any entry."""

@@ -10,10 +10,11 @@ import json
 from collections import defaultdict
 from pathlib import Path
 
-from raftkv.classroom.project.dialect import Log
+from raftkv.classroom.project.errors import NoVerdict
 from raftkv.classroom.project.peers import Interrupted, Peers, Program, Suspected, playing
-from raftkv.classroom.project.rules import Broken, NoVerdict, Rule
 from raftkv.lab.chaos.systems.maelstrom import node as process
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import Log
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken, Rule
 
 MIN_ENTRIES = 8
 """Entries that are made at least, so that a situation which extends a log later needs no second leader."""

@@ -8,13 +8,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from raftkv.classroom.project.errors import NoVerdict
 from raftkv.classroom.project.lateness import MAX_STALLED_SHARE, Lateness
-from raftkv.classroom.project.observer import Observer
 from raftkv.classroom.project.peers import Program
 from raftkv.classroom.project.probe import Undocumented, learn_dialect
 from raftkv.classroom.project.results import Grading, Result
 from raftkv.classroom.project.rule_stage import REPORT, describe, listed, play_all
-from raftkv.classroom.project.rules import Broken, NoVerdict
 from raftkv.classroom.project.stages import SAFETY, STAGES, ClusterStage, RuleStage
 from raftkv.classroom.project.trial import NotLinearizable, Trial
 from raftkv.lab.chaos.checks.coverage import Thresholds, measure
@@ -30,6 +29,8 @@ from raftkv.lab.chaos.systems.maelstrom.history import LIN_KV
 from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.node import parse_command
 from raftkv.lab.chaos.systems.maelstrom.protocol import printable
+from raftkv.lab.chaos.systems.maelstrom.raft.observer import Observer
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken
 from raftkv.lab.chaos.systems.maelstrom.run import new_record, record_run, watched
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.verdict import Validity

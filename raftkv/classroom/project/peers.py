@@ -17,7 +17,13 @@ from random import Random
 from tempfile import mkdtemp
 
 from raftkv.classroom.project.clients import Call, Clients, Writes, index_of
-from raftkv.classroom.project.dialect import (
+from raftkv.classroom.project.errors import NoVerdict
+from raftkv.classroom.project.lateness import MAX_STALLED_SHARE, Lateness
+from raftkv.errors import RaftKvError
+from raftkv.lab.chaos.errors import ChaosViolation
+from raftkv.lab.chaos.systems.maelstrom import node as process
+from raftkv.lab.chaos.systems.maelstrom.protocol import Body, Message, ProtocolError, encode
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import (
     EMPTY,
     Append,
     Dialect,
@@ -31,13 +37,8 @@ from raftkv.classroom.project.dialect import (
     shared_length,
     terms,
 )
-from raftkv.classroom.project.lateness import MAX_STALLED_SHARE, Lateness
-from raftkv.classroom.project.rules import Broken, NoVerdict, Rule
-from raftkv.classroom.project.wire import Wire
-from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.errors import ChaosViolation
-from raftkv.lab.chaos.systems.maelstrom import node as process
-from raftkv.lab.chaos.systems.maelstrom.protocol import Body, Message, ProtocolError, encode
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken, Rule
+from raftkv.lab.chaos.systems.maelstrom.raft.wire import Wire
 from raftkv.lab.cluster.watchdog import Watchdog
 
 TERM_STEP = 10

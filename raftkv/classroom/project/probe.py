@@ -9,7 +9,20 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from raftkv.classroom.project.dialect import (
+from raftkv.classroom.project.entry_maker import EntryMaker
+from raftkv.classroom.project.errors import NoVerdict
+from raftkv.classroom.project.lateness import MAX_STALLED_SHARE
+from raftkv.classroom.project.peers import Peers, Program
+from raftkv.classroom.project.rule_stage import Late, play
+from raftkv.classroom.project.situations import Script, Situation
+from raftkv.classroom.project.trial import FIRST_WORKER, Trial
+from raftkv.errors import RaftKvError
+from raftkv.lab.chaos.errors import ChaosViolation
+from raftkv.lab.chaos.report.run_dir import make_run_directory
+from raftkv.lab.chaos.systems.maelstrom.clients import NodeClients
+from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
+from raftkv.lab.chaos.systems.maelstrom.protocol import Body, Message, excerpt
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import (
     APPEND,
     APPENDED,
     EMPTY,
@@ -26,19 +39,7 @@ from raftkv.classroom.project.dialect import (
     Sent,
     end_of,
 )
-from raftkv.classroom.project.entry_maker import EntryMaker
-from raftkv.classroom.project.lateness import MAX_STALLED_SHARE
-from raftkv.classroom.project.peers import Peers, Program
-from raftkv.classroom.project.rule_stage import Late, play
-from raftkv.classroom.project.rules import Broken, NoVerdict, Rule
-from raftkv.classroom.project.situations import Script, Situation
-from raftkv.classroom.project.trial import FIRST_WORKER, Trial
-from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.errors import ChaosViolation
-from raftkv.lab.chaos.report.run_dir import make_run_directory
-from raftkv.lab.chaos.systems.maelstrom.clients import NodeClients
-from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
-from raftkv.lab.chaos.systems.maelstrom.protocol import Body, Message, excerpt
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken, Rule
 
 WRITES = 12
 """The number of writes whose entries the grader later sends as a leader."""

@@ -4,9 +4,9 @@ import textwrap
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from raftkv.classroom.project.rules import Rule
 from raftkv.classroom.project.situations import Situation
 from raftkv.classroom.project.stages import STAGES, RuleStage
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Rule
 from raftkv.lab.junit import Case, suite
 
 WIDTH = 100

@@ -9,15 +9,16 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftkv.classroom.project.causes import with_cause
-from raftkv.classroom.project.dialect import Reply, Sent
+from raftkv.classroom.project.errors import NoVerdict
 from raftkv.classroom.project.lateness import MAX_STALLED_SHARE
 from raftkv.classroom.project.peers import Interrupted, Peers, Program, Suspected, playing
-from raftkv.classroom.project.rules import Broken, NoVerdict
 from raftkv.classroom.project.situations import Situation
 from raftkv.classroom.project.slots import Slots
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.errors import ChaosViolation
 from raftkv.lab.chaos.systems.maelstrom.node import Log
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import Reply, Sent
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken
 
 REPORT = "report.txt"
 

@@ -5,7 +5,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from itertools import product
 from typing import NamedTuple
 
-from raftkv.classroom.project.observer import Moment
 from raftkv.classroom.project.situations import Situation
 from raftkv.classroom.project.situations.candidate import SITUATIONS as CANDIDATE_SITUATIONS
 from raftkv.classroom.project.situations.follower import SITUATIONS as FOLLOWER_SITUATIONS
@@ -17,6 +16,7 @@ from raftkv.lab.chaos.errors import ChaosViolation
 from raftkv.lab.chaos.proxy.link import Impairment
 from raftkv.lab.chaos.systems.maelstrom.network import Copies
 from raftkv.lab.chaos.systems.maelstrom.protocol import KEY_DOES_NOT_EXIST, PRECONDITION_FAILED, Body
+from raftkv.lab.chaos.systems.maelstrom.raft.observer import Moment
 from raftkv.lab.checkers.history import Outcome
 
 SAFETY = "safety"

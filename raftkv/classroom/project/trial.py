@@ -7,7 +7,6 @@ from contextlib import asynccontextmanager, contextmanager
 from itertools import count, cycle, permutations
 from random import Random
 
-from raftkv.classroom.project.observer import Moment, Observer
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.interface import FaultRecord
 from raftkv.lab.chaos.proxy.link import Impairment, LinkId
@@ -15,6 +14,7 @@ from raftkv.lab.chaos.systems.maelstrom.clients import PAUSE_SECONDS, NodeClient
 from raftkv.lab.chaos.systems.maelstrom.history import NodeCall
 from raftkv.lab.chaos.systems.maelstrom.network import RECENT_MESSAGES
 from raftkv.lab.chaos.systems.maelstrom.protocol import Body, Message
+from raftkv.lab.chaos.systems.maelstrom.raft.observer import Moment, Observer
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.verdict import Validity
 

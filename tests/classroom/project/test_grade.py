@@ -12,15 +12,16 @@ from xml.etree import ElementTree
 import pytest
 
 from raftkv.classroom.project import rule_stage, starter, task
-from raftkv.classroom.project.dialect import EMPTY, Append, Entry
+from raftkv.classroom.project.errors import NoVerdict
 from raftkv.classroom.project.grade import Grader, Submission
 from raftkv.classroom.project.peers import Interrupted, Program, Suspected
-from raftkv.classroom.project.rules import Broken, NoVerdict, Rule
 from raftkv.classroom.project.situations import Situation
 from raftkv.classroom.project.stages import STAGES, ClusterStage
 from raftkv.classroom.project.trial import Trial
 from raftkv.cli.main import main
 from raftkv.lab.chaos.errors import ChaosViolation
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import EMPTY, Append, Entry
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken, Rule
 from raftkv.lab.chaos.systems.maelstrom.run import watched
 from raftkv.platform import console
 from tests.classroom.project import figure2_node, threaded_node

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from raftkv.classroom.project import grade, starter
-from raftkv.classroom.project.dialect import FIELDS
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import FIELDS
 from tests.classroom.project import figure2_node, garbled_node
 from tests.classroom.project.command import learn_project
 

@@ -5,7 +5,8 @@ from itertools import count
 import pytest
 
 from raftkv.classroom.project import starter, task
-from raftkv.classroom.project.dialect import (
+from raftkv.classroom.project.rule_stage import listed
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import (
     FIELDS,
     Append,
     Dialect,
@@ -16,9 +17,8 @@ from raftkv.classroom.project.dialect import (
     RequestVote,
     end_of,
 )
-from raftkv.classroom.project.rule_stage import listed
-from raftkv.classroom.project.rules import Broken, Rule
-from raftkv.classroom.project.wire import Wire
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken, Rule
+from raftkv.lab.chaos.systems.maelstrom.raft.wire import Wire
 
 pytestmark = pytest.mark.slow
 

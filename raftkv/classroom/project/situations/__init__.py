@@ -11,7 +11,7 @@ from inspect import getdoc
 from typing import Any, NamedTuple
 
 from raftkv.classroom.project.peers import Peers
-from raftkv.classroom.project.rules import Rule
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Rule
 
 Script = Callable[..., Awaitable[None]]
 

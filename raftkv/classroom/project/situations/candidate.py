@@ -4,7 +4,10 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from math import ceil, inf, isnan, nan
 
-from raftkv.classroom.project.dialect import (
+from raftkv.classroom.project.peers import PATIENCE_SECONDS, Interrupted, Peers, Suspected
+from raftkv.classroom.project.situations import Situation, candidate_orders, situation
+from raftkv.classroom.project.situations.steps import measure_timeout
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import (
     EMPTY,
     Append,
     Place,
@@ -12,10 +15,7 @@ from raftkv.classroom.project.dialect import (
     RequestVote,
     Sent,
 )
-from raftkv.classroom.project.peers import PATIENCE_SECONDS, Interrupted, Peers, Suspected
-from raftkv.classroom.project.rules import Broken, Rule
-from raftkv.classroom.project.situations import Situation, candidate_orders, situation
-from raftkv.classroom.project.situations.steps import measure_timeout
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken, Rule
 
 MAX_EXACT_STEP_SECONDS = 0.012
 """The time of an election counts as exact if the step of waiting in which it began was shorter than this."""

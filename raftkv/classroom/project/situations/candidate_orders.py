@@ -8,11 +8,11 @@ from collections import Counter
 from enum import Enum
 from functools import partial
 
-from raftkv.classroom.project.dialect import EMPTY, Append, Sent
 from raftkv.classroom.project.peers import Peers, Suspected
-from raftkv.classroom.project.rules import Rule
 from raftkv.classroom.project.situations import Situation
 from raftkv.classroom.project.situations.orders import as_sentence, every_order, shorter_orders
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import EMPTY, Append, Sent
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Rule
 
 
 class Move(Enum):

@@ -6,15 +6,15 @@ from collections.abc import Sequence
 from itertools import product
 from math import inf
 
-from raftkv.classroom.project.dialect import (
-    Append,
-    end_of,
-)
 from raftkv.classroom.project.peers import Peers, Suspected
-from raftkv.classroom.project.rules import Rule
 from raftkv.classroom.project.situations import Situation, situation
 from raftkv.classroom.project.situations.steps import FIGURE_7_FOLLOWERS, FIGURE_7_LEADER, check_state, repair
 from raftkv.classroom.spec.replication import append_requests
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import (
+    Append,
+    end_of,
+)
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Rule
 
 GENUINE_CASES = 12
 """Small cases that are played if each of their terms costs an election of a second node."""

@@ -3,15 +3,7 @@
 from contextlib import suppress
 from math import inf
 
-from raftkv.classroom.project.dialect import (
-    Append,
-    Log,
-    Place,
-    Reply,
-    Sent,
-)
 from raftkv.classroom.project.peers import PATIENCE_SECONDS, SILENT, Interrupted, Peers, Suspected
-from raftkv.classroom.project.rules import Broken, Rule
 from raftkv.classroom.project.situations import Situation, leader_orders, situation
 from raftkv.classroom.project.situations.steps import (
     FIGURE_7_FOLLOWERS,
@@ -22,6 +14,14 @@ from raftkv.classroom.project.situations.steps import (
     replicated,
 )
 from raftkv.lab.chaos.systems.maelstrom.protocol import Body
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import (
+    Append,
+    Log,
+    Place,
+    Reply,
+    Sent,
+)
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken, Rule
 
 LONG_LOG = 110
 """Entries in a log that is longer than the usual limits on a batch."""

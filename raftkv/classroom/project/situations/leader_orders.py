@@ -15,12 +15,12 @@ from math import inf
 from typing import NamedTuple
 
 from raftkv.classroom.project.clients import Call, index_of
-from raftkv.classroom.project.dialect import VOTE, Append, Sent
 from raftkv.classroom.project.peers import PATIENCE_SECONDS, SILENT, Interrupted, Peers, Suspected
-from raftkv.classroom.project.rules import Rule
 from raftkv.classroom.project.situations import Situation
 from raftkv.classroom.project.situations.orders import as_sentence, every_order, shorter_orders
 from raftkv.classroom.project.situations.steps import lead, repair, replicated
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import VOTE, Append, Sent
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Rule
 
 PROPOSAL_SECONDS = 0.25
 """How long to wait for a leader to send a new entry. It may hold the entry back, so no failure follows."""

@@ -8,11 +8,11 @@ from itertools import takewhile
 from math import inf
 
 from raftkv.classroom.project.clients import index_of
-from raftkv.classroom.project.dialect import EMPTY, Place, RequestVote, end_of
 from raftkv.classroom.project.peers import SILENT, Interrupted, Peers
-from raftkv.classroom.project.rules import Broken, Rule
 from raftkv.classroom.project.situations import Situation, situation
 from raftkv.classroom.project.situations.steps import check_state
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import EMPTY, Place, RequestVote, end_of
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken, Rule
 
 GROWTH, GENUINE_GROWTH = 150, 16
 """Entries by which a log grows at once: copies, or those that a second node has to make one by one."""

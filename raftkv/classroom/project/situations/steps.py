@@ -2,15 +2,15 @@
 
 from collections.abc import Sequence
 
-from raftkv.classroom.project.dialect import (
+from raftkv.classroom.project.peers import Peers, Suspected
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import (
     Append,
     Log,
     Reply,
     end_of,
     terms,
 )
-from raftkv.classroom.project.peers import Peers, Suspected
-from raftkv.classroom.project.rules import Broken, Rule
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken, Rule
 
 FIGURE_7_LEADER = (1, 1, 1, 4, 4, 5, 5, 6, 6, 6)
 FIGURE_7_FOLLOWERS = (

@@ -5,14 +5,14 @@
 from collections.abc import Sequence
 from itertools import product
 
-from raftkv.classroom.project.dialect import (
+from raftkv.classroom.project.peers import Peers
+from raftkv.classroom.project.situations import Situation, situation
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import (
     EMPTY,
     Place,
     end_of,
 )
-from raftkv.classroom.project.peers import Peers
-from raftkv.classroom.project.rules import Rule
-from raftkv.classroom.project.situations import Situation, situation
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Rule
 
 SITUATIONS: list[Situation] = []
 

@@ -6,7 +6,9 @@ from contextlib import suppress
 from enum import Enum
 from typing import Any
 
-from raftkv.classroom.project.dialect import (
+from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
+from raftkv.lab.chaos.systems.maelstrom.protocol import Message
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import (
     VOTE,
     Append,
     Dialect,
@@ -19,10 +21,8 @@ from raftkv.classroom.project.dialect import (
     shared_length,
     terms,
 )
-from raftkv.classroom.project.rules import Broken
-from raftkv.classroom.project.wire import Wire
-from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
-from raftkv.lab.chaos.systems.maelstrom.protocol import Message
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken
+from raftkv.lab.chaos.systems.maelstrom.raft.wire import Wire
 
 
 class Moment(Enum):

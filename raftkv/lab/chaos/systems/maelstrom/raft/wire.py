@@ -8,7 +8,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from raftkv.classroom.project.dialect import (
+from raftkv.lab.chaos.systems.maelstrom.protocol import Body
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import (
     EMPTY,
     VOTE,
     Append,
@@ -19,8 +20,7 @@ from raftkv.classroom.project.dialect import (
     RequestVote,
     Sent,
 )
-from raftkv.classroom.project.rules import Broken, Rule
-from raftkv.lab.chaos.systems.maelstrom.protocol import Body
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken, Rule
 
 
 class Shown(NamedTuple):

@@ -1,4 +1,4 @@
-"""The rules of Raft that the grader can test, and the exception for a broken one."""
+"""The rules of Raft that a node can be seen to break, and the exception for a broken one."""
 
 from collections.abc import Sequence
 from enum import Enum
@@ -117,7 +117,3 @@ class Broken(RaftKvError):
     ) -> None:
         super().__init__(text)
         self.rule, self.evidence, self.check, self.index = rule, evidence, check, index
-
-
-class NoVerdict(RaftKvError):
-    """The grader could not test the node, through a fault of its own or of the machine."""
