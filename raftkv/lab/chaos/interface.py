@@ -105,8 +105,8 @@ class System(ABC):
 
     election_seconds = 0.0
     """How long the system says that it takes to replace a leader, or 0 if it does not say."""
-    recovers_unseen = False
-    """Whether only the clients' progress shows that the system has recovered from a fault."""
+    has_no_status = False
+    """Whether the nodes cannot be asked for their state, so that only served requests show a recovery."""
 
     def __init__(self) -> None:
         self.clock = Clock()

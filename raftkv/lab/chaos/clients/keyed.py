@@ -254,7 +254,7 @@ class KeyedClients(ABC, Generic[C]):
         system = self.system
         if (worker - 1) // len(system.nodes) % 2 == 1:
             return True
-        is_sparing = self.traffic.spare_unknown < 0 and not self.plan.availability
+        is_sparing = self.traffic.indeterminate_budget < 0 and not self.plan.availability
         return is_sparing and bool(system.claims or system.cut_off)
 
     async def _write_once(self, worker: int, node: str) -> Outcome | None:
@@ -266,7 +266,7 @@ class KeyedClients(ABC, Generic[C]):
         if generator.put is None or (reuses_key and generator.model == RW_REGISTER):
             return await self._send(worker, node, generator.write(source, worker))
         known = [call for call in self._written_once if _succeeded(call)]
-        if self.traffic.is_probing and known:  # instead, outdate a value that the idle leader has
+        if self.traffic.is_probing and known:  # instead, overwrite a value that the idle leader has
             return await self._send(worker, node, generator.put(known[-1].keys_written[0], source.unique()))
         self._next_write_once = self.system.clock() + WRITE_ONCE_SECONDS
         is_first = not self.traffic.sent[node]

@@ -120,7 +120,7 @@ class Traffic:
         self.read_backs.clear()
 
     @property
-    def spare_unknown(self) -> int:
+    def indeterminate_budget(self) -> int:
         """How many more indeterminate operations the run can afford, if it keeps a quarter of its pace."""
         now = max(self._clock(), 1.0)
         seconds_left = max(0.0, self._seconds - now - RECOVERY_SECONDS)  # the last ones may go to an election

@@ -82,7 +82,7 @@ class MessageSequence(FaultSequence):
         self._cut_off_leader("partition-idle-leader")
         stale, self._traffic.probe = self._leader, probe
         await self._find_leader()
-        await self._outdate()
+        await self._overwrite_probed_key()
         await self._send(stale, Work.PROBE, 2)
         await self._strand_writes(1)
         await self._elect()
@@ -110,7 +110,7 @@ class MessageSequence(FaultSequence):
         await self._await_campaign(self._minority[0])
         self._deliver_again(list(self._old[self._minority[0]].values()))  # such as votes of earlier terms
         self._traffic.probe = READ
-        await self._outdate()
+        await self._overwrite_probed_key()
         self._cut_off_leader()
         minority = self._minority
 
@@ -194,7 +194,7 @@ class MessageSequence(FaultSequence):
         await self._commit()
         await self._let_deliver()
 
-    async def _outdate(self) -> None:
+    async def _overwrite_probed_key(self) -> None:
         """Let the leader change a key, which the probes ask about from then on."""
         self._traffic.direct({self._leader: Work.WRITE, self._minority[0]: Work.PROBE}, limit=1)
         await self._await_requests(lambda: self._traffic.served[self._leader] > 0, 2)

@@ -36,7 +36,7 @@ OVERLAP_PROBABILITY = 0.15
 """Probability that a fault which disables nodes does not wait for the nodes that are already disabled."""
 
 FAILOVER_WRITES = 10
-"""Writes that a system which ``recovers_unseen`` has to acknowledge to count as having a new leader."""
+"""Writes that a system which ``has_no_status`` has to acknowledge to count as having a new leader."""
 
 POLL_SECONDS = 0.1
 
@@ -62,7 +62,7 @@ class FaultSchedule:
     ) -> None:
         # Faults that disable nodes share one lane if only the clients' progress shows a recovery, or if there
         # are fewer than three nodes, so that each such fault is an outage.
-        self._takes_turns = system.recovers_unseen or len(system.nodes) < 3
+        self._takes_turns = system.has_no_status or len(system.nodes) < 3
         if self._takes_turns:
             kinds = [kind._replace(lane=Lane.LIFECYCLE) if kind.impairs else kind for kind in kinds]
         self.kinds = kinds
@@ -277,7 +277,7 @@ class FaultSchedule:
             failed_over = traffic.writes + min(FAILOVER_WRITES, traffic.rate / 2)
             give_up = min(end, self._clock() + RECOVERY_SECONDS)
             await self._sleep(min(seconds, end - self._clock()))
-            if kind.deposes and system.recovers_unseen and len(system.nodes) > 2:
+            if kind.deposes and system.has_no_status and len(system.nodes) > 2:
                 await self._wait(lambda: traffic.writes >= failed_over, give_up - self._clock())
             held_until = self._clock()
 

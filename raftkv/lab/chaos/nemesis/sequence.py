@@ -209,7 +209,7 @@ class FaultSequence:
     async def _strand_writes(self, count: int) -> None:
         """Give the leader that is cut off some writes, but not so many that the run becomes inconclusive."""
         wanted = count * self._traffic.burst
-        await self._send(self._minority[0], Work.WRITE, min(wanted, self._traffic.spare_unknown))
+        await self._send(self._minority[0], Work.WRITE, min(wanted, self._traffic.indeterminate_budget))
 
     async def _elect(self) -> None:
         """Wait for a new leader, and compare the two sides: each reads what the other has acknowledged."""
@@ -222,7 +222,8 @@ class FaultSequence:
         """Let the reads go on until the leader has served enough, also to make up for stranded writes."""
         traffic, wanted = self._traffic, min(READ_BACKS, self._traffic.rate / 2)
         await self._await_requests(
-            lambda: traffic.served[self._leader] >= wanted and traffic.spare_unknown > 1, 2 * READ_BACKS
+            lambda: traffic.served[self._leader] >= wanted and traffic.indeterminate_budget > 1,
+            2 * READ_BACKS,
         )
 
     async def _find_leader(self, other_work: Mapping[str, Work] = {}) -> None:
@@ -244,7 +245,7 @@ class FaultSequence:
         """Also give the stale leader as many reads as the new one has served, in case they enter the log."""
         traffic, stale = self._traffic, self._minority[0]
         await self._find_leader({stale: Work.READ})
-        if self._system.recovers_unseen:  # other clients would be stuck in such reads for seconds
+        if self._system.has_no_status:  # other clients would be stuck in such reads for seconds
             await self._sleep(STATUS_POLL_SECONDS)  # the answers come in a batch
             await self._send(stale, Work.READ, traffic.served.total() + 2 - traffic.sent[stale])
 

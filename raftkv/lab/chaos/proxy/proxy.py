@@ -12,7 +12,7 @@ from raftkv.lab.chaos.proxy.listener import ProxyListener
 MAX_CONNECTIONS = 4096
 """Connections per proxy, including hung ones. Further connections are reset."""
 
-PROBE_SECONDS = 0.05
+RECONNECT_SECONDS = 0.05
 """Seconds between connection attempts to a node that is not listening."""
 
 
@@ -59,7 +59,7 @@ class Proxy:
         self._source = source  # who opens all connections, or "" if that varies
         self._announced = announced  # whether an opener sends its member id in an HTTP header
         self._listener: ProxyListener | None = None
-        self._probe_task: asyncio.Task[None] | None = None  # runs while the node is not listening
+        self._reconnect_task: asyncio.Task[None] | None = None  # runs while the node is not listening
 
     def open(self, at: int) -> None:
         """Start listening on port ``at``. Raises OSError if it is in use."""
@@ -69,9 +69,9 @@ class Proxy:
     async def close(self) -> None:
         """Reset every connection and stop listening."""
         listener, self._listener = self._listener, None
-        if self._probe_task is not None:
-            self._probe_task.cancel()
-            await asyncio.wait({self._probe_task})
+        if self._reconnect_task is not None:
+            self._reconnect_task.cancel()
+            await asyncio.wait({self._reconnect_task})
         self.reset(lambda connection: True)
         if listener is not None:
             await listener.close()
@@ -82,9 +82,9 @@ class Proxy:
         return self._listener is not None and self._listener.is_open
 
     def node_stopped(self) -> None:
-        """Record that the node is not listening, and probe it until it is."""
-        if self._probe_task is None and self._listener is not None:
-            self._probe_task = asyncio.get_running_loop().create_task(self._probe())
+        """Record that the node is not listening, and try to connect until it is."""
+        if self._reconnect_task is None and self._listener is not None:
+            self._reconnect_task = asyncio.get_running_loop().create_task(self._reconnect())
             self.regulate()
 
     def regulate(self) -> None:
@@ -95,26 +95,26 @@ class Proxy:
         """
         if self._listener is None:
             return
-        is_node_up = self._probe_task is None
+        is_node_up = self._reconnect_task is None
         should_listen = is_node_up or self._topology.holds(self._source, self._target)
         if should_listen and not self._listener.is_open:
             self._listener.open()
         elif not should_listen and self._listener.is_open:
             self._listener.refuse()
 
-    async def _probe(self) -> None:
+    async def _reconnect(self) -> None:
         """Connect to the node repeatedly until it no longer refuses."""
         while True:
             try:
                 _, writer = await asyncio.open_connection(*self._address)
             except ConnectionRefusedError:
-                await asyncio.sleep(PROBE_SECONDS)
+                await asyncio.sleep(RECONNECT_SECONDS)
                 continue
             except OSError:
                 break  # let the next real connection report this error
             writer.close()
             break
-        self._probe_task = None
+        self._reconnect_task = None
         self.regulate()
 
     def reset(self, chosen: Callable[[Connection], bool]) -> None:

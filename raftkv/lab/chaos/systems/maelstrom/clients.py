@@ -35,7 +35,7 @@ POLL_SECONDS = 0.02
 REQUIRED_KINDS = {ECHO: ("echo",), LIN_KV: ("read", "write")}
 """The kinds of request that must succeed after the last fault. The other workloads have only ``txn``."""
 
-PROBE_KEY = 999_999
+READINESS_KEY = 999_999
 """The key with which the clients find out that the nodes are ready. It is not part of the history."""
 
 
@@ -112,15 +112,15 @@ class NodeClients(KeyedClients[NodeCall]):
         """
         read, network = self.plan.generator.read, self.network
         # The workload echo has no read.
-        probes = [self.plan.generator.write(self._source, 0) if read is None else read(PROBE_KEY)]
+        requests = [self.plan.generator.write(self._source, 0) if read is None else read(READINESS_KEY)]
         if "write" in self._kinds:  # a node may answer the read of a missing key with an indeterminate error
-            probes.append({"type": "write", "key": PROBE_KEY, "value": 1})
+            requests.append({"type": "write", "key": READINESS_KEY, "value": 1})
         deadline, turn = network.clock() + network.timeout, 0
         while self.traffic.rate and not any(call.outcome is Outcome.OK for call in self.calls):
             if network.clock() > deadline:
                 raise self.stalled(" or ".join(self._kinds), "after the start", self.calls)
             await asyncio.sleep(PAUSE_SECONDS if turn else 0)
-            request = probes[turn % len(probes)]
+            request = requests[turn % len(requests)]
             turn += 1
             await asyncio.gather(
                 *(self.call(worker, node, request) for worker, node in enumerate(network.nodes, start=1))

@@ -129,7 +129,7 @@ class MessageNetwork(System):
 
     capabilities = frozenset({Capability.PROCESSES, Capability.LINKS, Capability.MESSAGES})
     on_request = frozenset({"kill"})  # a node written for Maelstrom keeps nothing on disk
-    recovers_unseen = True
+    has_no_status = True
 
     def __init__(
         self,
