@@ -18,7 +18,7 @@ from raftkv.lab.checkers.elle.levels import level_of_list
 from raftkv.platform import console
 
 MAELSTROM_NODES, MAELSTROM_RATE, MAELSTROM_INTERVAL = 5, 5.0, 10.0
-"""Maelstrom's defaults, for ``--bin``. For the interval, see ``_needs_spaced_faults``."""
+"""Maelstrom's defaults, for ``--bin``. For the interval, see ``_cause_of_spaced_faults``."""
 
 
 def shared_options(
@@ -78,21 +78,23 @@ def run_options(arguments: argparse.Namespace, out: Path) -> RunOptions:
         key_count=arguments.key_count,
         max_txn_length=arguments.max_txn_length,
         max_writes_per_key=arguments.max_writes_per_key,
+        log_net_send=arguments.log_net_send and node is not None,
     )
-    if as_maelstrom and faults != "none" and not interval and _needs_spaced_faults(options):
-        return options._replace(nemesis_interval=MAELSTROM_INTERVAL)
+    if as_maelstrom and faults != "none" and not interval and (cause := _cause_of_spaced_faults(options)):
+        return options._replace(nemesis_interval=MAELSTROM_INTERVAL, interval_cause=f"--bin with {cause}")
     return options
 
 
-def _needs_spaced_faults(options: RunOptions) -> bool:
-    """Return whether a correct node would serve too few requests under faults that leave no pauses."""
-    return (
-        options.availability > 0
-        or options.nodes < 3
-        or options.clients < options.nodes
-        or options.rate < MAELSTROM_RATE
-        or options.seconds < MAELSTROM_INTERVAL
-    )
+def _cause_of_spaced_faults(options: RunOptions) -> str:
+    """Return an option with which a correct node serves too few requests unless the faults pause, or ""."""
+    causes = {
+        "--availability": options.availability > 0,
+        "fewer than three nodes": options.nodes < 3,
+        "fewer clients than nodes": options.clients < options.nodes,
+        f"--rate under {MAELSTROM_RATE:g}": options.rate < MAELSTROM_RATE,
+        f"--time under {MAELSTROM_INTERVAL:g}s": options.seconds < MAELSTROM_INTERVAL,
+    }
+    return next((words for words, applies in causes.items() if applies), "")
 
 
 def _command(arguments: argparse.Namespace) -> str | None:

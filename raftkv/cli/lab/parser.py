@@ -179,8 +179,9 @@ def _add_maelstrom_options(parser: ArgumentParser, *, is_test: bool) -> None:
         ("--consistency-models", "consistency"),
     ):
         add(alias, dest=name, default=parser.get_default(name), text=f"the same as --{name}")
-    text = "has no effect: the nodes' logs are always kept, and a failed run draws their messages"
-    add("--log-stderr", "--log-net-send", "--log-net-recv", action="store_true", text=text)
+    add("--log-stderr", action="store_true", text="has no effect: the nodes' logs are always kept")
+    text = "write messages.jsonl even if the run does not fail"
+    add("--log-net-send", "--log-net-recv", action="store_true", text=text)
 
 
 def _add_test_options(parser: ArgumentParser) -> None:

@@ -9,18 +9,23 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.checks.coverage import MIN_FAULT_SHARE, covered
 from raftkv.lab.chaos.errors import FaultFailed, NotApplicable
 from raftkv.lab.chaos.interface import UNFINISHED, ChaosFault, Effect, FaultRecord, System, Undo
+from raftkv.lab.chaos.record import LeaderChange, StepRecord
 
 WANTED_FAULT_SHARE = MIN_FAULT_SHARE + 0.1
 """The share of the time under faults that a run aims at. The margin allows for a slow recovery at its end."""
 
 
 class FaultLog:
-    """The ``active`` faults, the ``records`` of the finished ones, and counts of the states ``reached``."""
+    """The ``active`` faults, the ``records`` of the finished ones, and what the sequences have done."""
 
     def __init__(self, system: System) -> None:
         self.records: list[FaultRecord] = []
         self.active: list[FaultRecord] = []
-        self.reached = Counter[str]()
+        self.starts = Counter[str]()  # how often ``inject`` has begun each kind
+        self.reached = Counter[str]()  # how often the sequences have reached each state
+        self.steps: list[StepRecord] = []
+        self.guessed_leaders: list[LeaderChange] = []
+        self.opening_seconds = 0.0  # how long the first sequence took
         self._system = system
 
     async def inject(
@@ -42,6 +47,7 @@ class FaultLog:
             self.records.append(FaultRecord(kind, group, (), "", begun, clock(), error=str(error)))
             return False
         self.active.append(entry := FaultRecord(kind, group, targets, detail, begun, begun))
+        self.starts[kind] += 1
         await hold(targets)
         with self._ending(entry) as effects:
             effects.extend(await fault.end())

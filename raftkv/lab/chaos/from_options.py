@@ -2,11 +2,13 @@
 
 import asyncio
 from collections.abc import Callable, Collection
+from math import ceil, inf
 from typing import NamedTuple
 
 from raftkv.errors import ConfigError
-from raftkv.lab.chaos.nemesis.catalogue import kinds_for
-from raftkv.lab.chaos.nemesis.schedule import FaultSchedule
+from raftkv.lab.chaos.interface import Capability, System
+from raftkv.lab.chaos.nemesis.catalogue import Kind, kinds_for
+from raftkv.lab.chaos.nemesis.schedule import FaultSchedule, seconds_for_sequences
 from raftkv.lab.chaos.options import RunOptions, is_custom, run_facts, workload_title
 from raftkv.lab.chaos.record import Facts, Record
 from raftkv.lab.chaos.report.run_dir import make_run_directory
@@ -56,18 +58,19 @@ async def execute(
     _validate(options, subject)
     parts = subject.build(options)
     kinds = kinds_for(options.faults, parts.system)
-    # Sequences need requests at every node, and they keep the system without a leader most of the time.
-    has_clients = options.rate > 0 and parts.clients.count >= len(parts.system.nodes)
+    allows_sequences = bool(kinds) and _allows_sequences(parts.system)
+    obstacle = _obstacle_to_sequences(options, parts, kinds) if allows_sequences else ""
     schedule = FaultSchedule(
         parts.system,
         kinds,
         parts.clients.traffic,
         options.seed,
         options.nemesis_interval,
-        sequences=has_clients and not options.availability,
-        overtime=options.overtime,
+        sequences=allows_sequences and not obstacle,
     )
     facts: Facts = {"clients": parts.clients.count, "kinds": [[kind.name, kind.group] for kind in kinds]}
+    if obstacle:
+        facts["sequences_off"] = obstacle
     run = Run(parts, Record(run_facts(options) | facts))
     make_run_directory(options.out)
     try:
@@ -76,6 +79,29 @@ async def execute(
         on_interrupt(run.record)
         raise
     return run.record
+
+
+def _allows_sequences(system: System) -> bool:
+    """Return whether a system could elect another leader within a sequence."""
+    can_lose_a_node = len(system.nodes) >= 3 and Capability.LINKS in system.capabilities
+    return can_lose_a_node and seconds_for_sequences(system) < inf
+
+
+def _obstacle_to_sequences(options: RunOptions, parts: Components, kinds: Collection[Kind]) -> str:
+    """Return the option that turns the sequences off, in words, or "".
+
+    Sequences need requests at every node, and they keep the system without a leader most of the time.
+    """
+    nodes, seconds = len(parts.system.nodes), seconds_for_sequences(parts.system)
+    obstacles = {
+        "--faults without partition": not any(kind.group == "partition" for kind in kinds),
+        "--availability": options.availability,
+        "--rate 0": not options.rate,
+        f"--clients under {nodes}": parts.clients.count < nodes,
+        f"--time under {ceil(seconds)}s": options.seconds < seconds,
+        options.interval_cause or "--nemesis-interval": options.nemesis_interval,
+    }
+    return next((words for words, applies in obstacles.items() if applies), "")
 
 
 def _validate(options: RunOptions, subject: _Subject) -> None:

@@ -29,7 +29,8 @@ class RunOptions(NamedTuple):
 
     ``system`` may be a user's ``FILE.py:CLASS``, and then ``model`` may be one too. With ``node``, ``system``
     is ignored. Times are in seconds, except ``latency``, which is in milliseconds. ``overtime`` is no flag:
-    it means that ``--time`` was not given, so that the run may go on to cover every kind of fault.
+    it means that ``--time`` was not given, so that the run may go on to cover every kind of fault. Nor is
+    ``interval_cause``, which names the options that imply a ``nemesis_interval`` that was not given.
     """
 
     system: str
@@ -60,6 +61,8 @@ class RunOptions(NamedTuple):
     max_txn_length: int = 0
     max_writes_per_key: int = 0
     overtime: bool = False
+    interval_cause: str = ""
+    log_net_send: bool = False
 
     def given(self) -> dict[str, Any]:
         """Return the optional flags that differ from their defaults, such as ``{"--min-ops": 5}``."""
@@ -75,7 +78,7 @@ class RunOptions(NamedTuple):
 
         Paths are made absolute, except within ``--node``, which works only from the same working directory.
         """
-        given = self.given()
+        given = self._replace(interval_cause="").given()
         words = ["raftkv", "chaos", "run"]
         if "--node" in given:
             words += ["--node", given.pop("--node")]

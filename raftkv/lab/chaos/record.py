@@ -68,6 +68,36 @@ class FinalState(NamedTuple):
     contents: str
 
 
+class StepRecord(TypedDict):
+    """A step of a sequence, and the rule that it ``tests``. ``missed`` is an event that did not come."""
+
+    name: str
+    tests: str
+    begun: float
+    ended: float
+    is_complete: bool
+    missed: str
+
+
+class LeaderChange(TypedDict):
+    """The time at which a node was first seen to lead. The term is 0 if the leader is only a guess."""
+
+    time: float
+    node: str
+    term: int
+
+
+class BrokenRule(TypedDict):
+    """A rule of Raft that a node has broken: what the node did, and the lines of ``evidence``."""
+
+    statement: str
+    source: str
+    node: str
+    time: float | None
+    detail: str
+    evidence: list[str]
+
+
 class Facts(TypedDict, total=False):
     """The options and circumstances of a run, under their names in run.json. Older files lack some."""
 
@@ -77,6 +107,7 @@ class Facts(TypedDict, total=False):
     node_names: list[str]
     node: str  # the command of --node
     custom: bool  # set for --system FILE.py:CLASS
+    core: str  # --core
     workload: str
     clients: int | str  # their number, or "scripted"
     through: str
@@ -84,6 +115,7 @@ class Facts(TypedDict, total=False):
     faults: str  # the text of --faults
     kinds: list[list[str]]  # the name and group of each chosen kind of fault
     interval: float  # --nemesis-interval
+    sequences_off: str  # which option has turned the sequences off
     min_ops: int
     seed: int
     time: float
@@ -94,6 +126,11 @@ class Facts(TypedDict, total=False):
     # Known only at the end:
     stopped: float  # when the workload ended, if that was before ``time``
     reached: dict[str, int]  # how often the sequences reached each state
+    sequence_seconds: float  # how much of a given --time the opening sequence took
+    steps: list[StepRecord]
+    leaders: list[LeaderChange]  # with --node; the samples have those of other systems
+    story: list[str]  # what led to a failure
+    broken_rule: BrokenRule
     messages: dict[str, float]  # counts of the messages of --node
     unused_addresses: list[str]  # the proxies of a user's system that had no traffic
     anomaly_types: list[str]  # of transactions

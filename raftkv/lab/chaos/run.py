@@ -183,6 +183,8 @@ class Run:
                 nemesis.log.close()
                 has_no_leader = self._system.peer_messages() == 0
                 record.facts["reached"] = {} if has_no_leader else dict(nemesis.log.reached)
+                record.facts["steps"] = [] if has_no_leader else nemesis.log.steps
+                record.facts["leaders"] = [] if has_no_leader else nemesis.log.guessed_leaders
                 if 0 < clock() < record.facts["time"]:
                     record.facts["stopped"] = clock()
 
@@ -202,6 +204,8 @@ class Run:
         clock = self._system.clock
         try:
             await nemesis.run(self.record.facts["time"])
+            if not overtime:  # which would make up for that time
+                self.record.facts["sequence_seconds"] = nemesis.log.opening_seconds
             await self._system.heal()
             if self._system.peer_messages() == 0:  # then the verdict requires no faults between the nodes
                 self.record.facts["messages"] = {"between_nodes": 0, "per_operation": 0}

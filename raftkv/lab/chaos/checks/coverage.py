@@ -12,7 +12,8 @@
 
 These are for runs of a minute or more. A shorter run needs proportionally fewer leader changes and kinds,
 rounded down: in 30 s, one leader change and half of the kinds. Below 30 s, it needs no kill of all nodes. The
-other thresholds are never scaled.
+other thresholds are never scaled. With ``--time``, the kinds are in proportion to the time that the opening
+sequence has left.
 """
 
 import re
@@ -63,6 +64,7 @@ class Thresholds(NamedTuple):
     The last faults of such a run had no chance to be covered, so they only need to have had an effect.
     ``leaders`` is False if leader changes are not required: the system hides its roles, or elects no leader.
     ``spaced`` means that the user chose the time between faults, so one covered fault is enough.
+    ``sequence_seconds`` is the part of the time in which the kinds could not be injected.
     """
 
     kinds: tuple[tuple[str, str], ...]
@@ -71,6 +73,7 @@ class Thresholds(NamedTuple):
     recovery: bool = True
     leaders: bool = True
     spaced: bool = False
+    sequence_seconds: float = 0.0
 
     @classmethod
     def of(cls, facts: Facts, min_ops: int | None = None) -> Self:
@@ -84,12 +87,13 @@ class Thresholds(NamedTuple):
             recovery="min_ops" in facts,
             leaders=speaks_etcd(facts),  # the terms of other systems are not known
             spaced=bool(facts.get("interval")),  # --nemesis-interval was given
+            sequence_seconds=float(facts.get("sequence_seconds", 0.0)),
         )
 
     @property
     def kinds_needed(self) -> int:
         """How many of the chosen kinds of fault the run has to cover."""
-        share = 0.0 if self.spaced else self.seconds / FULL_RUN_SECONDS
+        share = 0.0 if self.spaced else max(0.0, self.seconds - self.sequence_seconds) / FULL_RUN_SECONDS
         return min(len(self.kinds), int(len(self.kinds) * share) or 1)
 
     def missing_kinds(self, covered_kinds: Collection[str]) -> list[str]:

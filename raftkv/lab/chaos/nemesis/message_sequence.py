@@ -4,17 +4,19 @@ The messages are not understood. A follower that speaks while it is cut off is t
 that sends the same type of message as the last leader is taken to have won.
 """
 
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
 from raftkv.lab import partitions
 from raftkv.lab.chaos.clients.traffic import IDLE_SECONDS, Work
+from raftkv.lab.chaos.errors import NotApplicable
 from raftkv.lab.chaos.interface import Effect
-from raftkv.lab.chaos.nemesis.sequence import REQUEST_SECONDS, FaultSequence, Stalled, Step
+from raftkv.lab.chaos.nemesis.sequence import REQUEST_SECONDS, FaultSequence, Stalled
+from raftkv.lab.chaos.nemesis.steps import Purpose, Step
 from raftkv.lab.chaos.systems.maelstrom.network import MAX_COPY_BYTES, MessageNetwork
-from raftkv.lab.chaos.systems.maelstrom.protocol import Message
+from raftkv.lab.chaos.systems.maelstrom.protocol import Message, printable
 from raftkv.lab.workloads.port import READ
 
 MAX_RECENT_COPIES = 200
@@ -29,10 +31,14 @@ REPEATED_REQUESTS = 40
 MAX_OLD_COPIES = 20
 """Number of older messages that are kept for each node: the last of each sender and type."""
 
+MAX_LISTED_TYPES = 5
+"""The description of repeated messages names this many of their types, the commonest."""
+
 
 class _Trigger(NamedTuple):
     """An action that runs before the first matching message is delivered. It gets the sender."""
 
+    event: str
     matches: Callable[[Message], bool]
     action: Callable[[str], None]
 
@@ -47,6 +53,7 @@ class MessageSequence(FaultSequence):
     share = 1 / 3
     _system: MessageNetwork
     _election_seconds = 0.0  # the longest wait for a leader so far
+    _has_one_type = False  # whether a leader and its followers were last seen to send the same type
 
     async def run(self, until: float, deadline: float) -> None:
         self._triggers = deque[_Trigger]()
@@ -62,15 +69,28 @@ class MessageSequence(FaultSequence):
             self._system.tap = None
 
     def _decks(self) -> list[list[Step]]:
-        idle: list[Step] = [partial(self._probe_idle_leader, probe) for probe in self._traffic.probes]
-        elections: list[Step] = [self._figure_8, self._stall_new_leader]
-        restarts: list[Step] = [self._restart_voters, partial(self._rival_candidates, restarts_voters=True)]
+        probes = self._traffic.probes
+        idle: list[Step] = [(Purpose.IDLE_LEADER, partial(self._probe_idle_leader, one)) for one in probes]
+        swap_leaders = Purpose.SWAP_LEADERS, self._swap_leaders
+        repeat_messages = Purpose.REPEAT_MESSAGES, self._repeat_messages
+        rivals = Purpose.RIVALS_AND_RESTART if "kill" in self._groups else Purpose.RIVALS
+        elections: list[Step] = [
+            (Purpose.FIGURE_8, self._figure_8),
+            (Purpose.STALL_NEW_LEADER, self._stall_new_leader),
+            (Purpose.RESTART_VOTERS, self._restart_voters),
+            (rivals, partial(self._rival_candidates, restarts_voters=True)),
+        ]
         return [
-            [*idle, self._swap_leaders],
-            [*elections, *restarts, self._hide_commit, self._repeat_messages],
-            [self._repeat_messages],
-            [self._swap_leaders, self._leave_behind, self._rival_candidates, self._fall_behind],
-            [*elections, *restarts, self._favour_stale_log],
+            [*idle, swap_leaders],
+            [*elections, (Purpose.HIDE_COMMIT, self._hide_commit), repeat_messages],
+            [repeat_messages],
+            [
+                swap_leaders,
+                (Purpose.LEAVE_BEHIND, self._leave_behind),
+                (Purpose.RIVALS, self._rival_candidates),
+                (Purpose.FALL_BEHIND, self._fall_behind),
+            ],
+            [*elections, (Purpose.STALE_CANDIDATE, self._favour_stale_log)],
         ]
 
     # ---------------------------------------------------------------- steps
@@ -96,7 +116,7 @@ class MessageSequence(FaultSequence):
     async def _repeat_messages(self) -> None:
         """Deliver the messages of some requests again, after later requests have changed the same keys."""
         if "links" not in self._groups:
-            return
+            raise NotApplicable("faults of links were not chosen")
         await self._settle()
         count = min(REPEATED_REQUESTS, self._traffic.rate)
         await self._serve(self._majority, Work.USUAL, count)
@@ -203,6 +223,7 @@ class MessageSequence(FaultSequence):
         self._recent.clear()
         await super()._commit()
         self._heartbeat_type = self._last_types.get(self._leader, "")
+        self._has_one_type = len(set(self._last_types.values())) == 1
         self._usual_types = {_type(one) for one in self._recent if one.src in self._majority}
 
     async def _strand_leader(self) -> None:
@@ -246,7 +267,10 @@ class MessageSequence(FaultSequence):
     def _deliver_again(self, messages: Sequence[Message]) -> None:
         if "links" in self._groups and messages:
             receivers = sorted({one.dest for one in messages})
-            entry = self._log.begin("links-step", "links", receivers, "old messages are delivered again")
+            types = Counter(printable(_type(one).encode(errors="replace")) or "untyped" for one in messages)
+            listed = ", ".join(f"{count} {name:.40}" for name, count in types.most_common(MAX_LISTED_TYPES))
+            detail = f"old messages are delivered again to {', '.join(receivers)} ({listed})"
+            entry = self._log.begin("links-step", "links", receivers, detail)
             self._system.duplicate((one.src, one) for one in messages)
             self._log.end(entry, lambda: [Effect("messages duplicated", len(messages))])
 
@@ -254,11 +278,15 @@ class MessageSequence(FaultSequence):
 
     def _campaign(self, nodes: Sequence[str], action: Callable[[str], None] = _nothing) -> _Trigger:
         """Return a trigger for a request for votes: a message that is neither a leader's nor a follower's."""
-        return _Trigger(lambda one: one.src in nodes and _type(one) not in self._usual_types, action)
+        event = "a request for votes"
+        if self._has_one_type:
+            event += ', which shows only if each kind of message has its own "type"'
+        return _Trigger(event, lambda one: one.src in nodes and _type(one) not in self._usual_types, action)
 
     def _victory(self, nodes: Sequence[str], action: Callable[[str], None]) -> _Trigger:
         """Return a trigger for the first message of a new leader."""
-        return _Trigger(lambda one: one.src in nodes and _type(one) == self._heartbeat_type, action)
+        event = "the first message of a new leader"
+        return _Trigger(event, lambda one: one.src in nodes and _type(one) == self._heartbeat_type, action)
 
     async def _on(self, *triggers: _Trigger) -> None:
         """Add triggers, and wait until all have fired in their order. Raises ``Stalled``."""
@@ -267,7 +295,7 @@ class MessageSequence(FaultSequence):
             if not await self._until(
                 lambda: not self._triggers, REQUEST_SECONDS + 2 * self._election_seconds
             ):
-                raise Stalled
+                raise Stalled(self._triggers[0].event)
         finally:
             self._triggers.clear()
 

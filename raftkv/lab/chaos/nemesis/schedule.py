@@ -7,6 +7,7 @@ kind once, in random order and in concurrent lanes (``Lane``), and divides its t
 
 import asyncio
 from collections.abc import Callable, Collection, Sequence
+from math import inf
 from random import Random
 
 from raftkv.lab.chaos.checks.coverage import FULL_RUN_SECONDS, KILLS_ALL, MIN_OPS, RECOVERY_SECONDS
@@ -23,9 +24,6 @@ MIN_FAULT_SECONDS, MAX_FAULT_SECONDS, MAX_OUTAGE_SECONDS = 0.8, 6.0, 1.5
 SEQUENCE_GRACE = 1.8
 """A sequence's last step is broken off after this multiple of the sequence's time."""
 
-SECONDS_PER_KIND = 1.5
-"""The time of a round, divided by its number of kinds, if all lanes are full."""
-
 ACTIVE_SHARE = 0.6
 """Fraction of its time slot for which a fault is active. The rest is for setup, recovery and a pause."""
 
@@ -41,12 +39,22 @@ FAILOVER_WRITES = 10
 POLL_SECONDS = 0.1
 
 
+def _sequence_class(system: System) -> type[FaultSequence]:
+    return MessageSequence if Capability.MESSAGES in system.capabilities else FaultSequence
+
+
+def seconds_for_sequences(system: System) -> float:
+    """Return the length of the shortest run whose sequence has time for an election, or inf if none has."""
+    election_seconds = max(ELECTION_SECONDS, system.election_seconds)
+    seconds = election_seconds / (SEQUENCE_GRACE * _sequence_class(system).share)
+    return seconds if seconds <= FULL_RUN_SECONDS else inf
+
+
 class FaultSchedule:
     """The faults of one run, which go into ``log``.
 
     With an ``interval``, faults come one at a time, and they and the pauses between them last that many
-    seconds on average. Without ``sequences``, there are only rounds. Without ``overtime``, the first
-    sequence leaves the time that the kinds need.
+    seconds on average. Without ``sequences``, there are only rounds.
     """
 
     def __init__(
@@ -58,7 +66,6 @@ class FaultSchedule:
         interval: float = 0.0,
         *,
         sequences: bool = False,
-        overtime: bool = False,
     ) -> None:
         # Faults that disable nodes share one lane if only the clients' progress shows a recovery, or if there
         # are fewer than three nodes, so that each such fault is an outage.
@@ -70,21 +77,19 @@ class FaultSchedule:
         self._system = system
         self._traffic = traffic
         self._interval = interval
-        self._has_overtime = overtime
         self._clock = system.clock
         self._randoms = {lane: Random(f"{seed}:faults:{lane}") for lane in Lane}  # noqa: S311
         self._random = Random(f"{seed}:faults")  # noqa: S311
         self._election_seconds = max(ELECTION_SECONDS, system.election_seconds)
         self._end = 0.0  # no fault may last beyond this time
         self._restart_seconds = 0.0  # how long the last restart took
-        self._reserved: Kind | None = None  # the kind that waits until no other fault uses a node
+        self._reservations: dict[Kind, int] = {}  # kinds that need all nodes, each with its starts so far
         self._sequence: FaultSequence | None = None
-        groups = {kind.group for kind in kinds}
-        if sequences and "partition" in groups:
-            make = MessageSequence if Capability.MESSAGES in system.capabilities else FaultSequence
-            self._sequence = make(system, traffic, self.log, groups, self._random)
+        if sequences:
+            groups = {kind.group for kind in kinds}
+            self._sequence = _sequence_class(system)(system, traffic, self.log, groups, self._random)
 
-    def missed(self, since: float = float("-inf")) -> list[Kind]:
+    def missed(self, since: float = -inf) -> list[Kind]:
         """Return the kinds that have had no effect, or none ``since`` a time."""
         effective = {one.kind for one in self.log.records if one.effects and one.ended >= since}
         return [kind for kind in self.kinds if kind.name not in effective]
@@ -97,14 +102,10 @@ class FaultSchedule:
             await self._run_spaced()
             return
         sequence_seconds = min(seconds, FULL_RUN_SECONDS) * (self._sequence.share if self._sequence else 0)
-        if SEQUENCE_GRACE * sequence_seconds < self._election_seconds:
-            self._sequence = None
         for kind in self.kinds:
             if kind.group == "transfer":  # it needs a healthy cluster, which later faults rarely leave
                 await self._inject(kind, MIN_FAULT_SECONDS)
-        kinds_needed = len(self.kinds) * min(1.0, seconds / FULL_RUN_SECONDS)
-        spare_seconds = seconds if self._has_overtime else seconds - SECONDS_PER_KIND * kinds_needed
-        await self._run_sequence(min(sequence_seconds, spare_seconds))
+        self.log.opening_seconds = await self._run_sequence(sequence_seconds)
         await together([self._disable_nodes(sequence_seconds), self._disturb()])
 
     async def run_kinds(self, names: Collection[str], end: float) -> None:
@@ -127,29 +128,25 @@ class FaultSchedule:
             has_run = await self._run_fault(kind, random.uniform(0.7, 1.65) * self._interval)
             pause = random.uniform(0.25, 1.25) * self._interval if has_run else POLL_SECONDS
 
-    async def _run_sequence(self, seconds: float) -> None:
-        if self._sequence is not None and len(self._system.nodes) >= 3:
-            now = self._clock()
-            await self._sequence.run(now + seconds, min(self._end, now + SEQUENCE_GRACE * seconds))
+    async def _run_sequence(self, seconds: float) -> float:
+        """Run a sequence, if the run has them, and return how long it took."""
+        if self._sequence is None:
+            return 0.0
+        begun = self._clock()
+        await self._sequence.run(begun + seconds, min(self._end, begun + SEQUENCE_GRACE * seconds))
+        return self._clock() - begun
 
     async def _disable_nodes(self, sequence_seconds: float) -> None:
         """Alternate between rounds and sequences. A system that elects no other leader gets only rounds."""
+        elects = self._sequence is not None and self._sequence.has_deposed_a_leader
+        # Faults that take turns would fill the minute, so they are kept short in favour of the sequences.
+        longest = MIN_FAULT_SECONDS if elects and self._takes_turns else MAX_FAULT_SECONDS
         while any(kind.impairs for kind in self.kinds) and self._clock() < self._end:
-            elects = self.log.reached["leaders deposed"] > 0
             kinds = self.missed(since=self._clock() - FULL_RUN_SECONDS) if elects else self.kinds
-            # Faults that take turns would fill the minute, so they are kept short in favour of the sequences.
-            longest = MIN_FAULT_SECONDS if elects and self._takes_turns else MAX_FAULT_SECONDS
             await self._run_round([kind for kind in kinds if kind.impairs], longest)
             await self._run_round([kind for kind in self.missed() if kind.impairs], MIN_FAULT_SECONDS)
             if elects:
-                if kinds:
-                    await self._cover_last_fault()
                 await self._run_sequence(sequence_seconds)
-
-    async def _cover_last_fault(self) -> None:
-        """Wait for the operations that cover a fault. A sequence with slow elections would allow too few."""
-        needed = len(self._traffic.acknowledged) + MIN_OPS
-        await self._wait(lambda: len(self._traffic.acknowledged) >= needed, ELECTION_SECONDS)
 
     async def _disturb(self) -> None:
         """Run rounds of the kinds that disable no node."""
@@ -172,9 +169,6 @@ class FaultSchedule:
             self._randoms[lane].shuffle(deck)
             # First come the kinds that the verdict needs, and those that take long.
             deck.sort(key=lambda kind: (kind in untried, kind.name == KILLS_ALL, kind.is_long), reverse=True)
-            if self._takes_turns and self.log.reached["leaders deposed"]:
-                # Probing idle leaders can take the rest of a short run, so two other kinds go before it.
-                deck[:3] = sorted(deck[:3], key=lambda kind: kind.idle)
             while deck and self._clock() < min(end, last_fault + RECOVERY_SECONDS):
                 slot_seconds = (end - self._clock()) / len(deck)
                 kind = deck.pop(0)
@@ -198,14 +192,20 @@ class FaultSchedule:
         await self._wait(lambda: not self._has_to_yield(kind), RECOVERY_SECONDS)
         if not kind.needs_all or self._reserved is not None:
             return await self._run_fault(kind, seconds)
-        self._reserved = kind
+        self._reservations[kind] = self.log.starts[kind.name]
         give_up = min(self._last_moment(kind), self._clock() + MAX_FAULT_SECONDS)
-        while not await self._run_fault(kind, seconds):
-            if self._clock() >= give_up:
-                self._reserved = None
-                return False
+        while not (has_run := await self._run_fault(kind, seconds)) and self._clock() < give_up:  # noqa: ASYNC110
             await asyncio.sleep(POLL_SECONDS)
-        return True
+        del self._reservations[kind]
+        return has_run
+
+    @property
+    def _reserved(self) -> Kind | None:
+        """The kind that has reserved all nodes, and has not begun since."""
+        starts = self.log.starts
+        return next(
+            (kind for kind, before in self._reservations.items() if starts[kind.name] == before), None
+        )
 
     def _has_to_yield(self, kind: Kind) -> bool:
         """Return whether a kind is in the way of the reserved one. A partition hinders only ``members``."""
@@ -270,8 +270,6 @@ class FaultSchedule:
 
         async def hold(targets: Sequence[str]) -> None:
             nonlocal held_until
-            if self._reserved is kind:
-                self._reserved = None
             if kind.idle:
                 traffic.direct(dict.fromkeys(targets, Work.PROBE), others=Work.USUAL)
             failed_over = traffic.writes + min(FAILOVER_WRITES, traffic.rate / 2)

@@ -9,7 +9,7 @@ can waste time, but cannot fail a correct system.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from random import Random
 
@@ -22,7 +22,9 @@ from raftkv.lab.chaos.interface import System
 from raftkv.lab.chaos.nemesis import targets
 from raftkv.lab.chaos.nemesis.catalogue import ELECTION_SECONDS
 from raftkv.lab.chaos.nemesis.processes import Kill
+from raftkv.lab.chaos.nemesis.steps import Purpose, Step
 from raftkv.lab.chaos.proxy.link import LinkId
+from raftkv.lab.chaos.record import LeaderChange, StepRecord
 
 POLL_SECONDS, STATUS_POLL_SECONDS = 0.005, 0.05
 
@@ -38,11 +40,15 @@ READ_BACKS = 6
 LONG_TAIL = 5
 """Writes that make a deposed leader's log longer than that of a successor who gets only one."""
 
-Step = Callable[[], Awaitable[None]]
+LEADERS_DEPOSED = "leaders deposed"
 
 
 class Stalled(Exception):
-    """The event that a step waits for has not come in time."""
+    """The event that a step waits for has not come in time. The text names that event."""
+
+
+class _OutOfTime(Exception):
+    """The sequence has reached its deadline."""
 
 
 class FaultSequence:
@@ -54,6 +60,7 @@ class FaultSequence:
     def __init__(
         self, system: System, traffic: Traffic, log: FaultLog, groups: Collection[str], random: Random
     ) -> None:
+        self.has_deposed_a_leader = False
         self._system = system
         self._traffic = traffic
         self._log = log
@@ -69,15 +76,34 @@ class FaultSequence:
     async def run(self, until: float, deadline: float) -> None:
         """Begin steps ``until`` a time, break off the last one at ``deadline``, and heal the network."""
         self._deadline, self._leader = deadline, ""
+        self._log.reached.setdefault(LEADERS_DEPOSED, 0)
         while self._clock() < min(until, deadline):
             try:
                 if not self._leader:
                     await self._reunite()
-                await next(self._steps)()
-            except Stalled:
+                await self._run_step(next(self._steps))
+            except (Stalled, _OutOfTime):
                 self._leader = ""
         self._cut_off(())
         self._traffic.release()
+
+    async def _run_step(self, step: Step) -> None:
+        """Run a step, and record how it ended."""
+        (purpose, run), now = step, self._clock()
+        record = StepRecord(
+            name=purpose.title, tests=purpose.tests, begun=now, ended=now, is_complete=False, missed=""
+        )
+        self._log.steps.append(record)
+        try:
+            await run()
+            record["is_complete"] = True
+        except NotApplicable:
+            self._log.steps.pop()
+        except Stalled as event:
+            record["missed"] = str(event)
+            raise
+        finally:
+            record["ended"] = self._clock()
 
     def _draw_steps(self) -> Iterator[Step]:
         while True:
@@ -86,10 +112,16 @@ class FaultSequence:
 
     def _decks(self) -> list[list[Step]]:
         """Return the steps, in lists that are shuffled separately. A short run gets only to the first."""
+        hide_commit = Purpose.HIDE_COMMIT, self._hide_commit
         return [
-            [self._hide_commit, self._swap_leaders],
-            [self._probe_idle_leaders],
-            [self._hide_commit, self._leave_behind, self._favour_stale_log, self._restart_voters],
+            [hide_commit, (Purpose.SWAP_LEADERS, self._swap_leaders)],
+            [(Purpose.IDLE_LEADER, self._probe_idle_leaders)],
+            [
+                hide_commit,
+                (Purpose.LEAVE_BEHIND, self._leave_behind),
+                (Purpose.STALE_CANDIDATE, self._favour_stale_log),
+                (Purpose.RESTART_VOTERS, self._restart_voters),
+            ],
         ]
 
     # ---------------------------------------------------------------- steps
@@ -157,7 +189,7 @@ class FaultSequence:
         That is done to a follower and to a leader, which save their entries in different places.
         """
         if "kill" not in self._groups:
-            return
+            raise NotApplicable("kills were not chosen")
         if not self._minority:
             await self._cut_off_followers()
         for restarts_leader in self._random.sample([False, True], 2):
@@ -239,7 +271,7 @@ class FaultSequence:
                     self._note_leader(await self._system.leader_among(busiest_first))
                     return
             await self._sleep(STATUS_POLL_SECONDS)
-        raise Stalled
+        raise Stalled("an answer from a new leader")
 
     async def _find_leader_with_shorter_log(self) -> None:
         """Also give the stale leader as many reads as the new one has served, in case they enter the log."""
@@ -251,7 +283,10 @@ class FaultSequence:
 
     def _note_leader(self, leader: str) -> None:
         if self._leader in self._minority:
-            self._log.reached["leaders deposed"] += 1
+            self.has_deposed_a_leader = True
+            self._log.reached[LEADERS_DEPOSED] += 1
+        if leader != self._leader and self._system.has_no_status:
+            self._log.guessed_leaders.append(LeaderChange(time=self._clock(), node=leader, term=0))
         self._leader = leader
 
     async def _await_campaign(self, node: str) -> None:
@@ -327,10 +362,10 @@ class FaultSequence:
         await self._sleep(DELIVERY_SECONDS)
 
     async def _sleep(self, seconds: float) -> None:
-        """Sleep. Raises ``Stalled`` at the deadline."""
+        """Sleep. Raises ``_OutOfTime`` at the deadline."""
         await asyncio.sleep(max(0.0, min(seconds, self._deadline - self._clock())))
         if self._clock() >= self._deadline:
-            raise Stalled
+            raise _OutOfTime
 
     async def _until(self, condition: Callable[[], object], seconds: float) -> bool:
         """Wait at most ``seconds`` for a condition, and return whether it holds."""

@@ -6,6 +6,7 @@ from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS, idle_groups
 from raftkv.lab.chaos.interface import UNFINISHED, FaultRecord
 from raftkv.lab.chaos.options import workload_title
 from raftkv.lab.chaos.record import Record, RunVerdict
+from raftkv.lab.chaos.report.blind_spots import blind_spots
 from raftkv.lab.checkers.assumptions import describe_check
 from raftkv.lab.checkers.elle.levels import STRICT, describe_levels
 from raftkv.lab.checkers.history import Operation
@@ -134,7 +135,12 @@ def notes(record: Record) -> Iterator[str]:
     kinds = {kind for kind, group in record.facts.get("kinds", ()) if group not in idle}
     untried = kinds - tried
     if record.verdict is RunVerdict.PASSED and untried:
-        yield f"{len(untried)} of {len(kinds)} kinds of fault were not tried; raise --time to include them"
+        advice = "raise --time to include them"
+        if record.facts.get("sequences_off") == "--nemesis-interval":
+            advice = "leave out --nemesis-interval to fit more in"
+        yield f"{len(untried)} of {len(kinds)} kinds of fault were not tried; {advice}"
+    if record.verdict in (RunVerdict.PASSED, RunVerdict.INCONCLUSIVE):
+        yield from blind_spots(record)
 
 
 def reasons(record: Record) -> list[str]:

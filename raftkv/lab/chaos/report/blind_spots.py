@@ -1,0 +1,66 @@
+"""What a run without a violation has not tested. None of this changes its verdict."""
+
+from collections.abc import Iterator
+
+from raftkv.lab.chaos.checks.coverage import idle_groups
+from raftkv.lab.chaos.interface import FaultRecord
+from raftkv.lab.chaos.record import Record
+from raftkv.lab.cluster.errors import command_hint
+from raftkv.platform import console
+
+LEADER_CUTS = ("partition-leader", "partition-idle-leader")
+
+MIN_OUTAGE_SECONDS = 2.9
+"""A shorter cut says nothing about a failover. A round cuts a leader off for 3 s, or a moment less."""
+
+SETTLE_SECONDS = 0.2
+"""A request that is sent this soon after a cut was recorded may still have reached the leader."""
+
+
+def blind_spots(record: Record) -> Iterator[str]:
+    """Yield a line for each blind spot of a run."""
+    facts = record.facts
+    if not idle_groups(facts):
+        yield from _no_failover(record)
+        yield from _missed_steps(record)
+        if obstacle := facts.get("sequences_off"):
+            yield f"not tested: {obstacle} turns off the sequences of faults that find most bugs in elections"
+    if core := facts.get("core"):
+        command = command_hint(console.join(["sim", "run", "--core", str(core)]))
+        yield f"the simulator searches a core much more deeply: {command}"
+
+
+def _no_failover(record: Record) -> Iterator[str]:
+    """Yield a line if the other nodes were asked whenever the leader was cut off, and never served."""
+    cuts = [one for one in record.faults if one.kind in LEADER_CUTS and one.targets]
+    if record.facts.get("nodes", 0) < 3 or any(any(_served(record, cut)) for cut in cuts):
+        return
+    asked = [cut for cut in cuts if _served(record, cut)]
+    longest = max(asked, key=lambda cut: cut.ended - cut.begun, default=None)
+    if longest and (seconds := longest.ended - longest.begun) >= MIN_OUTAGE_SECONDS:
+        yield (
+            "no failover was seen: the majority served nothing while the presumed leader was cut off "
+            f"({', '.join(longest.targets)}, for {seconds:.0f} s)"
+        )
+
+
+def _served(record: Record, cut: FaultRecord) -> list[bool]:
+    """Return, for each request to the majority during a cut, whether it succeeded before the cut's end."""
+    return [
+        one.outcome == "ok" and one.returned is not None and one.returned <= cut.ended
+        for one in record.operations
+        if cut.begun + SETTLE_SECONDS < one.call < cut.ended and one.node not in cut.targets
+    ]
+
+
+def _missed_steps(record: Record) -> Iterator[str]:
+    """Yield a line on the steps that waited in vain for an event, and were never completed."""
+    steps = record.facts.get("steps", ())
+    completed = {step["name"] for step in steps if step["is_complete"]}
+    missed = {
+        step["name"]: step["missed"] for step in steps if step["missed"] and step["name"] not in completed
+    }
+    if missed:
+        names = ", ".join(f'"{name}"' for name in missed)
+        events = " or for ".join(sorted(set(missed.values()), key=len))
+        yield f"not tested: the step{'s' if len(missed) > 1 else ''} {names} waited in vain for {events}"
