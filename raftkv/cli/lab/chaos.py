@@ -28,7 +28,14 @@ from raftkv.lab.chaos.recheck import check_again
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report import wording
 from raftkv.lab.chaos.report.report_data import repeat_command
-from raftkv.lab.chaos.report.run_dir import DIAGRAM, finding_object, make_run_directory, new_run_directory
+from raftkv.lab.chaos.report.run_dir import (
+    DIAGRAM,
+    MESSAGES,
+    finding_object,
+    make_run_directory,
+    new_run_directory,
+)
+from raftkv.lab.chaos.run import CRASHES
 from raftkv.lab.chaos.run import Progress as RunState
 from raftkv.lab.checkers.values import escape_surrogates
 from raftkv.lab.checkers.verdict import Validity
@@ -287,14 +294,19 @@ def verdict_lines(record: Record, directory: Path) -> Iterator[str]:
     yield f"{record.verdict.label}: {title}, seed {seed}; {figures_text(record)}"
     if record.error:
         yield f"  aborted: {record.error}"
+    rule = wording.rule_lines(record)
+    yield from (f"  {line}" for line in [*rule, *wording.story_lines(record)])
     for finding in record.findings:
-        if finding.verdict.validity is Validity.INVALID:
+        is_explained = finding.model == CRASHES and rule  # a core that breaks a rule stops its member
+        if finding.verdict.validity is Validity.INVALID and not is_explained:
             yield from (text.replace("\n", "\n      ") for text in _finding_lines(finding, record))
     yield from (f"  inconclusive: {reason}" for reason in wording.reasons(record))
     yield from (f"  {note}" for note in wording.notes(record))
     yield f"  report: {directory / 'report.html'}"
     if (directory / DIAGRAM).exists():
         yield f"  message diagram: {directory / DIAGRAM}"
+    if (directory / MESSAGES).exists():
+        yield f"  messages, faults and stderr: {directory / MESSAGES}"
     if record.verdict is not RunVerdict.PASSED:
         yield f"  run it again: {repeat_command(record)}"
         yield f"  check it again: {command_hint(console.join(['chaos', 'check', str(directory)]))}"

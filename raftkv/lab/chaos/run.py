@@ -18,6 +18,7 @@ from raftkv.lab.chaos.interface import System
 from raftkv.lab.chaos.record import Facts, Record, RunVerdict, Sample
 from raftkv.lab.chaos.report.report import write_reports
 from raftkv.lab.chaos.report.run_dir import write_run_directory
+from raftkv.lab.chaos.report.story import story
 from raftkv.text.values import plain
 
 CRASHES = "crashes"
@@ -91,13 +92,17 @@ class Nemesis(Protocol):
 
 
 class Components(NamedTuple):
-    """The parts of a run that depend on the system. ``files`` returns extra files for the run directory."""
+    """The parts of a run that depend on the system.
+
+    ``files`` returns extra files for the run directory. ``explain`` adds facts once the verdict is known.
+    """
 
     system: System
     clients: RunClients
     checks: Sequence[Check] = ()
     facts: Facts = Facts()
     files: Callable[[Record], dict[str, str]] = lambda record: {}
+    explain: Callable[[Record], None] = lambda record: None
 
 
 class Progress(NamedTuple):
@@ -272,11 +277,24 @@ class Run:
                 record.findings.append(violation(CRASHES, "crash", text))
             if decide is None:
                 judge(record, Thresholds.of(record.facts), self._system.logs().values())
+                self._explain()
             else:
                 decide()
         except BaseException as error:
             record.error, record.verdict = f"a checker failed: {plain(error)}", RunVerdict.ERROR
             raise
+
+    def _explain(self) -> None:
+        """Add the story of a failure, and what the system knows of its cause."""
+        record = self.record
+        try:
+            self._parts.explain(record)
+            if lines := story(record):
+                record.facts["story"] = lines
+        except Exception as error:  # noqa: BLE001 - an explanation must not change the verdict
+            record.facts.setdefault("notes", []).append(
+                f"internal error in explaining the run: {plain(error)}"
+            )
 
 
 async def _first_of(*works: Coroutine[Any, Any, None]) -> None:

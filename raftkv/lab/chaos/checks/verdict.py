@@ -73,18 +73,18 @@ def with_times(verdict: Verdict, times: Sequence[float]) -> Verdict:
 
     The operations also get back the process numbers that they had in the run.
     """
+    anomalies = tuple(one._replace(operations=timed(one.operations, times)) for one in verdict.anomalies)
+    return verdict._replace(refused=timed(verdict.refused, times), anomalies=anomalies)
 
-    def timed(operations: tuple[Operation, ...]) -> tuple[Operation, ...]:
-        """Return the operations with times for their event positions, and the run's process numbers."""
-        return tuple(
-            one._replace(
-                process=_in_run(one.process), call=_at(one.call, times), returned=_at(one.returned, times)
-            )
-            for one in operations
+
+def timed(operations: Iterable[Operation], times: Sequence[float]) -> tuple[Operation, ...]:
+    """Return the operations with times for their event positions, and the run's process numbers."""
+    return tuple(
+        one._replace(
+            process=_in_run(one.process), call=_at(one.call, times), returned=_at(one.returned, times)
         )
-
-    anomalies = tuple(one._replace(operations=timed(one.operations)) for one in verdict.anomalies)
-    return verdict._replace(refused=timed(verdict.refused), anomalies=anomalies)
+        for one in operations
+    )
 
 
 def _in_run(process: int) -> int:

@@ -201,6 +201,11 @@ def _explain(wrong: Call, calls: Sequence[Call]) -> str:
     readers = [call for call in earlier if call.f == "read" and call.output == value]
     last_writer = (earlier_writers or writers)[-1:]  # a list of one call, or empty
     # Show who wrote that value, who last read it, the last two changes, and the last few replies.
+    # If no change was acknowledged, show the last write that may have been one.
+    unanswered = [
+        call for call in calls if call.known_outcome is Outcome.UNKNOWN and call.sent < _returned(wrong)
+    ]
+    changes = changes or unanswered[-1:]
     shown = [*last_writer, *readers[-1:], *changes[-2:], *earlier[-CONTEXT_CALLS:]]
     lines = [f"  {call}" for call in calls if call in shown and call is not wrong]
     if not lines:

@@ -191,7 +191,8 @@ class KeyedClients(ABC, Generic[C]):
         if self.calls and self.plan.generator.model != "echo":  # ``history check`` has no such model
             record.histories = {self.plan.generator.model: self._lines()}
         finding = self.check()
-        outcome_findings = self._check_outcomes() if self.count else []  # a script has no clients of its own
+        # A script has no clients of its own.
+        outcome_findings = self._check_outcomes(ended_early="stopped" in record.facts) if self.count else []
         record.findings[:0] = [finding, *outcome_findings]
         if finding.model == CasRegister.name and finding.verdict.anomalies:
             record.report = self._report_on_wrong_key(finding.verdict)
@@ -346,7 +347,7 @@ class KeyedClients(ABC, Generic[C]):
             claim["writes_follow_reads"] = True  # as Maelstrom assumes
         return history_lines(self.calls, {"model": self.plan.generator.model, **claim})
 
-    def _check_outcomes(self) -> list[Finding]:
+    def _check_outcomes(self, *, ended_early: bool) -> list[Finding]:
         """Check that each kind of operation has worked, and that enough operations have.
 
         A request that was in flight when the run ended does not count against the system.
@@ -356,6 +357,8 @@ class KeyedClients(ABC, Generic[C]):
         # For each kind of operation, the error of its last call.
         errors = {_kind(call): call.error or "it always returned False" for call in self._completed}
         broken = [f"no {f} succeeded: {error}" for f, error in errors.items() if f not in worked]
+        if broken and ended_early:
+            broken = ["not checked, because the run ended early"]
         validity = Validity.UNKNOWN if broken else Validity.VALID
         found = [Finding(OPERATIONS, Verdict(validity, steps=0, reason="; ".join(broken)), count)]
         if self.plan.availability:

@@ -10,7 +10,7 @@ from raftkv.lab.chaos.checks.coverage import speaks_etcd
 from raftkv.lab.chaos.interface import FaultRecord, NodeState
 from raftkv.lab.chaos.record import ClientOperation, Record, RunVerdict, Sample
 from raftkv.lab.chaos.report.page import FORMAT
-from raftkv.lab.chaos.report.run_dir import DIAGRAM, HISTORY
+from raftkv.lab.chaos.report.run_dir import DIAGRAM, HISTORY, MESSAGES
 from raftkv.lab.chaos.report.wording import (
     FAILED_OPERATIONS,
     check_sentence,
@@ -18,7 +18,9 @@ from raftkv.lab.chaos.report.wording import (
     first_violation,
     notes,
     reasons,
+    rule_lines,
     run_title,
+    story_lines,
 )
 from raftkv.lab.checkers.etcd.lock import Hold, holds_of
 from raftkv.lab.checkers.formats.runs_jsonl import read_locks
@@ -83,6 +85,7 @@ def document(record: Record, directory: Path) -> dict[str, Any]:
         "sentence": SENTENCES[record.verdict] + (f" {record.error}" if record.error else ""),
         "facts": _facts(record),
         "reasons": remarks,
+        "story": [*rule_lines(record), *story_lines(record)],
         "commands": [
             ["run it again", repeat_command(record)],
             ["check it again", command_hint(console.join(["chaos", "check", str(directory.absolute())]))],
@@ -108,6 +111,8 @@ def _files(directory: Path) -> list[dict[str, str]]:
     found = []
     if (directory / DIAGRAM).exists():
         found.append({"title": "Message diagram", "path": DIAGRAM, "text": ""})
+    if (directory / MESSAGES).exists():
+        found.append({"title": "Messages, faults and stderr", "path": MESSAGES, "text": ""})
     for log in sorted(directory.glob("logs/*.log")):
         text = log.read_bytes()[-MAX_TEXT_CHARS:].decode(errors="replace")
         text = "\n".join(text.splitlines()[-MAX_LOG_LINES:]) or "(empty)"

@@ -9,6 +9,7 @@
     operations.jsonl       one line per client operation
     logs/NODE.log          each node's stdout and stderr
     messages.html          the message diagram of a failed run with --node
+    messages.jsonl         its messages, faults and stderr
     report.html, report.json, junit.xml
 """
 
@@ -31,7 +32,7 @@ from raftkv.text.values import plain
 
 RUN = "run.json"
 HISTORY = "history-"
-DIAGRAM = "messages.html"
+DIAGRAM, MESSAGES = "messages.html", "messages.jsonl"
 INVALID_JSON = "invalid JSON: the file is truncated or corrupt"
 
 T = TypeVar("T")

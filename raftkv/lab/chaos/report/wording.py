@@ -112,9 +112,27 @@ def _listed(faults: Iterable[FaultRecord]) -> str:
     return "; ".join(f"{one.kind} ({one.detail})" for one in faults)
 
 
+def story_lines(record: Record) -> list[str]:
+    """Return the story of a failed run under its heading, or [] if it has none."""
+    story = record.facts.get("story")
+    if not story or record.verdict is not RunVerdict.FAILED:
+        return []
+    return ["what happened:", *(f"  {line}" for line in story)]
+
+
+def rule_lines(record: Record) -> list[str]:
+    """Return the rule of Raft that a failed run is known to have broken, with the evidence, or []."""
+    rule = record.facts.get("broken_rule")
+    if not rule or record.verdict is not RunVerdict.FAILED:
+        return []
+    when = "" if rule["time"] is None else f"at {rule['time']:.1f} s, "
+    details = [when + rule["detail"], *rule["evidence"]]
+    return [f"broken rule ({rule['source']}): {rule['statement']}", *(f"  {line}" for line in details)]
+
+
 def notes(record: Record) -> Iterator[str]:
     """Yield notes on the faults at a violation, the isolation levels, and what was left out."""
-    if record.faults:
+    if record.faults and not story_lines(record):
         yield from faults_at_violation(record)
     if reached := record.facts.get("reached"):
         yield "; ".join(f"{state}: {count}" for state, count in reached.items())

@@ -52,6 +52,8 @@ at("verdict").className = run.verdict;
 at("word").textContent = run.verdict === "weak" ? "inconclusive" : run.verdict;
 at("sentence").textContent = run.sentence;
 at("reasons").append(...run.reasons.map((text) => html("li", text)));
+at("story").textContent = (run.story ?? []).join("\n");
+at("story-section").hidden = !run.story?.length;
 pairs("facts", run.facts);
 at("outcomes").textContent = run.outcomes ?? "";
 pairs("commands", run.commands);
@@ -283,7 +285,10 @@ function paintWrong() {
     const box = draw("rect", { x: left, y, width: long, height: row - 5, class: `op ${one.outcome}${one.wrong ? " wrong" : ""}` }, undefined, text);
     box.addEventListener("pointerenter", () => { at("wrong-said").textContent = text; });
     svg.append(box);
-    if (long > 40) svg.append(draw("text", { x: left + 3, y: y + 12 }, clipped(one.text, long / 6.4)));
+    // A request without a response lasts to the end, but its label must end where the client's next one begins.
+    const next = found.operations.find((other) => other.row === one.row && other.call > one.call);
+    const room = next ? Math.min(long, place(next.call) - left) : long;
+    if (room > 40) svg.append(draw("text", { x: left + 3, y: y + 12 }, clipped(one.text, room / CHAR_PIXELS)));
   }
 }
 

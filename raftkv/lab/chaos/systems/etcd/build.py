@@ -1,6 +1,7 @@
 """Builds the components of a run against raftkv, etcd or an external cluster."""
 
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from random import Random
 
@@ -11,11 +12,13 @@ from raftkv.lab.chaos.errors import as_chaos_error
 from raftkv.lab.chaos.options import RunOptions
 from raftkv.lab.chaos.run import Components
 from raftkv.lab.chaos.systems.etcd.cluster import Cluster, EtcdSystem, External
+from raftkv.lab.chaos.systems.etcd.core_rules import name_broken_rule
 from raftkv.lab.chaos.systems.etcd.credentials import INSECURE, Security
 from raftkv.lab.chaos.systems.etcd.ports import ClientPort, HttpPort, SeenRevision
 from raftkv.lab.chaos.systems.etcd.replicas import Replicas
 from raftkv.lab.cluster.launcher import etcd_program, raftkv_program
 from raftkv.lab.cores.loader import core_named
+from raftkv.lab.user_classes import absolute
 from raftkv.lab.workloads import make
 from raftkv.lab.workloads.append import AppendWorkload
 from raftkv.raft import Part
@@ -62,7 +65,12 @@ def components(system: EtcdSystem, options: RunOptions) -> Components:
     make_port = _port_factory(options.through, system, replicas.seen)
     clients = Workers(system, workload, make_port, traffic, count=count, seed=options.seed)
     clients.change_log = replicas.change_log
-    return Components(system, clients, (replicas,))
+    parts = Components(system, clients, (replicas,))
+    if options.core and isinstance(system, Cluster):
+        return parts._replace(
+            facts={"core": absolute(options.core)}, explain=partial(name_broken_rule, system)
+        )
+    return parts
 
 
 def _port_factory(through: str, system: EtcdSystem, seen: SeenRevision) -> PortFactory:

@@ -1,14 +1,26 @@
 """The message diagram around a violation, as a document for ``raftkv.viewer``."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from heapq import nsmallest
 from itertools import pairwise
-from operator import itemgetter
+from math import inf
+from operator import attrgetter, itemgetter
 from typing import Any
 
 from raftkv.lab.chaos.record import Record
-from raftkv.lab.chaos.report.wording import check_sentence, check_title, culprit, first_violation, run_title
+from raftkv.lab.chaos.report.symptom import Symptom, symptom_of
+from raftkv.lab.chaos.report.wording import (
+    check_sentence,
+    check_title,
+    culprit,
+    first_violation,
+    rule_lines,
+    run_title,
+)
 from raftkv.lab.chaos.systems.maelstrom.history import NodeCall
-from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork, Traced
+from raftkv.lab.chaos.systems.maelstrom.journal import Traced
+from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.protocol import excerpt
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.workloads.record import client_name
@@ -17,13 +29,21 @@ from raftkv.viewer import FORMAT, Document
 BEFORE_SECONDS, AFTER_SECONDS = 3.0, 0.2
 """Seconds shown before and after the violation."""
 
+LEAD_SECONDS, STALL_SECONDS = 1.0, 5.0
+"""Seconds shown before the story begins, and after the last success before a stall."""
+
+MAX_EARLIER_ENTRIES = 1000
+"""Entries of each log that are shown from before the diagram begins."""
+
 MAX_MESSAGES, MAX_CALLS = 1000, 500
-"""The diagram starts later if it would have more messages or requests."""
+"""Of more messages or requests, the diagram has those that are nearest to its key moments."""
 
 UNKNOWN = "The nodes are seen from outside, so their roles, terms and logs are not known."
 INFERRED = "Roles, terms and logs are drawn as the nodes' messages show them."
 
 Step = dict[str, Any]
+
+_SENT = attrgetter("sent")
 
 
 def diagram(record: Record, network: MessageNetwork, calls: Sequence[NodeCall], stopped: float) -> Document:
@@ -37,20 +57,37 @@ def diagram(record: Record, network: MessageNetwork, calls: Sequence[NodeCall], 
         moment = min(stopped, operation.returned or operation.call)
         lane = next((lanes.index(call.node) for call in calls if call.sent == operation.call), None)
 
-    # Select the time window around that moment, and the messages and calls within it.
+    symptom = symptom_of(record) if "story" in record.facts else None
+    if symptom and symptom.is_stall:
+        moment = min(stopped, symptom.begin + STALL_SECONDS)
+
+    # Select the time window, and within it the messages and calls that are nearest to the key moments.
     end = min(stopped, moment + AFTER_SECONDS)
-    traced = [message for message in network.trace.messages if message.sent <= end][-MAX_MESSAGES:]
-    begin = _begin(moment, network, traced)
-    traced = [message for message in traced if message.sent >= begin]
-    calls = [call for call in calls if call.sent <= end][-MAX_CALLS:]
-    calls = [call for call in calls if (call.returned or call.sent) >= begin]
+    key_moments = [time for time in (moment, *_key_moments(record, symptom)) if 0 <= time <= end] or [end]
+    distance = partial(_distance, key_moments)
+    first_state = network.trace.states[0].time if network.trace.states else moment
+    begin = max(min(moment - BEFORE_SECONDS, min(key_moments) - LEAD_SECONDS), min(moment, first_state))
+    in_window = [message for message in network.trace.messages if begin <= message.sent <= end]
+    traced = sorted(nsmallest(MAX_MESSAGES, in_window, key=lambda one: distance(one.sent)), key=_SENT)
+    radius, omitted = inf, []
+    if len(traced) < len(in_window):
+        radius = max(distance(one.sent) for one in traced)
+        begin = max(begin, min(key_moments) - radius)
+    if count := sum(one.sent >= begin for one in in_window) - len(traced):
+        times = ", ".join(dict.fromkeys(f"{time:.1f} s" for time in sorted(key_moments)))
+        omitted = [f"Only the messages within {radius:.2f} s of {times} are drawn, which leaves out {count}."]
+    calls = [call for call in calls if call.sent <= end and (call.returned or call.sent) >= begin]
+    calls = sorted(
+        nsmallest(MAX_CALLS, calls, key=lambda one: distance(one.sent, one.returned or inf)), key=_SENT
+    )
 
     verdict = finding.verdict
     explanation = verdict.anomalies[0].text if verdict.anomalies else verdict.reason
     detail, *context = explanation.splitlines()
     failure_step = {"t": moment, "lane": lane, "text": detail, "weight": 2}
-    annotations, entries = _annotations(network, begin, end)
-    steps = [*_states(network, begin, end), *annotations, *_arrivals(traced, lanes, end), failure_step]
+    annotations, entries = _annotations(network, begin, end, lambda time: distance(time) <= radius)
+    steps = [*_states(network, begin, end), *annotations, *_arrivals(traced, lanes, end)]
+    steps += [*_rule_steps(record, lanes, begin, end), failure_step]
     steps.sort(key=itemgetter("t"))
     failure = {
         "step": steps.index(failure_step),
@@ -65,7 +102,7 @@ def diagram(record: Record, network: MessageNetwork, calls: Sequence[NodeCall], 
         "format": FORMAT,
         "title": f"Messages before the violation: {run_title(record)}",
         "facts": [["seed", str(record.facts["seed"])]],
-        "notes": [*context, INFERRED if annotations else UNKNOWN],
+        "notes": [*rule_lines(record)[:2], *context, *omitted, INFERRED if annotations else UNKNOWN],
         "lanes": lanes,
         "begin": begin,
         "end": end,
@@ -79,12 +116,28 @@ def diagram(record: Record, network: MessageNetwork, calls: Sequence[NodeCall], 
     }
 
 
-def _begin(moment: float, network: MessageNetwork, traced: Sequence[Traced]) -> float:
-    """Return when a diagram of ``moment`` begins: a while before it, but not before anything is known."""
-    first_state = network.trace.states[0].time if network.trace.states else moment
-    begin = max(moment - BEFORE_SECONDS, min(moment, first_state))
-    is_truncated = len(traced) == MAX_MESSAGES
-    return max(begin, min(moment, traced[0].sent)) if is_truncated else begin
+def _key_moments(record: Record, symptom: Symptom | None) -> Iterator[float]:
+    """Yield when a rule was broken, and the times of the story's requests and of its first replay."""
+    if (rule := record.facts.get("broken_rule")) and rule["time"] is not None:
+        yield rule["time"]
+    if symptom:
+        yield symptom.begin
+        yield from (time for time, _ in symptom.events if time > symptom.begin)
+        yield from [
+            one.begun for one in record.faults if one.kind == "links-step" and one.begun > symptom.begin
+        ][:1]
+
+
+def _distance(key_moments: Sequence[float], *times: float) -> float:
+    return min(abs(time - moment) for time in times for moment in key_moments)
+
+
+def _rule_steps(record: Record, lanes: Sequence[str], begin: float, end: float) -> Iterator[Step]:
+    """Yield a step for the moment at which a rule was broken."""
+    rule = record.facts.get("broken_rule")
+    if rule and rule["time"] is not None and begin <= rule["time"] <= end:
+        text = f"broken rule: {rule['detail']}"
+        yield {"t": rule["time"], "lane": lanes.index(rule["node"]), "text": text, "weight": 2}
 
 
 def _fault_spans(record: Record, begin: float, end: float) -> list[dict[str, Any]]:
@@ -115,19 +168,36 @@ def _cuts(network: MessageNetwork, begin: float, end: float) -> list[dict[str, A
     return cuts
 
 
-def _annotations(network: MessageNetwork, begin: float, end: float) -> tuple[list[Step], list[Any]]:
-    """Return a script's annotations as steps of the diagram, and the distinct log entries in them.
+def _annotations(
+    network: MessageNetwork, begin: float, end: float, is_detailed: Callable[[float], bool]
+) -> tuple[list[Step], list[Any]]:
+    """Return the observed states as steps of the diagram, and the distinct log entries in them.
 
-    In a step, ``entries`` is replaced by ``add``: the positions of those entries in the second list.
+    In a step, ``entries`` is replaced by ``add``: the positions of those entries in the second list. A
+    node's states before ``begin`` become one step, as do those of one role at times without detail.
     """
-    steps = []
-    positions: dict[tuple[Any, ...], int] = {}
+    steps: list[Step] = []
+    mergeable: dict[int, Step] = {}  # by lane: its last step, if the next one may replace it
+    roles: dict[int, tuple[Any, Any]] = {}
     for annotation in network.trace.annotations:
-        if annotation["t"] <= end:
-            step = {**annotation, "t": max(begin, annotation["t"])}
-            entries = step.pop("entries", ())
-            step["add"] = [positions.setdefault(tuple(entry), len(positions)) for entry in entries]
-            steps.append(step)
+        time, lane, state = annotation["t"], annotation["lane"], annotation.get("set", {})
+        if time > end:
+            continue
+        role = state.get("role"), state.get("term")
+        is_minor = time <= begin or (not is_detailed(time) and roles.get(lane) == role)
+        step = mergeable.pop(lane, None)
+        if step is None or not is_minor or step["t"] <= begin < time:
+            steps.append(step := {"add": {}})
+        step.update(annotation, t=max(begin, time))
+        step["add"].update((entry[0], tuple(entry)) for entry in step.pop("entries", ()))  # by index
+        roles[lane] = role
+        if is_minor:
+            mergeable[lane] = step
+    positions: dict[tuple[Any, ...], int] = {}
+    for step in steps:
+        entries = list(step["add"].values())
+        entries = entries[-MAX_EARLIER_ENTRIES:] if step["t"] <= begin else entries
+        step["add"] = [positions.setdefault(entry, len(positions)) for entry in entries]
     return steps, list(positions)
 
 
@@ -152,7 +222,7 @@ def _arrivals(traced: Sequence[Traced], lanes: Sequence[str], end: float) -> lis
     """Return a step for each message that has reached its node by ``end``."""
     return [
         {"t": one.ended, "lane": lanes.index(one.dest), "message": number}
-        | {"text": f"{one.dest} receives {one.kind} from {one.sender}"}
+        | {"text": f"{one.dest} receives {one.kind} from {one.sender}{' again' if one.is_repeat else ''}"}
         for number, one in enumerate(traced)
         if one.ended is not None and one.ended <= end and not one.lost
     ]

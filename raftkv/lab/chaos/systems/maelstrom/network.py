@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from raftkv.lab.chaos.errors import ChaosViolation, as_chaos_error
 from raftkv.lab.chaos.interface import RUNNING, Capability, Effect, NodeState, System, Undo
 from raftkv.lab.chaos.proxy.link import Impairment, LinkId
+from raftkv.lab.chaos.systems.maelstrom.journal import Journal, Traced
 from raftkv.lab.chaos.systems.maelstrom.node import MAX_UNREAD_BYTES, Log, NodeProcess
 from raftkv.lab.chaos.systems.maelstrom.protocol import (
     MAX_EXCERPT_BYTES,
@@ -53,19 +54,6 @@ DISTRIBUTIONS: dict[str, Callable[[Random], float]] = {
 
 
 Copies = deque[tuple[str, Message]]
-
-
-@dataclass(slots=True)
-class Traced:
-    """A message between nodes. ``ended`` is when it arrived or, if ``lost`` gives a reason, was lost."""
-
-    sender: str
-    dest: str
-    kind: str
-    start_of_line: bytes
-    sent: float
-    ended: float | None = None
-    lost: str = ""
 
 
 class StateChange(NamedTuple):
@@ -152,6 +140,10 @@ class MessageNetwork(System):
         self.counts = Counter[str]()  # messages, by what happened to them
         self.trace = Trace()
         self.tap: Callable[[str, Message], bool] | None = None  # sees each peer message; False drops it
+        self.on_message: Callable[[str, Message], None] = lambda sender, message: None  # before ``tap``
+        self.on_start: Callable[[str], None] = lambda name: None
+        self.journal: Journal | None = None
+        self.startup_seconds = 0.0  # the ``uptime`` at which the clock was set to 0
         self.running: dict[str, NodeProcess] = {}
         self.stopped = 0.0  # the time of the teardown
         self._command = command
@@ -175,13 +167,18 @@ class MessageNetwork(System):
     def nodes(self) -> list[str]:
         return self._names
 
+    def uptime(self) -> float:
+        """Return the seconds since the network was created, which ``restart_clock`` does not change."""
+        return self.startup_seconds + self.clock()
+
     # ---------------------------------------------------------------- processes
 
     async def setup(self) -> None:
         with as_chaos_error():
             self._watchdog = self._watchdog or Watchdog("raftkv-nodes-")
         self._data = Path(mkdtemp(dir=self._watchdog.directory))
-        self._logs = {name: Log(self._out / "logs" / f"{name}.log") for name in self.nodes}
+        for name in self.nodes:
+            self._logs[name] = Log(self._out / "logs" / f"{name}.log", partial(self._keep_stderr, name))
         await self.start(self.nodes)
 
     async def teardown(self) -> None:
@@ -238,6 +235,7 @@ class MessageNetwork(System):
         assert self._watchdog is not None
         self._backlogs |= {name: _Backlog() for name in names}
         for name in names:
+            self.on_start(name)
             directory = self._data / name
             directory.mkdir(parents=True, exist_ok=True)
             node = self.running[name] = NodeProcess(
@@ -260,7 +258,9 @@ class MessageNetwork(System):
             ready.set()
 
         init = {"type": "init", "node_id": name, "node_ids": self.nodes}
-        node.write(self._numbered(self._expect("c0", name, init, on_reply)))
+        request = self._expect("c0", name, init, on_reply)
+        self._keep(request.src, request)
+        node.write(self._numbered(request))
         timer = asyncio.get_running_loop().call_later(INIT_SECONDS, self._admit_peers, name)
         try:
             async with asyncio.timeout(self.timeout):
@@ -286,6 +286,8 @@ class MessageNetwork(System):
         await asyncio.gather(*(node.kill(self._watchdog) for node in nodes if self._watchdog))
         for name in names:
             del self.running[name]
+            if self.journal:
+                self.journal.end_line(name)
         self._paused -= {*names}
         return len(nodes)
 
@@ -310,7 +312,10 @@ class MessageNetwork(System):
 
     def restart_clock(self) -> None:
         """Set the clock to 0 and forget the messages so far. All nodes must be up."""
+        self.startup_seconds = self.uptime()
         self.clock.begin()
+        for annotation in self.trace.annotations:
+            annotation["t"] = 0.0
         self.counts["node"] = self.counts["client"] = 0
         self._last_sent.clear()
         self.trace.messages.clear()
@@ -324,6 +329,19 @@ class MessageNetwork(System):
         senders = Counter(sender for sender, _ in self._recent)
         receivers = Counter(receiver for _, receiver in self._recent)
         return max(self.nodes, key=lambda name: (senders[name] + receivers[name], senders[name]))
+
+    def _keep_stderr(self, name: str, data: bytes) -> None:
+        if self.journal:
+            self.journal.add_stderr(self.uptime(), name, data)
+
+    def _keep(self, sender: str, message: Message) -> Traced:
+        """Return the record of a message that is sent now, and add it to the journal."""
+        kind = message.body.get("type")
+        kind = kind[:40] if isinstance(kind, str) else "message"
+        traced = Traced(sender, message.dest, kind, message.line[: MAX_EXCERPT_BYTES + 1], self.clock())
+        if self.journal:
+            self.journal.add_message(self.startup_seconds + traced.sent, traced, message.line)
+        return traced
 
     def _fail(self, text: str) -> None:
         if not self._violation.done():
@@ -360,7 +378,11 @@ class MessageNetwork(System):
     def request(self, client: str, node: str, body: Body, on_reply: Callable[[Body], None]) -> bool:
         """Send a client's request; ``on_reply`` gets the first reply. Return False if it was not sent."""
         self.counts["client"] += 1
-        return self._write(self._expect(client, node, body, on_reply))
+        request = self._expect(client, node, body, on_reply)
+        traced = self._keep(client, request)
+        if not self._write(request):
+            traced.lost = f"{node} is down or does not read its stdin"
+        return not traced.lost
 
     def _expect(self, client: str, node: str, body: Body, on_reply: Callable[[Body], None]) -> Message:
         number = self._last_ids[client] = self._last_ids.get(client, 0) + 1
@@ -390,10 +412,12 @@ class MessageNetwork(System):
         self._check_address("src", message.src)
         self._check_address("dest", message.dest)
         if message.dest not in self.nodes:
+            self._keep(sender, message)
             self._reply(message)
             return
         self.counts["node"] += 1
         self._admit_peers(sender)  # it may wait for an answer before it replies to init
+        self.on_message(sender, message)
         if self.tap is not None and not self.tap(sender, message):
             self._send(sender, message, delay=0.0, lose=True)
             return
@@ -421,7 +445,7 @@ class MessageNetwork(System):
         self._send(sender, message, delay, lose=self._happens("lost", conditions.loss))
         # Maelstrom's own Raft nodes forward a request with the client as "src", and expect it at most once.
         if message.src in self.nodes and self._happens("duplicated", conditions.duplication):
-            self._send(sender, message, delay + self._random.uniform(0, LATE_SECONDS), lose=False)
+            self._send(sender, message, delay + self._random.uniform(0, LATE_SECONDS), is_repeat=True)
 
     def _check_address(self, field: str, address: str) -> None:
         if address not in self.nodes and address not in self._last_ids:
@@ -444,7 +468,7 @@ class MessageNetwork(System):
         """Deliver old messages again now, also over links that are cut."""
         cut, self.cut = self.cut, frozenset()
         for sender, message in copies:
-            self._send(sender, message, delay=0.0, lose=False)
+            self._send(sender, message, delay=0.0, is_repeat=True)
         self.cut = cut
 
     def _happens(self, what: str, probability: float) -> bool:
@@ -453,11 +477,12 @@ class MessageNetwork(System):
             self.counts[what] += 1
         return happens
 
-    def _send(self, sender: str, message: Message, delay: float, *, lose: bool) -> None:
+    def _send(
+        self, sender: str, message: Message, delay: float, *, lose: bool = False, is_repeat: bool = False
+    ) -> None:
         """Trace a message, and then lose it or deliver it after ``delay``. Raises ``ProtocolError``."""
-        kind = message.body.get("type")
-        kind = kind[:40] if isinstance(kind, str) else "message"
-        traced = Traced(sender, message.dest, kind, message.line[: MAX_EXCERPT_BYTES + 1], self.clock())
+        traced = self._keep(sender, message)
+        traced.is_repeat = is_repeat
         self.trace.messages.append(traced)
         if lose:
             traced.ended, traced.lost = traced.sent, "packet loss"

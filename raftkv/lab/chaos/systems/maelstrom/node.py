@@ -71,9 +71,10 @@ def _interpreter(program: str) -> list[str]:
 
 
 class Log:
-    """A node's stderr across restarts, in a file of bounded size."""
+    """A node's stderr across restarts, in a file of bounded size. ``on_data`` gets all of it."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, on_data: Callable[[bytes], None] = lambda data: None) -> None:
+        self._on_data = on_data
         path.parent.mkdir(exist_ok=True)
         self._file = path.open("wb", buffering=0)
         self._size = 0
@@ -82,6 +83,7 @@ class Log:
     def write(self, data: bytes) -> None:
         """Append to the log."""
         self._file.write(data[: max(0, MAX_LOG_BYTES - self._size)])
+        self._on_data(data)
         self._size += len(data)
         self._tail = (self._tail + data)[-TAIL_BYTES:]
 

@@ -13,13 +13,15 @@ from raftkv.lab.chaos.clients.keyed import Plan
 from raftkv.lab.chaos.errors import as_chaos_error
 from raftkv.lab.chaos.options import TIMEOUT_SECONDS, RunOptions, run_facts, workload_title
 from raftkv.lab.chaos.record import Facts, Record, RunVerdict
-from raftkv.lab.chaos.report.run_dir import DIAGRAM
+from raftkv.lab.chaos.report.run_dir import DIAGRAM, MESSAGES
 from raftkv.lab.chaos.run import Components, Run
 from raftkv.lab.chaos.systems.maelstrom.clients import NodeClients
 from raftkv.lab.chaos.systems.maelstrom.diagram import diagram
 from raftkv.lab.chaos.systems.maelstrom.history import ECHO
+from raftkv.lab.chaos.systems.maelstrom.journal import Journal
 from raftkv.lab.chaos.systems.maelstrom.network import Latency, MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.node import parse_command
+from raftkv.lab.chaos.systems.maelstrom.raft.diagnosis import Diagnosis
 from raftkv.lab.cluster.watchdog import Watchdog
 from raftkv.viewer import render
 
@@ -43,16 +45,21 @@ def build(options: RunOptions) -> Components:
     plan = Plan.of(options, MAELSTROM_GENERATORS[options.workload], MIX)
     clients = NodeClients(network, options.workload, options.seed, plan)
     clients.min_ops = options.min_ops
-    return _components(clients, options.node or "")
+    network.journal = Journal()
+    parts = _components(clients, options.node or "", logs_messages=options.log_net_send)
+    return parts._replace(explain=Diagnosis(network).conclude)
 
 
-def _components(clients: NodeClients, command: str) -> Components:
+def _components(clients: NodeClients, command: str, *, logs_messages: bool = False) -> Components:
     network = clients.network
 
     def files(record: Record) -> dict[str, str]:
-        if record.verdict is not RunVerdict.FAILED:
-            return {}
-        return {DIAGRAM: render(diagram(record, network, clients.calls, network.stopped))}
+        found, has_failed = {}, record.verdict is RunVerdict.FAILED
+        if has_failed:
+            found[DIAGRAM] = render(diagram(record, network, clients.calls, network.stopped))
+        if network.journal and (has_failed or logs_messages):
+            found[MESSAGES] = network.journal.text(record, network.startup_seconds)
+        return found
 
     facts: Facts = {"system": network.name, "node": command, "through": "stdin and stdout"}
     return Components(network, clients, facts=facts, files=files)

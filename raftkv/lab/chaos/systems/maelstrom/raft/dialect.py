@@ -116,7 +116,8 @@ class Append(NamedTuple):
 
     def matches(self, log: Log) -> bool:
         """Return whether a log passes the consistency check."""
-        return end_of(log[: self.previous.index]) == self.previous
+        term, index = self.previous
+        return self.previous == EMPTY or (0 < index <= len(log) and log[index - 1].term == term)
 
     def applied_to(self, log: Log) -> Log:
         """Return a matching log after rules 3 and 4 of AppendEntries."""
@@ -148,6 +149,7 @@ class Sent(NamedTuple):
     note: str = ""
     request: "Sent | None" = None
     is_repeat: bool = False
+    time: float = 0.0
 
     @property
     def words(self) -> str:
@@ -248,7 +250,8 @@ class Dialect:
 
     ``empty_vote`` and ``empty_log`` are how RequestVote and AppendEntries refer to the start of the log.
     ``vote_shift`` and ``commit_shift`` are what last_log_index and leader_commit add to an entry's number
-    beyond that: one field may be a length where another is an index from 0.
+    beyond that: one field may be a length where another is an index from 0. Without ``knows_last_index``,
+    ``empty_vote`` and ``vote_shift`` were not learned, and nothing may be concluded from last_log_index.
     ``writes`` are entries that the program made for clients' writes, of which the grader sends copies.
     ``index_fields`` are the fields in which an entry repeats its index.
     """
@@ -257,6 +260,7 @@ class Dialect:
     empty_log: Place = EMPTY
     vote_shift: int = 0
     commit_shift: int = 0
+    knows_last_index: bool = True
     writes: list[Entry] = field(default_factory=list)
     index_fields: Sequence[str] = ()
     _extras: dict[str, Extras] = field(default_factory=lambda: defaultdict(Extras))

@@ -18,7 +18,6 @@ from raftkv.lab.chaos.systems.maelstrom.raft.dialect import (
     RequestVote,
     Sent,
     end_of,
-    shared_length,
     terms,
 )
 from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken
@@ -38,6 +37,7 @@ class Observer:
 
     def __init__(self, dialect: Dialect, network: MessageNetwork) -> None:
         self.wire = Wire(dialect, len(network.nodes))
+        self.wire.on_broken = self._keep_first
         self.logs: dict[str, Log] = dict.fromkeys(network.nodes, ())  # as far as the messages show them
         self.broken: Broken | None = None  # the first violation
         self.on_broken: Callable[[], None] = lambda: None
@@ -46,14 +46,11 @@ class Observer:
         self._awaited: dict[Moment, asyncio.Future[str]] = {}  # each gets a node's name; see await_moment
 
     def see(self, sender: str, message: Message) -> None:
-        """Record a message between nodes."""
+        """Record a message between nodes, up to the first violation, which becomes the diagram's failure."""
         sent = self.wire.dialect.read(sender, message.dest, message.body)
         if sent.rpc is None or self.broken:
             return
-        try:
-            self.wire.observe(sent)
-        except Broken as error:
-            self.broken = error
+        if error := self.observe(sent):
             place = {"index": self.wire.dialect.number(error.index)} if error.index else {}
             lane, rule = self._network.nodes.index(sender), error.rule
             self._network.trace.failure = {
@@ -63,7 +60,15 @@ class Observer:
                 **place,
             }
             self.on_broken()
+
+    def observe(self, sent: Sent) -> Broken | None:
+        """Record a documented message, even after a violation. Return the first violation so far."""
+        self.wire.observe(sent)
         self._follow(sent)
+        return self.broken
+
+    def _keep_first(self, broken: Broken) -> None:
+        self.broken = self.broken or broken
 
     def leader(self, among: Sequence[str]) -> str | None:
         """Return the one of these nodes that has led the highest term."""
@@ -94,7 +99,8 @@ class Observer:
         rpc, node = sent.rpc, sent.src
         assert rpc is not None, "only documented messages are followed"
         if isinstance(rpc, RequestVote):
-            self._show(node, rpc.term, self._log_to(node, rpc.last), role="candidate", vote=node, leader="")
+            log = self._log_to(node, rpc.last) if self.wire.dialect.knows_last_index else self.logs[node]
+            self._show(node, rpc.term, log, role="candidate", vote=node, leader="")
         elif isinstance(rpc, Append):
             if self.wire.leaders[rpc.term].first is sent:
                 self._reach(Moment.ELECTED, node)
@@ -151,7 +157,9 @@ class Observer:
             return
         state |= fields
         self.logs[node] = log
-        unchanged = shared_length(old_log, log)
+        unchanged = min(len(old_log), len(log))
+        while unchanged and old_log[unchanged - 1].term != log[unchanged - 1].term:  # Log Matching
+            unchanged -= 1
         added = [
             [number(index), entry.term, "command" if entry.requests else "noop", ", ".join(entry.requests)]
             for index, entry in enumerate(log[unchanged:], unchanged + 1)

@@ -4,7 +4,8 @@ No check depends on the order in which a node handled its messages, so they hold
 vote or an acknowledgement counts from when it is sent, even if it is then lost.
 """
 
-from collections.abc import Sequence
+from collections import OrderedDict
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -21,6 +22,9 @@ from raftkv.lab.chaos.systems.maelstrom.raft.dialect import (
     Sent,
 )
 from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken, Rule
+
+MAX_REQUESTS = 20_000
+"""Number of AppendEntries that a chaos run remembers, the newest, to understand their replies."""
 
 
 class Shown(NamedTuple):
@@ -63,16 +67,22 @@ class Leader:
     matches: dict[str, Match] = field(default_factory=dict)
 
 
+def _raise(broken: Broken) -> None:
+    raise broken
+
+
 class Wire:
     """The observer of one cluster. The nodes in ``played`` are the grader's, and need no votes.
 
     ``safe`` is the last entry that a leader may commit. ``committed`` has the entries that leaders have
-    announced as committed.
+    announced as committed. ``on_broken`` gets each violation, and by default raises it.
     """
 
     def __init__(self, dialect: Dialect, size: int, played: Sequence[str] = ()) -> None:
         """``played`` names the nodes that the grader plays itself."""
         self.dialect = dialect
+        self.on_broken: Callable[[Broken], None] = _raise
+        self.entries_shown = 0  # the total size of the leaders' logs
         self.leaders: dict[int, Leader] = {}  # by term
         self.links: dict[Place, Link] = {}  # every entry that was sent, with the term before it
         self.safe = EMPTY  # the last entry that a leader may commit
@@ -80,17 +90,17 @@ class Wire:
         self._size, self._majority, self._played = size, size // 2 + 1, played
         self._votes: dict[int, dict[str, Vote]] = {}  # by term and voter
         self._campaigns: dict[tuple[str, int], Sent] = {}  # RequestVotes, by candidate and term
-        self._requests: dict[tuple[str, str, str, int], Sent] = {}  # by sender, receiver, msg_id and term
+        self._requests = OrderedDict[tuple[str, str, str, int], Sent]()  # by src, dest, msg_id and term
         self._promised: dict[str, int] = {}  # the highest term in which each node has replied or led
         self._saved: dict[str, int] = {}  # that term at the node's last restart
 
     def observe(self, sent: Sent) -> None:
-        """Record a message, and raise ``Broken`` if it shows a violation."""
+        """Record a message, and report any violation that it shows."""
         rpc = sent.rpc
         saved = self._saved.get(sent.src, 0)  # the term that the sender had to keep across its last restart
         if rpc and rpc.term < saved:
             text = f"{sent.src} was in term {saved} before its restart, and is in term {rpc.term} after it"
-            raise Broken(Rule.PERSIST_TERM, text, () if self._played else [sent])
+            self.on_broken(Broken(Rule.PERSIST_TERM, text, () if self._played else [sent]))
         if isinstance(rpc, RequestVote):
             self._campaigns[sent.src, rpc.term] = sent
             self._vote(sent, rpc.term, sent.src)  # a candidate votes for itself
@@ -132,6 +142,11 @@ class Wire:
             (reply.dest, reply.src, repr(reply.body.get("in_reply_to", 0)), reply.rpc.term)
         )
 
+    def forget_requests(self) -> None:
+        """Keep only the last ``MAX_REQUESTS``. A reply to an earlier one would be overlooked."""
+        while len(self._requests) > MAX_REQUESTS:
+            self._requests.popitem(last=False)
+
     def log_to(self, last: Place) -> dict[int, Entry]:
         """Return the log that ends at ``last`` by index, as far back as its entries have been sent."""
         entries = {}
@@ -141,24 +156,29 @@ class Wire:
         return dict(reversed(entries.items()))
 
     def _vote(self, sent: Sent, term: int, candidate: str) -> None:
-        """Record the sender's vote. Raises ``Broken`` if it has voted for another candidate in that term."""
+        """Record the sender's vote, and check that it has voted for no other candidate in that term."""
         votes = self._votes.setdefault(term, {})
         first = votes.setdefault(sent.src, Vote(candidate, sent))
         if first.candidate != candidate:
             earlier, later = ("itself" if name == sent.src else name for name in (first.candidate, candidate))
             text = f"{sent.src} voted for {earlier} and for {later} in term {term}"
-            raise Broken(Rule.ONE_VOTE, text, [first.sent, sent])
+            self.on_broken(Broken(Rule.ONE_VOTE, text, [first.sent, sent]))
 
     def _append(self, sent: Sent, rpc: Append) -> None:
         """Record and check what an AppendEntries shows: who leads its term, that log, and its commitIndex."""
-        self._requests[sent.src, sent.dest, repr(sent.body.get("msg_id", 0)), rpc.term] = sent
+        key = sent.src, sent.dest, repr(sent.body.get("msg_id", 0)), rpc.term
+        self._requests[key] = sent
+        self._requests.move_to_end(key)
         leader = self.leaders.get(rpc.term) or self._elect(sent, rpc.term)
         if leader.first.src != sent.src:
             text = f"{leader.first.src} and {sent.src} both lead term {rpc.term}"
-            raise Broken(Rule.ELECTION_SAFETY, text, [leader.first, sent])
+            self.on_broken(Broken(Rule.ELECTION_SAFETY, text, [leader.first, sent]))
+            return
         # The previous entry and the sent ones are in the leader's log.
         previous = rpc.previous
         self._show(leader, previous, sent)
+        if not self.dialect.knows_last_index:  # or else its RequestVote has shown them
+            self._show_before(leader, previous, sent)
         for index, entry in enumerate(rpc.entries, previous.index + 1):
             if leader.carried.get(index) != entry.fields:  # most entries are sent again and again
                 leader.carried[index] = entry.fields
@@ -170,7 +190,7 @@ class Wire:
         if sent.src in self._played:  # a leader that the grader plays is trusted
             self._may_commit(leader, min(rpc.commit, rpc.end))
         elif rpc.commit > self.safe.index:  # it commits more than the acknowledgements allow
-            raise self._early_commit(leader, sent, rpc)
+            self.on_broken(self._early_commit(leader, sent, rpc))
         # Record the newly committed entries, as far as messages have shown their terms.
         for index in range(len(self.committed) + 1, rpc.commit + 1):
             if index not in leader.log:
@@ -189,9 +209,9 @@ class Wire:
                 f"{sent.src} acts as the leader of term {term} with {len(votes)} of {self._size} votes in "
                 f"that term ({', '.join(votes) or 'not even its own'}); it needs {self._majority}"
             )
-            raise Broken(Rule.MAJORITY_VOTES, text, [*votes.values(), sent])
+            self.on_broken(Broken(Rule.MAJORITY_VOTES, text, [*votes.values(), sent]))
         # Its RequestVote named its last entry. That shows its log, which must have all committed entries.
-        if campaign := self._campaigns.get((sent.src, term)):
+        if self.dialect.knows_last_index and (campaign := self._campaigns.get((sent.src, term))):
             assert isinstance(campaign.rpc, RequestVote)
             last = campaign.rpc.last
             self._check_complete(leader, Place(term=0, index=last.index + 1), campaign)  # term 0: no entry
@@ -200,21 +220,35 @@ class Wire:
                 self._show(leader, Place(entry.term, index), campaign)
         return leader
 
+    def _show_before(self, leader: Leader, place: Place, sent: Sent) -> None:
+        """Record the entries that precede one in a leader's log, back to a known or a committed one."""
+        while (link := self.links.get(place)) and place.index - 1 not in leader.log:
+            if (committed := self.committed.get(place.index)) and committed.term == place.term:
+                return
+            place = Place(link.previous_term, place.index - 1)
+            self._show(leader, place, sent)
+
     def _show(self, leader: Leader, place: Place, sent: Sent) -> None:
         """Record that a leader's log has an entry."""
         if place.index <= 0:
             return
         if place.index not in leader.log:
+            self.entries_shown += 1
             self._check_complete(leader, place, sent)
         term, earlier = leader.log.setdefault(place.index, Shown(place.term, sent))
-        if term != place.term:
+        was_inferred = isinstance(earlier.rpc, Append) and place.index < earlier.rpc.previous.index
+        if was_inferred:  # by Log Matching, which ``_link`` checks
+            leader.log[place.index] = Shown(place.term, sent)
+        elif term != place.term:
             rule = Rule.LAST_ENTRY if isinstance(earlier.rpc, RequestVote) else Rule.LEADER_APPEND_ONLY
             old, new = self.dialect.name(Place(term, place.index)), self.dialect.name(place)
-            raise Broken(
-                rule,
-                f"{sent.src} had {old}, but as leader it now has {new}",
-                [earlier, sent],
-                index=place.index,
+            self.on_broken(
+                Broken(
+                    rule,
+                    f"{sent.src} had {old}, but as leader it now has {new}",
+                    [earlier, sent],
+                    index=place.index,
+                )
             )
 
     def _check_complete(self, leader: Leader, place: Place, sent: Sent) -> None:
@@ -229,8 +263,8 @@ class Wire:
         if announcement.rpc.term < term:
             entry = self.dialect.name(Place(committed.term, place.index))
             text = f"{sent.src} leads term {term} without {entry}, which {announcement.src} had committed"
-            raise Broken(
-                Rule.LEADER_COMPLETENESS, text, [announcement, sent, leader.first], index=place.index
+            self.on_broken(
+                Broken(Rule.LEADER_COMPLETENESS, text, [announcement, sent, leader.first], index=place.index)
             )
 
     def _link(self, place: Place, link: Link) -> None:
@@ -244,11 +278,13 @@ class Wire:
             )
         else:
             return
-        raise Broken(
-            Rule.LOG_MATCHING,
-            f"{self.dialect.name(place)} {text}",
-            [first.sent, link.sent],
-            index=place.index,
+        self.on_broken(
+            Broken(
+                Rule.LOG_MATCHING,
+                f"{self.dialect.name(place)} {text}",
+                [first.sent, link.sent],
+                index=place.index,
+            )
         )
 
     def _acknowledge(self, sent: Sent, rpc: Reply) -> None:

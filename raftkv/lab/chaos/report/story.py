@@ -1,0 +1,198 @@
+"""The story of a failure: the clients' requests, the faults and the new leaders, in the order of time."""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from enum import Enum
+from itertools import groupby
+from operator import attrgetter
+from typing import NamedTuple
+
+from raftkv.lab.chaos.interface import UNFINISHED, FaultRecord
+from raftkv.lab.chaos.record import LeaderChange, Record
+from raftkv.lab.chaos.report.symptom import Symptom, symptom_of
+from raftkv.text.values import counted
+
+MAX_LINES, LAST_LINES, MAX_RARE_LINES = 10, 3, 3
+"""Lines of events in all, those kept from the end, and those kept for restarts and repeated messages."""
+
+MAX_STEPS = 4
+"""Steps that are explained. Further ones are only named."""
+
+MAX_LINE_CHARS = 100
+"""Events of the same tenth of a second share a line up to this length."""
+
+REPEATING_KINDS = ("links-step", "links-duplicating", "links-reordering")
+
+
+class _Topic(Enum):
+    """What an event is about. The value is the noun with which omitted events are counted."""
+
+    CLIENT = "request"
+    CUT = "cut"
+    PAUSE = "pause"
+    RESTART = "restart"
+    REPEAT = "replay"
+    LINKS = "link fault"
+    LEADER = "new leader"
+    RECOVERY = "healed fault"
+
+
+class _Event(NamedTuple):
+    time: float
+    text: str
+    topic: _Topic
+
+
+_Line = list[_Event]
+
+
+def story(record: Record) -> list[str]:
+    """Return the lines of a failed run's story, or [] if its kind of failure has none."""
+    symptom = symptom_of(record)
+    if symptom is None:
+        return []
+    faults = [
+        one
+        for one in record.faults
+        if one.targets and one.begun <= symptom.end and one.ended >= symptom.begin
+    ]
+    events = [_Event(time, text, _Topic.CLIENT) for time, text in symptom.events]
+    # The leader from before an earlier cut is named too, since it may still believe that it leads.
+    first_cut = min([symptom.begin, *(one.begun for one in faults if one.group in ("partition", "pause"))])
+    events += _leader_events(record, first_cut, symptom.end)
+    events += [
+        event for fault in faults for event in _fault_events(fault, faults) if event.time <= symptom.end
+    ]
+    lines = list(_abridged(_lines(sorted(events, key=attrgetter("time")))))
+    if others := sorted({one.kind for one in faults if not any(_fault_events(one, faults))}):
+        lines.append(f"other faults in that time: {', '.join(others)}")
+    elif not faults:
+        lines.append(f"no fault was active from {symptom.begin:.1f} s on")
+    return [*lines, *_steps(record, symptom)]
+
+
+def _leader_events(record: Record, begin: float, end: float) -> Iterator[_Event]:
+    """Yield the last change of leader before ``begin``, and those until ``end``."""
+    changes = record.facts.get("leaders") or _sampled_leaders(record)
+    earlier = [one for one in changes if one["time"] <= begin]
+    for change in [*earlier[-1:], *(one for one in changes if begin < one["time"] <= end)]:
+        if change["term"]:
+            verb = f"leads term {change['term']}"
+        else:
+            verb = "probably leads" if record.facts.get("leaders") else "leads"
+        yield _Event(max(0.0, change["time"]), f"{change['node']} {verb}", _Topic.LEADER)
+
+
+def _sampled_leaders(record: Record) -> list[LeaderChange]:
+    """Return when the nodes began to call themselves leader. A node that does not respond keeps its role."""
+    changes = []
+    states: dict[str, tuple[str, int]] = {}
+    for sample in record.samples:
+        for node in sample.nodes:
+            if node.role and states.get(node.name) != (node.role, node.term):
+                states[node.name] = node.role, node.term
+                if node.role == "leader":
+                    changes.append(LeaderChange(time=sample.time, node=node.name, term=node.term))
+    return changes
+
+
+def _fault_events(fault: FaultRecord, faults: Sequence[FaultRecord]) -> Iterator[_Event]:
+    """Yield the start and the end of a fault, unless it only slows the system down."""
+    nodes, ending = fault.targets, ""
+    if fault.group == "partition":
+        yield _Event(fault.begun, _cut_text(fault, faults), _Topic.CUT)
+        if not any(_replaces(other, fault) for other in faults):
+            ending = "the cut heals"
+    elif fault.group == "pause":
+        yield _Event(fault.begun, f"{_are(nodes)} paused", _Topic.PAUSE)
+        ending = f"{_are(nodes)} resumed"
+    elif fault.kind == "restart-rolling":
+        yield _Event(fault.begun, f"{_are(nodes)} restarted in turn", _Topic.RESTART)
+    elif fault.group in ("kill", "torn"):
+        yield _Event(fault.begun, f"{_are(nodes)} killed", _Topic.RESTART)
+        ending = f"{_are(nodes)} restarted"
+    elif fault.group == "members" or fault.kind == "disk-eio":
+        yield _Event(fault.begun, f"{fault.kind}: {fault.detail}", _Topic.RESTART)
+    elif fault.kind == "links-step":
+        yield _Event(fault.begun, fault.detail, _Topic.REPEAT)
+    elif fault.kind in REPEATING_KINDS:
+        what = "are delivered again" if fault.kind == "links-duplicating" else "arrive after later ones"
+        yield _Event(fault.begun, f"until {fault.ended:.1f} s, some messages {what}", _Topic.LINKS)
+    if ending and fault.error != UNFINISHED:
+        yield _Event(fault.ended, ending, _Topic.RECOVERY)
+
+
+def _replaces(later: FaultRecord, earlier: FaultRecord) -> bool:
+    are_cuts = later.group == earlier.group == "partition"
+    return are_cuts and earlier.begun < later.begun <= earlier.ended
+
+
+def _cut_text(cut: FaultRecord, faults: Sequence[FaultRecord]) -> str:
+    """Put a cut such as ``n1 | n2, n3`` into words, with the nodes that return from the one before."""
+    first, *other_sides = cut.detail.split(" | ")
+    if len(other_sides) > 1:
+        text = f"the network splits into {cut.detail}"
+    elif other_sides:
+        text = f"{_are(first.split(', '))} cut off from {other_sides[0]}"
+    else:
+        text = f"messages pass {first}" if cut.kind == "partition-ring" else first
+    back = [node for one in faults if _replaces(cut, one) for node in one.targets if node not in cut.targets]
+    return f"{text}; {_are(back)} back" if back else text
+
+
+def _are(nodes: Sequence[str]) -> str:
+    *others, last = nodes
+    return f"{', '.join(others)} and {last} are" if others else f"{last} is"
+
+
+def _lines(events: Sequence[_Event]) -> list[_Line]:
+    """Group events into lines. A client's request has a line of its own."""
+    lines: list[_Line] = []
+    for event in events:
+        joined = [*lines[-1], event] if lines else []
+        is_simultaneous = bool(joined) and event.time - joined[0].time < 0.1
+        if is_simultaneous and not _has(joined, _Topic.CLIENT) and len(_text(joined)) <= MAX_LINE_CHARS:
+            lines[-1] = joined
+        else:
+            lines.append([event])
+    return lines
+
+
+def _has(line: _Line, *topics: _Topic) -> bool:
+    return any(event.topic in topics for event in line)
+
+
+def _text(line: _Line) -> str:
+    return f"{line[0].time:5.1f} s  {'; '.join(event.text for event in line)}"
+
+
+def _abridged(lines: Sequence[_Line]) -> Iterator[str]:
+    """Yield the most telling lines, and in place of several others, a count of their events."""
+    numbers = range(len(lines))
+    requests = [number for number in numbers if _has(lines[number], _Topic.CLIENT)]
+    rare = [number for number in numbers if _has(lines[number], _Topic.RESTART, _Topic.REPEAT)]
+    rare += [number for number in numbers if _has(lines[number], _Topic.LINKS)][:1]
+    by_rank = dict.fromkeys([*requests, *rare[:MAX_RARE_LINES], *numbers[-LAST_LINES:], *numbers])
+    kept = list(by_rank)[:MAX_LINES]
+    for is_kept, group in groupby(numbers, key=kept.__contains__):
+        stretch = [lines[number] for number in group]
+        if is_kept or len(stretch) == 1:
+            yield from map(_text, stretch)
+        else:
+            counts = Counter(event.topic.value for line in stretch for event in line)
+            yield f"    ...  not shown: {', '.join(counted(count, noun) for noun, count in counts.items())}"
+
+
+def _steps(record: Record, symptom: Symptom) -> Iterator[str]:
+    """Yield a line for each step that ran during the story. Any of them may have done the harm."""
+    steps = [
+        one
+        for one in record.facts.get("steps", ())
+        if one["begun"] <= symptom.end and one["ended"] >= symptom.begin
+    ]
+    names = list(dict.fromkeys(step["name"] for step in steps))
+    for name in names[:MAX_STEPS]:
+        step = next(one for one in steps if one["name"] == name)
+        yield f'the step "{name}", from {step["begun"]:.1f} s, tests {step["tests"]}'
+    if further := names[MAX_STEPS:]:
+        yield f"later steps: {', '.join(further)}"

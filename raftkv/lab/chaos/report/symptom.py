@@ -1,0 +1,168 @@
+"""What the clients saw of a failure: the requests around a wrong answer about a register, or a stall."""
+
+import json
+import re
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+from raftkv.lab.chaos.checks.coverage import UNAVAILABLE_SECONDS
+from raftkv.lab.chaos.checks.verdict import timed
+from raftkv.lab.chaos.clients.calls import as_text
+from raftkv.lab.chaos.record import ClientOperation, Record
+from raftkv.lab.checkers.formats.reader import parse_history
+from raftkv.lab.checkers.history import Operation, Outcome, returned
+from raftkv.lab.checkers.linearizability.models import CasRegister
+from raftkv.lab.checkers.verdict import Validity, Verdict
+from raftkv.lab.workloads.record import MAX_CLIENTS, client_name
+from raftkv.text.values import counted
+
+STALLS = ("progress", "last words", "healing")
+"""The checks that fail if the system stops serving."""
+
+LATE_REPLY_SECONDS = 0.2
+"""A write whose reply takes longer is told as two events, since faults may come in between."""
+
+RULE_SECONDS, RULE_LEAD_SECONDS = 3.0, 0.5
+"""If a rule was broken this shortly before the write, the story begins a moment before that instead."""
+
+
+class Symptom(NamedTuple):
+    """The clients' ``events``, each a time and a clause. The story runs from ``begin`` to ``end``."""
+
+    begin: float
+    end: float
+    events: Sequence[tuple[float, str]]
+    is_stall: bool = False
+
+
+def symptom_of(record: Record) -> Symptom | None:
+    """Return the symptom of a violation on a register or of a stall, and None for any other run."""
+    invalid = {one.model: one.verdict for one in record.findings if one.verdict.validity is Validity.INVALID}
+    if CasRegister.name in invalid:
+        return _wrong_answer(record, invalid[CasRegister.name])
+    for model, verdict in invalid.items():
+        if model in STALLS or (model == "protocol" and re.match(r"\S+ hangs:", verdict.reason)):
+            return _stall(record, verdict.reason)
+    return None
+
+
+def _stall(record: Record, reason: str) -> Symptom | None:
+    only_kind = re.match(r"no (\w+) was acknowledged", reason)  # the other kinds may go on succeeding
+    kind = only_kind[1] if only_kind else ""
+    requests = [one for one in record.operations if one.words.startswith(kind)]
+    last = max((one for one in requests if one.outcome == "ok"), key=_end, default=None)
+    if last is None:
+        return None
+    begin, end = _end(last), max(map(_end, requests))
+    if end - begin < UNAVAILABLE_SECONDS:
+        return None
+    later = counted(sum(one.call > begin for one in requests), kind or "request")
+    success = (
+        f"the last {kind or 'request'} succeeds: {client_name(last.process)} asks {last.node} to {last.words}"
+    )
+    return Symptom(
+        begin, end, [(begin, success), (end, f"the run gives up, after {later} in vain")], is_stall=True
+    )
+
+
+def _end(operation: ClientOperation) -> float:
+    return operation.returned or operation.call
+
+
+def _wrong_answer(record: Record, verdict: Verdict) -> Symptom | None:
+    named = [one for anomaly in verdict.anomalies for one in anomaly.operations] or verdict.refused
+    if not named:
+        return None
+    wrong = min(named, key=returned)
+    request = _request_of(record, wrong)
+    end = _end(request)
+    history = [one for one in _history(record, wrong.key) if one.call < end and one.call != wrong.call]
+    contradicted = _contradicted(wrong, history)
+    # The write of the value that the wrong answer saw may be much older, and then it is only mentioned.
+    origin = _writes_of(_value_seen(wrong), history)[-1:]
+    told = dict.fromkeys([*origin, *contradicted])
+    events = [event for one in told for event in _events(one, _request_of(record, one))]
+    begin = min(one.call for one in [wrong, *(contradicted or origin)])
+    rule = record.facts.get("broken_rule")
+    if rule and rule["time"] is not None and begin - RULE_SECONDS < rule["time"] < begin:
+        begin = max(0.0, rule["time"] - RULE_LEAD_SECONDS)
+    return Symptom(begin, end, [*events, (end, f"wrong answer: {_exchange(wrong, request)}")])
+
+
+def _contradicted(wrong: Operation, history: Sequence[Operation]) -> list[Operation]:
+    """Return the last write that had visibly taken effect, and a read of it if it was unacknowledged."""
+    before = [
+        one
+        for one in history
+        if one.outcome is Outcome.OK and one.output is not False and returned(one) < wrong.call
+    ]
+    last = max(before, key=returned, default=None)
+    if last is None or (last.name == "read" and last.output is None):
+        return [one for one in history if _may_write(one)][-1:]
+    if last.name != "read":
+        return [last]
+    writes = [one for one in _writes_of(last.output, history) if one.call < returned(last)][-1:]
+    return writes if writes and writes[0] in before else [*writes, last]
+
+
+def _may_write(operation: Operation) -> bool:
+    return operation.name != "read" and operation.output is not False
+
+
+def _writes_of(value: Any, history: Sequence[Operation]) -> list[Operation]:
+    """Return the operations that try to write a value. Those that were refused count only if all were."""
+    writes = [one for one in history if one.name != "read" and one.input[-1] == value]
+    return [one for one in writes if _may_write(one) and one.outcome is not Outcome.FAIL] or writes
+
+
+def _value_seen(operation: Operation) -> Any:
+    """Return what a read has returned, or what a cas has expected."""
+    return operation.input[2] if operation.name == "cas" else operation.output
+
+
+def _history(record: Record, key: Any) -> list[Operation]:
+    """Return the operations on one register in the order of their calls, with times in seconds."""
+    header, *lines = record.histories[CasRegister.name]
+    events = [event for event in map(json.loads, lines) if event["key"] == key]
+    recorded = parse_history("\n".join([header, *map(json.dumps, events)]), CasRegister.name)
+    return list(timed(recorded.operations, [event["time"] for event in events]))
+
+
+def _request_of(record: Record, operation: Operation) -> ClientOperation:
+    """Return the client's request that made an operation of the history."""
+    client = operation.process % MAX_CLIENTS
+    return max(
+        (
+            one
+            for one in record.operations
+            if one.process % MAX_CLIENTS == client and one.call <= operation.call
+        ),
+        key=lambda one: one.call,
+    )
+
+
+def _events(operation: Operation, request: ClientOperation) -> list[tuple[float, str]]:
+    if _end(request) - request.call <= LATE_REPLY_SECONDS:
+        return [(_end(request), _exchange(operation, request))]
+    client = client_name(request.process)
+    reply = f"{client} gets the answer to its {operation.name}: {_answer(operation, request)}"
+    return [(request.call, _question(operation, request)), (_end(request), reply)]
+
+
+def _exchange(operation: Operation, request: ClientOperation) -> str:
+    return f"{_question(operation, request)}: {_answer(operation, request)}"
+
+
+def _question(operation: Operation, request: ClientOperation) -> str:
+    values = [as_text(value) for value in operation.input[2:]]
+    forms = {"read": "read key {}", "write": "set key {} to {}", "cas": "change key {} from {} to {}"}
+    action = forms[operation.name].format(operation.key, *values)
+    return f"{client_name(request.process)} asks {request.node} to {action}"
+
+
+def _answer(operation: Operation, request: ClientOperation) -> str:
+    if request.outcome != "ok":
+        return request.error or "no reply"
+    if operation.name == "read":
+        return "no such key" if operation.output is None else as_text(operation.output)
+    return "it does not have that value" if operation.output is False else "ok"
