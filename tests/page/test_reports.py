@@ -12,7 +12,7 @@ from raftkv.classroom.grading.judge import Grade
 from raftkv.classroom.grading.roster import Student
 from raftkv.lab.chaos.report.page import render
 from raftkv.lab.chaos.report.report_data import document
-from tests.lab.chaos.records import a_broken_lock_record, a_record
+from tests.lab.chaos.records import a_broken_lock_record, a_failed_record, a_record
 from tests.page.tab import assert_on_first_screen
 
 pytestmark = pytest.mark.e2e
@@ -53,6 +53,17 @@ def test_broken_lock_opens_on_its_holds_and_an_older_document_still_renders(show
     expect(page.locator("#holds-text")).to_contain_text("Both held it for 500.0 ms")
     page = show(render({key: value for key, value in found.items() if key not in ("holds", "points")}))
     expect(page.locator("#picture .p50")).to_be_attached()
+
+
+def test_the_story_is_text_and_the_labels_of_unanswered_requests_do_not_collide(show):
+    record = a_failed_record("a long request " * 5)
+    record.operations = [one._replace(returned=None, outcome="unknown") for one in record.operations]
+    record.facts["story"] = ["<b>n1</b> is cut off"]
+    page = show(render(document(record, Path("run"))))
+    expect(page.locator("#story")).to_contain_text("<b>n1</b> is cut off")
+    boxes = page.evaluate(LABELS.replace(".fault-label", "#wrong rect + text"))
+    assert len(boxes) > 10
+    assert all(a[2] != b[2] or a[1] <= b[0] or b[1] <= a[0] for a, b in combinations(boxes, 2))
 
 
 def a_class():

@@ -8,8 +8,10 @@ from typing import Any
 from raftkv.lab.chaos.checks.coverage import Thresholds, speaks_etcd
 from raftkv.lab.chaos.checks.verdict import judge, with_times
 from raftkv.lab.chaos.record import Record
+from raftkv.lab.chaos.report.blind_spots import blind_spots
 from raftkv.lab.chaos.report.report import write_reports
 from raftkv.lab.chaos.report.run_dir import HISTORY, RUN, RunDirectory, corruption
+from raftkv.lab.chaos.report.wording import rule_lines, story_lines
 from raftkv.lab.chaos.systems.etcd import change_log, convergence
 from raftkv.lab.chaos.systems.etcd.replicas import INCOMPLETE_CHANGE_LOG
 from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
@@ -42,6 +44,8 @@ def check_again(path: Path, min_ops: int | None = None) -> Record:
     try:
         thresholds = Thresholds.of(record.facts, min_ops)
         recorded = {one["model"]: one for one in directory.run["findings"]}
+        # The explanations are kept as recorded. Wording them now shows whether they are damaged.
+        _ = rule_lines(record), story_lines(record), list(blind_spots(record))
     except (KeyError, TypeError, ValueError) as error:
         raise HistoryError(str(path / RUN), corruption(error)) from None
     # Of the old reasons only this one is kept. ``judge`` finds the others again.

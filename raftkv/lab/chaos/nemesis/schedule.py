@@ -173,6 +173,7 @@ class FaultSchedule:
                 slot_seconds = (end - self._clock()) / len(deck)
                 kind = deck.pop(0)
                 seconds = slot_seconds * ACTIVE_SHARE - kind.restarts * self._restart_seconds
+                # Slow recoveries between short faults would leave too little of the time under faults.
                 owed = min(self.log.seconds_owed(), ELECTION_SECONDS)
                 if await self._run_when_free(kind, max(min(seconds, longest), owed)):
                     last_fault = self._clock()
@@ -188,6 +189,7 @@ class FaultSchedule:
     async def _run_when_free(self, kind: Kind, seconds: float) -> bool:
         """Run a fault. If it needs all nodes, keep the other lanes from disabling more until it has begun."""
         if kind.impairs and self._randoms[kind.lane].random() >= OVERLAP_PROBABILITY:
+            # Or the lanes together would keep a majority disabled for most of the run.
             await self._wait(self._has_spare_node, seconds * PAUSE_SHARE)
         await self._wait(lambda: not self._has_to_yield(kind), RECOVERY_SECONDS)
         if not kind.needs_all or self._reserved is not None:
@@ -276,6 +278,7 @@ class FaultSchedule:
             give_up = min(end, self._clock() + RECOVERY_SECONDS)
             await self._sleep(min(seconds, end - self._clock()))
             if kind.deposes and system.has_no_status and len(system.nodes) > 2:
+                # Its elections may be slower than assumed, and the old leader is stale only after one.
                 await self._wait(lambda: traffic.writes >= failed_over, give_up - self._clock())
             held_until = self._clock()
 

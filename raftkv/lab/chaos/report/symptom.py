@@ -90,19 +90,24 @@ def _wrong_answer(record: Record, verdict: Verdict) -> Symptom | None:
 
 
 def _contradicted(wrong: Operation, history: Sequence[Operation]) -> list[Operation]:
-    """Return the last write that had visibly taken effect, and a read of it if it was unacknowledged."""
-    before = [
-        one
-        for one in history
-        if one.outcome is Outcome.OK and one.output is not False and returned(one) < wrong.call
-    ]
-    last = max(before, key=returned, default=None)
-    if last is None or (last.name == "read" and last.output is None):
+    """Return the last write that a wrong answer contradicts, and a read of it if it was unacknowledged."""
+    before = [one for one in history if one.outcome is Outcome.OK and returned(one) < wrong.call]
+    last = max((one for one in before if _contradicts(wrong, one)), key=returned, default=None)
+    if last is None:
         return [one for one in history if _may_write(one)][-1:]
     if last.name != "read":
         return [last]
     writes = [one for one in _writes_of(last.output, history) if one.call < returned(last)][-1:]
     return writes if writes and writes[0] in before else [*writes, last]
+
+
+def _contradicts(wrong: Operation, earlier: Operation) -> bool:
+    """Return whether an answer is impossible with the value that an earlier operation read or wrote."""
+    if earlier.output is False:  # a refused cas does not tell the value
+        return False
+    value = earlier.output if earlier.name == "read" else earlier.input[-1]
+    is_same: bool = value == _value_seen(wrong)
+    return is_same if wrong.output is False else not is_same
 
 
 def _may_write(operation: Operation) -> bool:

@@ -224,3 +224,15 @@ def test_logs_name_every_term_that_had_a_leader(line, tmp_path):
 def test_second_without_acknowledgement_is_a_window_of_unavailability() -> None:
     operations = [done(0.5), done(0.9), done(3.0), done(3.5, "unknown"), done(4.5, "fail")]
     assert unavailable(operations, 6.0) == [(0.91, 3.01), (3.01, 6.0)]
+
+
+@pytest.mark.parametrize(
+    ("seconds", "sequence", "needed"), [(30, 0, 4), (30, 15, 2), (30, 29, 1), (90, 30, 8)]
+)
+def test_the_kinds_are_in_proportion_to_the_time_that_the_sequence_has_left(seconds, sequence, needed):
+    facts = {
+        "kinds": [[name, "partition"] for name in "abcdefgh"],
+        "time": seconds,
+        "sequence_seconds": sequence,
+    }
+    assert Thresholds.of(facts).kinds_needed == needed

@@ -361,3 +361,38 @@ def test_a_slow_rolling_restart_stops_no_node_after_the_end(loop):
     kinds = [kind for kind in KINDS if kind.name == "restart-rolling"]
     run(loop, FaultSchedule(system, kinds, Traffic(loop.time), 0), 10)
     assert len(stopped_at) == 2
+
+
+def named(*names):
+    return [kind for kind in KINDS if kind.name in names]
+
+
+def test_a_lane_with_one_kind_leaves_the_other_lanes_their_time(loop):
+    kinds = named("pause-follower", "partition-one", "partition-halves", "partition-mute", "partition-bridge")
+    pause = next(one for one in run(loop, schedule(loop, 1, kinds), 10) if one.group == "pause")
+    assert pause.ended - pause.begun < 10 / len(kinds) + 0.5
+
+
+def test_faults_last_longer_while_too_little_of_the_time_had_any(loop):
+    made = schedule(loop, 1, named("partition-one"))
+    loop.run_until_complete(asyncio.sleep(20))
+    loop.run_until_complete(made.run_kinds(["partition-one"], 60))
+    (fault,) = made.log.records
+    assert fault.ended - fault.begun > MAX_OUTAGE_SECONDS + 0.5
+
+
+def test_a_fault_usually_waits_for_a_disabled_node_to_return(loop):
+    waited = 0
+    for seed in range(20):
+        made, back_at = schedule(loop, seed, named("partition-one")), loop.time() + 1
+        made._system.claims.add("n1")
+        loop.call_at(back_at, made._system.claims.clear)
+        waited += run(loop, made, 10)[0].begun >= back_at
+    assert 10 < waited < 20
+
+
+def test_a_hidden_leader_stays_cut_off_until_the_others_have_written(loop, monkeypatch):
+    monkeypatch.setattr(NoNodes, "has_no_status", True)
+    made = schedule(loop, 1, named("partition-leader"))
+    loop.call_at(8, setattr, made._traffic, "writes", 100)
+    assert 8 < run(loop, made, 30)[0].ended < 9

@@ -10,8 +10,6 @@ from raftkv.lab.chaos.record import RunVerdict
 from raftkv.lab.chaos.report.wording import notes
 from tests.lab.chaos.nemesis.virtual_nodes import virtual_run
 
-pytestmark = pytest.mark.slow
-
 TUTORIAL = {"faults": "partition", "seconds": 30, "rate": 30, "clients": 12}
 MAELSTROM_DEFAULTS = {"faults": "partition", "seconds": 30, "rate": 5, "clients": 5, "nodes": 5}
 
@@ -99,4 +97,10 @@ def test_a_run_whose_pace_matters_has_no_sequences(flag, run):
 @pytest.mark.parametrize(("seconds", "seed"), [(30, 15), (60, 3)])
 def test_slow_elections_leave_time_and_operations_to_cover_the_short_faults(seconds, seed, run):
     record = run(election=2, seed=seed, **MAELSTROM_DEFAULTS | {"seconds": seconds})
+    assert record.verdict is RunVerdict.PASSED, record.reasons
+
+
+@pytest.mark.parametrize("seed", [1, 9])
+def test_a_run_needs_no_kinds_for_the_time_that_its_sequence_took(seed, run):
+    record = run(election=2, seed=seed, latency=100, **MAELSTROM_DEFAULTS | {"nodes": 4, "clients": 8})
     assert record.verdict is RunVerdict.PASSED, record.reasons

@@ -102,7 +102,7 @@ class VirtualNode:
         self._timer = self._loop.call_at(self._node.deadline + HOP_SECONDS, self._step)
 
     def _receive(self, message):
-        body = message["body"]
+        body = self._program["renumber"](message["body"], -1)
         if self._node:
             self._node.receive(message["src"], body)
         else:
@@ -110,8 +110,11 @@ class VirtualNode:
             self._node.send(message["src"], type="init_ok", in_reply_to=body["msg_id"])
 
 
-def virtual_run(monkeypatch, out, words="", *, election=0.3, **flags):
-    """Return the record of a run with these bugs and options of the node. ``flags`` are ``RunOptions``."""
+def virtual_run(monkeypatch, out, words="", *, election=0.3, translate=None, writes_files=False, **flags):
+    """Return the record of a run with these bugs and options of the node. ``flags`` are ``RunOptions``.
+
+    ``translate(body, sign)`` rewrites each message that a node sends (1) or receives (-1).
+    """
 
     async def in_this_thread(function):
         function()
@@ -119,11 +122,14 @@ def virtual_run(monkeypatch, out, words="", *, election=0.3, **flags):
     loop, network = SimLoop(), "raftkv.lab.chaos.systems.maelstrom.network"
     options = RunOptions("raftkv", 3, "lin-kv", "all,kill", 60, 0, out, node="true")._replace(**flags)
     program = load_program(words.split(), election, loop, options.seed)
+    if translate:
+        program["renumber"] = translate
     monkeypatch.setattr("raftkv.lab.chaos.interface.perf_counter", loop.time)
     monkeypatch.setattr(f"{network}.NodeProcess", lambda *arguments: VirtualNode(program, *arguments))
     monkeypatch.setattr(f"{network}.Watchdog", lambda _: SimpleNamespace(directory=out, close=lambda: None))
     monkeypatch.setattr(asyncio, "to_thread", in_this_thread)
-    monkeypatch.setattr(Run, "run_into", lambda run, out, work: run.run(work))
+    if not writes_files:
+        monkeypatch.setattr(Run, "run_into", lambda run, out, work: run.run(work))
     try:
         return loop.run_until_complete(execute(options, lambda progress: None))
     finally:

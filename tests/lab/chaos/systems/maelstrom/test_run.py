@@ -48,6 +48,16 @@ def test_an_echo_node_is_valid_and_the_report_has_its_stderr(tmp_path, capsys, m
     assert check_again(tmp_path).verdict.label == output.partition(":")[0]
 
 
+@pytest.mark.parametrize("flag", ["--log-net-send", "--log-net-recv"])
+def test_the_messages_and_stderr_of_a_passed_run_are_written_on_request(flag, tmp_path, capsys, monkeypatch):
+    end_runs_on_a_count(monkeypatch)
+    code, output = chaos(capsys, tmp_path, echo(), flag)
+    lines = [json.loads(line) for line in (tmp_path / "messages.jsonl").read_text().splitlines()]
+    assert (code, "messages.jsonl" in output) == (0, True), output
+    seen = {line.get("text") or line["message"]["body"]["type"] for line in lines}
+    assert seen == {"init", "init_ok", "n1 is ready", "echo", "echo_ok"}
+
+
 @pytest.mark.parametrize("nodes", ["1", "3"])
 def test_a_partition_without_messages_to_cut_is_run_and_named(nodes, tmp_path, capsys):
     _, output = chaos(capsys, tmp_path, echo(), "--nodes", nodes, "--faults", "partition")

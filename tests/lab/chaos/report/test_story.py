@@ -1,0 +1,212 @@
+"""The story and the evidence of a failed run, and the blind spots of a passed one, in virtual time."""
+
+import json
+import re
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+
+from raftkv.cli.lab.chaos import verdict_lines
+from raftkv.lab.chaos.checks.verdict import violation
+from raftkv.lab.chaos.clients.calls import Call, check_registers
+from raftkv.lab.chaos.recheck import check_again
+from raftkv.lab.chaos.record import RunVerdict
+from raftkv.lab.chaos.report.blind_spots import blind_spots
+from raftkv.lab.chaos.report.story import story
+from raftkv.lab.chaos.report.wording import notes
+from raftkv.lab.chaos.systems.etcd.core_rules import name_broken_rule
+from raftkv.lab.chaos.systems.maelstrom import diagram, journal
+from raftkv.lab.checkers.history import HistoryError, Outcome
+from raftkv.lab.invariants.rules import RuleViolated, Violation, one_vote_a_term
+from raftkv.lab.member import CoreHooks
+from tests.lab.chaos.nemesis.virtual_nodes import virtual_run
+from tests.lab.chaos.records import a_failed_record, a_record
+from tests.lab.chaos.systems.maelstrom.runs import page_data
+
+pytestmark = pytest.mark.slow
+
+PARTITIONS = {"faults": "partition", "seconds": 30, "rate": 10}
+
+
+@pytest.fixture
+def run(monkeypatch, tmp_path):
+    return partial(virtual_run, monkeypatch, tmp_path)
+
+
+def read_lines(text):
+    return [json.loads(line) for line in text.split("\n")[:-1]]
+
+
+@pytest.mark.smoke
+def test_figure_8_is_told_in_order_in_the_summary_the_report_and_a_recheck(run, tmp_path):
+    record = run("commits-old-terms", writes_files=True)
+    told = record.facts["story"]
+    parts = [
+        r"to set key (\d+)",
+        "leads term",
+        "its write: ok",
+        "is cut off",
+        r"wrong answer: \w+ asks \w+ to read key \1",
+        "Figure 8",
+    ]
+    assert re.search(".*".join(parts), " ".join(told)), told
+    assert len(told) <= 14
+    on_page = [f"  {line}" for line in page_data(tmp_path / "report.html")["story"]]
+    assert on_page[0].startswith("  broken rule (paper §5.4.2)")
+    assert on_page[-1].endswith(told[-1])
+    for one in (record, check_again(tmp_path)):
+        assert list(verdict_lines(one, tmp_path))[1 : len(on_page) + 1] == on_page
+
+
+def test_a_bounded_diagram_has_the_write_the_wrong_answer_and_the_roles(run, tmp_path, monkeypatch):
+    monkeypatch.setattr(diagram, "MAX_MESSAGES", 20)
+    monkeypatch.setattr(diagram, "MAX_CALLS", 10)
+    record = run("commits-old-terms", election=2, writes_files=True)
+    key = record.findings[0].verdict.anomalies[0].operations[0].key
+    page = page_data(tmp_path / "messages.html")
+    write, *_, read = (one for one in page["operations"] if one["text"].split()[2] == str(key))
+    assert (write["text"][:5], read["text"][:4], len(page["messages"])) == ("write", "read", 20)
+    assert page["begin"] <= write["begin"] < read["begin"] - diagram.BEFORE_SECONDS
+    assert any(abs(one["sent"] - write["begin"]) < 0.1 for one in page["messages"])
+    assert {"leader", "follower"} <= {step.get("set", {}).get("role") for step in page["steps"]}
+    assert page["entries"]
+
+
+def test_a_stall_is_told_and_drawn_from_its_last_success(run, tmp_path):
+    record = run("never-backs-up", rate=10, seed=1, writes_files=True)
+    last = max(one.returned for one in record.operations if one.outcome == "ok")
+    assert f"{last:.1f} s  the last request succeeds" in " ".join(record.facts["story"])
+    page = page_data(tmp_path / "messages.html")
+    assert page["begin"] < last < page["end"] < last + 10
+
+
+def test_a_long_story_counts_what_it_leaves_out_and_keeps_a_restart():
+    record = a_failed_record("n1")  # the write is at 1.0 s
+    wrong = record.findings[0].verdict.refused[0]
+    record.operations[11] = record.operations[11]._replace(returned=40.0)
+    kill = record.faults[0]._replace(begun=15.3, ended=15.35)
+    cut = kill._replace(kind="partition-step", group="partition", detail="n1 | n2, n3")
+    record.faults = [kill, *(cut._replace(begun=time, ended=time + 1) for time in range(2, 32))]
+    told = story(record)
+    text = "\n".join(told)
+    assert len(told) <= 12
+    assert text.count("is cut off") + sum(map(int, re.findall(r"(\d+) cut", text))) == 30
+    assert "n1 is killed; n1 is restarted" in text
+    assert told[-1].endswith(f'to read key r1: "{wrong.output}"')
+
+
+def test_a_keys_only_write_is_listed_even_without_a_reply():
+    read = partial(Call, 2, "n2", {"type": "read", "key": 1}, outcome=Outcome.OK, error="")
+    calls = [
+        Call(1, "n1", {"type": "write", "key": 1, "value": 7}, 1.0),
+        read(2.0, 2.1, output=7),
+        read(3.0, 3.1),
+    ]
+    assert "write key 1 value 7 -> no reply" in check_registers(calls).verdict.anomalies[0].text
+
+
+def test_a_run_that_ends_early_does_not_blame_an_operation_that_had_no_chance(run):
+    def refuses_cas(body, sign):
+        is_cas = body["type"] == "cas_ok" or body.get("code") in (20, 22)
+        return body | ({"type": "error", "code": 13} if is_cas else {})
+
+    record = run("longest-log-wins null-reads", translate=refuses_cas)
+    assert record.findings[1].verdict.reason == "not checked, because the run ended early"
+
+
+def test_a_cores_rule_comes_first_and_members_have_names(tmp_path):
+    error = RuleViolated(Violation(one_vote_a_term, 9001, "voted for 9002 and for 9003 in term 4"))
+    lines = f"Traceback\nn1: stopped: {CoreHooks.describe_bugs(SimpleNamespace(core='a.py:A'), [error])}"
+    nodes = {number: SimpleNamespace(member=9000 + number, name=f"n{number}") for number in (1, 2, 3)}
+    record = a_failed_record()
+    record.findings = [violation("crashes", "crash", lines)]
+    name_broken_rule(SimpleNamespace(crashes=[("n1", lines)], by_name=nodes), record)
+    _, rule, detail, *rest = verdict_lines(record, tmp_path)
+    assert rule.endswith(one_vote_a_term.text)
+    assert detail.strip() == "n1: voted for n2 and for n3 in term 4"
+    assert "Traceback" not in " ".join(rest)
+
+
+@pytest.mark.parametrize("facts", [{"story": 5}, {"steps": [{}]}, {"broken_rule": {"time": "x"}}], ids=str)
+def test_a_damaged_explanation_is_refused(facts, run, tmp_path):
+    run("unconfirmed-reads", writes_files=True)
+    file = tmp_path / "run.json"
+    file.write_text(json.dumps(json.loads(file.read_text()) | facts))
+    with pytest.raises(HistoryError, match=r"run\.json"):
+        check_again(tmp_path)
+
+
+def test_the_evidence_has_whole_messages_and_faults_on_one_clock(run, tmp_path):
+    record = run("no-deduplication", writes_files=True)
+    lines = read_lines((tmp_path / "messages.jsonl").read_text())
+    times = [line["time"] for line in lines]
+    assert times == sorted(times)
+    assert (lines[0]["message"]["body"]["type"], times[0] < 0) == ("init", True)
+    replay = next(one for one in record.faults if one.kind == "links-step")
+    assert any(line.get("repeated") and abs(line["time"] - replay.begun) < 0.001 for line in lines)
+    assert sum(line["event"] == "fault-start" for line in lines) == len(record.faults)
+    assert any(line.get("lost") and len(line["message"]["body"].get("entries", ())) > 5 for line in lines)
+
+
+def test_the_evidence_keeps_its_bound_and_any_stderr(monkeypatch):
+    monkeypatch.setattr(journal, "MAX_MESSAGE_BYTES", 5000)
+    monkeypatch.setattr(journal, "MAX_STDERR_BYTES", 5000)
+    kept, record = journal.Journal(), a_record()
+    record.faults = []
+    for time in range(1000):
+        line = b'{"a":\r"%s"}' % (b"x" * 100 * time)
+        kept.add_message(time, journal.Traced("n1", "n2", "", line[:301], time), line)
+        kept.add_stderr(time, "n1", b'end\r\n\n\xff\x00"start ')
+    kept.end_line("n1")
+    text = kept.text(record, 0)
+    lines = read_lines(text)
+    assert len(text) < 10_000
+    assert {line["earlier"] for line in lines if line["event"] == "omitted"} == {"messages", "stderr"}
+    assert [line["text"] for line in lines[-4:-1]] == ['\ufffd\0"start end', "", '\ufffd\0"start ']
+    assert lines[-1]["message"]["bytes"] > journal.MAX_ITEM_BYTES
+
+
+def test_a_run_that_reaches_everything_names_no_blind_spot(run):
+    assert list(blind_spots(run(**PARTITIONS))) == []
+
+
+def test_a_pass_says_that_the_majority_never_served(run):
+    record = run("commit-needs-all", **PARTITIONS)
+    text = "\n".join(notes(record))
+    assert record.verdict is not RunVerdict.FAILED
+    assert "the majority served nothing" in text
+    assert "leaders deposed: 0" in text
+
+
+def test_a_pass_says_that_steps_need_distinct_types(run):
+    def one_type(body, sign):
+        if "term" not in body:
+            return body
+        return body | ({"type": "raft", "rpc": body["type"]} if sign > 0 else {"type": body["rpc"]})
+
+    (line,) = blind_spots(run(translate=one_type, **PARTITIONS))
+    assert 'its own "type"' in line
+
+
+@pytest.mark.parametrize(
+    ("flags", "words"),
+    [
+        ({"nemesis_interval": 2}, "--nemesis-interval"),
+        ({"availability": 0.1}, "--availability"),
+        ({"clients": 2}, "--clients under 3"),
+        ({"seconds": 4}, "--time under 5s"),
+        ({"faults": "pause"}, "--faults without partition"),
+    ],
+)
+def test_a_pass_names_the_flag_that_turned_the_sequences_off(flags, words, run):
+    record = run(**PARTITIONS | {"seconds": 8} | flags)
+    text = "\n".join(notes(record))
+    assert (f"{words} turns off the sequences" in text, record.facts["steps"]) == (True, [])
+    assert ("leave out --nemesis-interval" in text) == ("nemesis_interval" in flags)
+
+
+def test_a_core_that_passes_is_sent_to_the_simulator():
+    record = a_record()
+    record.facts["core"] = "mine.py:Mine"
+    assert list(notes(record))[-1].endswith("sim run --core mine.py:Mine")

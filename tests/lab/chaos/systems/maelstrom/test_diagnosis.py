@@ -1,0 +1,165 @@
+"""The rule that a failed run names, and its silence about correct nodes, mostly in virtual time."""
+
+from functools import partial
+
+import pytest
+
+from raftkv.cli.main import main
+from raftkv.lab.chaos.record import RunVerdict
+from raftkv.lab.chaos.report.run_dir import RunDirectory
+from raftkv.lab.chaos.systems.maelstrom.raft import diagnosis
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Rule
+from raftkv.lab.chaos.systems.maelstrom.raft.wire import Wire
+from tests.classroom.project import threaded_node
+from tests.lab.chaos.nemesis.virtual_nodes import virtual_run
+from tests.lab.chaos.systems.maelstrom.runs import python
+
+pytestmark = pytest.mark.slow
+
+SHORT = {"seconds": 8, "rate": 30}
+
+
+@pytest.fixture
+def run(monkeypatch, tmp_path):
+    return partial(virtual_run, monkeypatch, tmp_path)
+
+
+@pytest.fixture
+def always_fails(monkeypatch):
+    """Only a failed run names a rule, so fail those of correct nodes too."""
+    monkeypatch.setattr("raftkv.lab.chaos.checks.verdict.verdict_of", lambda *_: RunVerdict.FAILED)
+
+
+def shifted(previous, last, commit):
+    shifts = {"prev_log_index": previous, "last_log_index": last, "leader_commit": commit}
+    return lambda body, sign: (
+        body | {name: body[name] + sign * shifts[name] for name in shifts if name in body}
+    )
+
+
+def shifted_unless_zero(field, shift, marker):
+    return lambda body, sign: body | ({field: body[field] + sign * shift} if body.get(marker) else {})
+
+
+def renamed(usual, own):
+    def translate(body, sign):
+        names = {usual: own} if sign > 0 else {own: usual}
+        return {names.get(name, name): value for name, value in body.items()} | {
+            "type": names.get(body["type"], body["type"])
+        }
+
+    return translate
+
+
+def with_field(kind, **fields):
+    return lambda body, sign: body | (fields if body["type"] == kind else {})
+
+
+def was_understood(facts):
+    return bool(facts["leaders"]) and all(one["term"] for one in facts["leaders"])
+
+
+@pytest.mark.parametrize(
+    ("bug", "rule", "evidence"),
+    [
+        ("commits-old-terms", Rule.COMMIT_OWN_TERM, "success=true"),
+        ("longest-log-wins", Rule.LEADER_COMPLETENESS, "it then voted for"),
+        ("always-truncates", Rule.LEADER_COMPLETENESS, "late or repeated append_entries"),
+        ("vote-not-saved", Rule.ONE_VOTE, "restarted between the two votes"),
+        ("counts-stale-votes", Rule.MAJORITY_VOTES, "request_vote"),
+        ("early-commit", Rule.COMMIT_MAJORITY, "leader_commit"),
+    ],
+)
+def test_a_broken_rule_is_named_with_its_messages(bug, rule, evidence, run):
+    found = run(bug).facts["broken_rule"]
+    assert found["statement"] == rule.text
+    assert evidence in "\n".join(found["evidence"])
+
+
+@pytest.mark.parametrize("shifts", [(-1, -1, -1), (1, 1, 1), (-1, 0, 0)], ids=str)
+def test_the_rule_is_the_same_with_any_first_index(shifts, run):
+    found = run("longest-log-wins", translate=shifted(*shifts)).facts["broken_rule"]
+    assert found["statement"] == Rule.LEADER_COMPLETENESS.text
+
+
+@pytest.mark.parametrize("commit", [-1, 0, 1])
+@pytest.mark.parametrize("previous", [-1, 0, 1])
+def test_a_correct_node_is_followed_and_not_accused_however_it_counts(previous, commit, run, always_fails):
+    facts = run(translate=shifted(previous, -commit, commit), **SHORT).facts
+    assert ("broken_rule" in facts, was_understood(facts)) == (False, True)
+
+
+@pytest.mark.parametrize(
+    "flags", [SHORT, pytest.param({"nodes": 5, "rate": 30}, marks=pytest.mark.long)], ids=str
+)
+@pytest.mark.parametrize(
+    "options",
+    [
+        "no-op small-batches",
+        "no-op read-index sticky ignores-stale",
+        "all-fields",
+        "last-from-0 opaque-entries",
+    ],
+)
+def test_legal_choices_are_not_accused(options, flags, run, always_fails):
+    facts = run(options, **flags).facts
+    assert ("broken_rule" in facts, was_understood(facts)) == (False, True)
+
+
+@pytest.mark.e2e
+def test_a_correct_node_with_threads_is_not_accused(tmp_path, always_fails, monkeypatch):
+    monkeypatch.setattr("raftkv.lab.chaos.systems.maelstrom.run.diagram", lambda *_: "")
+    monkeypatch.setattr("raftkv.lab.chaos.systems.maelstrom.run.render", str)
+    node = python(threaded_node.__file__)
+    main(["chaos", "run", "--node", node, "--faults", "all,kill", "--time", "8s", "--out", str(tmp_path)])
+    facts = RunDirectory(tmp_path).run
+    assert ("broken_rule" in facts, was_understood(facts)) == (False, True)
+
+
+MISLEADING = {
+    "another type of reply": renamed("request_vote_res", "request_vote_ok"),
+    "another name of a field": renamed("vote_granted", "granted"),
+    "a commit index that is shifted only later": shifted_unless_zero("leader_commit", 1, "leader_commit"),
+    "index 0 for the empty log and the first entry": shifted_unless_zero(
+        "prev_log_index", -1, "prev_log_term"
+    ),
+}
+
+
+@pytest.mark.parametrize("name", MISLEADING)
+def test_messages_that_only_resemble_the_tutorials_are_not_accused(name, run, always_fails):
+    assert "broken_rule" not in run(translate=MISLEADING[name], **SHORT).facts
+
+
+@pytest.mark.parametrize(
+    ("option", "translate"),
+    [
+        ("own-messages", None),
+        ("pre-vote-flag", None),
+        ("one-msg-id", None),
+        ("", with_field("append_entries", snapshot="x")),
+    ],
+)
+def test_other_protocols_get_a_story_with_guessed_leaders_and_no_rule(option, translate, run):
+    facts = run(f"longest-log-wins {option}", translate=translate).facts
+    assert "broken_rule" not in facts
+    assert "probably leads" in " ".join(facts["story"])
+
+
+def test_a_broken_rule_does_not_fail_a_run(run):
+    record = run("early-commit", faults="none", seconds=3, latency=20)
+    assert (record.verdict, "broken_rule" in record.facts) == (RunVerdict.PASSED, False)
+
+
+@pytest.mark.parametrize(("owner", "name"), [(Wire, "observe"), (diagnosis.Diagnosis, "conclude")])
+def test_an_error_in_the_observer_changes_no_verdict(owner, name, run, monkeypatch):
+    monkeypatch.setattr(owner, name, lambda *_: 1 / 0)
+    assert run(faults="none", seconds=2).verdict is RunVerdict.PASSED
+
+
+@pytest.mark.parametrize(("limit", "value"), [("MAX_RECORDS", 200), ("MAX_ENTRY_BYTES", 3000)])
+def test_the_observer_stops_at_its_limit_and_says_so(limit, value, run, monkeypatch):
+    monkeypatch.setattr(diagnosis, limit, value)
+    facts = run("commits-old-terms").facts
+    assert "broken_rule" not in facts
+    assert "the logs are too long" in facts["notes"][0]
