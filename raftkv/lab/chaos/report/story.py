@@ -12,7 +12,7 @@ from raftkv.lab.chaos.record import LeaderChange, Record
 from raftkv.lab.chaos.report.symptom import Symptom, symptom_of
 from raftkv.text.values import counted
 
-MAX_LINES, LAST_LINES, MAX_RARE_LINES = 10, 3, 3
+MAX_LINES, LAST_LINES, MAX_RARE_LINES = 11, 2, 3
 """Lines of events in all, those kept from the end, and those kept for restarts and repeated messages."""
 
 MAX_STEPS = 4

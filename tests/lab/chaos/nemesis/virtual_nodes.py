@@ -43,6 +43,7 @@ def load_program(words, election, loop, seed):
     paths = SimpleNamespace(join=lambda directory, name: directory, exists=files.__contains__)
     program.update(
         ON=set(words),
+        PREFIX="my_" if "own-messages" in words else "",
         ELECTION=election,
         HEARTBEAT=election / 4,
         time=SimpleNamespace(monotonic=loop.time),

@@ -74,7 +74,10 @@ def test_a_bounded_diagram_has_the_write_the_wrong_answer_and_the_roles(run, tmp
 
 
 def test_a_stall_is_told_and_drawn_from_its_last_success(run, tmp_path):
-    record = run("never-backs-up", rate=10, seed=1, writes_files=True)
+    def stops_voting(body, sign):
+        return body | ({"vote_granted": False} if body.get("vote_granted") and body["term"] > 2 else {})
+
+    record = run(translate=stops_voting, writes_files=True, timeout=5, **PARTITIONS)
     last = max(one.returned for one in record.operations if one.outcome == "ok")
     assert f"{last:.1f} s  the last request succeeds" in " ".join(record.facts["story"])
     page = page_data(tmp_path / "messages.html")
@@ -90,7 +93,7 @@ def test_a_long_story_counts_what_it_leaves_out_and_keeps_a_restart():
     record.faults = [kill, *(cut._replace(begun=time, ended=time + 1) for time in range(2, 32))]
     told = story(record)
     text = "\n".join(told)
-    assert len(told) <= 12
+    assert len(told) <= 13
     assert text.count("is cut off") + sum(map(int, re.findall(r"(\d+) cut", text))) == 30
     assert "n1 is killed; n1 is restarted" in text
     assert told[-1].endswith(f'to read key r1: "{wrong.output}"')
