@@ -11,6 +11,7 @@ from raftkv.lab.chaos.interface import FaultRecord, NodeState
 from raftkv.lab.chaos.record import ClientOperation, Record, RunVerdict, Sample
 from raftkv.lab.chaos.report.page import FORMAT
 from raftkv.lab.chaos.report.run_dir import DIAGRAM, HISTORY, MESSAGES
+from raftkv.lab.chaos.report.symptom import request_of
 from raftkv.lab.chaos.report.wording import (
     FAILED_OPERATIONS,
     check_sentence,
@@ -300,6 +301,7 @@ def violation_context(
     clients = {client_name(one.process) for one in near}
     rows = sorted(clients, key=lambda name: int(name.removeprefix("c")))
     earliest = min([begin, *(one.call for one in near)])
+    wrong = {request_of(operations, one) for one in named}
     is_truncated = len(near) >= MAX_OPERATIONS
     return {
         "title": f"{check_title(finding.model)}: operations around the violation",
@@ -307,16 +309,12 @@ def violation_context(
         "begin": near[0].call if is_truncated else round(earliest, 6),
         "end": round(end, 6),
         "rows": rows,
-        "operations": [_near(one, rows, named) for one in near],
+        "operations": [_near(one, rows, is_wrong=one in wrong) for one in near],
     }
 
 
-def _near(done: ClientOperation, rows: Sequence[str], named: Iterable[Operation]) -> dict[str, Any]:
-    """Return an operation near a violation as the page draws it.
-
-    ``rows`` has the clients' names. The operation is marked ``wrong`` if it is among those that the finding
-    has ``named``.
-    """
+def _near(done: ClientOperation, rows: Sequence[str], *, is_wrong: bool) -> dict[str, Any]:
+    """Return an operation near a violation as the page draws it. ``rows`` has the clients' names."""
     answer = f" -> {done.answer}" if done.answer else ""
     error = f" ({done.error})" if done.error else ""
     return {
@@ -325,15 +323,8 @@ def _near(done: ClientOperation, rows: Sequence[str], named: Iterable[Operation]
         "returned": None if done.returned is None else round(done.returned, 6),
         "text": f"{done.words}{answer}{error}, at {done.node}",
         "outcome": done.outcome,
-        "wrong": any(_is_same(done, one) for one in named),
+        "wrong": is_wrong,
     }
-
-
-def _is_same(done: ClientOperation, operation: Operation) -> bool:
-    """Return whether a history operation was part of this client operation."""
-    returned = float("inf") if done.returned is None else done.returned
-    is_same_client = done.process % MAX_CLIENTS == operation.process % MAX_CLIENTS
-    return is_same_client and done.call - 1e-6 <= operation.call <= returned
 
 
 def _holds_of_broken_lock(record: Record, directory: Path) -> list[Hold]:

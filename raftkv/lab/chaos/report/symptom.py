@@ -3,6 +3,7 @@
 import json
 import re
 from collections.abc import Sequence
+from math import inf
 from typing import Any, NamedTuple
 
 from raftkv.lab.chaos.checks.coverage import UNAVAILABLE_SECONDS
@@ -13,7 +14,7 @@ from raftkv.lab.checkers.formats.reader import parse_history
 from raftkv.lab.checkers.history import Operation, Outcome, returned
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.verdict import Validity, Verdict
-from raftkv.lab.workloads.record import MAX_CLIENTS, client_name
+from raftkv.lab.workloads.record import MAX_CLIENTS, client_name, operation_text
 from raftkv.text.values import counted
 
 STALLS = ("progress", "last words", "healing")
@@ -74,14 +75,15 @@ def _wrong_answer(record: Record, verdict: Verdict) -> Symptom | None:
     if not named:
         return None
     wrong = min(named, key=returned)
-    request = _request_of(record, wrong)
+    if (request := request_of(record.operations, wrong)) is None:
+        return None
     end = _end(request)
     history = [one for one in _history(record, wrong.key) if one.call < end and one.call != wrong.call]
     contradicted = _contradicted(wrong, history)
     # The write of the value that the wrong answer saw may be much older, and then it is only mentioned.
     origin = _writes_of(_value_seen(wrong), history)[-1:]
     told = dict.fromkeys([*origin, *contradicted])
-    events = [event for one in told for event in _events(one, _request_of(record, one))]
+    events = [event for one in told for event in _events(one, request_of(record.operations, one))]
     begin = min(one.call for one in [wrong, *(contradicted or origin)])
     rule = record.facts.get("broken_rule")
     if rule and rule["time"] is not None and begin - RULE_SECONDS < rule["time"] < begin:
@@ -133,20 +135,17 @@ def _history(record: Record, key: Any) -> list[Operation]:
     return list(timed(recorded.operations, [event["time"] for event in events]))
 
 
-def _request_of(record: Record, operation: Operation) -> ClientOperation:
-    """Return the client's request that made an operation of the history."""
+def request_of(requests: Sequence[ClientOperation], operation: Operation) -> ClientOperation | None:
+    """Return the request that made an operation of a history. The client's earlier ones may still be open."""
     client = operation.process % MAX_CLIENTS
-    return max(
-        (
-            one
-            for one in record.operations
-            if one.process % MAX_CLIENTS == client and one.call <= operation.call
-        ),
-        key=lambda one: one.call,
-    )
+    own = (one for one in requests if one.process % MAX_CLIENTS == client)
+    open_then = (one for one in own if one.call - 1e-6 <= operation.call <= (one.returned or inf))
+    return max(open_then, key=lambda one: one.call, default=None)
 
 
-def _events(operation: Operation, request: ClientOperation) -> list[tuple[float, str]]:
+def _events(operation: Operation, request: ClientOperation | None) -> list[tuple[float, str]]:
+    if request is None:  # the run ended while it was in flight
+        return [(operation.call, operation_text(operation))]
     if _end(request) - request.call <= LATE_REPLY_SECONDS:
         return [(_end(request), _exchange(operation, request))]
     client = client_name(request.process)

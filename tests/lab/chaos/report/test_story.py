@@ -61,8 +61,9 @@ def test_figure_8_is_told_in_order_in_the_summary_the_report_and_a_recheck(run, 
 
 def test_a_bounded_diagram_has_the_write_the_wrong_answer_and_the_roles(run, tmp_path, monkeypatch):
     monkeypatch.setattr(diagram, "MAX_MESSAGES", 20)
-    monkeypatch.setattr(diagram, "MAX_CALLS", 10)
-    record = run("commits-old-terms", election=2, writes_files=True)
+    monkeypatch.setattr(diagram, "MAX_CALLS", 20)
+    monkeypatch.setattr(diagram, "BEFORE_SECONDS", 0.1)
+    record = run("longest-log-wins", writes_files=True)
     key = record.findings[0].verdict.anomalies[0].operations[0].key
     page = page_data(tmp_path / "messages.html")
     write, *_, read = (one for one in page["operations"] if one["text"].split()[2] == str(key))
