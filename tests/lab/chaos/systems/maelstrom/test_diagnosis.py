@@ -146,6 +146,12 @@ def test_other_protocols_get_a_story_with_guessed_leaders_and_no_rule(option, tr
     assert "probably leads" in " ".join(facts["story"])
 
 
+def test_the_finding_does_not_depend_on_how_far_the_observer_lags(run, monkeypatch, tmp_path):
+    at_the_end = run("longest-log-wins").facts["broken_rule"]
+    monkeypatch.setattr(diagnosis, "MAX_BACKLOG_BYTES", 2000)
+    assert virtual_run(monkeypatch, tmp_path / "again", "longest-log-wins").facts["broken_rule"] == at_the_end
+
+
 def test_a_broken_rule_does_not_fail_a_run(run):
     record = run("early-commit", faults="none", seconds=3, latency=20)
     assert (record.verdict, "broken_rule" in record.facts) == (RunVerdict.PASSED, False)
@@ -153,6 +159,7 @@ def test_a_broken_rule_does_not_fail_a_run(run):
 
 @pytest.mark.parametrize(("owner", "name"), [(Wire, "observe"), (diagnosis.Diagnosis, "conclude")])
 def test_an_error_in_the_observer_changes_no_verdict(owner, name, run, monkeypatch):
+    monkeypatch.setattr(diagnosis, "MAX_BACKLOG_BYTES", 0)
     monkeypatch.setattr(owner, name, lambda *_: 1 / 0)
     assert run(faults="none", seconds=2).verdict is RunVerdict.PASSED
 
@@ -160,6 +167,6 @@ def test_an_error_in_the_observer_changes_no_verdict(owner, name, run, monkeypat
 @pytest.mark.parametrize(("limit", "value"), [("MAX_RECORDS", 200), ("MAX_ENTRY_BYTES", 3000)])
 def test_the_observer_stops_at_its_limit_and_says_so(limit, value, run, monkeypatch):
     monkeypatch.setattr(diagnosis, limit, value)
-    facts = run("commits-old-terms").facts
+    facts = run("longest-log-wins").facts
     assert "broken_rule" not in facts
     assert "the logs are too long" in facts["notes"][0]

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from raftkv.lab.chaos.record import BrokenRule, LeaderChange, Record, RunVerdict
 from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
-from raftkv.lab.chaos.systems.maelstrom.protocol import Message
+from raftkv.lab.chaos.systems.maelstrom.protocol import Message, parse
 from raftkv.lab.chaos.systems.maelstrom.raft.dialect import (
     APPENDED,
     EMPTY,
@@ -29,6 +29,12 @@ from raftkv.text.values import plain
 MAX_RECORDS, MAX_ENTRY_BYTES = 150_000, 16 << 20
 """The observer stops once it has this many changes of state and copies of entries, or bytes of entries."""
 
+MAX_BACKLOG_BYTES = 24 << 20
+"""The observer stays this far behind the messages, and catches up only after a failure.
+
+So a usual run spends no time on it. On a busy machine, that would delay messages and hide bugs.
+"""
+
 MAX_LATE_APPENDS = 1000
 """Number of late appends that are remembered, the newest."""
 
@@ -46,6 +52,14 @@ class _LateAppend(NamedTuple):
     beyond: range
 
 
+class _Waiting(NamedTuple):
+    """A message that a node has sent or, with an empty ``line``, the node's start."""
+
+    time: float
+    node: str
+    line: bytes
+
+
 class Diagnosis:
     """Follows a network's messages with an ``Observer``, for as long as they are understood."""
 
@@ -61,10 +75,16 @@ class Diagnosis:
         self._late = deque[_LateAppend](maxlen=MAX_LATE_APPENDS)
         self._culprit: Sent | None = None  # the message with which the first rule was broken
         self._remarks: list[str] = []
-        network.on_message, network.on_start = self._see, self._wire.restarted
+        self._started: dict[str, float] = {}  # each node's last start
+        self._backlog, self._backlog_bytes = deque[_Waiting](), 0
+        network.on_message, network.on_start = self._on_message, self._enqueue
 
     def conclude(self, record: Record) -> None:
-        """Add the leaders to a run's facts and, if it has failed, the broken rule."""
+        """Add the leaders and the broken rule to the facts of a failed run."""
+        if record.verdict is not RunVerdict.FAILED:
+            return
+        while self._backlog and not self._is_foreign:
+            self._see(self._backlog.popleft())
         is_understood = self._reader.knows_fields and not self._is_foreign
         broken = self._observer.broken
         is_misread = broken is not None and not self._is_certain(broken)
@@ -75,7 +95,7 @@ class Diagnosis:
                 LeaderChange(time=self._time(first), node=node, term=term)
                 for (node, term), first in self._first_appends.items()
             ]
-        if not is_understood or is_misread or record.verdict is not RunVerdict.FAILED:
+        if not is_understood or is_misread:
             return
         if broken:
             record.facts["broken_rule"] = self._describe(broken)
@@ -85,11 +105,27 @@ class Diagnosis:
             )
             record.facts.setdefault("notes", []).append(note)
 
-    def _see(self, sender: str, message: Message) -> None:
-        if self._is_foreign or message.src != sender or message.dest == sender:
-            return
-        now = self._network.uptime()
+    def _on_message(self, sender: str, message: Message) -> None:
+        if message.src == sender and message.dest != sender:
+            self._enqueue(sender, message.line)
+
+    def _enqueue(self, node: str, line: bytes = b"") -> None:
+        self._backlog.append(_Waiting(self._network.uptime(), node, line))
+        self._backlog_bytes += len(line)
+        while self._backlog_bytes > MAX_BACKLOG_BYTES:
+            oldest = self._backlog.popleft()
+            self._backlog_bytes -= len(oldest.line)
+            if not self._is_foreign:
+                self._see(oldest)
+
+    def _see(self, waiting: _Waiting) -> None:
+        now, sender, line = waiting
         try:
+            if not line:
+                self._started[sender] = now
+                self._wire.restarted(sender)
+                return
+            message = parse(line)
             for sent in self._reader.read(sender, message.dest, message.body, now):
                 # A refusal promises nothing, and some nodes put the request's term into it.
                 is_refusal = isinstance(sent.rpc, Reply) and not sent.rpc.ok
@@ -191,10 +227,7 @@ class Diagnosis:
             yield "; ".join(facts)
 
     def _has_restarted(self, node: str, since: Sent) -> bool:
-        states = self._network.trace.states
-        return any(
-            one.node == node and one.state == "down" and one.time > self._time(since) for one in states
-        )
+        return self._started[node] > since.time
 
     def _time(self, sent: Sent) -> float:
         """Return when a message was sent, on the run's clock."""

@@ -42,6 +42,7 @@ class Observer:
         self.broken: Broken | None = None  # the first violation
         self.on_broken: Callable[[], None] = lambda: None
         self._network = network
+        self._now = 0.0  # when the latest message was sent, on the run's clock
         self._states: dict[str, dict[str, Any]] = {name: {} for name in network.nodes}  # as in the diagram
         self._awaited: dict[Moment, asyncio.Future[str]] = {}  # each gets a node's name; see await_moment
 
@@ -50,7 +51,7 @@ class Observer:
         sent = self.wire.dialect.read(sender, message.dest, message.body)
         if sent.rpc is None or self.broken:
             return
-        if error := self.observe(sent):
+        if error := self.observe(sent._replace(time=self._network.uptime())):
             place = {"index": self.wire.dialect.number(error.index)} if error.index else {}
             lane, rule = self._network.nodes.index(sender), error.rule
             self._network.trace.failure = {
@@ -63,6 +64,7 @@ class Observer:
 
     def observe(self, sent: Sent) -> Broken | None:
         """Record a documented message, even after a violation. Return the first violation so far."""
+        self._now = sent.time - self._network.startup_seconds
         self.wire.observe(sent)
         self._follow(sent)
         return self.broken
@@ -165,5 +167,5 @@ class Observer:
             for index, entry in enumerate(log[unchanged:], unchanged + 1)
         ]
         text = f"{node} is {state.get('role', 'follower')} in term {term}; its log ends at {number(len(log))}"
-        step = {"t": self._network.clock(), "lane": self._network.nodes.index(node), "text": text}
+        step = {"t": self._now, "lane": self._network.nodes.index(node), "text": text}
         self._network.trace.annotations.append(step | {"set": dict(state), "entries": added, "weight": 0})
