@@ -146,7 +146,14 @@ class FaultSchedule:
             await self._run_round([kind for kind in kinds if kind.impairs], longest)
             await self._run_round([kind for kind in self.missed() if kind.impairs], MIN_FAULT_SECONDS)
             if elects:
+                if kinds:
+                    await self._cover_last_fault()
                 await self._run_sequence(sequence_seconds)
+
+    async def _cover_last_fault(self) -> None:
+        """Wait for the operations that cover a fault. A sequence with slow elections would allow too few."""
+        needed = len(self._traffic.acknowledged) + MIN_OPS
+        await self._wait(lambda: len(self._traffic.acknowledged) >= needed, ELECTION_SECONDS)
 
     async def _disturb(self) -> None:
         """Run rounds of the kinds that disable no node."""

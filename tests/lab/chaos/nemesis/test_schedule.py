@@ -6,6 +6,7 @@ from contextlib import closing
 from itertools import pairwise
 from random import Random
 from statistics import median
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -396,3 +397,14 @@ def test_a_hidden_leader_stays_cut_off_until_the_others_have_written(loop, monke
     made = schedule(loop, 1, named("partition-leader"))
     loop.call_at(8, setattr, made._traffic, "writes", 100)
     assert 8 < run(loop, made, 30)[0].ended < 9
+
+
+def test_a_sequence_waits_for_the_operations_that_cover_the_last_fault(loop):
+    async def run_sequence(until, deadline):
+        starts.append(loop.time())
+        await asyncio.sleep(5)
+
+    starts, made = [], schedule(loop, 1, named("partition-one"))
+    made._sequence = SimpleNamespace(run=run_sequence, share=1 / 4, has_deposed_a_leader=True)
+    (fault,) = run(loop, made, 30)
+    assert starts[1] - fault.ended > ELECTION_SECONDS  # no client was served
