@@ -42,6 +42,7 @@ def test_each_level_passes_its_claim_and_fails_the_next(level, workload, tmp_pat
 @pytest.mark.long
 @pytest.mark.parametrize("nodes", [1, 3])
 def test_it_passes_under_all_faults(nodes, tmp_path):
+    """Without --time, the run goes on until it has covered every kind, also if restarts are slow."""
     require("postgresql")
-    done = run(tmp_path, SYSTEM, "--workload", "append", "--nodes", nodes, faults="all", time="60s")
+    done = raftkv(tmp_path, "chaos", "run", "--system", SYSTEM, "--workload", "append", "--nodes", nodes)
     assert done.returncode == 0, done.stdout + done.stderr
