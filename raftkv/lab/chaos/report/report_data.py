@@ -10,7 +10,8 @@ from raftkv.lab.chaos.checks.coverage import speaks_etcd
 from raftkv.lab.chaos.interface import FaultRecord, NodeState
 from raftkv.lab.chaos.record import ClientOperation, Record, RunVerdict, Sample
 from raftkv.lab.chaos.report.page import FORMAT
-from raftkv.lab.chaos.report.run_dir import DIAGRAM, HISTORY
+from raftkv.lab.chaos.report.run_dir import DIAGRAM, HISTORY, MESSAGES
+from raftkv.lab.chaos.report.symptom import request_of
 from raftkv.lab.chaos.report.wording import (
     FAILED_OPERATIONS,
     check_sentence,
@@ -18,7 +19,9 @@ from raftkv.lab.chaos.report.wording import (
     first_violation,
     notes,
     reasons,
+    rule_lines,
     run_title,
+    story_lines,
 )
 from raftkv.lab.checkers.etcd.lock import Hold, holds_of
 from raftkv.lab.checkers.formats.runs_jsonl import read_locks
@@ -83,6 +86,7 @@ def document(record: Record, directory: Path) -> dict[str, Any]:
         "sentence": SENTENCES[record.verdict] + (f" {record.error}" if record.error else ""),
         "facts": _facts(record),
         "reasons": remarks,
+        "story": [*rule_lines(record), *story_lines(record)],
         "commands": [
             ["run it again", repeat_command(record)],
             ["check it again", command_hint(console.join(["chaos", "check", str(directory.absolute())]))],
@@ -108,6 +112,8 @@ def _files(directory: Path) -> list[dict[str, str]]:
     found = []
     if (directory / DIAGRAM).exists():
         found.append({"title": "Message diagram", "path": DIAGRAM, "text": ""})
+    if (directory / MESSAGES).exists():
+        found.append({"title": "Messages, faults and stderr", "path": MESSAGES, "text": ""})
     for log in sorted(directory.glob("logs/*.log")):
         text = log.read_bytes()[-MAX_TEXT_CHARS:].decode(errors="replace")
         text = "\n".join(text.splitlines()[-MAX_LOG_LINES:]) or "(empty)"
@@ -295,6 +301,7 @@ def violation_context(
     clients = {client_name(one.process) for one in near}
     rows = sorted(clients, key=lambda name: int(name.removeprefix("c")))
     earliest = min([begin, *(one.call for one in near)])
+    wrong = {request_of(operations, one) for one in named}
     is_truncated = len(near) >= MAX_OPERATIONS
     return {
         "title": f"{check_title(finding.model)}: operations around the violation",
@@ -302,16 +309,12 @@ def violation_context(
         "begin": near[0].call if is_truncated else round(earliest, 6),
         "end": round(end, 6),
         "rows": rows,
-        "operations": [_near(one, rows, named) for one in near],
+        "operations": [_near(one, rows, is_wrong=one in wrong) for one in near],
     }
 
 
-def _near(done: ClientOperation, rows: Sequence[str], named: Iterable[Operation]) -> dict[str, Any]:
-    """Return an operation near a violation as the page draws it.
-
-    ``rows`` has the clients' names. The operation is marked ``wrong`` if it is among those that the finding
-    has ``named``.
-    """
+def _near(done: ClientOperation, rows: Sequence[str], *, is_wrong: bool) -> dict[str, Any]:
+    """Return an operation near a violation as the page draws it. ``rows`` has the clients' names."""
     answer = f" -> {done.answer}" if done.answer else ""
     error = f" ({done.error})" if done.error else ""
     return {
@@ -320,15 +323,8 @@ def _near(done: ClientOperation, rows: Sequence[str], named: Iterable[Operation]
         "returned": None if done.returned is None else round(done.returned, 6),
         "text": f"{done.words}{answer}{error}, at {done.node}",
         "outcome": done.outcome,
-        "wrong": any(_is_same(done, one) for one in named),
+        "wrong": is_wrong,
     }
-
-
-def _is_same(done: ClientOperation, operation: Operation) -> bool:
-    """Return whether a history operation was part of this client operation."""
-    returned = float("inf") if done.returned is None else done.returned
-    is_same_client = done.process % MAX_CLIENTS == operation.process % MAX_CLIENTS
-    return is_same_client and done.call - 1e-6 <= operation.call <= returned
 
 
 def _holds_of_broken_lock(record: Record, directory: Path) -> list[Hold]:

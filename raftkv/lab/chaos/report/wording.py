@@ -6,6 +6,7 @@ from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS, idle_groups
 from raftkv.lab.chaos.interface import UNFINISHED, FaultRecord
 from raftkv.lab.chaos.options import workload_title
 from raftkv.lab.chaos.record import Record, RunVerdict
+from raftkv.lab.chaos.report.blind_spots import blind_spots
 from raftkv.lab.checkers.assumptions import describe_check
 from raftkv.lab.checkers.elle.levels import STRICT, describe_levels
 from raftkv.lab.checkers.history import Operation
@@ -111,9 +112,27 @@ def _listed(faults: Iterable[FaultRecord]) -> str:
     return "; ".join(f"{one.kind} ({one.detail})" for one in faults)
 
 
+def story_lines(record: Record) -> list[str]:
+    """Return the story of a failed run under its heading, or [] if it has none."""
+    story = record.facts.get("story")
+    if not story or record.verdict is not RunVerdict.FAILED:
+        return []
+    return ["what happened:", *(f"  {line}" for line in story)]
+
+
+def rule_lines(record: Record) -> list[str]:
+    """Return the rule of Raft that a failed run is known to have broken, with the evidence, or []."""
+    rule = record.facts.get("broken_rule")
+    if not rule or record.verdict is not RunVerdict.FAILED:
+        return []
+    when = "" if rule["time"] is None else f"at {rule['time']:.1f} s, "
+    details = [when + rule["detail"], *rule["evidence"]]
+    return [f"broken rule ({rule['source']}): {rule['statement']}", *(f"  {line}" for line in details)]
+
+
 def notes(record: Record) -> Iterator[str]:
     """Yield notes on the faults at a violation, the isolation levels, and what was left out."""
-    if record.faults:
+    if record.faults and not story_lines(record):
         yield from faults_at_violation(record)
     if reached := record.facts.get("reached"):
         yield "; ".join(f"{state}: {count}" for state, count in reached.items())
@@ -134,7 +153,12 @@ def notes(record: Record) -> Iterator[str]:
     kinds = {kind for kind, group in record.facts.get("kinds", ()) if group not in idle}
     untried = kinds - tried
     if record.verdict is RunVerdict.PASSED and untried:
-        yield f"{len(untried)} of {len(kinds)} kinds of fault were not tried; raise --time to include them"
+        advice = "raise --time to include them"
+        if record.facts.get("sequences_off") == "--nemesis-interval":
+            advice = "leave out --nemesis-interval to fit more in"
+        yield f"{len(untried)} of {len(kinds)} kinds of fault were not tried; {advice}"
+    if record.verdict in (RunVerdict.PASSED, RunVerdict.INCONCLUSIVE):
+        yield from blind_spots(record)
 
 
 def reasons(record: Record) -> list[str]:

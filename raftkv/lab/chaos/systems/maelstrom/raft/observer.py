@@ -6,7 +6,9 @@ from contextlib import suppress
 from enum import Enum
 from typing import Any
 
-from raftkv.classroom.project.dialect import (
+from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
+from raftkv.lab.chaos.systems.maelstrom.protocol import Message
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import (
     VOTE,
     Append,
     Dialect,
@@ -16,13 +18,10 @@ from raftkv.classroom.project.dialect import (
     RequestVote,
     Sent,
     end_of,
-    shared_length,
     terms,
 )
-from raftkv.classroom.project.rules import Broken
-from raftkv.classroom.project.wire import Wire
-from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
-from raftkv.lab.chaos.systems.maelstrom.protocol import Message
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken
+from raftkv.lab.chaos.systems.maelstrom.raft.wire import Wire
 
 
 class Moment(Enum):
@@ -38,22 +37,21 @@ class Observer:
 
     def __init__(self, dialect: Dialect, network: MessageNetwork) -> None:
         self.wire = Wire(dialect, len(network.nodes))
+        self.wire.on_broken = self._keep_first
         self.logs: dict[str, Log] = dict.fromkeys(network.nodes, ())  # as far as the messages show them
         self.broken: Broken | None = None  # the first violation
         self.on_broken: Callable[[], None] = lambda: None
         self._network = network
+        self._now = 0.0  # when the latest message was sent, on the run's clock
         self._states: dict[str, dict[str, Any]] = {name: {} for name in network.nodes}  # as in the diagram
         self._awaited: dict[Moment, asyncio.Future[str]] = {}  # each gets a node's name; see await_moment
 
     def see(self, sender: str, message: Message) -> None:
-        """Record a message between nodes."""
+        """Record a message between nodes, up to the first violation, which becomes the diagram's failure."""
         sent = self.wire.dialect.read(sender, message.dest, message.body)
         if sent.rpc is None or self.broken:
             return
-        try:
-            self.wire.observe(sent)
-        except Broken as error:
-            self.broken = error
+        if error := self.observe(sent._replace(time=self._network.uptime())):
             place = {"index": self.wire.dialect.number(error.index)} if error.index else {}
             lane, rule = self._network.nodes.index(sender), error.rule
             self._network.trace.failure = {
@@ -63,7 +61,16 @@ class Observer:
                 **place,
             }
             self.on_broken()
+
+    def observe(self, sent: Sent) -> Broken | None:
+        """Record a documented message, even after a violation. Return the first violation so far."""
+        self._now = sent.time - self._network.startup_seconds
+        self.wire.observe(sent)
         self._follow(sent)
+        return self.broken
+
+    def _keep_first(self, broken: Broken) -> None:
+        self.broken = self.broken or broken
 
     def leader(self, among: Sequence[str]) -> str | None:
         """Return the one of these nodes that has led the highest term."""
@@ -94,7 +101,8 @@ class Observer:
         rpc, node = sent.rpc, sent.src
         assert rpc is not None, "only documented messages are followed"
         if isinstance(rpc, RequestVote):
-            self._show(node, rpc.term, self._log_to(node, rpc.last), role="candidate", vote=node, leader="")
+            log = self._log_to(node, rpc.last) if self.wire.dialect.knows_last_index else self.logs[node]
+            self._show(node, rpc.term, log, role="candidate", vote=node, leader="")
         elif isinstance(rpc, Append):
             if self.wire.leaders[rpc.term].first is sent:
                 self._reach(Moment.ELECTED, node)
@@ -151,11 +159,13 @@ class Observer:
             return
         state |= fields
         self.logs[node] = log
-        unchanged = shared_length(old_log, log)
+        unchanged = min(len(old_log), len(log))
+        while unchanged and old_log[unchanged - 1].term != log[unchanged - 1].term:  # Log Matching
+            unchanged -= 1
         added = [
             [number(index), entry.term, "command" if entry.requests else "noop", ", ".join(entry.requests)]
             for index, entry in enumerate(log[unchanged:], unchanged + 1)
         ]
         text = f"{node} is {state.get('role', 'follower')} in term {term}; its log ends at {number(len(log))}"
-        step = {"t": self._network.clock(), "lane": self._network.nodes.index(node), "text": text}
+        step = {"t": self._now, "lane": self._network.nodes.index(node), "text": text}
         self._network.trace.annotations.append(step | {"set": dict(state), "entries": added, "weight": 0})
