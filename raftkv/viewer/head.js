@@ -12,7 +12,9 @@ function writeHead(trace) {
   if (!failure) return at("verdict").append(make("strong", "", "No check failed."));
   at("facts").prepend(
     [
-      failure.rule ? `${failure.check} (${failure.source})` : failure.headline && failure.check,
+      failure.rule && failure.source
+        ? `${failure.check} (${failure.source})`
+        : (failure.rule || failure.headline) && failure.check,
       trace.facts.length && " ",
     ]
       .filter(Boolean)

@@ -61,7 +61,7 @@ function stepPanel({ lanes, steps, messages, entries, failure }, cursor, go) {
     at("what").textContent =
       memberPrefix(lanes, step) +
       step.text +
-      (failed && failure.rule ? ` \u2013 violates ${failure.source}: ${failure.rule}` : "");
+      (failed && failure.rule ? ` \u2013 violates ${failure.source || failure.check}: ${failure.rule}` : "");
     at("what").className = failed ? "failed" : "";
     at("where").parentElement.setAttribute("aria-live", following ? "off" : "polite");
     at("carried").textContent = step.message === undefined ? "" : messageText(lanes, messages[step.message]);
