@@ -28,7 +28,7 @@ function clusterView(root, trace, actions = {}) {
   };
 }
 
-// Like `clusterView`, but without the members whose state is "removed". The others are numbered anew.
+// Like `clusterView`, but without the members whose state is "removed". The others are numbered again.
 function clusterViewWithoutRemoved(root, trace, actions) {
   const shown = { ...trace, lanes: [] };
   const paint = clusterView(root, shown, actions);

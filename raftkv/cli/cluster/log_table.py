@@ -24,7 +24,7 @@ MIN_COLUMN_WIDTH = 11
 
 
 class Cell(NamedTuple):
-    """What one member has at one index. ``term`` is None if it has no entry there."""
+    """One member's entry at one index. ``term`` is None if it has no entry there."""
 
     text: str = ""
     term: int | None = None

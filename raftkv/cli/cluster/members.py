@@ -56,6 +56,7 @@ def _leader(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
 
 
 def _add(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
+    wait_for_election(cluster)
     member = cluster.add(parse_ports(arguments.ports) if arguments.ports not in (None, "", AUTO) else ())
     names = [other.name for other in cluster.layout.members]
     text = (
@@ -74,6 +75,7 @@ def _add(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
 
 def _remove(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     name = cluster.layout.member(arguments.name).name
+    wait_for_election(cluster)
     cluster.remove(name)
     names = [other.name for other in cluster.layout.members]
     text = (

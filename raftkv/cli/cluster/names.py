@@ -26,7 +26,7 @@ def named_members(cluster: LocalCluster, words: Sequence[str], *, takes_leader: 
 
 
 def current_leader(cluster: LocalCluster) -> str:
-    """Return the leader's name, after any election that is under way. Raises NoLeader."""
+    """Return the leader's name, after any election in progress. Raises NoLeader."""
     wait_for_election(cluster)
     if leader := cluster.roles().leader:
         return leader

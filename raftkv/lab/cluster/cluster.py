@@ -29,7 +29,6 @@ from raftkv.lab.cluster.layout import API_SERVER, Layout, MemberPlace, names_of
 from raftkv.lab.cluster.lock import exclusive
 from raftkv.lab.cluster.membership import Membership
 from raftkv.lab.cluster.ports import free_ports, turn_to_start
-from raftkv.lab.cluster.routing import serving_first
 from raftkv.lab.cluster.serving import is_data_in_use, serving_pid
 from raftkv.lab.cluster.status import (
     NOT_RUNNING,
@@ -361,7 +360,7 @@ class LocalCluster:
                 client, peer = free_ports(2)
                 member = member._replace(client_port=client, peer_port=peer)
             creation.check_ports([member], lambda: "stop that process, or choose other ports with --ports")
-            membership = Membership(self.require_running(serving_first(before)), self._note, self.clients)
+            membership = self._membership(before.members)
             try:
                 member_id = membership.add_learner(member)
             except OutcomeUnknown:
@@ -384,14 +383,20 @@ class LocalCluster:
         with exclusive(self.layout.root):
             self.layout = layouts.load(self.layout.root)
             member = self.layout.member(name)
-            others = [other for other in serving_first(self.layout) if other != member]
+            others = [other for other in self.layout.members if other != member]
             if not others:
                 raise WrongArguments(f"{member.name} is the only member; to stop it: {command_hint('down')}")
-            Membership(self.require_running(others), self._note, self.clients).remove(member)
+            self._membership(others).remove(member)
             process = self._process(member)
             if process is not None and not process.wait_gone(STOP_SECONDS):
                 self._stop_members([member])  # it has not learned of its removal, or it would have exited
             self._drop(member)
+
+    def _membership(self, members: Sequence[MemberPlace]) -> Membership:
+        """Return the membership API of these members. The leader comes first, as others may be cut off."""
+        leader = self.roles().leader
+        running = sorted(self.require_running(members), key=lambda member: member.name != leader)
+        return Membership(running, self._note, self.clients)
 
     def _undo_add(self, membership: Membership, member: MemberPlace) -> None:
         """Roll back a failed ``add``.

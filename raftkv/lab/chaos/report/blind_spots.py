@@ -1,4 +1,4 @@
-"""What a run without a violation has not tested. None of this changes its verdict."""
+"""The blind spots of a run without a violation. None of them changes its verdict."""
 
 from collections.abc import Iterator
 

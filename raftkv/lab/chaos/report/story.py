@@ -25,7 +25,7 @@ REPEATING_KINDS = ("links-step", "links-duplicating", "links-reordering")
 
 
 class _Topic(Enum):
-    """What an event is about. The value is the noun with which omitted events are counted."""
+    """The subject of an event. The value is the noun with which omitted events are counted."""
 
     CLIENT = "request"
     CUT = "cut"

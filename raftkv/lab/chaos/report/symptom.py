@@ -1,4 +1,4 @@
-"""What the clients saw of a failure: the requests around a wrong answer about a register, or a stall."""
+"""The symptom of a failure: the requests around a wrong answer about a register, or a stall."""
 
 import json
 import re
@@ -21,7 +21,7 @@ STALLS = ("progress", "last words", "healing")
 """The checks that fail if the system stops serving."""
 
 LATE_REPLY_SECONDS = 0.2
-"""A write whose reply takes longer is told as two events, since faults may come in between."""
+"""A write whose reply takes longer becomes two events, since faults may come in between."""
 
 RULE_SECONDS, RULE_LEAD_SECONDS = 3.0, 0.5
 """If a rule was broken this shortly before the write, the story begins a moment before that instead."""
