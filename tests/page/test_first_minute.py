@@ -88,6 +88,15 @@ def test_hints_say_where_they_begin_once_the_reader_has_left_their_way(browser, 
         expect(page.locator(".about-hints")).to_have_count(0)
 
 
+def test_a_new_hint_is_on_the_screen_of_a_phone(browser, course_url):
+    with page_without_python(browser, viewport=PHONE, reduced_motion="reduce") as page:
+        page.goto(f"{course_url}#learn/one-server/lose-a-write")
+        make_move(page, "", "Write x=2")
+        page.get_by_text("Text and hints").click()
+        click(page, "Hint")
+        expect(page.locator("#learn-activity .hint")).to_be_in_viewport(ratio=0.9)
+
+
 def test_a_summary_says_what_the_next_chapter_offers(course_page):
     visit(course_page, "learn/one-server/5")
     expect(course_page.locator("#screen-text")).to_contain_text("“Copies”. Lose a write")

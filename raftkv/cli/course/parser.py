@@ -139,7 +139,7 @@ def _add_grade(subparsers: Any) -> None:
     add(
         "--into",
         metavar="DIR",
-        help="also write the formats into DIR; canvas or moodle only if --out names it",
+        help="also write each format to this directory; canvas or moodle only if --out names it",
     )
     add(
         "--partial",

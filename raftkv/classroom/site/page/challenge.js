@@ -390,6 +390,8 @@ export class Challenge {
       this.#save({ hints: ++this.#hints });
       this.#write();
       at("learn-activity").lastChild.scrollIntoView({ block: "nearest" });
+      // If the buttons and the new hint do not both fit, as on a phone, the hint matters more.
+      [...at("learn-activity").querySelectorAll(".hint")].at(-1)?.scrollIntoView({ block: "nearest" });
     };
     const hint = this.#hints < this.#task.hints.length ? [button("Hint", nextHint)] : [];
     return [...hint, button("Show me", () => this.#showSolution())];

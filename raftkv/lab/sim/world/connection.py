@@ -200,6 +200,8 @@ class Connection:
 
     def _installed(self, snapshot: Snapshot) -> None:
         self._tokens_lost_up_to = max(self._tokens_lost_up_to, snapshot.index)
+        for call in self._open.values():
+            call.client.has_met_snapshot = True
 
     # ---------------------------------------------------------------- the server's ``StreamConnection``
 

@@ -13,7 +13,7 @@ from raftkv.lab.sim.world.calls import ApiCall, ClientStream
 from raftkv.lab.sim.world.handlers import on
 from raftkv.lab.sim.world.wire import UNARY_METHODS, DeadlineExceeded, InternalError
 from raftkv.lab.sim.world.world import World
-from raftkv.raft import NO_NODE, Snapshot
+from raftkv.raft import NO_NODE
 from raftkv.schema.election import LeaderRequest
 from raftkv.schema.kv import RangeRequest
 from raftkv.schema.lease import LeaseKeepAliveRequest
@@ -132,7 +132,6 @@ class CallErrorCheck(StepCheck):
         self._long_leaderless_at = -inf  # when the member was last leaderless for too long
         self._crowded_at = -inf  # when the member last had more streams than it allows
         self._just_closed: list[int] = [0] * SLACK_TICKS  # streams by tick; the member may still count them
-        self._installed_index = 0  # of the last snapshot from a leader
         self._refused_renewals = self.world.get(_RefusedRenewals)
         self.probe.around_checkpoint_clearing(self._refused_renewals.record)
         on(self.probe.connection, "opened", self._opened)
@@ -144,9 +143,6 @@ class CallErrorCheck(StepCheck):
         self._note_leaderless_time()
         if self.node.has_leader:
             self._led_at = self.probe.local_time()
-
-    def installed(self, snapshot: Snapshot) -> None:
-        self._installed_index = snapshot.index
 
     def _note_leaderless_time(self) -> None:
         now, limit = self.probe.local_time(), LEADERLESS_TIMEOUTS * self.node.config.election_timeout / 1000
@@ -211,7 +207,7 @@ class CallErrorCheck(StepCheck):
         if isinstance(call.request, LeaseKeepAliveRequest):
             if self._refused_renewals.last_at >= call.begun:
                 allowed.add(errors.TooManyRequests)
-        elif self._installed_index > call.before and may_be_another_user(call.user, states):
+        elif stream.has_met_snapshot and may_be_another_user(call.user, states):
             allowed.add(errors.LoginRequired)
         return allowed
 
