@@ -13,6 +13,9 @@ LEADER_CUTS = ("partition-leader", "partition-idle-leader")
 MIN_OUTAGE_SECONDS = 2.9
 """A shorter cut says nothing about a failover. A round cuts a leader off for 3 s, or a moment less."""
 
+LONG_OUTAGE_SECONDS = 6.0
+"""A cut of this length without a failover is named even if other cuts had one."""
+
 SETTLE_SECONDS = 0.2
 """A request that is sent this soon after a cut was recorded may still have reached the leader."""
 
@@ -31,15 +34,18 @@ def blind_spots(record: Record) -> Iterator[str]:
 
 
 def _no_failover(record: Record) -> Iterator[str]:
-    """Yield a line if the other nodes were asked whenever the leader was cut off, and never served."""
-    cuts = [one for one in record.faults if one.kind in LEADER_CUTS and one.targets]
-    if record.facts.get("nodes", 0) < 3 or any(any(_served(record, cut)) for cut in cuts):
+    """Yield a line if the other nodes were asked in vain at every cut of the leader, or at one long cut."""
+    if record.facts.get("nodes", 0) < 3:
         return
-    asked = [cut for cut in cuts if _served(record, cut)]
-    longest = max(asked, key=lambda cut: cut.ended - cut.begun, default=None)
-    if longest and (seconds := longest.ended - longest.begun) >= MIN_OUTAGE_SECONDS:
+    cuts = [one for one in record.faults if one.kind in LEADER_CUTS and one.targets]
+    has_failed_over = any(any(_served(record, cut)) for cut in cuts)
+    outages = [cut for cut in cuts if (served := _served(record, cut)) and not any(served)]
+    longest = max(outages, key=lambda cut: cut.ended - cut.begun, default=None)
+    limit = LONG_OUTAGE_SECONDS if has_failed_over else MIN_OUTAGE_SECONDS
+    if longest and (seconds := longest.ended - longest.begun) >= limit:
+        finding = f"no failover at {longest.begun:.0f} s" if has_failed_over else "no failover was seen"
         yield (
-            "no failover was seen: the majority served nothing while the presumed leader was cut off "
+            f"{finding}: the majority served nothing while the presumed leader was cut off "
             f"({', '.join(longest.targets)}, for {seconds:.0f} s)"
         )
 

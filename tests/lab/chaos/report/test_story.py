@@ -183,6 +183,10 @@ def test_a_pass_says_that_the_majority_never_served(run):
     assert "leaders deposed: 0" in text
 
 
+def test_one_good_failover_does_not_hide_a_long_outage(run):
+    assert "no failover at" in " ".join(blind_spots(run("never-backs-up", **PARTITIONS)))
+
+
 def test_a_pass_says_that_steps_need_distinct_types(run):
     def one_type(body, sign):
         if "term" not in body:

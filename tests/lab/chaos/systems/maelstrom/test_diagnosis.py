@@ -8,6 +8,7 @@ from raftkv.cli.main import main
 from raftkv.lab.chaos.record import RunVerdict
 from raftkv.lab.chaos.report.run_dir import RunDirectory
 from raftkv.lab.chaos.systems.maelstrom.raft import diagnosis
+from raftkv.lab.chaos.systems.maelstrom.raft.reader import Reader
 from raftkv.lab.chaos.systems.maelstrom.raft.rules import Rule
 from raftkv.lab.chaos.systems.maelstrom.raft.wire import Wire
 from tests.classroom.project import threaded_node
@@ -144,6 +145,24 @@ def test_other_protocols_get_a_story_with_guessed_leaders_and_no_rule(option, tr
     facts = run(f"longest-log-wins {option}", translate=translate).facts
     assert "broken_rule" not in facts
     assert "probably leads" in " ".join(facts["story"])
+
+
+@pytest.mark.parametrize(
+    ("field", "is_understood"),
+    [({"match_index": 2}, False), ({"match_index": 1}, True), ({"next_index": 2}, True)],
+)
+def test_a_reply_may_acknowledge_more_than_its_request(field, is_understood):
+    reader = Reader()
+    append = {"type": "append_entries", "term": 1, "entries": [{"term": 1}], "leader_commit": 0}
+    for source, dest, body in (
+        ("n1", "n2", {"type": "request_vote", "term": 1, "last_log_index": 0, "last_log_term": 0}),
+        ("n1", "n2", append | {"msg_id": 1, "prev_log_index": 0, "prev_log_term": 0}),
+        ("n1", "n2", append | {"msg_id": 2, "prev_log_index": 1, "prev_log_term": 1}),
+        ("n2", "n1", {"type": "append_entries_res", "term": 1, "in_reply_to": 1, "success": True} | field),
+    ):
+        for sent in reader.read(source, dest, body, 0.0):
+            reader.pair(sent)
+    assert reader.knows_matches == is_understood
 
 
 def test_the_finding_does_not_depend_on_how_far_the_observer_lags(run, monkeypatch, tmp_path):

@@ -42,6 +42,7 @@ MAX_EVIDENCE = 7
 """Number of messages that are shown for a broken rule, the last ones."""
 
 _ABOUT_COMMITS = (Rule.COMMIT_MAJORITY, Rule.COMMIT_OWN_TERM, Rule.FOLLOWER_COMMIT, Rule.LEADER_COMPLETENESS)
+_ABOUT_MATCHES = (Rule.COMMIT_MAJORITY, Rule.COMMIT_OWN_TERM)
 _ABOUT_ENTRIES = (Rule.LOG_MATCHING, Rule.LEADER_APPEND_ONLY, Rule.LEADER_COMPLETENESS)
 
 
@@ -181,6 +182,8 @@ class Diagnosis:
     def _is_certain(self, broken: Broken) -> bool:
         """Return whether a rule is broken however the nodes count."""
         if broken.rule in _ABOUT_COMMITS and not self._reader.knows_commit:
+            return False
+        if broken.rule in _ABOUT_MATCHES and not self._reader.knows_matches:
             return False
         # A node that counts from 0 may write the empty log as index 0 too, which displaces these entries.
         starts_log = any(

@@ -53,6 +53,7 @@ class Reader:
     def __init__(self) -> None:
         self.dialect = Dialect(knows_last_index=False)
         self.knows_first_entry = False  # whether no entry can have the index of the empty log
+        self.knows_matches = True  # whether a success acknowledges no more than its request
         self._held: list[Sent] | None = []  # None once the first index is known
         self._unseen = {(kind, name) for kind, names in _NEEDED_FIELDS.items() for name in names}
         # The term and the last index of the latest requests, by sender, receiver, type and msg_id.
@@ -95,6 +96,8 @@ class Reader:
             request = self._requests.get((sent.dest, sent.src, kind, repr(sent.body.get("in_reply_to", 0))))
             if request is None or rpc.term < request[0]:
                 raise LostTrack("a reply answers no known request")
+            if kind == APPEND and self._claims_more(sent.body, end=request[1]):
+                self.knows_matches = False
             return
         key = sent.src, sent.dest, kind, repr(sent.body.get("msg_id", 0))
         end = rpc.end if isinstance(rpc, Append) else 0
@@ -104,6 +107,15 @@ class Reader:
         self._requests[key] = rpc.term, end
         if len(self._requests) > MAX_REQUESTS:
             self._requests.popitem(last=False)
+
+    def _claims_more(self, success: Body, end: int) -> bool:
+        """Return whether a field such as ``match_index`` may acknowledge entries beyond its request's end."""
+        for name, value in success.items():
+            if name not in ENVELOPE + FIELDS[APPENDED] and type(value) is int:
+                index = value - self.dialect.empty_log.index - (1 if "next" in name.lower() else 0)
+                if end < index <= self._highest_index + 1:
+                    return True
+        return False
 
     def _hold(self, held: list[Sent], sent: Sent) -> list[Sent]:
         """Keep a message. If it refers to the empty log, learn the numbering, and return all, read again."""
