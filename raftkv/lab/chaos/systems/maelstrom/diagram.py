@@ -6,7 +6,7 @@ from heapq import nsmallest
 from itertools import pairwise
 from math import inf
 from operator import attrgetter, itemgetter
-from typing import Any
+from typing import Any, NamedTuple
 
 from raftkv.lab.chaos.record import Record
 from raftkv.lab.chaos.report.symptom import Symptom, symptom_of
@@ -67,15 +67,7 @@ def diagram(record: Record, network: MessageNetwork, calls: Sequence[NodeCall], 
     distance = partial(_distance, key_moments)
     first_state = network.trace.states[0].time if network.trace.states else moment
     begin = max(min(moment - BEFORE_SECONDS, min(key_moments) - LEAD_SECONDS), min(moment, first_state))
-    in_window = [message for message in network.trace.messages if begin <= message.sent <= end]
-    traced = sorted(nsmallest(MAX_MESSAGES, in_window, key=lambda one: distance(one.sent)), key=_SENT)
-    radius, omitted = inf, []
-    if len(traced) < len(in_window):
-        radius = max(distance(one.sent) for one in traced)
-        begin = max(begin, min(key_moments) - radius)
-    if count := sum(one.sent >= begin for one in in_window) - len(traced):
-        times = ", ".join(dict.fromkeys(f"{time:.1f} s" for time in sorted(key_moments)))
-        omitted = [f"Only the messages within {radius:.2f} s of {times} are drawn, which leaves out {count}."]
+    traced, begin, radius, omitted = _nearest_messages(network, key_moments, begin, end)
     calls = [call for call in calls if call.sent <= end and (call.returned or call.sent) >= begin]
     calls = sorted(
         nsmallest(MAX_CALLS, calls, key=lambda one: distance(one.sent, one.returned or inf)), key=_SENT
@@ -114,6 +106,31 @@ def diagram(record: Record, network: MessageNetwork, calls: Sequence[NodeCall], 
         "operations": [_operation(call, lanes) for call in calls],
         "failure": failure,
     }
+
+
+class _Selection(NamedTuple):
+    """The messages to draw: those from ``begin`` on, within ``radius`` seconds of a key moment."""
+
+    messages: list[Traced]
+    begin: float
+    radius: float
+    notes: list[str]
+
+
+def _nearest_messages(
+    network: MessageNetwork, key_moments: Sequence[float], begin: float, end: float
+) -> _Selection:
+    distance = partial(_distance, key_moments)
+    in_window = [message for message in network.trace.messages if begin <= message.sent <= end]
+    traced = sorted(nsmallest(MAX_MESSAGES, in_window, key=lambda one: distance(one.sent)), key=_SENT)
+    radius, omitted = inf, []
+    if len(traced) < len(in_window):
+        radius = max(distance(one.sent) for one in traced)
+        begin = max(begin, min(key_moments) - radius)
+    if count := sum(one.sent >= begin for one in in_window) - len(traced):
+        times = ", ".join(dict.fromkeys(f"{time:.1f} s" for time in sorted(key_moments)))
+        omitted = [f"Only the messages within {radius:.2f} s of {times} are drawn, which leaves out {count}."]
+    return _Selection(traced, begin, radius, omitted)
 
 
 def _key_moments(record: Record, symptom: Symptom | None) -> Iterator[float]:
