@@ -58,13 +58,18 @@ def assert_has_answers(page, answers):
         assert {name: archive.read(name).decode() for name in archive.namelist()} == answers
 
 
+def facts_of(run):
+    """Split each member's label into its facts. Their order in the label is not a part of the shared run."""
+    return run | {"members": [sorted(label.replace(": ", ", ").split(", ")) for label in run["members"]]}
+
+
 def test_share_link_shows_the_run_that_its_sender_saw(page, kept):
     for link in kept["links"]:
         visit(page, link["address"])
         expect(page.locator("#play-view .slot > title")).to_have_text(
             link["run"]["entries"], timeout=START_MILLISECONDS
         )
-        assert page.evaluate(DESCRIBE_RUN) == link["run"]
+        assert facts_of(page.evaluate(DESCRIBE_RUN)) == facts_of(link["run"])
 
 
 def test_saved_work_opens_with_its_hints_and_its_pass(page, kept):

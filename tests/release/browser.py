@@ -58,7 +58,7 @@ def record_links(page):
     expect(page.locator("#play-view [data-member=n6]")).to_be_visible()
     own_moves = share(page)
     visit(page, "play/scenario/figure-8/10")
-    expect(page.locator("#play-view [data-member=n5]")).to_have_attribute("aria-label", "n5: leader, term 5")
+    expect(page.locator("#play-view [data-member=n5]")).to_have_attribute("aria-label", "n5: term 5, leader")
     return [own_moves, share(page)]
 
 
