@@ -14,7 +14,7 @@ from raftkv.cli.output import print_json
 from raftkv.errors import ConfigError
 
 ROOT = "raftkv"
-DEVELOPMENT_EXTRAS = frozenset({"docs", "test"})
+DEVELOPMENT_EXTRAS = frozenset({"dev", "docs", "test"})
 """Development extras, which are not runtime dependencies."""
 
 _NAME = re.compile(r"([A-Za-z0-9._-]+)\s*(?:\[([^]]*)\])?")
