@@ -105,14 +105,25 @@ def assert_nothing_is_left(peers, open_before):
     assert cycles_of("raftkv.", "aiohttp.") == {}
 
 
+def install_a_snapshot(member, urls):
+    """Let the member fall behind its leader's log, and wait until it has caught up."""
+    installed = member.log().count("installed")
+    with frozen(member):
+        write(urls[1], MAX_IN_FLIGHT + 5 * KEPT_ENTRIES)
+    write(urls[0], 1)
+    wait_until(lambda: member.log().count("installed") > installed, member.log)
+
+
 def test_snapshots_that_are_received(cluster):
     member, peers, urls = cluster
     open_before = descriptors()
     with collector_off():
-        for installs in (1, 2):
-            with frozen(member):
-                write(urls[1], MAX_IN_FLIGHT + 5 * KEPT_ENTRIES)
-            wait_until(lambda n=installs: member.log().count("installed") >= n, member.log)
+        install_a_snapshot(member, urls)
+        # A leader that has just served a snapshot retains the log after it, and would send no second one.
+        for peer in peers:
+            peer.kill()
+            peer.start()
+        install_a_snapshot(member, urls)
         assert_nothing_is_left(peers, open_before)
 
 
