@@ -16,19 +16,13 @@ from raftkv.client import Client, OutcomeUnknown, SyncClient, compare, http, liv
 from raftkv.client.retry import Call
 from raftkv.errors import RaftKvError
 from raftkv.lab.cluster import free_ports
-from raftkv.lab.cluster.launcher import (
-    MemberChild,
-    MemberConfig,
-    bundled_etcd,
-    find_etcd,
-    is_healthy,
-    raftkv_program,
-)
+from raftkv.lab.cluster.launcher import MemberChild, MemberConfig, is_healthy, raftkv_program
 from raftkv.schema.kv import KeyValue
 from raftkv.server import EmbeddedMember
 from raftkv.server.api.http import heartbeats
 from tests.client.fake import Member
 from tests.client.relays import SECONDS, Balancer, PausableRelay, stop
+from tests.differential.reference import ETCD
 from tests.programs import require
 from tests.waiting import until
 
@@ -54,7 +48,7 @@ class Members:
         self.configs = [MemberConfig.on_free_ports(name, directory / name) for name in "abc"]
         self.urls = [config.client_url for config in self.configs]
         self.processes = {}
-        self._program = [bundled_etcd() or find_etcd()] if system == "etcd" else raftkv_program().arguments
+        self._program = ETCD if system == "etcd" else raftkv_program().arguments
 
     async def start(self, *indexes):
         for index in indexes:
@@ -65,6 +59,17 @@ class Members:
             await asyncio.to_thread(
                 self.processes[index].wait_ready, lambda url=url: is_healthy(url), SECONDS
             )
+
+    async def assert_agreement(self):
+        """Fail if a member has skipped a write, which clients would report as a replaced store."""
+        revisions = set()
+        for url in self.urls:
+            async with Client(url, timeout=SECONDS) as client:
+                revisions.add((await client.get("k")).mod_revision)
+        assert len(revisions) == 1, (
+            "the members disagree. Before 3.5.3, a killed etcd can skip a write (etcd issue 13766); "
+            "set RAFTKV_TEST_ETCD to a later release"
+        )
 
     def crash(self):
         for process in self.processes.values():
@@ -212,6 +217,7 @@ async def test_nobody_misses_anything(system, kind, tmp_path):
                 else:
                     process.crash()
                     await members.start(index)
+                await members.assert_agreement()
 
 
 @pytest.fixture

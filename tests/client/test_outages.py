@@ -14,16 +14,10 @@ import pytest
 
 from raftkv.client import BlockingClient, Client, http
 from raftkv.client.tenure import CLAIM_DELAY_SECONDS
-from raftkv.lab.cluster.launcher import (
-    MemberChild,
-    MemberConfig,
-    bundled_etcd,
-    find_etcd,
-    is_healthy,
-    raftkv_program,
-)
+from raftkv.lab.cluster.launcher import MemberChild, MemberConfig, is_healthy, raftkv_program
 from raftkv.server import EmbeddedMember
 from tests.client.relays import SECONDS, PausableRelay, stop
+from tests.differential.reference import ETCD
 from tests.waiting import until
 
 RECIPES = (Path(__file__).parents[2] / "docs" / "recipes.md").read_text(encoding="utf-8")
@@ -43,7 +37,7 @@ def recipe(title):
 class Store:
     def __init__(self, system, directory):
         config = MemberConfig.on_free_ports("default", directory / "data")
-        program = [bundled_etcd() or find_etcd()] if system == "etcd" else raftkv_program().arguments
+        program = ETCD if system == "etcd" else raftkv_program().arguments
         self.url, self.data, self.backup = config.client_url, config.data, directory / "backup"
         self._launch = lambda: MemberChild(system, [*program, *config.flags([config])], directory / "log")
 
