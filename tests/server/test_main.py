@@ -21,6 +21,12 @@ from tests.server.single_member import free_port, put
 from tests.server.single_member import make_config as make_config
 
 
+@pytest.fixture(autouse=True)
+def _no_warnings_about_a_busy_machine(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Such a warning would be counted with the others, and would suppress the next one of its kind."""
+    monkeypatch.setattr("raftkv.server.runtime.metrics.WARN_SECONDS", 300)
+
+
 async def test_a_restarted_member_keeps_its_data_and_its_ids(make_config: Callable[..., Config]) -> None:
     config = make_config()
     running = await start(config)
@@ -42,9 +48,9 @@ async def test_trace_endpoint_streams_the_members_events(make_config: Callable[.
         session.get(f"{config.listen_client_urls[0]}/raftkv/v1/trace") as reply,
     ):
         assert await reply.content.readline() == b": events of n1\n"
-        running.server.node.latency.took("a slow step", 3.0)
+        running.server.node.latency.took("a slow step", 300.0)
         told = [await reply.content.readline() for _ in range(3)]
-        assert b"a slow step blocked the event loop for 3000 ms" in told[2]
+        assert b"a slow step blocked the event loop for 300000 ms" in told[2]
         await running.stop()
     assert "a slow step blocked the event loop" in running.lines.getvalue()
 
