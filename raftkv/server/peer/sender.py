@@ -119,7 +119,7 @@ class PeerSender:
             await self._back_off(failures)
 
     async def _try_stream(self, url: str) -> str:
-        """Run one stream until it ends; return the reason, or "" if it was already logged as a refusal."""
+        """Run one stream until it ends; return the reason, or "" if the log needs no line for it."""
         try:
             reason = await self._hold_stream(url)
         except Refused as refused:
@@ -138,9 +138,12 @@ class PeerSender:
         except TimeoutError:
             return f"{url}: no answer within {self._context.timing.connect} s"
         except aiohttp.ClientConnectorError as error:
-            if self._was_connected and isinstance(error.os_error, ConnectionRefusedError | FileNotFoundError):
+            is_port_closed = isinstance(error.os_error, ConnectionRefusedError | FileNotFoundError)
+            if is_port_closed and self._was_connected:
                 self._was_connected = False
                 self._on_port_closed(self._peer)
+            if is_port_closed and self._logged_reasons:
+                return ""  # the log already says that the peer is down
             return f"{url}: {_error_text(error)}"
         except (aiohttp.ClientError, OSError) as error:
             return f"{url}: {_error_text(error)}"

@@ -110,11 +110,26 @@ async def test_unreachable_peer_is_logged_once_and_reported_for_each_loss() -> N
         assert NOWHERE in down.reason
 
 
+async def test_a_peer_that_stops_is_logged_once() -> None:
+    one, two = Member(1), Member(2)
+    async with running(one, two):
+        await one.connected(2)
+        await two.transport.close()
+        await one.until(lambda: bool(one.traced(PeerDown)))
+        for _ in range(4):  # the next failed attempt reports each lost message
+            one.reports.clear()
+            one.transport.send([heartbeat(1, 2)])
+            await one.until(lambda: bool(one.reports))
+        assert len(one.traced(PeerDown)) == 1
+
+
 async def test_an_outage_logs_a_limited_number_of_reasons(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftkv.server.peer.sender.MAX_CAUSES", 2)
     one = Member(1)
-    async with running(one):
-        one.transport.set_peers({2: [f"{NOWHERE}/{path}" for path in "abcd"]})
+    hangs_up = await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0)
+    url = f"http://127.0.0.1:{hangs_up.sockets[0].getsockname()[1]}"
+    async with hangs_up, running(one):
+        one.transport.set_peers({2: [f"{url}/{path}" for path in "abcd"]})
         for _ in range(4):
             one.reports.clear()
             one.transport.send([heartbeat(1, 2)])
