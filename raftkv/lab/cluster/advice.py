@@ -159,7 +159,7 @@ def for_restore(existing: Layout | None, backup: Path) -> str:
     words = ["up", "--restore", str(backup)]
     if existing is None:
         return command_hint(console.join(words))
-    if backup.resolve().is_relative_to(existing.root.resolve()):
+    if is_inside(backup, existing):
         return f"first move the backup out of {existing.root}, where `clean` could delete it"
     if existing.ports != DEFAULT_PORTS[: len(existing.ports)]:
         words += ["--ports", ",".join(map(str, existing.ports))]
@@ -170,8 +170,17 @@ def for_restore(existing: Layout | None, backup: Path) -> str:
     for flag in ("snapshot-count", "election-timeout"):
         if value := existing.setting(flag):
             words += [f"--{flag}", value]
-    removal = [["down"]] if existing.temporary else [["down"], ["clean"]]
-    return commands_for(existing, [*removal, words])
+    return commands_for(existing, [*deleting(existing), words])
+
+
+def is_inside(file: Path, layout: Layout) -> bool:
+    """Return whether a file is in a cluster's directory."""
+    return file.resolve().is_relative_to(layout.root.resolve())
+
+
+def deleting(layout: Layout) -> list[list[str]]:
+    """Return the subcommands that delete a cluster."""
+    return [["down"]] if layout.temporary else [["down"], ["clean"]]
 
 
 def commands_for(layout: Layout, subcommands: Iterable[Sequence[str]]) -> str:

@@ -134,12 +134,7 @@ class LocalCluster:
         ``chaos``, ``core`` or a setting would change while a member is running, and ``UnknownMember`` for an
         unknown name in ``core_on``.
         """
-        if root.is_symlink() and not root.exists():
-            if not layouts.is_temporary(root.readlink()):
-                raise NotOurs(
-                    f"{root} links to {root.readlink()}, which does not exist: is its disk mounted?"
-                )
-            root.unlink()  # dangling link to a temporary cluster that the system has deleted
+        creation.remove_dangling_link(root)
         try:
             layout = layouts.load(root.resolve())
         except NoCluster:
@@ -154,7 +149,8 @@ class LocalCluster:
             layout = creation.create_from_backup(layout, backup, say) if backup else creation.create(layout)
         else:
             if backup:
-                raise creation.refusal_to_replace(layout, backup)
+                has_options = any((size, ports, chaos is not None, core, temporary, tls, settings))
+                raise creation.refusal_to_replace(layout, backup, has_options=has_options)
         creation.check_matches(layout, size, temporary=temporary, tls=tls)
         cluster = cls(layout, say, note)
         cluster._is_behind_link = root.is_symlink()

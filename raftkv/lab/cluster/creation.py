@@ -6,14 +6,21 @@ from pathlib import Path
 
 from raftkv.lab.cluster import advice
 from raftkv.lab.cluster import layout as layouts
-from raftkv.lab.cluster.errors import PortsInUse, WrongArguments, command_hint
+from raftkv.lab.cluster.errors import NotOurs, PortsInUse, WrongArguments, command_hint
 from raftkv.lab.cluster.layout import Layout, MemberPlace
 from raftkv.lab.cluster.lock import exclusive
 from raftkv.lab.cluster.ports import is_free
-from raftkv.platform import console
 from raftkv.platform.signals import uninterrupted
 
 # ---------------------------------------------------------------- a new cluster
+
+
+def remove_dangling_link(root: Path) -> None:
+    """Remove a link to a temporary cluster that the system has deleted. Any other raises ``NotOurs``."""
+    if root.is_symlink() and not root.exists():
+        if not layouts.is_temporary(root.readlink()):
+            raise NotOurs(f"{root} links to {root.readlink()}, which does not exist: is its disk mounted?")
+        root.unlink()
 
 
 def create(layout: Layout) -> Layout:
@@ -129,20 +136,23 @@ def mismatch(layout: Layout, difference: str) -> WrongArguments:
     )
 
 
-def refusal_to_replace(layout: Layout, backup: Path) -> WrongArguments:
+def refusal_to_replace(layout: Layout, backup: Path, *, has_options: bool = False) -> WrongArguments:
     """Return the error for a restore into the directory of an existing cluster.
 
+    Unless the command ``has_options`` of its own, the advice gives the new cluster those of the old one.
     Raises for an unusable backup, because nobody should be advised to delete a cluster for that.
     """
     from raftkv.lab.cluster.restoring import LoadedBackup  # imports the whole server
 
     LoadedBackup(backup)
-    beside = console.join(["up", "--restore", str(backup), "--data", "DIR", "--ports", "auto"])
-    return WrongArguments(
-        f"--restore makes a new cluster, and there is one in {layout.root}; nothing was changed\n"
-        f"to delete it and restore the backup: {advice.for_restore(layout, backup)}\n"
-        f"to restore the backup beside it: {command_hint(beside)}"
-    )
+    lines = [f"--restore makes a new cluster, and there is one in {layout.root}; nothing was changed"]
+    if has_options and not advice.is_inside(backup, layout):
+        deletion = advice.commands_for(layout, advice.deleting(layout))
+        lines.append(f"to replace it, repeat your command after: {deletion}")
+    else:
+        lines.append(f"to delete it and restore the backup: {advice.for_restore(layout, backup)}")
+    lines.append("to restore the backup beside it, add: --data DIR --ports auto")
+    return WrongArguments("\n".join(lines))
 
 
 def check_can_move(layout: Layout) -> None:

@@ -63,11 +63,21 @@ def test_an_existing_cluster_stays_until_the_advice_is_followed(here, backups):
 
 
 @pytest.mark.e2e
+def test_the_advice_for_a_restore_keeps_the_options_that_were_typed(here, backups):
+    must(here, "up", "-n", "1", "--ports", "auto")
+    typed = ("up", "--restore", str(backups / "raftkv"), "-n", "2", "--ports", "auto")
+    follow(here, here(*typed).stderr, "to replace it, repeat your command after")
+    must(here, *typed)
+    assert must(here, "get", "k", "--endpoints", "n2") == "k\nsaved\n"
+
+
+@pytest.mark.e2e
 def test_snapshot_restore_names_a_next_step_that_works(here, backups):
     must(here, "up", "-n", "1", "--ports", "auto")
     inside = shutil.copy(backups / "etcd", here.root / "n1")
     for words in (
         ("up", "--restore", inside),
+        ("up", "--restore", inside, "-n", "2"),
         ("snapshot", "restore", str(backups / "etcd"), "--skip-hash-check", "--data-dir", "unchecked"),
     ):
         assert "raftkv clean" not in here(*words).stderr  # the restore would fail after that
