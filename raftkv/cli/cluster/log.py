@@ -16,13 +16,18 @@ from raftkv.client import SyncClient, Unreachable
 from raftkv.client.credentials import Credentials
 from raftkv.client.responses import AUTHENTICATE
 from raftkv.errors import RaftKvError
-from raftkv.lab.cluster import LocalCluster
+from raftkv.lab.cluster import Layout, LocalCluster, advice
+from raftkv.lab.cluster.quorum import explain_failure
 from raftkv.lab.cluster.raft_logs import NO_ANSWER, MemberLog, fetch_logs, leader_of
 from raftkv.lab.cluster.routing import serving_first
 from raftkv.lab.cluster.status import NOT_RUNNING, PAUSED
 
 ANSWER_SECONDS = 2.0
 """Seconds after which a member is shown without its log."""
+
+
+class LogUnavailable(Unreachable):
+    """None of the members has sent its log. The message includes the advice."""
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -41,7 +46,7 @@ def run(arguments: argparse.Namespace) -> int:
     if options.token and any(log.problem == NO_ANSWER for log in fetched):
         print_stderr("a login is a log entry, so a member that is cut off from the leader cannot accept it")
     if all(log.problem for log in logs):
-        raise _error(logs)
+        raise _error(cluster.layout, logs)
     if arguments.json:
         print_json(_as_json(logs, indexes))
     else:
@@ -62,11 +67,13 @@ def _log_in(cluster: LocalCluster, arguments: argparse.Namespace) -> str:
     return session.token or ""
 
 
-def _error(logs: Sequence[MemberLog]) -> RaftKvError:
+def _error(layout: Layout, logs: Sequence[MemberLog]) -> RaftKvError:
     for log in logs:
         if log.problem not in (NOT_RUNNING, PAUSED, NO_ANSWER):
             return RaftKvError(f"{log.name}: {log.problem}")
-    return Unreachable("; ".join(f"{log.name}: {log.problem}" for log in logs))
+    problems = "; ".join(f"{log.name}: {log.problem}" for log in logs)
+    reason = advice.for_stopped_cluster(layout) or explain_failure(layout, [log.name for log in logs])
+    return LogUnavailable("\n  ".join([problems, *reason.splitlines()]))
 
 
 def _as_json(logs: Sequence[MemberLog], indexes: range) -> dict[str, Any]:

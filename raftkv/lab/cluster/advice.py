@@ -160,7 +160,7 @@ def for_restore(existing: Layout | None, backup: Path) -> str:
     if existing is None:
         return command_hint(console.join(words))
     if is_inside(backup, existing):
-        return f"first move the backup out of {existing.root}, where `clean` could delete it"
+        return f"first move the backup out of {existing.root}, where `clean` could delete it, and try again"
     if existing.ports != DEFAULT_PORTS[: len(existing.ports)]:
         words += ["--ports", ",".join(map(str, existing.ports))]
     elif len(existing.members) != 3:
