@@ -35,7 +35,9 @@ from raftkv.lab.cluster.status import (
     PAUSED,
     ClusterView,
     ListedMember,
+    cuts_of,
     fetch_cluster_status,
+    fetch_links,
     fetch_member_list,
     fetch_member_status,
     not_listening,
@@ -389,10 +391,15 @@ class LocalCluster:
             self._drop(member)
 
     def _membership(self, members: Sequence[MemberPlace]) -> Membership:
-        """Return the membership API of these members. The leader comes first, as others may be cut off."""
+        """Return the membership API of these members, without those that are cut off from the leader.
+
+        A refused change moves on to the next member, and one that is cut off would leave its outcome unknown.
+        """
+        running = self.require_running(members)
         leader = self.roles().leader
-        running = sorted(self.require_running(members), key=lambda member: member.name != leader)
-        return Membership(running, self._note, self.clients)
+        cuts = cuts_of(fetch_links(self.layout, list(self.silent_members())))
+        connected = [one for one in running if cuts.isdisjoint({(one.name, leader), (leader, one.name)})]
+        return Membership(connected or running, self._note, self.clients)
 
     def _undo_add(self, membership: Membership, member: MemberPlace) -> None:
         """Roll back a failed ``add``.

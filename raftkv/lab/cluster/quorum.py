@@ -9,7 +9,7 @@ from raftkv.lab.cluster.cluster import LocalCluster
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.fault_text import Ends
 from raftkv.lab.cluster.layout import Layout
-from raftkv.lab.cluster.status import ClusterView, fetch_faults, fetch_member_list
+from raftkv.lab.cluster.status import ClusterView, cuts_of, fetch_links, fetch_member_list
 
 ANSWER_SECONDS = 0.5
 """Seconds after which the survey does without a member's view."""
@@ -50,11 +50,9 @@ def survey(layout: Layout) -> Quorum:
     cluster = LocalCluster(layout)
     stopped = [member.name for member in cluster.stopped_members()]
     paused = [process.name for process in cluster.processes() if process.paused]
-    states = fetch_faults(layout, [*stopped, *paused]).values()
-    links = [link for state in states if state is not None for link in state["links"]]
-    cuts = frozenset((link["from"], link["to"]) for link in links if link["cut"] or link["drop"] == 1)
+    links = fetch_links(layout, [*stopped, *paused])
     has_slow_links = any(link["delay_ms"] or 0 < link["drop"] < 1 for link in links)
-    return Quorum(_voters(layout, [*stopped, *paused]), stopped, paused, cuts, has_slow_links)
+    return Quorum(_voters(layout, [*stopped, *paused]), stopped, paused, cuts_of(links), has_slow_links)
 
 
 def _voters(layout: Layout, unreachable: Sequence[str]) -> list[str]:

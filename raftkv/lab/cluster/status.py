@@ -270,6 +270,17 @@ def fetch_faults(layout: Layout, unreachable: Sequence[str]) -> dict[str, dict[s
         return {}
 
 
+def fetch_links(layout: Layout, unreachable: Sequence[str]) -> list[dict[str, Any]]:
+    """Return the injected faults of the links, as the members that respond report them."""
+    states = fetch_faults(layout, unreachable).values()
+    return [link for state in states if state is not None for link in state["links"]]
+
+
+def cuts_of(links: Sequence[Mapping[str, Any]]) -> frozenset[tuple[str, str]]:
+    """Return the sender and the receiver of each link that delivers nothing."""
+    return frozenset((link["from"], link["to"]) for link in links if link["cut"] or link["drop"] == 1)
+
+
 def _fetch_raftkv_status(client: SyncClient) -> dict[str, Any] | None:
     """Return a member's detailed status, or None if the request fails or the field "connected" is missing."""
     try:

@@ -108,6 +108,19 @@ def test_an_alarm_is_repaired_during_a_partition(cluster, alarm):
     assert alarm in must(cluster, "alarm", "disarm", *PATIENT)
 
 
+@pytest.mark.e2e
+@pytest.mark.parametrize("removed", ["n4", "n2"], ids=["a follower", "the leader"])
+def test_a_removal_that_is_refused_at_first_avoids_the_cut_off_member(tmp_path, removed):
+    """For five seconds after their start, the members do not count as connected."""
+    command = Here(tmp_path)
+    try:
+        for line in ("up -n 4 --chaos --ports auto", "leader --transfer n2", "partition n1"):
+            must(command, *line.split())
+        assert f"removed {removed}" in must(command, "remove", removed)
+    finally:
+        command.end()
+
+
 def test_the_search_counts_against_the_first_call_only(json_member):
     client = CommandClient([json_member({}).url], ConnectionOptions(), SECONDS, SECONDS)
     client.shorten_first_call(4)
@@ -143,7 +156,10 @@ def test_log_pages_through_large_entries_and_names_a_silent_member(cluster):
     first, third = cluster.json("log", "n1", "3", "-n", "3")["members"]
     assert [entry["text"][:7] for entry in first["entries"]] == ["put a v", "put b v", "put c v"]
     assert (third["problem"], third["entries"]) == ("paused", [])
-    assert cluster("log", "n3").returncode == Exit.UNREACHABLE
+    done = cluster("log", "n3")
+    assert done.returncode == Exit.UNREACHABLE
+    assert "raftkv resume n3" in done.stderr
+    assert "start a cluster" not in done.stderr
 
 
 @pytest.mark.e2e
