@@ -110,6 +110,15 @@ async def test_a_node_with_other_conventions_is_not_blamed(options, stages, tmp_
     assert failures(await run(tmp_path, (figure2_node, *options.split()), stages)) == []
 
 
+@pytest.mark.parametrize("option", ["sticky", "ignores-stale"])
+async def test_a_follower_that_ignores_a_stale_candidate_is_not_left_to_time_out(
+    option, tmp_path, monkeypatch
+):
+    replaced, committed = (one for one in STAGES[10].situations if "while a write is pending" in one.text)
+    monkeypatch.setitem(STAGES, 10, STAGES[10]._replace(situations=[replaced, committed]))
+    assert failures(await run(tmp_path, (figure2_node, option), [10])) == []
+
+
 async def test_a_correct_node_passes_the_cluster_stages(tmp_path):
     assert failures(await run(tmp_path, CORRECT["plain"], CLUSTER_STAGES)) == []
 

@@ -226,8 +226,10 @@ async def _pending_write(peers: Peers, variant: str) -> None:
     term = peers.new_term()
     kept = index - 1 if variant == "replaces" else index
     log = await peers.make_log(term, after=peers.log[:kept])
-    await peers.append("n2", term, log[: index - 1], previous=index - 1)  # n1 cannot know the outcome yet
-    await peers.catch_up()
+    # n1 cannot know the outcome yet. The second heartbeat gives it the time to answer its client too soon.
+    # ``catch_up`` would not do: a follower may ignore that request (§6), and would time out during the wait.
+    for _ in range(2):
+        await peers.append("n2", term, log[: index - 1], previous=index - 1)
     await peers.append("n2", term, log, previous=index - 1, commit=len(log))
     await peers.elect()
     await peers.serve(peers.new_write())
