@@ -59,7 +59,6 @@ def test_workload_passes_and_is_deterministic(name: str) -> None:
     pytest.fail("no seed completed more than 20 operations")
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("name", NAMES)
 def test_workload_round_trips_through_the_scenario_text(name: str) -> None:
     scenario = short(3, name)
@@ -151,14 +150,12 @@ def test_lock_granted_to_everyone_is_caught(monkeypatch: pytest.MonkeyPatch, lon
     assert not long or is_caught("election")
 
 
-@pytest.mark.long
 def test_leases_that_never_expire_are_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     start = Lessor._start
     monkeypatch.setattr(Lessor, "_start", lambda self, lease, seconds: start(self, lease, seconds + 100))
     assert is_caught("lease")
 
 
-@pytest.mark.long
 def test_leases_that_expire_early_are_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     start = Lessor._start
     monkeypatch.setattr(Lessor, "_start", lambda self, lease, seconds: start(self, lease, seconds * 0.3))

@@ -249,7 +249,7 @@ async def test_unmodified_wal_passes_the_failed_fsync_check() -> None:
     await check_failing_sync()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize(("mutant", "check", "finding"), MUTANTS, ids=[row[0].__name__ for row in MUTANTS])
 async def test_the_check_finds_the_bug(
     mutant: Callable[[Patch], None], check: Check, finding: str, monkeypatch: Patch
