@@ -56,8 +56,7 @@ class OrdinaryOperator(CarelessOperator):
         self.start(name)
         self._settle()
         assert self.hosts[name].read() is not None, f"{name} does not join: {self.hosts[name].refusal}"
-        # As the manual says, --wal-dir replaces member/wal by a link.
-        assert left.exists() or left.parent.is_symlink(), f"{name} has deleted {entry}"
+        assert left.exists(), f"{name} has deleted {entry}"
         self.seen["routine: rejoin"] += 1
 
     def run_as_root(self, name):

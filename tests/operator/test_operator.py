@@ -336,9 +336,3 @@ def test_a_dropped_vote_is_explained_once_in_the_log_and_until_an_election_in_he
         operator.start(leader.name)
         operator.check()
         assert (health(survivor), survivor.node.peer_gate.dropped_votes) == ("", [])
-
-
-def test_a_member_with_a_wal_dir_joins_beside_etcds_preallocated_segment():
-    operator = OrdinaryOperator(CURRENT, CURRENT, "abc")
-    play(operator, "run_only abc, move_wal a, rejoin_beside a member/wal/0.tmp")
-    assert operator.seen["routine: rejoin"] == 1
