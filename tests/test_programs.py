@@ -52,6 +52,7 @@ def test_the_two_runs_of_ci_have_each_test_once(tmp_path):
 
     def selected(*options):
         command = [sys.executable, "-m", "pytest", "-p", "tests.conftest", "-c", ROOT / "pyproject.toml"]
+        command += ["--confcutdir", tmp_path]  # or pytest searches directories that other tests are deleting
         output = subprocess.check_output(
             [*command, "--collect-only", "-q", *options, tests], cwd=ROOT, text=True
         )
