@@ -226,6 +226,12 @@ def test_a_harmless_routine_needs_no_manual_step(name, release_0_4):
     play(OrdinaryOperator(CURRENT, CURRENT, founders), script)
 
 
+def test_a_member_with_a_wal_directory_joins_beside_etcds_preallocated_segment():
+    operator = OrdinaryOperator(CURRENT, CURRENT, "abc")
+    play(operator, "run_only abc, move_wal a, rejoin_beside a member/wal/0.tmp")
+    assert operator.seen["routine: rejoin"] == 1
+
+
 @pytest.mark.parametrize("history", ["move_wal a", "back_up, restore 0 a a etcdutl, start a"])
 def test_data_one_level_away_is_not_passed_over_in_silence(history):
     operator = OrdinaryOperator(CURRENT, CURRENT, "a")

@@ -2,16 +2,22 @@
 
 The WAL is called ``member/wal.moving`` until the link exists. After a crash, a start with the flag finishes
 the move, and one without it is refused. Every step is durable before the next, and can be repeated.
+
+Other programs' files follow once the link exists, so that their paths stay valid. Those that cannot follow
+are kept in ``member/wal.kept-N``.
 """
 
 import shutil
+from contextlib import suppress
+from itertools import count
 from pathlib import Path
 
 from raftkv.errors import ConfigError
 from raftkv.platform import files
-from raftkv.server.datadir.layout import DataDir
+from raftkv.server.datadir.layout import WAL_OWNER, DataDir, exists
 from raftkv.server.storage.disk import Disk
-from raftkv.server.storage.segments import parse_segment_name
+from raftkv.server.storage.segments import DRAFT_SUFFIX, SUFFIX, parse_segment_name
+from raftkv.server.storage.wal import LOCK_NAME
 
 
 async def link_wal(directory: DataDir, target: Path, disk: Disk) -> None:
@@ -25,8 +31,25 @@ async def link_wal(directory: DataDir, target: Path, disk: Disk) -> None:
 
 
 def remove_moved_wal(directory: DataDir) -> None:
-    """Delete what a move has left in the data directory. Call this once the link exists."""
-    shutil.rmtree(directory.moving_wal, ignore_errors=True)
+    """Remove ``member/wal.moving``, but keep other programs' files. Call this once the link exists.
+
+    The member needs nothing in that directory any more, so no error here stops its start.
+    """
+    moving, wal = Path(directory.moving_wal), Path(directory.wal)
+    if not exists(moving) or moving.is_symlink():
+        return
+    with suppress(OSError):
+        for path in sorted(moving.iterdir()):
+            with suppress(OSError):
+                if _belongs_to_wal(path.name):
+                    path.unlink()
+                elif _can_follow(path, wal / path.name):
+                    _move_file(path, wal / path.name)
+        if any(moving.iterdir()):  # a later move needs this directory's name
+            names = (f"{wal}.kept-{number}" for number in count(1))
+            moving.rename(next(name for name in names if not exists(name)))
+        else:
+            moving.rmdir()
 
 
 def replace_link(link: Path, target: Path) -> None:
@@ -55,6 +78,32 @@ def _move(link: Path, moving: Path, target: Path) -> None:
                 _copy_durably(source, target / source.name)
     files.sync_directory(target)
     replace_link(link, target)
+
+
+def _belongs_to_wal(name: str) -> bool:
+    return name in (LOCK_NAME, WAL_OWNER) or parse_segment_name(name.removesuffix(DRAFT_SUFFIX)) is not None
+
+
+def _can_follow(source: Path, target: Path) -> bool:
+    """Return whether another program's entry may be moved to ``target``, in the WAL's directory.
+
+    A start deletes drafts there, and can take a segment of etcd for a restore.
+    """
+    is_regular_file = source.is_file() and not source.is_symlink()
+    return is_regular_file and not source.name.endswith((DRAFT_SUFFIX, SUFFIX)) and not exists(target)
+
+
+def _move_file(source: Path, target: Path) -> None:
+    """Move a file to another disk. After a crash, at least one of the two paths has all of it."""
+    draft = target.with_name(target.name + DRAFT_SUFFIX)
+    try:
+        _copy_durably(source, draft)
+        shutil.copystat(source, draft)
+        files.replace(draft, target)
+    finally:
+        draft.unlink(missing_ok=True)
+    files.sync_directory(target.parent)
+    source.unlink()
 
 
 def _copy_durably(source: Path, target: Path) -> None:
