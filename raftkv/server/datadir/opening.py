@@ -52,7 +52,7 @@ async def arrange_files(config: Config, plan: Plan, disk: Disk, emit: Emit) -> D
             await drafts.create_empty_file(disk, directory.member, FORCE_GUARD)
     if plan.new_link is not None:
         await link_wal(directory, plan.new_link, disk)
-    remove_moved_wal(directory)
+    remove_moved_wal(directory, emit)
     if plan.finishes_import:
         try:
             await importing.finish_import(disk, data_dir, config.wal_dir)

@@ -1,6 +1,7 @@
-"""A move to ``--wal-dir`` deletes no file that another program has put into ``member/wal``."""
+"""A move to ``--wal-dir`` keeps the files that other programs have put into ``member/wal``."""
 
 import errno
+import os
 import shutil
 from pathlib import Path
 
@@ -8,7 +9,8 @@ import pytest
 
 from raftkv.platform import files
 from raftkv.server.datadir.layout import names_in
-from tests.server.datadir.members import alone, keys_at, run_cluster, without
+from raftkv.server.datadir.wal_move import MAX_OTHER_FILE_BYTES
+from tests.server.datadir.members import alone, keys_at, run_cluster, running, without
 
 ETCD_SEGMENT = "0000000000000000-0000000000000000.wal"
 
@@ -44,7 +46,7 @@ async def test_another_file_moves_with_the_wal(flags, member):
     assert names_in(member) == ["snap", "wal"]
 
 
-@pytest.mark.parametrize("name", ["lost+found/#12", "taken", ETCD_SEGMENT])
+@pytest.mark.parametrize("name", ["lost+found/#12", "probe/notes", "notes.draft", "taken", ETCD_SEGMENT])
 async def test_what_does_not_move_stays_in_the_data_directory(flags, member, name):
     write(member / "wal" / name)
     write(Path(flags["wal_dir"], "taken"), "theirs")
@@ -52,6 +54,28 @@ async def test_what_does_not_move_stays_in_the_data_directory(flags, member, nam
     assert names_in(member / "wal.kept-1") == [Path(name).parts[0]]
     assert (member / "wal.kept-1" / name).read_text() == "mine"
     assert (member / "wal/taken").read_text() == "theirs"
+
+
+async def test_a_large_file_takes_no_room_from_the_wal_and_the_log_says_where_it_is(flags, member):
+    write(member / "wal/backup.tar", "x" * (MAX_OTHER_FILE_BYTES + 1))
+    async with running(flags) as started:
+        assert any(str(member / "wal.kept-1") in line for line in started.warnings())
+    assert names_in(member / "wal.kept-1") == ["backup.tar"]
+    assert not list(member.glob("wal/backup*"))
+
+
+async def test_a_file_keeps_its_owner(flags, member):
+    write(member / "wal/notes")
+    owner = os.getuid() or 1234  # only root can give a file away
+    os.chown(member / "wal/notes", owner, -1)
+    assert await keys_at(flags) == [b"k"]
+    assert [path.stat().st_uid for path in member.glob("wal*/notes")] == [owner]
+
+
+async def test_a_link_to_the_wal_of_an_interrupted_move_keeps_it(flags, member):
+    (member / "wal").rename(member / "wal.moving")
+    (member / "wal").symlink_to("wal.moving")
+    assert await keys_at(without(flags, "wal_dir")) == [b"k"]
 
 
 async def test_a_second_move_keeps_what_the_first_has_left(flags, member):
