@@ -60,9 +60,14 @@ def connect(
     login, tls = credentials(arguments), tls_settings(arguments)
     if keeps_order or layout is None:
         return _client(arguments, urls, options, login, tls, slow=slow)
+    from raftkv.lab.cluster.routing import default_search_seconds
+
     begin = time.monotonic()
     client = _client(arguments, endpoints_for_majority(arguments), options, login, tls, slow=slow)
-    client.shorten_first_call(min(time.monotonic() - begin, SEARCH_SHARE * client.response_timeout))
+    # A slow election outlasts the default timeout, which then applies to the request alone.
+    search_fits = default_search_seconds(layout) < client.response_timeout
+    if search_fits or _timeout_seconds(arguments, "command_timeout"):
+        client.shorten_first_call(min(time.monotonic() - begin, SEARCH_SHARE * client.response_timeout))
     return client
 
 

@@ -34,6 +34,15 @@ def cluster(shared):
     return shared
 
 
+@pytest.fixture
+def steady(tmp_path):
+    """A cluster with a long election timeout, so that slow links and a busy machine cause no election."""
+    command = Here(tmp_path)
+    must(command, "up", "--chaos", "--tls", "--ports", "auto", "--election-timeout", "5000")
+    yield command
+    command.end()
+
+
 def order_without_a_wait(command):
     def note(reason):
         assert not reason
@@ -89,12 +98,27 @@ def test_without_a_majority_nothing_waits_and_the_error_says_why(cluster, fault,
 
 @pytest.mark.e2e
 @pytest.mark.parametrize("cut_off", ["n1", "n3"])
-def test_a_majority_with_slow_links_is_found_without_its_health(cluster, cut_off):
-    must(cluster, "partition", cut_off)
-    must(cluster, "put", "k", "before", *PATIENT)
-    must(cluster, "slow", "n2", "300ms")
-    assert order_without_a_wait(cluster)[0] != cut_off
-    must(cluster, "put", "k", "slowly", *PATIENT)
+def test_a_majority_with_slow_links_is_found_without_its_health(steady, cut_off, monkeypatch):
+    monkeypatch.setattr("raftkv.lab.cluster.quorum.ANSWER_SECONDS", SECONDS)
+    must(steady, "leader", "--transfer", "n2" if cut_off == "n1" else "n1")
+    must(steady, "partition", cut_off)
+    must(steady, "put", "k", "before", *PATIENT)
+    must(steady, "slow", "n2", "300ms")
+    assert order_without_a_wait(steady)[0] != cut_off
+    must(steady, "put", "k", "slowly", *PATIENT)
+
+
+@pytest.mark.e2e
+def test_with_slow_elections_the_search_counts_only_against_a_given_timeout(cluster, steady, monkeypatch):
+    def is_shortened(command, *options):
+        spent = []
+        monkeypatch.setattr(CommandClient, "shorten_first_call", lambda _, seconds: spent.append(seconds))
+        must(command, "put", "k", "v", *options)
+        return bool(spent)
+
+    assert is_shortened(cluster)
+    assert is_shortened(steady, *PATIENT)
+    assert not is_shortened(steady)
 
 
 @pytest.mark.e2e
