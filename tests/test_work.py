@@ -140,6 +140,7 @@ async def deferring_leader(leader: Server, monkeypatch: pytest.MonkeyPatch) -> S
     return leader
 
 
+@pytest.mark.long
 async def test_calls_per_put_with_a_single_client_are_bounded(
     deferring_leader: Server, report: Callable[[str], None]
 ) -> None:

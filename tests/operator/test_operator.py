@@ -68,8 +68,9 @@ RARE_FAULTS = {
 
 @pytest.mark.long
 @pytest.mark.parametrize("fault", RARE_FAULTS)
-def test_the_generated_operator_finds_a_rare_fault(fault, release_0_2, release_0_3):
+def test_the_generated_operator_finds_a_rare_fault(fault, release_0_2, release_0_3, tmp_path, monkeypatch):
     """With ``-rP``, pytest shows the shrunk sequence."""
+    monkeypatch.chdir(tmp_path)  # a member of 0.3.0 can go on writing to its relative path
     with pytest.raises(AssertionError, match=RARE_FAULTS[fault]) as caught:
         generate([release_0_2, release_0_3], 1500, 0, wanted=RARE_FAULTS[fault])
     print(caught.value.__notes__[-1])  # noqa: T201

@@ -1,7 +1,6 @@
 """Peers over TLS: members authenticate each other by certificate, and all others are refused."""
 
 import asyncio
-import socket
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
@@ -11,6 +10,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from raftkv.errors import ConfigError, PeerUnavailable
+from raftkv.lab.cluster import free_ports
 from raftkv.server.peer.bootstrap import started_before
 from raftkv.server.peer.listener import connection_limit
 from raftkv.tls.config import TlsConfig, TlsContexts
@@ -200,8 +200,7 @@ async def test_member_sends_nothing_to_a_server_with_a_bad_certificate(
 async def test_bad_certificate_of_a_peer_that_was_down_is_logged_once(authority: Authority) -> None:
     one = Member(1, timing=PATIENT, tls=with_(authority.issue("n1", "127.0.0.1")))
     two = Member(2, timing=PATIENT, tls=with_(authority.issue("n2", "localhost", file="late")))
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        url = f"https://127.0.0.1:{free.getsockname()[1]}"
+    url = f"https://127.0.0.1:{free_ports(1)[0]}"
     await one.start(HTTPS)
     one.transport.set_peers({2: [url]})
     await one.until(lambda: bool(one.traced(PeerDown)))

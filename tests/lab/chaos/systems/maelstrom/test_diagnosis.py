@@ -12,6 +12,7 @@ from raftkv.lab.chaos.systems.maelstrom.raft.reader import Reader
 from raftkv.lab.chaos.systems.maelstrom.raft.rules import Rule
 from raftkv.lab.chaos.systems.maelstrom.raft.wire import Wire
 from tests.classroom.project import threaded_node
+from tests.lab.chaos.counted import end_runs_on_a_count
 from tests.lab.chaos.nemesis.virtual_nodes import virtual_run
 from tests.lab.chaos.systems.maelstrom.runs import python
 
@@ -111,6 +112,7 @@ def test_legal_choices_are_not_accused(options, flags, run, always_fails):
 def test_a_correct_node_with_threads_is_not_accused(tmp_path, always_fails, monkeypatch):
     monkeypatch.setattr("raftkv.lab.chaos.systems.maelstrom.run.diagram", lambda *_: "")
     monkeypatch.setattr("raftkv.lab.chaos.systems.maelstrom.run.render", str)
+    end_runs_on_a_count(monkeypatch)
     node = python(threaded_node.__file__)
     main(["chaos", "run", "--node", node, "--faults", "all,kill", "--time", "8s", "--out", str(tmp_path)])
     facts = RunDirectory(tmp_path).run
