@@ -250,19 +250,26 @@ class Operator:
     def _restore_over_an_import(self, name, path, keys, tool):
         """Replace only ``member/snap`` and ``member/wal``. The member must load the backup, or refuse.
 
-        Peers that are not restored yet may then stop it, as when a backup is restored host by host.
+        Peers that are not restored yet may then stop it, as when a backup is restored host by host. If they
+        are not protected, they cannot tell it from a member that lags, and send it their log instead.
         """
         host = self.hosts[name]
         if not host.was_imported or not self._guards_files(host.version) or self._directories[name].exclusion:
             return
         self.kill(name)
+        cluster = self._directories[name].cluster
+        may_be_caught_up = not cluster.is_protected and bool(self._running(cluster))
         host.restore(path, tool)
         host.start()
+        loaded = host.last_node and (host.last_keys(), host.last_node.status().log.last_term)
         self._wait(4 * HEARTBEAT_SECONDS)
         if host.last_node is None:
             assert "To serve the new restore" in host.refusal, host.refusal
         elif host.exclusion == "refused" or "voters refuse this member" in host.refusal:
             assert host.last_keys() == keys, f"{name} ignores a second restore"
+        elif may_be_caught_up and host.node and host.node.has_leader and not host.node.is_leader():
+            assert loaded == (keys, 1), f"{name} ignores a second restore"  # a restored log has only term 1
+            self.seen["limit: a restore joined its earlier cluster before all founders were recorded"] += 1
         else:
             assert host.read(serializable=True) == keys, f"{name} ignores a second restore"
         self.seen["restore over an import"] += 1

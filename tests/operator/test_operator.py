@@ -262,6 +262,16 @@ def test_a_second_restore_is_loaded_although_peers_of_the_first_still_run():
     assert operator.seen["restore over an import"] == 3
 
 
+def test_a_second_restore_is_loaded_before_an_unprotected_leader_sends_its_log(release_0_3):
+    """The founder c never runs."""
+    script = "run_only ab, back_up, restore 0 abc ab etcdutl, run_only ab, restore 0 abc ba etcdutl"
+    with pytest.raises(AssertionError, match="b ignores a second restore"):
+        play(OrdinaryOperator(release_0_3, release_0_3, "ab"), script)
+    operator = OrdinaryOperator(CURRENT, CURRENT, "ab")
+    play(operator, script)
+    assert operator.seen["limit: a restore joined its earlier cluster before all founders were recorded"] == 1
+
+
 def test_a_restored_member_starts_despite_the_refusal_that_a_release_stored(release_0_4):
     with closing(OrdinaryOperator(release_0_4, CURRENT, "abc")) as operator:
         for line in ("run_only abc", "back_up", "restore 0 abc a", "start a"):
