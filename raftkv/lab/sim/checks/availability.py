@@ -9,10 +9,10 @@ requests to a member that keeps up have a deadline.
 from collections import Counter, deque
 from collections.abc import Collection
 from dataclasses import dataclass
-from math import inf
+from math import ceil, inf
 from typing import NamedTuple
 
-from raftkv.errors import NodeStopped, NoLeader, NoSpace, NotLeader, TooManyRequests
+from raftkv.errors import NodeStopped, NoLeader, NoSpace, NotLeader, RequestTimedOut, TooManyRequests
 from raftkv.lab.sim.checks.health import Health
 from raftkv.lab.sim.scenario import Fault, member_name
 from raftkv.lab.sim.world.calls import ApiCall, ClientStream
@@ -72,7 +72,10 @@ SLOW_CLOCK_FACTOR = 1.2
 """Factor by which a timeout may last longer, since a healthy member's clock may be slow."""
 
 MAX_LAG_SAMPLES = 3
-"""A member *keeps up* if it has applied all entries that the leader had this many samples ago."""
+"""A member *keeps up* if it has applied all entries that the leader had this many samples ago.
+
+The number grows with an election timeout above one second, as the delays that count as healthy do.
+"""
 
 MAX_IDLE_REJECTIONS = 2
 """Requests per run that an idle member may reject as too many: a peer's proposal can arrive in between."""
@@ -239,7 +242,7 @@ class Availability(Listener):
                 node,
                 follows_since={},
                 keeps_up_since={},
-                last_indexes=deque(maxlen=MAX_LAG_SAMPLES + 1),
+                last_indexes=deque(maxlen=ceil(MAX_LAG_SAMPLES * max(1.0, self._timeout)) + 1),
             )
         leadership.last_indexes.append(states[number].log.last_index)
         members = states[number].configuration.members
@@ -502,8 +505,7 @@ class Availability(Listener):
         start = (
             now - bound if request.kind in RESUBMITTED else request.begun - SETTLE_TIMEOUTS * self._timeout
         )
-        has_deadline = request.kind is RangeRequest or not self._may_drop_writes
-        if has_deadline and (leader := self._serving_leader(member, start)):
+        if self._has_deadline(request) and (leader := self._serving_leader(member, start)):
             cause = f"although it has been part of the healthy quorum of {leader} for {bound:g} s"
             self._world.fail("liveness of requests", f"{problem}, {cause}", **call.facts())
         # The number of request timeouts that this kind of request may take.
@@ -514,13 +516,19 @@ class Availability(Listener):
         if now - max(request.begun, self._health.member_since(member.number)) > limit:
             self._world.fail("liveness of requests", f"{problem}, not even with a timeout", **call.facts())
 
+    def _has_deadline(self, request: _Request) -> bool:
+        """Return whether a healthy quorum must complete a request, in spite of the scenario's limits."""
+        return request.kind is RangeRequest or not self._may_drop_writes
+
     def _check_error(self, request: _Request, call: ApiCall) -> None:
-        """Check that a member of an established leader has not rejected a request as unavailable.
+        """Check that a member of an established leader has not ended a request as unavailable or timed out.
 
         A leader is *established* once a healthy quorum has followed it for ``SETTLE_TIMEOUTS``.
         """
         error = call.answer
         is_unavailable = isinstance(error, NoLeader | NotLeader | NodeStopped | NoSpace)
+        if isinstance(error, RequestTimedOut):
+            is_unavailable = self._has_deadline(request)
         # The member had no other work. A few such rejections pass, as a peer's proposal may come in between.
         if isinstance(error, TooManyRequests) and request.alone:
             self._idle_rejections += 1

@@ -37,6 +37,7 @@ from raftkv.lab.sim.search.patterns.overlays import (
     with_operator_requests,
 )
 from raftkv.lab.sim.search.patterns.pairs import draw_state, with_pairs
+from raftkv.lab.sim.search.patterns.slow import Slowness, with_slowness
 from raftkv.lab.sim.search.patterns.timed import DISK_KINDS, SELF_DRAWN, generate_faults
 from raftkv.lab.sim.world.limits import draw_limits
 from raftkv.lab.workloads import NAMES, make
@@ -100,6 +101,7 @@ class Profile:
     ``election_timeout``, ``workloads`` and ``damage`` (the number of rounds of unrestricted disk corruption).
 
     ``light`` marks a run with about a tenth of the client load, which should stay cheap (see ``tiers.py``).
+    ``slow`` sets other timers, and lasting delays (see ``patterns/slow.py``).
     """
 
     name: str
@@ -115,6 +117,7 @@ class Profile:
     workloads: tuple[str, ...] = (API,)
     light: bool = False
     aim: Aim | None = None
+    slow: Slowness | None = None
 
 
 DEFAULT_KINDS = {
@@ -196,7 +199,8 @@ def generate_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:
         beyond_repair=bool(profile.damage),
         partitions=partitions,
     )
-    return _with_overlays(scenario, profile, kinds)
+    scenario = _with_overlays(scenario, profile, kinds)
+    return with_slowness(scenario, profile.slow) if profile.slow else scenario
 
 
 def _generate_options(seed: int, profile: Profile, kinds: list[str], snapshot_count: int) -> dict[str, str]:

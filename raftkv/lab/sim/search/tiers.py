@@ -3,6 +3,7 @@
 - ``core``: a batch of random schedules on bare cores. They are cheap and reach deep Raft states.
 - ``state``: a short run with dense API requests and few faults, for the state machine and the services.
 - ``light``: whole nodes with about a tenth of the client load, but as many faults and leader changes.
+  Every fourth of these seeds is a *slow* one, with other timers and a slow network or slow disks.
 - ``heavy``: whole nodes under full load, for bugs that need concurrent requests or long logs.
 
 The mapping depends only on the seed, never on measured time, so every seed can be replayed.
@@ -16,6 +17,7 @@ from raftkv.errors import ConfigError
 from raftkv.lab.sim.api.generate import API, SESSIONS
 from raftkv.lab.sim.search.aims import aim_of
 from raftkv.lab.sim.search.generate import PROFILES, Profile
+from raftkv.lab.sim.search.patterns.slow import SLOWNESSES
 
 
 class Tier(Enum):
@@ -54,6 +56,9 @@ SIZES = {Tier.STATE: (1, 3, 1), Tier.LIGHT: (3, 5, 3, 1, 3, 5, 3, 2, 3, 5, 4), T
 
 AIMED_SIZES = (3, 3, 3, 3, 3, 3, 5)
 
+SLOW_EVERY = 4
+"""One in this many seeds of the light tier is slow."""
+
 LINK_FAULTS = ("partition", "leader cut", "coups", "lag", "weather")
 """The fault kinds that a single member is spared, because it has no links."""
 
@@ -78,6 +83,17 @@ def lightened(profile: Profile) -> Profile:
         clients=(4, 8, 16),
         snapshot_count=(3, 10, 30, 100_000),
     )
+
+
+def slowed(profile: Profile, turn: int) -> Profile:
+    """Return the profile of the ``turn``-th slow seed. Every other one has no faults.
+
+    None has "pairs", whose recipes set their own timers.
+    """
+    profile = replace(profile, slow=SLOWNESSES[turn % len(SLOWNESSES)])
+    if turn % 2 == 0:  # all its requests complete, so fewer of them take the usual CPU time
+        return replace(profile, kinds={}, damage=(), pause_seconds=3 * profile.pause_seconds)
+    return replace(profile, kinds={kind: odds for kind, odds in profile.kinds.items() if kind != "pairs"})
 
 
 def plan_of(seed: int, campaign: str = DEFAULT, nodes: int = 0) -> SeedPlan:
@@ -111,6 +127,9 @@ def _plan_in_tier(tier: Tier, turn: int, nodes: int) -> SeedPlan:
     if size == 1:
         kinds = {kind: odds for kind, odds in profile.kinds.items() if kind not in LINK_FAULTS}
         profile = replace(profile, kinds=kinds)
+    slow_turn, position = divmod(turn, SLOW_EVERY)
+    if tier is Tier.LIGHT and position == SLOW_EVERY // 2:
+        profile = slowed(profile, slow_turn)
     return SeedPlan(tier, profile if tier is Tier.HEAVY else lightened(profile), size)
 
 

@@ -4,6 +4,7 @@ from collections import Counter
 
 import pytest
 
+from raftkv.lab.sim.checks.health import MAX_DELAY_TIMEOUTS
 from raftkv.lab.sim.search.campaign import Job
 from raftkv.lab.sim.search.generate import PROFILES
 from raftkv.lab.sim.search.tiers import CYCLE, DEFAULT_SEED_COUNT, ROTATION, SIZES, Tier, plan_of
@@ -27,6 +28,15 @@ def test_every_workload_meets_every_size(tier):
     plans = map(plan_of, range(len(CYCLE) * len(ROTATION) * len(SIZES[tier])))
     met = {(plan.profile.name, plan.nodes) for plan in plans if plan.tier is tier}
     assert met == {(name, size) for name in ROTATION for size in SIZES[tier]}
+
+
+def test_the_default_campaign_has_slow_seeds_that_count_as_healthy():
+    scenarios = [Job().scenario(seed) for seed in range(DEFAULT_SEED_COUNT) if plan_of(seed).profile.slow]
+    for scenario in scenarios:
+        limit = MAX_DELAY_TIMEOUTS * int(scenario.options["election-timeout"]) / 1000
+        assert 0.8 * limit < max(scenario.network.longest, scenario.disk.longest) < limit
+    assert {bool(scenario.faults or scenario.network.loss) for scenario in scenarios} == {False, True}
+    assert len({scenario.options["heartbeat-interval"] for scenario in scenarios}) > 1
 
 
 def test_nodes_fixes_the_size_and_nothing_else():

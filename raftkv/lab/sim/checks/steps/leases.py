@@ -35,6 +35,9 @@ RETRY_SECONDS = 3.0
 MAX_LATE_SECONDS = 2.0
 """Seconds after a lease's deadline within which an undisturbed leader must propose its expiry."""
 
+BARRIER_ROUND_TRIPS = 3
+"""Round trips that a barrier may take on a slow network, up to half an election timeout, without a stall."""
+
 ROUNDING_SECONDS = 1e-6
 
 
@@ -52,6 +55,8 @@ class _Timer:
     restored: int = 0  # the most seconds that an entry has given it since, by changing its checkpoint
     checkpoint_index: int = 0  # of its last proposed checkpoint
     expired: bool = False
+    left: float = 0.0  # the seconds that the lessor gave it at the last tick
+    lag: float = 0.0  # the seconds by which its countdown has fallen behind in consecutive healthy ticks
 
 
 class LeaseCheck(StepCheck):
@@ -103,6 +108,10 @@ class LeaseCheck(StepCheck):
             elif (timer := self._timers.get(number)) is not None:
                 # A change of its checkpoint may have given the lease more time than its timer began with.
                 timer.restored = max(timer.restored, lease.seconds)
+                # A new leader continues from the last checkpoint of its predecessors, which it may apply
+                # only after its election. Its own checkpoints do not change what it owes.
+                if timer.grace and self.committed.term_at(self.probe.index) != self._term:
+                    timer.seconds = lease.seconds
 
     def refused(self, command: object) -> None:
         """Check a command of the lessor that this member refused to append to its log."""
@@ -148,9 +157,8 @@ class LeaseCheck(StepCheck):
 
     def _check_not_early(self, lease: int, timer: _Timer, left: float) -> None:
         """Check that a lease which expires in ``left`` seconds will have lasted as long as promised."""
-        # A checkpoint may have shortened the lease since the timer started.
         # ``grace`` is the extra time that a new leader gives every lease.
-        promised = min(timer.seconds, self._leases[lease].seconds) + timer.grace
+        promised = timer.seconds + timer.grace
         lasts = self.probe.local_time() + max(0.0, left) - timer.since
         if lasts < promised - ROUNDING_SECONDS:
             start = "its election" if timer.grace else "the last grant or renewal"
@@ -224,7 +232,7 @@ class LeaseCheck(StepCheck):
         for lease in leases:
             if (timer := self._timers.get(lease)) is not None:
                 timer.grace, timer.healthy_ticks = 0.0, 0  # the lessor restarts its timer on arrival
-                timer.unsaved_ticks, timer.is_renewing = 0, True
+                timer.unsaved_ticks, timer.lag, timer.is_renewing = 0, 0.0, True
         return self._reads.arrival(), self._leading_term()
 
     def _check_renewal(self, lease: int, seconds: int, arrival: Arrival, term: int) -> None:
@@ -279,10 +287,22 @@ class LeaseCheck(StepCheck):
                 left = self.node.lessor.seconds_left(lease)
                 self._check_not_early(lease, timer, left)
                 self._check_not_extended(lease, timer, left)
+                self._check_counts_down(lease, timer, left, interval * slowest_rate, is_healthy=is_healthy)
                 timer.unsaved_ticks = timer.unsaved_ticks + 1 if is_healthy else 0
                 self._check_saved(lease, timer, timer.unsaved_ticks * interval * slowest_rate)
             timer.healthy_ticks = timer.healthy_ticks + 1 if is_healthy else 0
             self._check_not_overdue(lease, timer, slowest_rate)
+
+    def _check_counts_down(
+        self, lease: int, timer: _Timer, left: float, expected: float, *, is_healthy: bool
+    ) -> None:
+        """Check that on a healthy leader, a lease's time falls by ``expected`` seconds a tick on average."""
+        counted, timer.left = timer.left - left, left
+        is_comparable = is_healthy and counted >= -ROUNDING_SECONDS  # otherwise it was restarted
+        timer.lag = max(0.0, timer.lag + expected - counted) if is_comparable else 0.0
+        if timer.lag > MAX_LATE_SECONDS:
+            self.fail(OVERDUE, f"has stretched lease {lease} by over {MAX_LATE_SECONDS:g} s without a stall")
+            timer.lag = 0.0
 
     def _check_not_overdue(self, lease: int, timer: _Timer, clock_rate: float) -> None:
         """Check that a healthy leader tries to expire a lease in time, and tries again if it remains.
@@ -292,7 +312,7 @@ class LeaseCheck(StepCheck):
         """
         seconds, ttl = timer.healthy_ticks * self.interval, self._leases[lease].ttl
         due_after = RETRY_SECONDS if timer.expired else ttl + self._grace
-        if seconds * clock_rate > due_after + MAX_LATE_SECONDS:
+        if seconds * clock_rate > due_after + MAX_LATE_SECONDS + self._network_seconds():
             since = "its last attempt" if timer.expired else "its last renewal"
             self.fail(
                 OVERDUE, f"has not expired lease {lease} with TTL {ttl} s, {seconds:.1f} s after {since}"
@@ -317,7 +337,8 @@ class LeaseCheck(StepCheck):
         timer.most_leases = max(timer.most_leases, len(self._timers))
         # The lessor saves only so many leases at each of its checks, so a lease may have to wait its turn.
         checks_for_all = 1 + timer.most_leases // lessor_limits.MAX_CHECKPOINTS_PER_CHECK
-        period = lessor_limits.CHECKPOINT_SECONDS + (checks_for_all + 1) * EXPIRY_CHECK_SECONDS
+        check_seconds = EXPIRY_CHECK_SECONDS + self._network_seconds()
+        period = lessor_limits.CHECKPOINT_SECONDS + (checks_for_all + 1) * check_seconds
         if unsaved_seconds > period and self.node.lessor.seconds_left(lease) > period:
             self.fail(CHECKPOINT, f"has written no checkpoint of lease {lease} for {unsaved_seconds:.1f} s")
             timer.unsaved_ticks = 0
@@ -329,5 +350,10 @@ class LeaseCheck(StepCheck):
         if self.committed.term_at(self.probe.index) != self._term:
             return False  # it must first apply an entry of its own term
         barriers = self._reads.waiting  # their start times, oldest first
-        has_slow_barrier = bool(barriers) and self.probe.local_time() - barriers[0] > self.interval
-        return not has_slow_barrier and not self._corrupt_ticks
+        waited = self.probe.local_time() - barriers[0] if barriers else 0.0
+        return waited <= self.interval + self._network_seconds() and not self._corrupt_ticks
+
+    def _network_seconds(self) -> float:
+        """Return the part of a barrier's duration that the scenario's lasting delay explains."""
+        round_trip = 2 * self.world.scenario.network.shortest
+        return min(BARRIER_ROUND_TRIPS * round_trip, self._grace / 2)
