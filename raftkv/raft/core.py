@@ -135,7 +135,7 @@ class Raft(RenamedMethods):
         self.transferee = NO_NODE
         self._transfer_elapsed = 0
         self._lease_reads = lease_reads
-        self._lease_void = False
+        self._lease_void = False  # whether a TimeoutNow of this term may elect another leader at any time
         self._promised = lease_reads  # not to vote, because a lease may rely on our heartbeat reply
         self._uncommitted_bytes = 0
         self.max_append_entries = MAX_APPEND_ENTRIES  # per message; the simulator lowers both limits
@@ -148,7 +148,7 @@ class Raft(RenamedMethods):
         self._forwarded = ForwardQueue()
         self._restored: Snapshot | None = None
         self._configuration_changed = True
-        self._hint_due = False
+        self._hint_due = False  # whether to store commitIndex, which spares a restart the wait for a leader
         self._handlers = self._handler_table()
         self._start_election_timer()
 

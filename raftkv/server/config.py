@@ -290,6 +290,16 @@ class Config:
         """The request timeout in seconds: 5 s plus two election timeouts, as in etcd."""
         return 5.0 + 2 * self.election_timeout / 1000
 
+    @property
+    def peer_connect_timeout(self) -> float:
+        """Seconds for a connection to a peer and its first response: three round trips with TLS."""
+        return 1.0 + max(1.0, self.election_timeout / 1000)
+
+    @property
+    def handover_timeout(self) -> float:
+        """Seconds that a stopping leader waits for its leadership transfer: two or three round trips."""
+        return max(1.0, self.election_timeout / 1000) / 2
+
     def _check_choices(self) -> None:
         for flag, choice, choices in (
             ("metrics", self.metrics, METRICS),

@@ -45,6 +45,7 @@ from raftkv.server.node.background import standard_tasks
 from raftkv.server.node.node import BackgroundTask, Identity, Node
 from raftkv.server.node.snapshots.restore import Restored
 from raftkv.server.node.tasks.publisher import is_published
+from raftkv.server.peer.context import timing_for
 from raftkv.server.peer.transport import PeerTransport
 from raftkv.server.readiness import wait_until_ready
 from raftkv.server.runtime.event_bus import EventBus
@@ -77,9 +78,6 @@ A collection of the middle generation examines 50,000 objects in 4 ms. Requests 
 and values, which are most of the memory, cannot be part of a cycle. With five times as many collections, a
 txn took a quarter more CPU time.
 """
-
-TRANSFER_SECONDS = 0.5
-"""Seconds that a stopping leader waits for its leadership transfer."""
 
 STOP_SECONDS = 0.5
 """Seconds that requests in flight get to finish when the member stops, and again to be cancelled."""
@@ -132,7 +130,7 @@ class Server:
         finally:
             stopping.cancel()
             if not node.done():
-                await self.node.transfer_before_stop(TRANSFER_SECONDS)
+                await self.node.transfer_before_stop(self.config.handover_timeout)
             await self.clients.stop(STOP_SECONDS)
             await self.metrics_listener.stop(0.0)
             node.cancel()
@@ -335,6 +333,7 @@ def build_transport(
         version=lambda: VERSIONS,
         urls=lambda: peer_urls(server.node),
         cluster_level=lambda: server.node.cluster_level,
+        timing=timing_for(server.config),
         tls=tls,
         name=server.config.name,
         token=server.config.initial_cluster_token,

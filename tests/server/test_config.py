@@ -90,3 +90,11 @@ def test_ids_are_etcds() -> None:
     ids = [member_id([url], "etcd-cluster-1") for url in urls]
     assert [f"{i:x}" for i in ids] == ["8211f1d0f64f3269", "91bc3c398fb3c146", "fd422379fda50e48"]
     assert f"{cluster_id(ids):x}" == "ef37ad9dc622a7c4"
+
+
+@pytest.mark.parametrize(
+    ("election_timeout", "connect", "handover"), [(500, 2, 0.5), (1000, 2, 0.5), (7000, 8, 3.5)]
+)
+def test_waits_for_peers_grow_with_the_election_timeout(election_timeout, connect, handover):
+    timers = Config(election_timeout=election_timeout)
+    assert (timers.peer_connect_timeout, timers.handover_timeout) == (connect, handover)

@@ -170,7 +170,7 @@ async def _new_member(config: Config, tls: Tls) -> Create:
     ids = [member.id for member in members]
     own = next(member.id for member in members if member.name == config.name)
     others = {member.id: member.peer_urls for member in members if member.id != own}
-    if await started_before(own, others, tls):
+    if await started_before(own, others, tls, config.peer_connect_timeout):
         raise DataDirMismatch(
             f"member {config.name!r} ({own:x}) has been part of this cluster before, but "
             f"{config.data_folder} is empty: a member that forgot its votes and its log could lose "

@@ -102,7 +102,7 @@ class Inbox:
                 self._core.step(message)
         if self._peer_events:
             self._drain_peer_events()
-        self._barrier.start_round()
+        self._barrier.advance()
         self._installer.step_fetched()  # last, so that the next Write shows whether the core accepted it
 
     def _drain_peer_events(self) -> None:

@@ -169,11 +169,16 @@ def _unpack(data: bytes) -> Any:
         raise PeerProtocolError(f"malformed RPC message: {data[:40]!r}") from error
 
 
+def _seconds_until(deadline: float) -> float:
+    return deadline - asyncio.get_running_loop().time()
+
+
 class LeaderRpc:
     """Forwards requests to the leader, and serves the requests that other members send here.
 
     ``handle`` executes a request on this node, and raises NotLeader if it is not the leader. ``timeout`` is
-    the seconds to spend on one request, and ``pause`` the seconds between two attempts.
+    the seconds to spend on one request, and ``pause`` the seconds between two attempts. An idempotent request
+    without a response is sent again every ``resend`` seconds.
     """
 
     def __init__(
@@ -185,6 +190,7 @@ class LeaderRpc:
         *,
         timeout: float,
         pause: float,
+        resend: float,
     ) -> None:
         self._member_id = member_id
         self._transport = transport
@@ -192,6 +198,7 @@ class LeaderRpc:
         self._handle = handle
         self._timeout = timeout
         self._pause = pause
+        self._resend = resend
         self._changed = asyncio.Event()
         self._stopping = False
         self._renewals = RenewalBatcher(self._send_renewals)
@@ -216,47 +223,71 @@ class LeaderRpc:
         deadline = asyncio.get_running_loop().time() + self._timeout
         while True:
             try:
-                return await self._call_once(request, deadline, self._timeout)
+                leader = await self._find_leader(deadline)
+                if leader == self._member_id:
+                    return await self._handle(request)
+                return await self._send(leader, request, _seconds_until(deadline))
             except (NotLeader, LeaderMoving):
                 await self._pause_before(deadline, NoLeader("none of the members contacted was the leader"))
 
-    async def call_with_retry(self, request: RpcRequest, attempt_seconds: float) -> Any:
+    async def call_with_retry(self, request: RpcRequest) -> Any:
         """Execute an idempotent request on the leader, and retry until it responds.
 
-        Each attempt goes to the current leader and takes at most ``attempt_seconds``. Raises NoLeader,
-        RequestTimedOut, PeerProtocolError, NodeStopped, or the leader's error.
+        Each attempt goes to the current leader. Raises NoLeader, RequestTimedOut, PeerProtocolError,
+        NodeStopped, or the leader's error.
         """
         deadline = asyncio.get_running_loop().time() + self._timeout
         while True:
             try:
-                return await self._call_once(request, deadline, attempt_seconds)
+                return await self._attempt(request, deadline)
             except (NotLeader, LeaderMoving):
                 await self._pause_before(deadline, NoLeader("none of the members contacted was the leader"))
             except (PeerUnavailable, RequestTimedOut):
                 await self._pause_before(deadline, RequestTimedOut("the leader did not respond"))
 
-    async def _call_once(self, request: RpcRequest, deadline: float, attempt_seconds: float) -> Any:
+    async def _attempt(self, request: RpcRequest, deadline: float) -> Any:
+        """Execute an idempotent request on the member that leads now."""
         leader = await self._find_leader(deadline)
         if leader == self._member_id:
             return await self._handle(request)
-        now = asyncio.get_running_loop().time
         if isinstance(request, KeepAlive):
-            ttl = await self._renewals.renew(leader, request.lease, min(attempt_seconds, deadline - now()))
-            if ttl is not None:
+            seconds = round(_seconds_until(deadline), 1)  # only renewals with equal timeouts share a batch
+            if (ttl := await self._renewals.renew(leader, request.lease, seconds)) is not None:
                 return ttl
         elif isinstance(request, KeepAliveBatch):
-            return await self._send_renewals(leader, request.leases, min(attempt_seconds, deadline - now()))
-        return await self._send(leader, request, min(attempt_seconds, deadline - now()))
+            return await self._send_renewals(leader, request.leases, _seconds_until(deadline))
+        return await self._send_repeatedly(leader, request, _seconds_until(deadline))
 
     async def _send(self, leader: int, request: RpcRequest, seconds: float) -> Any:
         return decode_rpc_response(await self._transport.call(leader, encode_rpc_request(request), seconds))
 
+    async def _send_repeatedly(self, leader: int, request: RpcRequest, seconds: float) -> Any:
+        """Send copies of an idempotent request for as long as ``leader`` leads; return the first response.
+
+        A request without a response may be lost or merely slow, so the earlier copies stay in flight.
+        """
+        deadline = asyncio.get_running_loop().time() + seconds
+        copies: list[asyncio.Task[Any]] = []
+        try:
+            while True:
+                copies.append(asyncio.create_task(self._send(leader, request, _seconds_until(deadline))))
+                await asyncio.wait(copies, timeout=self._resend, return_when=asyncio.FIRST_COMPLETED)
+                for copy in copies:
+                    if copy.done():
+                        return copy.result()
+                if self._leader() != leader:
+                    raise PeerUnavailable(f"member {leader:x} has not responded, and no longer leads")
+        finally:
+            for copy in copies:
+                copy.cancel()  # a finished task then does not log its exception as unhandled
+            del copies, copy  # a failed task would form a cycle with this frame, through its traceback
+
     async def _send_renewals(self, leader: int, leases: list[int], seconds: float) -> Sequence[int | None]:
         """Send a batch of renewals. Return each lease's TTL, or None if it has to be sent alone."""
         if len(leases) == 1:
-            return [await self._send(leader, KeepAlive(leases[0]), seconds)]
+            return [await self._send_repeatedly(leader, KeepAlive(leases[0]), seconds)]
         try:
-            ttls = await self._send(leader, KeepAliveBatch(leases), seconds)
+            ttls = await self._send_repeatedly(leader, KeepAliveBatch(leases), seconds)
         except errors.NotCapable:  # the leader runs an older version
             return [None] * len(leases)
         if not isinstance(ttls, list) or len(ttls) != len(leases):

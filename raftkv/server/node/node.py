@@ -302,9 +302,7 @@ class Node:
         A timeout is raised as NoLeader if no leader is known by then.
         """
         try:
-            return await self._leader_rpc.call_with_retry(
-                request, RETRY_TIMEOUTS * self.config.election_timeout / 1000
-            )
+            return await self._leader_rpc.call_with_retry(request)
         except RequestTimedOut:
             if self.has_leader:
                 raise
@@ -595,6 +593,7 @@ class Node:
             self._handle_rpc,
             timeout=config.request_timeout,
             pause=config.heartbeat_interval / 1000,
+            resend=RETRY_TIMEOUTS * config.election_timeout / 1000,
         )
         self._membership = MembershipChanges(
             self.machine,
@@ -618,6 +617,7 @@ class Node:
             read_barrier=self.read_barrier,
             propose=leader_proposals.propose,
             propose_and_wait=leader_proposals.propose_and_wait,
+            round_trip=self._outbound.round_trip.seconds,
         )
         self._cluster_version = ClusterVersionMonitor(
             self.machine,

@@ -19,7 +19,16 @@ from collections.abc import Callable, Collection, Sequence
 from math import inf
 from typing import Final
 
-from raftkv.raft.messages import AppendEntries, AppendEntriesReply, ForwardProposals, Message, ReadIndex
+from raftkv.raft.messages import (
+    AppendEntries,
+    AppendEntriesReply,
+    ForwardProposals,
+    Heartbeat,
+    HeartbeatReply,
+    Message,
+    ReadIndex,
+)
+from raftkv.server.node.round_trip import RoundTrip
 
 COMMIT_DELAY_SECONDS: Final = 0.002
 """Longest delay of a commit update. It is more than a single client needs to send its next put."""
@@ -42,7 +51,7 @@ class Outbound:
     """Passes messages to the transport's ``send``, through one delay queue per peer."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, send: Send, voters: Callable[[], Collection[int]]
+        self, loop: asyncio.AbstractEventLoop, send: Send, voters: Callable[[], Sequence[int]]
     ) -> None:
         self._loop = loop
         self._send = send
@@ -51,6 +60,7 @@ class Outbound:
         self._forwarding: set[int] = set()  # peers that have forwarded proposals since the last tick
         self._race = _Race(0, 0, (), set())
         self._next_race = -inf
+        self.round_trip = RoundTrip(loop.time, voters)
 
     def send(self, messages: Sequence[Message]) -> None:
         """Send messages now or after a short delay. Only a commit update is ever overtaken or dropped."""
@@ -68,6 +78,8 @@ class Outbound:
                 if message.entries and self._may_defer(message):
                     queue.hold_entries(message)
                     continue
+            elif isinstance(message, Heartbeat):
+                self.round_trip.sent(message)
             if queue is not None and queue.entries is not None:
                 queue.flush_entries()
             self._send((message,))
@@ -77,6 +89,8 @@ class Outbound:
         peer = message.source
         if isinstance(message, AppendEntriesReply):
             self._race.acknowledge(message)
+        elif isinstance(message, HeartbeatReply):
+            self.round_trip.received(message)
         elif isinstance(message, ForwardProposals | ReadIndex):
             queue = self._queues.get(peer)
             if peer in self._race.voters:

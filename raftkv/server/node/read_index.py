@@ -5,20 +5,36 @@ serves a read, a member obtains a *read index* from the core: the leader's commi
 of heartbeats. Once the member has applied that index, its state includes every write that completed before
 the read began.
 
-Reads are batched, and a member has one round in flight at a time. A new read must not join that round, whose
-index may be older than a write that has completed since; it is queued for the next one. A round that gets no
-reply (no leader, a lost message) is retried together with the queued reads, because a later index is always
-safe.
+Reads are batched into rounds. A new read must not join a round in flight, whose index may be older than a
+write that has completed since; it is queued for the next one. That starts when the last round is over, or as
+a retry if that round gets no reply.
+
+The reply may be lost, or merely slow, so a retry leaves the earlier rounds in flight. A read may use any
+index that was requested after it began. So a reply serves its own round and all earlier ones, but never a
+later one.
 """
 
 from asyncio import AbstractEventLoop, Future
 from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TypeAlias
 
 from raftkv.errors import NodeStopped, NoLeader, RequestTimedOut
 from raftkv.raft import ReadState
 
 RETRY_TICKS = 5
 """Ticks (heartbeat intervals) after which a round without a read index is retried."""
+
+_Read: TypeAlias = tuple[float, Future[None]]  # its deadline, and the future that it awaits
+
+
+@dataclass(slots=True)
+class _Round:
+    """Reads, and the context of the first request after they began. ``index`` is 0 while it is unknown."""
+
+    context: int
+    reads: list[_Read]
+    index: int = 0
 
 
 class ReadBarrier:
@@ -49,9 +65,9 @@ class ReadBarrier:
         self._must_wait = must_wait
         self._context = (boot << 32) + started
         self._age = 0
-        self._index = 0  # read index of the round in flight; 0 while it is unknown
-        self._queued: list[tuple[float, Future[None]]] = []
-        self._in_flight: list[tuple[float, Future[None]]] = []
+        self._applied_index = 0
+        self._queued: list[_Read] = []
+        self._in_flight: list[_Round] = []  # oldest first
         self.slow = 0
         """Number of rounds that got no read index within ``RETRY_TICKS``."""
         self.failed = 0
@@ -73,56 +89,68 @@ class ReadBarrier:
         if self._queued and not self._in_flight:
             self._send_round()
 
+    def advance(self) -> None:
+        """Start a round, or end one: ``must_wait`` can become false although no entry was applied."""
+        self.release(self._applied_index)
+        self.start_round()
+
     def retry_round(self) -> None:
-        """Restart the round in flight under a new context, unless it already has its read index."""
-        if self._in_flight and not self._index:
+        """Ask again under a new context, unless all rounds in flight have their read index."""
+        if self._awaits_index():
             self._send_round()
 
     def set_read_index(self, state: ReadState, applied_index: int) -> None:
-        """Record a read index from the core. One that belongs to an earlier round is ignored."""
-        if state.context == self._context and self._in_flight and not self._index:
-            self._index = state.index
-            self.release(applied_index)
+        """Give a read index from the core to the reads that began before it was requested."""
+        for round_ in self._in_flight:
+            if not round_.index and round_.context <= state.context <= self._context:
+                round_.index = state.index
+        self.release(applied_index)
 
     def release(self, applied_index: int) -> None:
-        """Wake the reads in flight if their read index has been applied, and start the next round."""
-        if self._index and applied_index >= self._index and not self._must_wait():
-            done, self._in_flight, self._index = self._in_flight, [], 0
-            for _, future in done:
+        """Wake the reads in flight whose read index has been applied, and start the next round."""
+        self._applied_index = applied_index
+        while self._in_flight and 0 < self._in_flight[0].index <= applied_index and not self._must_wait():
+            for _, future in self._in_flight.pop(0).reads:
                 if not future.done():
                     future.set_result(None)
             self.start_round()
 
     def tick(self) -> None:
         """Fail reads that have timed out, and retry a round that got no read index."""
-        self._in_flight = self._drop_expired(self._in_flight)
+        for round_ in self._in_flight:
+            round_.reads = self._drop_expired(round_.reads)
+        self._in_flight = [round_ for round_ in self._in_flight if round_.reads]
         self._queued = self._drop_expired(self._queued)
-        if not self._in_flight:
-            self._index = 0
         self._age += 1
-        if self._age >= RETRY_TICKS:
-            if self._in_flight and not self._index:
-                self.slow += 1
-            self.retry_round()
+        if self._age >= RETRY_TICKS and self._awaits_index():
+            self.slow += 1
+            self._send_round()
         self.start_round()
 
     def stop(self) -> None:
         """Fail all waiting reads with NodeStopped."""
-        for _, future in self._in_flight + self._queued:
+        for _, future in self._waiting():
             if not future.done():
                 future.set_exception(NodeStopped("the member is stopping"))
+
+    def _waiting(self) -> list[_Read]:
+        return [read for round_ in self._in_flight for read in round_.reads] + self._queued
+
+    def _awaits_index(self) -> bool:
+        return bool(self._in_flight) and not self._in_flight[-1].index
 
     def _send_round(self) -> None:
         self._context += 1
         self._age = 0
-        self._in_flight += self._queued
-        self._queued = []
+        if self._queued:
+            self._in_flight.append(_Round(self._context, self._queued))
+            self._queued = []
         try:
             self._request_index(self._context)
         except NoLeader:
             return  # retried at the next leader change, or by tick()
 
-    def _drop_expired(self, reads: list[tuple[float, "Future[None]"]]) -> list[tuple[float, "Future[None]"]]:
+    def _drop_expired(self, reads: list[_Read]) -> list[_Read]:
         now = self._loop.time()
         alive = []
         for deadline, future in reads:

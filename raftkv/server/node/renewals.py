@@ -17,7 +17,10 @@ MAX_BATCH_LEASES = 500
 """Renewals per batch, a few milliseconds on the leader. A full batch leaves immediately."""
 
 MAX_DELAY_SECONDS = 0.01
-"""How long a batch waits for those in flight. It then leaves anyway, so a stuck RPC holds up no other."""
+"""How long a batch waits for each one in flight. It then leaves anyway, so a stuck RPC holds up no other.
+
+Each RPC takes a connection. At a fixed rate, slow responses would use up those that the leader accepts.
+"""
 
 SendBatch: TypeAlias = Callable[[int, list[int], float], Awaitable[Sequence[int | None]]]
 """Sends renewals (leader, leases, timeout in seconds), and returns one result for each lease."""
@@ -51,7 +54,8 @@ class RenewalBatcher:
             self._flush()
         if self._open is None:
             loop = asyncio.get_running_loop()  # once for each batch: before Python 3.12 it is a system call
-            timer = loop.call_later(MAX_DELAY_SECONDS, self._flush)
+            ahead = sum(batch.leader == leader for batch in self._in_flight.values())
+            timer = loop.call_later(MAX_DELAY_SECONDS * max(1, ahead), self._flush)
             self._open = _Batch(leader, seconds, [], [], timer, loop)
         result: asyncio.Future[int | None] = self._open.loop.create_future()
         self._open.leases.append(lease)

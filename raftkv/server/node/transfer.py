@@ -21,6 +21,9 @@ STALL_RATIO: Final = 3
 RETRY_TIMEOUTS: Final = 3
 """Election timeouts between two transfers away from a full or stalled disk. Each blocks proposals for one."""
 
+TRANSFEREE_CHECK_SECONDS: Final = 0.5
+"""Seconds between two checks by a stopping leader that its successor is still connected."""
+
 
 class FollowerLatency:
     """Measures how long a majority that excludes the leader takes to make an entry durable.
@@ -114,17 +117,25 @@ class LeadershipTransfer:
     async def transfer_and_wait(self, seconds: float) -> None:
         """Transfer to the best voter. Returns when this member has stepped down, or after ``seconds``.
 
-        Returns immediately if no transfer can be started.
+        Returns immediately if no transfer can be started, and early if that voter is gone, as when all
+        members stop together.
         """
         if not self.transfer_to_best_voter():
             return
+        while not await self._steps_down_within(min(TRANSFEREE_CHECK_SECONDS, seconds)):
+            seconds -= TRANSFEREE_CHECK_SECONDS
+            if seconds <= 0 or self._connected_for(self._core.status().transferee) is None:
+                return
+
+    async def _steps_down_within(self, seconds: float) -> bool:
         try:
             async with asyncio.timeout(seconds):
                 while self._core.status().role is Role.LEADER:
                     self._leader_changed.clear()
                     await self._leader_changed.wait()
         except TimeoutError:
-            return
+            return False
+        return True
 
     def tick(self, *, has_room: bool, writing_for: float) -> None:
         """Transfer leadership if this member's disk is full or has stalled.

@@ -17,7 +17,7 @@ import aiohttp
 from raftkv.errors import ConfigError, DataDirMismatch
 from raftkv.server.config import Config
 from raftkv.server.node.transport import REJOIN
-from raftkv.server.peer.context import client_ssl
+from raftkv.server.peer.context import DEFAULT_TIMING, client_ssl
 from raftkv.server.peer.dialer import Dialer
 from raftkv.server.peer.handshake import printable
 from raftkv.server.state.cluster_version import FIRST_LEVEL, SUPPORTED_LEVEL
@@ -25,7 +25,6 @@ from raftkv.text.urls import uses_tls
 from raftkv.tls.config import TlsContexts
 from raftkv.tls.trust import handshake_failure
 
-REQUEST_SECONDS: Final = 2.0
 ETCD_CLUSTER_HEADER: Final = "X-Etcd-Cluster-Id"
 """The header with the cluster id in the response to GET /members, as in etcd."""
 
@@ -60,14 +59,19 @@ class MembersResponse(NamedTuple):
     tls_error: str = ""
 
 
-async def started_before(member_id: int, others: Mapping[int, Sequence[str]], tls: Tls = None) -> bool:
+async def started_before(
+    member_id: int,
+    others: Mapping[int, Sequence[str]],
+    tls: Tls = None,
+    seconds: float = DEFAULT_TIMING.connect,
+) -> bool:
     """Return whether one of ``others`` (peer URLs by id) lists the member with a published name.
 
     Raises ConfigError if no peer responded and at least one failed only because of a certificate.
     Certificates can be renewed while members run, and a wiped member could then vote as if it had never
     voted.
     """
-    responses = await _query_peers([url for peer_urls in others.values() for url in peer_urls], tls)
+    responses = await _query_peers([url for peer_urls in others.values() for url in peer_urls], tls, seconds)
     tls_errors = [response.tls_error for response in responses if response.tls_error]
     if tls_errors and not any(response.members for response in responses):
         raise ConfigError(
@@ -89,9 +93,10 @@ async def discover_ids(config: Config, tls: Tls = None) -> JoinIds:
     """
     others = {name: urls for name, urls in config.initial_cluster.items() if name != config.name}
     urls = [url for peer_urls in others.values() for url in peer_urls]
+    answers = await _query_peers(urls, tls, config.peer_connect_timeout)
     responses = {
         url: response
-        for url, response in zip(urls, await _query_peers(urls, tls), strict=True)
+        for url, response in zip(urls, answers, strict=True)
         if response.members and response.cluster_id
     }
     if not responses:
@@ -150,16 +155,16 @@ def _ids_in(response: MembersResponse, config: Config) -> JoinIds:
     return JoinIds(response.cluster_id, _id_of(own))
 
 
-async def _query_peers(urls: Sequence[str], tls: Tls) -> list[MembersResponse]:
+async def _query_peers(urls: Sequence[str], tls: Tls, seconds: float) -> list[MembersResponse]:
     async with aclosing(Dialer()) as dialer:
-        return await asyncio.gather(*(_members(dialer, url, tls) for url in urls))
+        return await asyncio.gather(*(_members(dialer, url, tls, seconds) for url in urls))
 
 
-async def _members(dialer: Dialer, url: str, tls: Tls) -> MembersResponse:
+async def _members(dialer: Dialer, url: str, tls: Tls, seconds: float) -> MembersResponse:
     """Return a peer's response to GET /members; an empty one if the request fails."""
     try:
         async with (
-            asyncio.timeout(REQUEST_SECONDS),
+            asyncio.timeout(seconds),
             await dialer.request("GET", url, "/members", ssl=client_ssl(tls)) as response,
         ):
             members = await response.json(content_type=None) if response.status == 200 else []

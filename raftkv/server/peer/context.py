@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from ssl import SSLContext
 from typing import Final, NamedTuple
 
+from raftkv.server.config import Config
 from raftkv.server.node.transport import Handshake, PeerAccess, Receiver
 from raftkv.server.peer.handshake import WRONG_STORAGE, Hello, Refused, fingerprint
 from raftkv.server.peer.outbox import DEFAULT_LIMIT_BYTES
@@ -34,6 +35,12 @@ class Timing(NamedTuple):
 
 
 DEFAULT_TIMING: Final = Timing()
+
+
+def timing_for(config: Config) -> Timing:
+    """Return the timeouts of a member. A long election timeout stands for a slow network, so they grow."""
+    stall = max(DEFAULT_TIMING.stall, config.election_timeout / 1000 / 2)
+    return Timing(connect=config.peer_connect_timeout, stall=stall)
 
 
 def _no_urls() -> Sequence[str]:

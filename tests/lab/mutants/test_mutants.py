@@ -56,7 +56,11 @@ def first_failure(name: str, profile: str) -> Result:
 
 @pytest.mark.parametrize(
     "name",
-    ["E2", "L9", *(pytest.param(name, marks=pytest.mark.slow) for name in ("E11", "L10", "L11", "B4"))],
+    [
+        "E2",
+        "L9",
+        *(pytest.param(name, marks=pytest.mark.slow) for name in ("E11", "L10", "L11", "B4", "R10")),
+    ],
 )
 def test_default_campaign_catches_an_easy_mutant_with_an_expected_check(name: str) -> None:
     found = search(MutantSearch(name, max_seeds=MAX_SEEDS))

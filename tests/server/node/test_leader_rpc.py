@@ -128,7 +128,7 @@ def leader_rpc(
     response: Callable[[RpcRequest], Awaitable[Any]] = not_local,
     timeout: float = 20.0,
 ) -> LeaderRpc:
-    return LeaderRpc(1, transport, leader, response, timeout=timeout, pause=0.001)  # type: ignore[arg-type]
+    return LeaderRpc(1, transport, leader, response, timeout=timeout, pause=0.001, resend=2.0)  # type: ignore[arg-type]
 
 
 async def test_leader_handles_its_own_request_locally() -> None:
@@ -164,7 +164,7 @@ async def test_idempotent_call_is_retried_until_it_succeeds() -> None:
         encode_rpc_error(NodeStopped("stopping")),
         encode_rpc_response("done"),
     )
-    assert await leader_rpc(transport, lambda: next(leaders)).call_with_retry(KeepAlive(7), 1.0) == "done"
+    assert await leader_rpc(transport, lambda: next(leaders)).call_with_retry(KeepAlive(7)) == "done"
     assert transport.called == [2, 3, 2, 3]
 
 
@@ -175,13 +175,13 @@ async def test_idempotent_call_stops_at_the_timeout() -> None:
     ):
         never = FakeTransport(*[response] * 10_000)
         with pytest.raises(raised):
-            await leader_rpc(never, lambda: 2, timeout=0.01).call_with_retry(KeepAlive(7), 1.0)
+            await leader_rpc(never, lambda: 2, timeout=0.01).call_with_retry(KeepAlive(7))
 
 
 async def test_idempotent_call_is_not_retried_after_a_rejection() -> None:
     transport = FakeTransport(encode_rpc_error(errors.TooManyRequests("full")), encode_rpc_response("done"))
     with pytest.raises(errors.TooManyRequests):
-        await leader_rpc(transport, lambda: 2).call_with_retry(KeepAlive(7), 1.0)
+        await leader_rpc(transport, lambda: 2).call_with_retry(KeepAlive(7))
 
 
 async def test_call_waits_for_a_leader() -> None:

@@ -70,14 +70,33 @@ async def test_reply_from_before_a_restart_is_ignored() -> None:
     read.cancel()
 
 
-async def test_reply_to_a_retried_round_is_ignored() -> None:
+async def test_a_late_reply_serves_only_the_reads_that_began_before_its_request() -> None:
     harness = Harness()
-    read = await harness.read()
+    first = await harness.read()
+    second = await harness.read()
     harness.barrier.retry_round()
     harness.barrier.set_read_index(ReadState(harness.contexts[0], 1), applied_index=9)
-    assert not await is_done(read)
+    assert await is_done(first)
+    assert not await is_done(second)
     harness.barrier.set_read_index(ReadState(harness.contexts[1], 9), applied_index=9)
-    await read
+    await second
+
+
+async def test_the_reply_to_a_retry_serves_the_reads_that_were_queued_too() -> None:
+    harness = Harness()
+    reads = [await harness.read(), await harness.read()]
+    harness.barrier.retry_round()
+    harness.barrier.set_read_index(ReadState(harness.contexts[1], 9), applied_index=9)
+    assert [await is_done(read) for read in reads] == [True, True]
+
+
+async def test_a_reply_to_a_context_that_was_never_used_is_ignored() -> None:
+    """After a rollback of the directory and the clock, an earlier process may have had higher contexts."""
+    harness = Harness()
+    read = await harness.read()
+    harness.barrier.set_read_index(ReadState(harness.contexts[0] + 1, 1), applied_index=9)
+    assert not await is_done(read)
+    read.cancel()
 
 
 async def test_round_without_a_reply_is_retried() -> None:

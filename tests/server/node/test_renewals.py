@@ -28,7 +28,7 @@ class Follower:
         self.leader = 2
         self.sent = []
         self.responses = []
-        self.rpc = LeaderRpc(1, self, lambda: self.leader, None, timeout=7.0, pause=PAUSE)
+        self.rpc = LeaderRpc(1, self, lambda: self.leader, None, timeout=7.0, pause=PAUSE, resend=2.0)
 
     async def call(self, peer, request, seconds):
         self.sent.append((peer, decode_rpc_request(request)))
@@ -36,7 +36,7 @@ class Follower:
         return await self.responses[-1]
 
     async def renew(self, *leases):
-        tasks = [asyncio.create_task(self.rpc.call_with_retry(KeepAlive(lease), 2.0)) for lease in leases]
+        tasks = [asyncio.create_task(self.rpc.call_with_retry(KeepAlive(lease))) for lease in leases]
         await settle()
         return tasks
 
@@ -115,8 +115,8 @@ async def test_older_leader_gets_the_renewals_one_by_one():
 @on_virtual_time
 async def test_batch_of_one_stream_is_forwarded_as_it_is(response, ttls):
     follower = Follower()
-    task = asyncio.create_task(follower.rpc.call_with_retry(KeepAliveBatch([7, 8]), 1.0))
-    await asyncio.sleep(0)
+    task = asyncio.create_task(follower.rpc.call_with_retry(KeepAliveBatch([7, 8])))
+    await settle()
     assert follower.sent == [(2, KeepAliveBatch([7, 8]))]
     await follower.respond(0, response)
     assert await task == ttls
@@ -190,4 +190,31 @@ async def test_stop_starts_no_task():
     before = asyncio.all_tasks()
     follower.rpc.stop()
     assert asyncio.all_tasks() == before
+    await asyncio.gather(*tasks, return_exceptions=True)
+
+
+@pytest.mark.parametrize("answered", [0, 1])
+@on_virtual_time
+async def test_a_silent_leader_gets_a_copy_and_either_response_counts(answered):
+    follower = Follower()
+    (task,) = await follower.renew(7)
+    await asyncio.sleep(2.5)
+    assert follower.sent == [(2, KeepAlive(7))] * 2
+    await follower.respond(answered, 60)
+    assert await task == 60
+    assert follower.responses[1 - answered].cancelled()
+
+
+@on_virtual_time
+async def test_slow_responses_take_few_connections_and_do_not_delay_a_new_leader():
+    follower, tasks = Follower(), []
+    for lease in range(190):
+        tasks += await follower.renew(lease)
+        await asyncio.sleep(MAX_DELAY_SECONDS)
+    assert len(follower.sent) < 25
+    follower.leader = 3
+    tasks += await follower.renew(7)
+    await asyncio.sleep(MAX_DELAY_SECONDS)
+    assert follower.sent[-1] == (3, KeepAlive(7))
+    follower.rpc.stop()
     await asyncio.gather(*tasks, return_exceptions=True)

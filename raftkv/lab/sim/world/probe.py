@@ -116,8 +116,8 @@ class Probe(StepObserver):
             return "committed state"
         if barrier._queued and not barrier._in_flight:  # reads wait, but no round has been started for them
             return "a read"
-        has_applied_read_index = 0 < barrier._index <= self.index  # 0 until the round is confirmed
-        if barrier._in_flight and has_applied_read_index and not barrier._must_wait():
+        read_index = barrier._in_flight[0].index if barrier._in_flight else 0  # 0 until it is confirmed
+        if 0 < read_index <= self.index and not barrier._must_wait():
             return "a confirmed read"
         return "" if node.known_leader.is_current else "a change of leader"
 
@@ -132,7 +132,7 @@ class Probe(StepObserver):
     def waits(self) -> "list[Future[Any]]":
         """Return the futures of all requests that are waiting for something."""
         waits = [waiter.future for waiter in self.waiters] + self.node.snapshotter._requests
-        waits += [future for _, future in self.barrier._queued + self.barrier._in_flight]
+        waits += [future for _, future in self.barrier._waiting()]
         return waits + [future for futures in self.node.lessor._revocations.values() for future in futures]
 
     # ---------------------------------------------------------------- interception

@@ -87,9 +87,6 @@ MAX_LATE_CALL_SECONDS = 10.0
 PROGRESS_NOTIFY_INTERVAL = "700ms"
 """The interval between watch progress notifications; short, so that a run has several."""
 
-TRANSFER_SECONDS = 0.5
-"""Seconds that a leader waits for its successor before it shuts down, as in ``raftkv.server.main``."""
-
 DRAIN_SECONDS = 0.05
 """Seconds between the end of a stopping member's streams and the end of its node."""
 
@@ -265,7 +262,7 @@ class World:
 
         async def stop() -> None:
             """Hand over the leadership, end the clients' streams, and after a short wait stop the node."""
-            await node.transfer_before_stop(TRANSFER_SECONDS)
+            await node.transfer_before_stop(node.config.handover_timeout)
             node.streams.stop()
             await asyncio.sleep(DRAIN_SECONDS)
             assert running.task is not None, f"{member.name} has started"

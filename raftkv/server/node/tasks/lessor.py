@@ -9,7 +9,8 @@ A keepalive is acknowledged only after a round of heartbeats in this term, share
 Otherwise a deposed leader could promise time that the new leader does not grant, as etcd's can.
 
 A leader that cannot answer keepalives must not expire leases either. So each check for expired leases first
-passes the same read barrier, and the time that this takes does not count against any lease.
+passes the same read barrier. If that takes longer than the network explains, the rest of the time does not
+count against any lease.
 """
 
 import heapq
@@ -32,6 +33,13 @@ from raftkv.server.state.machine import Machine
 
 CHECK_SECONDS = 0.5
 """Seconds between two checks for expired leases, as in etcd."""
+
+BARRIER_ROUND_TRIPS = 4
+"""Round trips that a check's barrier may take before leases stop counting down.
+
+It can wait for other reads' rounds before its own. The time is limited to half an election timeout, because
+that much of a real stall counts against leases too.
+"""
 
 MAX_REVOKES_PER_CHECK = 500
 """Leases revoked per check, as in etcd; the rest wait for the next check."""
@@ -69,11 +77,11 @@ class LeaseClock:
         """Return the time, without the periods in which the clock was stopped."""
         return min(self._time(), self._stops_at) - self._stopped_for
 
-    def extend(self) -> None:
-        """Keep the clock running for another ``allowance`` seconds."""
+    def extend(self, extra: float = 0.0) -> None:
+        """Keep the clock running for another ``allowance`` plus ``extra`` seconds."""
         time = self._time()
         self._stopped_for += max(0.0, time - self._stops_at)
-        self._stops_at = time + self._allowance
+        self._stops_at = time + self._allowance + extra
 
 
 class Lessor:
@@ -90,10 +98,12 @@ class Lessor:
         read_barrier: Callable[[], Awaitable[None]],
         propose: Callable[[LeaderCommand], None],
         propose_and_wait: Callable[[LeaderCommand], Awaitable[Any]],
+        round_trip: Callable[[], float] = lambda: 0.0,
     ) -> None:
         """``leader_term()`` returns the term or raises NotLeader; ``read_barrier()`` confirms leadership.
 
-        ``propose`` and ``propose_and_wait`` are the methods of ``LeaderProposals``.
+        ``propose`` and ``propose_and_wait`` are the methods of ``LeaderProposals``. ``round_trip()`` returns
+        the seconds in which a majority usually answers a heartbeat.
         """
         self._loop = loop
         self._clock = LeaseClock(loop.time, CHECK_SECONDS + config.heartbeat_interval / 1000)
@@ -103,6 +113,7 @@ class Lessor:
         self._read_barrier = read_barrier
         self._propose = propose
         self._propose_and_wait = propose_and_wait
+        self._round_trip = round_trip
         self._timeout = config.request_timeout
         self._grace = config.election_timeout / 1000
         self._keeps_checkpoints = config.experimental_enable_lease_checkpoint
@@ -159,8 +170,8 @@ class Lessor:
             for future in self._revocations.pop(lease, ()):
                 if not future.done():
                     future.set_result(None)
-            if self._term != NO_TERM and lease in self._leases:
-                self._start(lease, self._leases.remaining(lease))
+            if self._term != NO_TERM and (granted := self._leases.granted(lease)) is not None:
+                self._start(lease, granted)  # not its checkpoint, which an unapplied entry may clear
 
     def _fail_waiting(self, error: RaftKvError) -> None:
         waiting, self._revocations = self._revocations, {}
@@ -337,11 +348,15 @@ class Lessor:
         while True:
             await sleep(CHECK_SECONDS)
             if self._term == NO_TERM or not self._leases:
-                self._clock.extend()
+                self._extend_clock()
             elif await self._can_renew():
-                self._clock.extend()
+                self._extend_clock()
                 await self._expire_due(self._term)
             await self._free_retired()
+
+    def _extend_clock(self) -> None:
+        """Let leases count down until the next check should have passed its barrier."""
+        self._clock.extend(min(BARRIER_ROUND_TRIPS * self._round_trip(), self._grace / 2))
 
     async def _can_renew(self) -> bool:
         """Pass the barrier that a keepalive must pass; return whether that was possible."""

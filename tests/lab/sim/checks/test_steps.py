@@ -88,7 +88,7 @@ BUGS = [
         ReadBarrier,
         "wait",
         "self._queued.append",
-        "(self._in_flight or self._queued).append",
+        "(self._in_flight[-1].reads if self._in_flight else self._queued).append",
     ),
     ("read round", READS, ReadBarrier, "_send_round", "self._context += 1", "self._context = 1"),
     (
@@ -96,7 +96,7 @@ BUGS = [
         script("at 0.9 hung-disk n3 for 1", *puts(1), "at 1.2 c2 via n3 get k2", end=2),
         ReadBarrier,
         "release",
-        " and applied_index >= self._index",
+        " <= applied_index",
         "",
     ),
     ("apply order", WRITES, Applier, "submit", "+= committed", "+= committed * 2"),

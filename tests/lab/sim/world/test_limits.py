@@ -24,7 +24,7 @@ from tests.lab.sim.cluster import SimCluster
 ROOT = Path(raftkv.__file__).parent
 PACKAGES = ["raft", *(f"server/{name}" for name in ("node", "storage", "state", "service", "runtime"))]
 
-NOT_A_LIMIT = re.compile(r".*(SECONDS|TIMEOUTS|TICKS|RATIO|VERSION)|(NO|FIRST)_.*")
+NOT_A_LIMIT = re.compile(r".*(SECONDS|TIMEOUTS|TICKS|ROUND_TRIPS|RATIO|VERSION)|(NO|FIRST)_.*")
 """Names of times, ratios, format versions and special values. Clock faults and delays vary the timing."""
 
 EXCUSED = {

@@ -379,6 +379,16 @@ async def test_new_leader_starts_from_the_checkpoint(checkpointing: Leader) -> N
     assert await checkpointing.lessor.time_to_live(7) == (399, 700)
 
 
+async def test_new_leader_ignores_a_checkpoint_that_its_backlog_clears(checkpointing: Leader) -> None:
+    """It applies the grant and the checkpoint in one slice, and the renewal's entry in the next."""
+    checkpointing.lead(5, applied=False)
+    checkpointing.term = 4
+    checkpointing.apply(LeaseGrantRequest(700, 7), CheckpointLeases(4, [LeaseCheckpoint(7, 100)], 1))
+    assert checkpointing.machine.leases.remaining(7) == 100
+    checkpointing.apply(CheckpointLeases(4, [LeaseCheckpoint(7, 0)], 2))
+    assert checkpointing.lessor.seconds_left(7) == 700
+
+
 async def test_new_leader_expires_nothing_until_earlier_terms_are_applied(checkpointing: Leader) -> None:
     """An earlier leader may have cleared a checkpoint and then promised the full TTL."""
     checkpointing.grant(7, 700)
