@@ -9,6 +9,7 @@ error, argument]``. An older member rejects a kind that it does not know with No
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from typing import Any, NamedTuple, TypeAlias
 
 import msgpack
@@ -173,6 +174,18 @@ def _seconds_until(deadline: float) -> float:
     return deadline - asyncio.get_running_loop().time()
 
 
+async def _first_response(copies: list[asyncio.Task[Any]]) -> Any:
+    """Return the first response to a copy of an RPC. Raises PeerUnavailable only for the last one left."""
+    while True:
+        await asyncio.wait(copies, return_when=asyncio.FIRST_COMPLETED)
+        copies.sort(key=asyncio.Task.done)  # a finished one comes last
+        try:
+            return copies.pop().result()
+        except PeerUnavailable:
+            if not copies:
+                raise
+
+
 class LeaderRpc:
     """Forwards requests to the leader, and serves the requests that other members send here.
 
@@ -250,19 +263,29 @@ class LeaderRpc:
         leader = await self._find_leader(deadline)
         if leader == self._member_id:
             return await self._handle(request)
+        if _seconds_until(deadline) > self._timeout - self._pause:
+            return await self._forward(leader, request)  # the usual case needs no timer of its own
+        try:
+            async with asyncio.timeout_at(deadline):
+                return await self._forward(leader, request)
+        except TimeoutError:
+            raise RequestTimedOut("the leader did not respond") from None
+
+    async def _forward(self, leader: int, request: RpcRequest) -> Any:
+        """Send an idempotent request with a whole timeout, so that renewals of any age can share a batch."""
         if isinstance(request, KeepAlive):
-            seconds = round(_seconds_until(deadline), 1)  # only renewals with equal timeouts share a batch
-            if (ttl := await self._renewals.renew(leader, request.lease, seconds)) is not None:
+            ttl = await self._renewals.renew(leader, request.lease, self._timeout)
+            if ttl is not None:
                 return ttl
         elif isinstance(request, KeepAliveBatch):
-            return await self._send_renewals(leader, request.leases, _seconds_until(deadline))
-        return await self._send_repeatedly(leader, request, _seconds_until(deadline))
+            return await self._send_renewals(leader, request.leases, self._timeout)
+        return await self._send_repeatedly(leader, request, self._timeout)
 
     async def _send(self, leader: int, request: RpcRequest, seconds: float) -> Any:
         return decode_rpc_response(await self._transport.call(leader, encode_rpc_request(request), seconds))
 
     async def _send_repeatedly(self, leader: int, request: RpcRequest, seconds: float) -> Any:
-        """Send copies of an idempotent request for as long as ``leader`` leads; return the first response.
+        """Send an idempotent request, and a copy whenever it is overdue, unless the leader has changed.
 
         A request without a response may be lost or merely slow, so the earlier copies stay in flight.
         """
@@ -271,16 +294,14 @@ class LeaderRpc:
         try:
             while True:
                 copies.append(asyncio.create_task(self._send(leader, request, _seconds_until(deadline))))
-                await asyncio.wait(copies, timeout=self._resend, return_when=asyncio.FIRST_COMPLETED)
-                for copy in copies:
-                    if copy.done():
-                        return copy.result()
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(self._resend):
+                        return await _first_response(copies)
                 if self._leader() != leader:
                     raise PeerUnavailable(f"member {leader:x} has not responded, and no longer leads")
         finally:
-            for copy in copies:
-                copy.cancel()  # a finished task then does not log its exception as unhandled
-            del copies, copy  # a failed task would form a cycle with this frame, through its traceback
+            while copies:
+                copies.pop().cancel()  # a finished task then does not log its exception as unhandled
 
     async def _send_renewals(self, leader: int, leases: list[int], seconds: float) -> Sequence[int | None]:
         """Send a batch of renewals. Return each lease's TTL, or None if it has to be sent alone."""
@@ -295,8 +316,8 @@ class LeaderRpc:
         return ttls
 
     async def _pause_before(self, deadline: float, error: RaftKvError) -> None:
-        """Sleep before the next attempt, or raise ``error`` if the deadline has passed."""
-        if asyncio.get_running_loop().time() >= deadline:
+        """Sleep before the next attempt, or raise ``error`` if no time would be left for it."""
+        if _seconds_until(deadline) <= self._pause:
             raise error
         await asyncio.sleep(self._pause)
 

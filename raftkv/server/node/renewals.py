@@ -19,7 +19,7 @@ MAX_BATCH_LEASES = 500
 MAX_DELAY_SECONDS = 0.01
 """How long a batch waits for each one in flight. It then leaves anyway, so a stuck RPC holds up no other.
 
-Each RPC takes a connection. At a fixed rate, slow responses would use up those that the leader accepts.
+The wait grows because each RPC in flight takes one of the connections that the leader accepts.
 """
 
 SendBatch: TypeAlias = Callable[[int, list[int], float], Awaitable[Sequence[int | None]]]

@@ -24,7 +24,8 @@ class Timing(NamedTuple):
     """The transport's timeouts, in seconds.
 
     A stream whose writes make no progress for ``stall`` is closed. ``probe`` is the interval between two
-    round-trip measurements.
+    round-trip measurements. Once a request has had no response for ``silence``, later ones use the peer's
+    next URL; that is shortly before an RPC is sent again.
     """
 
     connect: float = 2.0
@@ -32,6 +33,7 @@ class Timing(NamedTuple):
     backoff_first: float = 0.05
     backoff_max: float = 1.0
     probe: float = 5.0
+    silence: float = 1.9
 
 
 DEFAULT_TIMING: Final = Timing()
@@ -39,8 +41,12 @@ DEFAULT_TIMING: Final = Timing()
 
 def timing_for(config: Config) -> Timing:
     """Return the timeouts of a member. A long election timeout stands for a slow network, so they grow."""
-    stall = max(DEFAULT_TIMING.stall, config.election_timeout / 1000 / 2)
-    return Timing(connect=config.peer_connect_timeout, stall=stall)
+    election_seconds = config.election_timeout / 1000
+    return Timing(
+        connect=config.peer_connect_timeout,
+        stall=max(DEFAULT_TIMING.stall, election_seconds / 2),
+        silence=DEFAULT_TIMING.silence * election_seconds,
+    )
 
 
 def _no_urls() -> Sequence[str]:

@@ -59,9 +59,11 @@ class PeerClient:
         limits the time without progress. Raises PeerUnavailable, after which the peer's next URL is used; the
         peer may have received the request.
         """
-        url = urls[self._tried % len(urls)]
+        tried = self._tried
+        url = urls[tried % len(urls)]
         method = "GET" if data is None else "POST"
         headers = self._context.hello(peer).headers()
+        silence = asyncio.get_running_loop().call_later(self._context.timing.silence, self._leave_url, tried)
         try:
             async with (
                 asyncio.timeout(seconds) as whole,
@@ -75,18 +77,25 @@ class PeerClient:
                     timeout=aiohttp.ClientTimeout(connect=idle_seconds, sock_read=idle_seconds),
                 ) as response,
             ):
+                silence.cancel()
                 await self._check(peer, url, response)
                 yield response
         except PeerUnavailable:
-            self._tried += 1
+            self._leave_url(tried)
             raise
         except TimeoutError:
-            self._tried += 1
+            self._leave_url(tried)
             waited = seconds if idle_seconds is None or whole.expired() else idle_seconds
             raise PeerUnavailable(f"{url}: no answer within {waited} s") from None
         except (aiohttp.ClientError, asyncio.IncompleteReadError, OSError) as error:
-            self._tried += 1
+            self._leave_url(tried)
             raise PeerUnavailable(f"{url}: {printable(str(error) or type(error).__name__, 200)}") from error
+        finally:
+            silence.cancel()
+
+    def _leave_url(self, tried: int) -> None:
+        """Go on to the next URL, once for all the requests that have used this one."""
+        self._tried = max(self._tried, tried + 1)
 
     async def close(self) -> None:
         """Close the connections."""

@@ -28,6 +28,7 @@ from raftkv.server.state.commands import RequestId
 from raftkv.server.state.membership import MemberChange, MemberChangeKind, encode_change
 from tests.server.node.changes import ready_leader
 from tests.server.node.loopback import LoopbackCluster, info
+from tests.server.node.simulated import on_virtual_time
 
 pytestmark = pytest.mark.quick
 
@@ -168,6 +169,7 @@ async def test_idempotent_call_is_retried_until_it_succeeds() -> None:
     assert transport.called == [2, 3, 2, 3]
 
 
+@on_virtual_time
 async def test_idempotent_call_stops_at_the_timeout() -> None:
     for response, raised in (
         (PeerUnavailable("gone"), errors.RequestTimedOut),
@@ -175,7 +177,7 @@ async def test_idempotent_call_stops_at_the_timeout() -> None:
     ):
         never = FakeTransport(*[response] * 10_000)
         with pytest.raises(raised):
-            await leader_rpc(never, lambda: 2, timeout=0.01).call_with_retry(KeepAlive(7))
+            await leader_rpc(never, lambda: 2, timeout=0.0105).call_with_retry(KeepAlive(7))
 
 
 async def test_idempotent_call_is_not_retried_after_a_rejection() -> None:

@@ -4,7 +4,14 @@ import asyncio
 
 import pytest
 
-from raftkv.errors import NodeStopped, NotCapable, NotLeader, PeerProtocolError, PeerUnavailable
+from raftkv.errors import (
+    NodeStopped,
+    NotCapable,
+    NotLeader,
+    PeerProtocolError,
+    PeerUnavailable,
+    RequestTimedOut,
+)
 from raftkv.server.node.leader_rpc import (
     KeepAlive,
     KeepAliveBatch,
@@ -218,3 +225,33 @@ async def test_slow_responses_take_few_connections_and_do_not_delay_a_new_leader
     assert follower.sent[-1] == (3, KeepAlive(7))
     follower.rpc.stop()
     await asyncio.gather(*tasks, return_exceptions=True)
+
+
+@on_virtual_time
+async def test_a_copy_that_fails_does_not_discard_the_response_on_its_way():
+    follower = Follower()
+    (task,) = await follower.renew(7)
+    await asyncio.sleep(2.5)
+    follower.responses[1].set_exception(PeerUnavailable("too many connections"))
+    await settle()
+    await follower.respond(0, 60)
+    assert await task == 60
+
+
+@on_virtual_time
+async def test_renewals_of_different_ages_share_a_batch_and_keep_their_deadlines():
+    follower, tasks = Follower(), []
+    follower.leader = 0
+    for lease in range(4):
+        tasks += await follower.renew(lease)
+        await asyncio.sleep(1)
+    follower.leader = 2
+    follower.rpc.leader_changed()
+    await asyncio.sleep(1)
+    assert follower.sent == [(2, KeepAlive(0)), (2, KeepAliveBatch([1, 2, 3]))]
+    await asyncio.sleep(3.5)
+    await follower.respond(1, [60, 60, 60])
+    results = await asyncio.gather(*tasks, return_exceptions=True)
+    assert list(map(type, results)) == [RequestTimedOut, RequestTimedOut, int, int]
+    follower.rpc.stop()
+    await settle()

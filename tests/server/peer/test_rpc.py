@@ -15,6 +15,7 @@ from raftkv.server.peer.rpc import (
 from tests.server.peer.members import CLUSTER, PATIENT, QUICK, Member, running
 from tests.server.peer.raw_client import HELLO, attacked, exchange, request
 from tests.server.peer.raw_peer import NOWHERE, raw_peer
+from tests.waiting import until
 
 RPC_SECONDS = 20.0
 
@@ -70,6 +71,17 @@ async def test_rpc_times_out() -> None:
         two.answering.clear()
         with pytest.raises(PeerUnavailable, match=r"no answer within 0\.05 s"):
             await one.transport.call(2, b"q", 0.05)
+
+
+async def test_a_silent_url_is_left_while_its_requests_are_still_in_flight() -> None:
+    one, two = Member(1, timing=PATIENT._replace(silence=0.0, probe=3600.0)), Member(2, timing=PATIENT)
+    async with running(one, two), raw_peer(2, reads=False, answer=b"HTTP/1.1") as silent:
+        one.transport.set_peers({2: [silent.url, *two.urls]})
+        stuck = [asyncio.create_task(one.transport.call(2, b"q", RPC_SECONDS)) for _ in range(2)]
+        await until(lambda: one.transport._client._tried)
+        assert await one.transport.call(2, b"copy", RPC_SECONDS) == b"answer to copy"
+        assert [call.cancel() for call in stuck] == [True, True]
+        await asyncio.wait(stuck)
 
 
 @pytest.mark.parametrize(
