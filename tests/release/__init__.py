@@ -22,6 +22,7 @@ RELEASES = {
     "0.5.0": "9c7fe0cc",
     "0.6.0": "20bfb7e5",
     "0.7.0": "25be3d71",
+    "0.8.0": "99380232",
 }
 """The commit of each released version."""
 

@@ -6,6 +6,7 @@ directory as JSON. What it returned under the released code is stored beside the
 
 import dataclasses
 import json
+import re
 import shutil
 import socket
 import subprocess
@@ -15,6 +16,8 @@ from enum import Enum
 from functools import partial
 from pathlib import Path
 from unittest import mock
+
+import pytest
 
 from raftkv.lab import checkers
 from raftkv.lab.cluster.launcher import bundled_etcd
@@ -271,6 +274,23 @@ def read_separate_wal(directory):
     return content
 
 
+def write_moved_wal(directory):
+    """A member whose WAL has moved to ``--wal-dir``, and has left a user's file in ``member/wal.kept-1``."""
+    with filled_member(directory):
+        pass
+    (directory / "data/member/wal/notes").mkdir()
+    (directory / "data/member/wal/notes/today.txt").write_text("mine", encoding="ascii")
+    with serving(directory, *MEMBER, "--wal-dir", "wal"):
+        pass
+    take_out_of_place(directory)
+
+
+def read_moved_wal(directory):
+    content = read_separate_wal(directory)
+    kept = directory / "data/member/wal.kept-1/notes/today.txt"
+    return content | {"kept": kept.read_text(encoding="ascii")}
+
+
 def restore_with_etcdutl(directory, *flags):
     with serving(directory, *MEMBER) as api:
         run(directory, "snapshot", "save", "backup.snap", "--format", "etcd", "--endpoints", api.url)
@@ -382,6 +402,27 @@ def read_moved_cluster(directory):
     return content | {"settings": settings}
 
 
+def write_restored_cluster(directory):
+    """A local cluster that began from a backup, and remembers its election timeout and snapshot count."""
+    with filled_member(directory) as api:
+        api.post("maintenance/alarm", action="DEACTIVATE", alarm="NOSPACE", memberID=7)
+        run(directory, "snapshot", "save", "backup.snap", *as_root(api))
+    shutil.rmtree(directory / "data")
+    flags = ("--ports", ",".join(map(str, LOCAL_PORTS)), "--restore", "backup.snap")
+    with local_cluster(directory, *flags, "--election-timeout", 1500, "--snapshot-count", 77):
+        pass
+    (directory / "backup.snap").unlink()
+
+
+def read_restored_cluster(directory):
+    with local_cluster(directory) as members:
+        content = {api.url: read_member(api) for api in members}
+        command = " ".join(members[0].get("/debug/vars")["cmdline"])
+    settings = dict(re.findall(r"--(election-timeout|snapshot-count)[ =](\d+)", command))
+    assert len(settings) == 2
+    return content | {"settings": settings}
+
+
 def write_interrupted_move(directory, *, is_committed):
     """A local cluster whose move ended after it had written the new members, and before it installed them."""
     from raftkv.lab.cluster import layout, moving
@@ -435,6 +476,33 @@ def write_chaos_run(directory):
     """The workload ``mixed`` writes a history of every model that raftkv's workloads have."""
     flags = ("--workload", "mixed", "--faults", "clock", "--time", "2s", "--clients", 10, "--seed", 7)
     run(directory, "chaos", "run", *flags, "--out", "run", exit_codes=(0, 7))
+
+
+def write_chaos_story(directory):
+    """A failed run of nodes with a planted bug: its story, its steps, the broken rule and the messages."""
+    from tests.lab.chaos.nemesis.virtual_nodes import virtual_run
+
+    (directory / "run").mkdir()
+    with pytest.MonkeyPatch.context() as patch:
+        virtual_run(patch, directory / "run", "commits-old-terms", writes_files=True)
+
+
+def read_chaos_story(directory):
+    stored = json.loads((directory / "run/run.json").read_text(encoding="utf-8"))
+    summary = run(directory, "chaos", "check", "run", exit_codes=(1,))
+    (result,) = json.loads(run(directory, "chaos", "check", "run", "--json", exit_codes=(1,)))
+    kept = json.loads((directory / "run/run.json").read_text(encoding="utf-8"))
+    told = [line for line in stored["story"] if line in summary]
+    assert told
+    return {
+        "verdict": result["verdict"],
+        "figures": result["figures"],
+        "story": told,
+        "rule": re.findall(r"broken rule \((.*?)\)", summary),
+        "steps": kept["steps"],
+        "messages": (directory / "run/messages.jsonl").read_bytes().count(b"\n"),
+        "files": dict.fromkeys(sorted(path.name for path in (directory / "run").iterdir())),
+    }
 
 
 def parse_history(path, model):
@@ -604,6 +672,7 @@ KINDS = {
     "etcd-backup": (write_etcd_backup, read_backup),
     "forced-directory": (write_forced_directory, read_restored_directory),
     "separate-wal": (write_separate_wal, read_separate_wal),
+    "moved-wal": (write_moved_wal, read_moved_wal),
     "imported-directory": (write_imported_directory, read_restored_directory),
     "imported-separate-wal": (write_imported_separate_wal, read_separate_wal),
     "excluded-directories": (write_excluded_directories, read_excluded_directories),
@@ -611,8 +680,10 @@ KINDS = {
     "moved-cluster": (write_moved_cluster, read_moved_cluster),
     "committed-move": (partial(write_interrupted_move, is_committed=True), read_local_cluster),
     "uncommitted-move": (partial(write_interrupted_move, is_committed=False), read_local_cluster),
+    "restored-cluster": (write_restored_cluster, read_restored_cluster),
     "export": (write_export, read_export),
     "chaos-run": (write_chaos_run, read_chaos_run),
+    "chaos-story": (write_chaos_story, read_chaos_story),
     "scenarios": (write_scenarios, read_scenarios),
     "schedules": (write_schedules, read_schedules),
     "core-records": (write_core_records, read_core_records),

@@ -19,12 +19,22 @@ import raftkv
 from tests.release import FIXTURES, ROOT, check_out_release, files, surface
 
 
+def hide_own_paths(directory):
+    """Take this machine's paths out of the command lines that a local cluster has recorded."""
+    for file in directory.glob(".raftkv/*/process.json"):
+        text = file.read_text(encoding="utf-8")
+        file.write_text(
+            text.replace(str(ROOT), "/checkout").replace(sys.base_prefix, "/usr"), encoding="utf-8"
+        )
+
+
 def record_files(name, scratch, fixtures):
     write, read = files.KINDS[name]
     written, copy, sparse = scratch / "written", scratch / "copy", scratch / "sparse"
     written.mkdir()
     write(written)
     (written / "serve.log").unlink(missing_ok=True)
+    hide_own_paths(written)
     shutil.copytree(written, copy)  # reading a data directory changes it
     (written / "content.json").write_text(json.dumps(read(copy)), encoding="utf-8")
     # A log segment is 64 MiB, nearly all zeros: stored as holes, it takes no space or time to extract.

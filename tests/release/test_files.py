@@ -27,6 +27,7 @@ UNCHANGED = {
     ),
     "0.6.0": tuple(files.KINDS.keys() - {"kit"}),
     "0.7.0": tuple(files.KINDS.keys() - {"chaos-run", *MOVES}),
+    "0.8.0": tuple(files.KINDS.keys() - {"chaos-run", "chaos-story", "restored-cluster", "moved-wal"}),
 }
 """Kinds of files that have the format of the release before. Only ``--long`` reads both."""
 
@@ -36,6 +37,9 @@ BY_DEFAULT = files.KINDS.keys() - {
     "imported-separate-wal",
     "excluded-directories",
     "kit",
+    "chaos-story",
+    "restored-cluster",
+    "moved-wal",
     *MOVES,
 }
 """The kinds of files that the default tests open. Most others are arrangements of data directories."""
