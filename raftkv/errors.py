@@ -191,6 +191,21 @@ class BackupDamaged(SnapshotDamaged):
     advice = "The file is in etcd's format, and no part of it is used. Copy it again, or use another backup."
 
 
+class NotABackup(SnapshotDamaged):
+    """A file is a failed download of a backup, or another kind of file. ``reason`` includes the advice.
+
+    The file may be intact. The base class is the one that programs catch for any unusable backup.
+    """
+
+    def __init__(self, path: str, reason: str) -> None:
+        super().__init__(path, 0, reason)
+        self.args = (f"{path}: {reason}",)
+
+
+class ExportNotBackup(NotABackup):
+    """A file that was given as a backup is the output of ``raftkv export``."""
+
+
 class NoSpace(StorageError):
     """Disk space for the log could not be reserved. Nothing was acknowledged, so nothing is lost."""
 

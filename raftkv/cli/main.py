@@ -21,7 +21,7 @@ from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.output import discard_stdout, print_json
 from raftkv.cli.parser import build_parser
 from raftkv.errors import RaftKvError
-from raftkv.platform.console import prepare_streams
+from raftkv.platform.console import prepare_streams, quote
 
 _ADVICE_BY_MESSAGE = (
     (
@@ -147,8 +147,11 @@ def advice_for(error: Exception) -> str:
             return ""  # a server is listening, so starting a cluster would not help
         case "Unreachable":
             return f"start a cluster with {command_hint('up')}, or give --endpoints or $RAFTKV_ENDPOINTS"
-        case "MemberDied":
-            return ""  # the patterns below would match old lines of the quoted log
+        case "MemberDied" | "NotABackup":
+            return ""  # the patterns below would match old errors in the quoted log or download
+        case "ExportNotBackup":
+            file = quote(getattr(error, "path", "FILE"))
+            return f"to write its keys to a running cluster: {command_hint(f'import {file}')}"
         case "NoAnswer":
             return f"the member may be busy or paused: {commands['status']}; or raise --command-timeout"
         case "OutcomeUnknown":

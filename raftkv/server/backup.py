@@ -4,19 +4,31 @@ A backup file is a body, zero padding up to a whole sector, and the SHA-256 of b
 snapshot file in raftkv's format, and a bbolt database in etcd's (see ``etcd_format``). The Snapshot call
 streams exactly these bytes. The membership, request ids, index and term in a backup belong to the old
 cluster; a restored cluster starts with new ones.
+
+Every function that reads a backup also takes a download of one (see ``backup_download``).
 """
 
 import json
 import os
 from collections.abc import Callable, Iterator
-from contextlib import AsyncExitStack, aclosing, closing
+from contextlib import AsyncExitStack, aclosing, closing, contextmanager
 from hashlib import sha256
+from io import BufferedReader, TextIOWrapper
 from pathlib import Path
 from typing import BinaryIO, Literal, NamedTuple, TypeAlias
 from zlib import crc32
 
-from raftkv.errors import BackupDamaged, BackupNotSealed, DataDirMismatch, SnapshotDamaged
+from raftkv.errors import (
+    BackupDamaged,
+    BackupNotSealed,
+    DataDirMismatch,
+    ExportNotBackup,
+    NotABackup,
+    SnapshotDamaged,
+)
 from raftkv.raft import Configuration, Snapshot
+from raftkv.server import file_kinds
+from raftkv.server.backup_download import DOWNLOAD_COMMAND, DownloadReader
 from raftkv.server.config import Config
 from raftkv.server.datadir.bootstrap import NewCluster, bootstrap_members
 from raftkv.server.datadir.drafts import write_restored
@@ -33,6 +45,7 @@ from raftkv.server.state.snapshot import SnapshotLoader, SnapshotView
 from raftkv.server.storage.disk import FileDisk, ReadOnlyDisk
 from raftkv.server.storage.records import Metadata
 from raftkv.server.storage.snapshot_format import MAGIC, Block, SnapshotDecoder, SnapshotEncoder, SnapshotMeta
+from raftkv.text.files import encoding_of
 
 SEAL_BYTES = 32
 """Size of the SHA-256 at the end of a backup file."""
@@ -57,17 +70,54 @@ class Backup(NamedTuple):
     format: BackupFormat = "raftkv"
 
 
-def format_of(path: Path) -> BackupFormat:
-    """Return a file's format. A file in neither counts as raftkv's, whose reader then rejects it."""
+@contextmanager
+def _opened(path: Path) -> Iterator[BinaryIO]:
+    """Open a backup, or the backup inside a download. Raises NotABackup for any other file."""
     with path.open("rb") as file:
-        return "etcd" if file.read(len(MAGIC)) != MAGIC and is_bolt(file) else "raftkv"
+        start = file.read(file_kinds.START_BYTES)
+        if start.startswith(MAGIC):
+            yield file
+        elif advice := file_kinds.unpacking_advice(start, str(path)):
+            raise NotABackup(str(path), advice)
+        elif is_bolt(file):
+            yield file
+        elif file_kinds.is_response(start):
+            file.seek(0)
+            with TextIOWrapper(file, encoding_of(start), "replace") as text:
+                yield BufferedReader(DownloadReader(text, str(path)))
+        else:
+            raise _not_a_backup(start, str(path))
+
+
+def _not_a_backup(start: bytes, name: str) -> NotABackup:
+    if file_kinds.is_export(start):
+        return ExportNotBackup(name, "this is an export of keys and values, not a backup")
+    first_line = file_kinds.text_of(start).partition("\n")[0].strip()[:80]
+    if not start:
+        finding = "the file is empty"
+    elif first_line and first_line.isascii() and first_line.isprintable():  # such as an HTTP error
+        finding = f"this is not a backup, but text that begins with {first_line!r}"
+    else:
+        finding = "this is not a backup of raftkv or etcd, or it has lost its header"
+    return NotABackup(name, f"{finding}; a backup comes from `snapshot save`, or from: {DOWNLOAD_COMMAND}")
+
+
+def format_of(path: Path) -> BackupFormat:
+    """Return a backup's format. Raises NotABackup."""
+    with _opened(path) as file:
+        return _format_of(file)
+
+
+def _format_of(file: BinaryIO) -> BackupFormat:
+    file.seek(0)
+    return "etcd" if file.read(len(MAGIC)) != MAGIC and is_bolt(file) else "raftkv"
 
 
 def verify_backup(path: Path) -> Backup:
     """Verify a backup file in either format, and describe it. Raises the errors of ``read_backup``."""
-    if format_of(path) == "raftkv":
-        return read_backup(path, lambda _: None)
-    with path.open("rb") as file:
+    with _opened(path) as file:
+        if _format_of(file) == "raftkv":
+            return _read_blocks(file, path, lambda _: None)
         reader, describe = _open_etcd(file, path, needs_seal=False)
         return describe(reader.summarize())
 
@@ -111,18 +161,22 @@ def read_backup(path: Path, take: Callable[[Block], object]) -> Backup:
     The blocks are verified only once this function returns. A snapshot file copied from a data directory is
     accepted too; it has no seal. Raises SnapshotDamaged, FormatTooNew and OSError.
     """
+    with _opened(path) as file:
+        return _read_blocks(file, path, take)
+
+
+def _read_blocks(file: BinaryIO, path: Path, take: Callable[[Block], object]) -> Backup:
     decoder = SnapshotDecoder(str(path), padding=SECTOR_BYTES - 1)
     hashed, checksum, size = sha256(), 0, 0
-    with path.open("rb") as file:
-        body = file.seek(0, os.SEEK_END) - SEAL_BYTES
-        file.seek(0)
-        while size < body and (data := file.read(min(_READ_BYTES, body - size))):
-            size += len(data)
-            hashed.update(data)
-            for block in decoder.feed(data):
-                take(block)
-            checksum = crc32(_without_padding(data, size, decoder), checksum)
-        tail = file.read(SEAL_BYTES)
+    body = file.seek(0, os.SEEK_END) - SEAL_BYTES
+    file.seek(0)
+    while size < body and (data := file.read(min(_READ_BYTES, body - size))):
+        size += len(data)
+        hashed.update(data)
+        for block in decoder.feed(data):
+            take(block)
+        checksum = crc32(_without_padding(data, size, decoder), checksum)
+    tail = file.read(SEAL_BYTES)
     sealed = bool(decoder.checksum)
     if sealed and tail != hashed.digest():
         raise SnapshotDamaged(str(path), size, "the SHA-256 at its end is wrong")
@@ -151,14 +205,14 @@ def open_backup(path: Path, *, skip_hash_check: bool = False) -> tuple[Machine, 
     Raises what ``read_backup`` does, BackupNotSealed for a missing seal unless ``skip_hash_check``, and
     PeerProtocolError for content that no snapshot of this version holds.
     """
-    if format_of(path) == "etcd":
-        with path.open("rb") as file:
+    with _opened(path) as file:
+        if _format_of(file) == "etcd":
             reader, describe = _open_etcd(file, path, needs_seal=not skip_hash_check)
             machine = reader.load()
-        store = machine.store
-        return machine, describe(Summary(store.revision, store.compact_revision, store.live_keys))
-    loader = SnapshotLoader()
-    backup = read_backup(path, lambda block: loader.add(*block))
+            store = machine.store
+            return machine, describe(Summary(store.revision, store.compact_revision, store.live_keys))
+        loader = SnapshotLoader()
+        backup = _read_blocks(file, path, lambda block: loader.add(*block))
     if not (backup.sealed or skip_hash_check):
         raise _not_sealed(path, "a snapshot copied from a data directory")
     while loader.finish_step():

@@ -146,12 +146,18 @@ class LineReader:
             raise _wide_error(error, self.number) from None
 
 
+def encoding_of(start: bytes) -> str:
+    """Return the Unicode codec for a file with this start. The codec keeps a BOM."""
+    return next((encoding for pattern, encoding in _WIDE if re.match(pattern, start)), "utf-8")
+
+
 def _wide_encoding(start: bytes) -> str:
     """Return the UTF-16 or UTF-32 codec for a file with this start, or "". Raises TextError."""
     for magic, kind in _BINARY:
         if start.startswith(magic):
             raise TextError(1, f"this is {kind}, not plain text; unpack it, or save it as text")
-    return next((encoding for pattern, encoding in _WIDE if re.match(pattern, start)), "")
+    encoding = encoding_of(start)
+    return "" if encoding == "utf-8" else encoding
 
 
 def _wide_error(error: UnicodeDecodeError, lines_before: int) -> TextError:

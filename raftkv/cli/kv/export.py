@@ -10,6 +10,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from io import BufferedReader
 from itertools import chain
 from pathlib import Path
 from typing import IO, Any, NamedTuple
@@ -29,6 +30,7 @@ from raftkv.cli.output import Summary, print_result, print_stderr
 from raftkv.client import SyncClient
 from raftkv.client.keys import prefix_of
 from raftkv.errors import ConfigError, RaftKvError
+from raftkv.platform import console
 from raftkv.text.files import LineReader, TextError
 
 FORMAT = "raftkv-export/1"
@@ -206,12 +208,16 @@ def import_keys(arguments: argparse.Namespace) -> int:
                 yield item
 
     with ExitStack() as files:
-        lines = LineReader(_open(arguments.file, files))
+        stream = _open(arguments.file, files)
+        start = stream.peek() if isinstance(stream, BufferedReader) else b""
+        lines = LineReader(stream)
         max_keys = max(1, arguments.max_txn_ops - 1)  # a nested txn counts as one more operation
         try:
             for batch in _batches(wanted(lines), max_keys):
                 _write(client, batch, totals, name, overwrite=arguments.overwrite)
         except BadLine as error:
+            if totals == _Totals() and (advice := _advice_for_other_file(start, arguments.file)):
+                raise BadLine(f"{name}: {advice}") from None
             so_far = "; ".join(_summary(totals, overwrite=arguments.overwrite))
             raise BadLine(f"{error}. Before that: {so_far}") from None
     if lines.first_cp1252:
@@ -226,6 +232,20 @@ def import_keys(arguments: argparse.Namespace) -> int:
     counts = {count: getattr(totals, count) for count in ("written", "unchanged", "leased", "different")}
     print_result(Summary(_summary(totals, overwrite=arguments.overwrite), counts), arguments)
     return Exit.OK
+
+
+def _advice_for_other_file(start: bytes, path: str) -> str:
+    """Say what to do with a backup or an archive that begins with ``start``. Return "" for other files."""
+    from raftkv.lab.cluster.errors import command_hint  # only a failed import needs these
+    from raftkv.server import file_kinds
+
+    name = "FILE" if path == "-" else path
+    if advice := file_kinds.unpacking_advice(start, name):
+        return advice
+    if file_kinds.is_backup(start):
+        restore = command_hint(console.join(["up", "--restore", name]))
+        return f"this is a backup, not an export; to make a local cluster from it: {restore}"
+    return ""
 
 
 def _open(path: str, files: ExitStack) -> IO[bytes]:
