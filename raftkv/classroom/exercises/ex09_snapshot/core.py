@@ -33,8 +33,12 @@ class RaftWithoutSnapshots(Raft):
     def on_install_snapshot(self, message: InstallSnapshot) -> None:
         """Call ``take_snapshot``, and acknowledge the snapshot or commitIndex, whichever is higher."""
         self.follow(message.source)
-        self.take_snapshot(message.snapshot)
-        self._send_append_reply(message.source, max(message.snapshot.index, self.commit_index), success=True)
+        snapshot = message.snapshot
+        lacked_it = self.log.term(snapshot.index) != snapshot.term
+        self.take_snapshot(snapshot)
+        if lacked_it and self.log.term(snapshot.index) == snapshot.term and self._restored != snapshot:
+            self.replace_log(snapshot)  # the answer called ``log.restore``, which does only a part of this
+        self._send_append_reply(message.source, max(snapshot.index, self.commit_index), success=True)
 
     def compacted(self, snapshot: Snapshot, first_index: int) -> None:
         """Call ``keep_own_snapshot``."""

@@ -88,7 +88,17 @@ class Server(AcceptsNone, Figure2):
                 # The base class would pass NO_NODE, and this answer expects None for "no leader".
                 if message.term > self.current_term and self.nobody_as("leader") is None:
                     self.become_follower(message.term, self.nobody_as("leader"))
+                last_index, last_term = self.log.last_index, self.log.last_term
                 super().step(message)
+                if self.log.term(last_index) != last_term:  # the answer may have called ``log.truncate_from``
+                    self._drop_replies_to_earlier_leaders()
+
+    def _drop_replies_to_earlier_leaders(self) -> None:
+        self._outbox = [
+            one
+            for one in self._outbox
+            if not (isinstance(one, AppendEntriesReply) and one.term < self.current_term)
+        ]
 
     def propose(self, data: bytes) -> None:
         if self.role is Role.LEADER:
