@@ -1,13 +1,15 @@
 """The table of ``raftkv log``: a row for each index, a column for each member, and notes below."""
 
+import re
 import textwrap
-from collections.abc import Iterator, Sequence
-from itertools import groupby
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import groupby, zip_longest
 from typing import NamedTuple
 
 from rich.cells import cell_len, set_cell_size
 
 from raftkv.cli.encoding import escape_controls
+from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.raft_logs import NO_ANSWER, MemberLog, leader_of
 from raftkv.lab.cluster.status import NOT_RUNNING, PAUSED
 
@@ -15,6 +17,7 @@ GAP = "  "
 UNCOMMITTED = " ?"
 SNAPSHOT = "(snapshot)"
 INTERNAL = "(internal)"
+UNKNOWN = "(unknown)"
 
 INTERNAL_COMMANDS = frozenset({"PublishMember", "RecordStorage", "RaiseLevel", "GrantToken"})
 """Bookkeeping that no user has asked for. Consecutive entries of it share a row."""
@@ -29,13 +32,22 @@ class Cell(NamedTuple):
     text: str = ""
     term: int | None = None
     is_uncommitted: bool = False
+    narrow_lines: tuple[str, ...] = ()
+    """What replaces a text that is too wide, if cutting out its middle would mislead."""
 
-    def format(self, width: int | None = None) -> str:
-        """Return the cell, with its text shortened so that it fits into ``width``."""
+    def lines(self, width: int | None = None) -> list[str]:
+        """Return the lines of the cell, shortened so that they fit into ``width``. Most cells have one."""
         before = "" if self.term is None else f"t{self.term} "
         after = UNCOMMITTED if self.is_uncommitted else ""
-        text = self.text if width is None else _shortened(self.text, width - len(before) - len(after))
-        return f"{before}{text}{after}"
+        whole = f"{before}{self.text}{after}"
+        if width is None or cell_len(whole) <= width:
+            return [whole]
+        first, *others = self.narrow_lines or [self.text]
+        room = width - len(before)
+        return [
+            f"{before}{_shortened(first, room - len(after))}{after}",
+            *(" " * len(before) + _shortened(other, room) for other in others),
+        ]
 
 
 class Row(NamedTuple):
@@ -51,7 +63,7 @@ def format_logs(logs: Sequence[MemberLog], indexes: range, columns: int) -> list
     label_width = max(map(len, ["INDEX", *(row.label for row in rows)]))
     titles = [f"{log.name} ({_state(log)})" for log in logs]
     needed = [
-        max(map(cell_len, [title, *(row.cells[number].format() for row in rows)]))
+        max(map(cell_len, [title, *(row.cells[number].lines()[0] for row in rows)]))
         for number, title in enumerate(titles)
     ]
     widths = _share(columns - label_width - len(GAP) * len(logs), needed)
@@ -65,7 +77,8 @@ def format_logs(logs: Sequence[MemberLog], indexes: range, columns: int) -> list
     else:
         lines = [line("", [log.name for log in logs]), line("INDEX", [_state(log) for log in logs])]
     for row in rows:
-        lines.append(line(row.label, list(map(Cell.format, row.cells, widths))))
+        for label, *texts in zip_longest([row.label], *map(Cell.lines, row.cells, widths), fillvalue=""):
+            lines.append(line(label, texts))
     notes = [_legend(rows), *_findings(logs, indexes)]
     if len(logs) > 1 and any("…" in one for one in lines):
         notes.append("To see more of each entry, name one member.")
@@ -84,11 +97,12 @@ def _rows(logs: Sequence[MemberLog], indexes: range) -> Iterator[Row]:
     """Yield a row for each index. Equal rows become one if they have only snapshots and bookkeeping."""
     oldest = min(log.first_index for log in logs if not log.problem)
     if oldest > max(1, indexes.start - 1):
-        yield Row(_label(1, oldest - 1), tuple(Cell("" if log.problem else SNAPSHOT) for log in logs))
+        yield Row(_label(1, oldest - 1), tuple(Cell(UNKNOWN if log.problem else SNAPSHOT) for log in logs))
+    names = _published_names(logs)
     remaining = range(max(oldest, indexes.start), indexes.stop)
-    for cells, group in groupby(remaining, lambda index: tuple(_cell(log, index) for log in logs)):
+    for cells, group in groupby(remaining, lambda index: tuple(_cell(log, index, names) for log in logs)):
         equal = list(group)
-        if all(cell.text in ("", SNAPSHOT, INTERNAL) for cell in cells):
+        if all(cell.text in ("", SNAPSHOT, INTERNAL, UNKNOWN) for cell in cells):
             yield Row(_label(equal[0], equal[-1]), cells)
         else:
             yield from (Row(str(index), cells) for index in equal)
@@ -98,7 +112,24 @@ def _label(first: int, last: int) -> str:
     return str(first) if first == last else f"{first}-{last}"
 
 
-def _cell(log: MemberLog, index: int) -> Cell:
+def _published_names(logs: Sequence[MemberLog]) -> dict[str, str]:
+    """Return the members' names in these entries, by id. The cluster forgets the name of a removed member."""
+    names = {}
+    for log in logs:
+        for entry in log.entries.values():
+            match entry:
+                case {
+                    "command": "PublishMember",
+                    "request_id": {"member": member},
+                    "request": {"name": name},
+                }:
+                    names[member] = escape_controls(name)
+    return names
+
+
+def _cell(log: MemberLog, index: int, names: Mapping[str, str]) -> Cell:
+    if log.problem:
+        return Cell(UNKNOWN)
     entry = log.entries.get(index)
     if entry is None:
         return Cell(SNAPSHOT if index < log.first_index else "")
@@ -108,7 +139,14 @@ def _cell(log: MemberLog, index: int) -> Cell:
         text = INTERNAL
     elif text.rstrip().endswith("?"):  # a value must not look like the mark
         text = f'"{text}"'
-    return Cell(text, entry["term"], is_uncommitted=not entry["committed"])
+    narrow_lines: tuple[str, ...] = ()
+    if entry["kind"] == "configuration":
+        text = text.partition(", removed ")[0]  # a current member may have the name of a removed one
+        text = re.sub(r"\w+", lambda word: names.get(word[0], word[0]), text)
+        narrow_lines = (text.partition(": ")[0],)  # the change, without the resulting configuration
+    elif entry.get("command") == "TxnRequest":
+        narrow_lines = tuple(re.split("; (?=else: )", text))
+    return Cell(text, entry["term"], not entry["committed"], narrow_lines)
 
 
 def _share(room: int, needed: Sequence[int]) -> list[int]:
@@ -144,6 +182,9 @@ def _findings(logs: Sequence[MemberLog], indexes: range) -> Iterator[str]:
         if log.problem:
             if log.problem != _state(log):
                 yield f"{log.name}: {log.problem}"
+            else:
+                dump = command_hint(f"wal dump {log.name}")
+                yield f"{log.name} cannot be asked. To read the log on its disk: {dump}"
             continue
         if log.role == "leader" and log is not leader:
             yield f"{log.name} still claims to lead, in term {log.term}."

@@ -1,9 +1,10 @@
 """Decoding of log entries for display: the debug endpoints, the viewer and ``raftkv wal dump`` share it."""
 
+from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
 from raftkv.errors import FormatTooNew, PeerProtocolError
-from raftkv.raft import Configuration, EntryKind, decode_configuration
+from raftkv.raft import Configuration, Entry, EntryKind, decode_configuration
 from raftkv.schema.kv import (
     CompactionRequest,
     Compare,
@@ -12,14 +13,18 @@ from raftkv.schema.kv import (
     DeleteRangeRequest,
     PutRequest,
     RangeRequest,
+    RequestOp,
     TxnRequest,
 )
 from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
 from raftkv.server.state.commands import Command, ExpireLease, PublishMember, decode_command
-from raftkv.server.state.membership import MemberChange, MemberInfo, decode_context
+from raftkv.server.state.membership import MemberChange, MemberChangeKind, MemberInfo, decode_context
 
 MAX_QUOTED_BYTES = 320
 """A longer key or value is cut. A command's text shows 80 characters, each of at most four bytes."""
+
+MAX_TXN_CHARS = 67
+"""Characters that a txn's condition and two branches share, beside its keywords. The longest are cut."""
 
 _OPERATORS: dict[int, str] = {
     CompareResult.EQUAL: "=",
@@ -56,6 +61,18 @@ def decode_entry(kind: int, data: bytes) -> DecodedEntry:
     return DecodedEntry()
 
 
+def change_text(entry: Entry, name: Callable[[int], str]) -> str:
+    """Describe the change of membership that an entry makes, or return "" if it makes none."""
+    if entry.kind != EntryKind.CONFIGURATION:
+        return ""
+    match decode_entry(entry.kind, entry.data).context:
+        case MemberChange(_, MemberChangeKind.ADD, member):
+            return f"add {'learner' if member.is_learner else 'voter'} {name(member.id)}"
+        case MemberChange(_, kind, member):
+            return f"{kind} {name(member.id)}"
+    return ""
+
+
 def command_text(data: bytes) -> str:
     """Describe a command in one line."""
     command = decode_entry(EntryKind.COMMAND, data).command
@@ -86,12 +103,32 @@ def _request(request: Any) -> str:
 
 
 def _txn(request: TxnRequest) -> str:
-    wanted = " and ".join(map(_compare, request.compare))
-    then = ", ".join(
-        _request(one.request_range or one.request_put or one.request_delete_range or one.request_txn)
-        for one in request.success
-    )
-    return f"if {wanted}: {then}" if wanted else then
+    condition = " and ".join(map(_compare, request.compare))
+    then = _branch(request.success)
+    if not condition:
+        return then
+    if not request.failure:
+        return f"if {condition}: {then}"
+    condition, then, otherwise = _fitted([condition, then, _branch(request.failure)])
+    return f"if {condition}: {then}; else: {otherwise}"
+
+
+def _branch(operations: Sequence[RequestOp]) -> str:
+    return ", ".join(map(_operation, operations)) or "nothing"
+
+
+def _operation(operation: RequestOp) -> str:
+    if operation.request_txn:
+        return f"({_txn(operation.request_txn)})"
+    return _request(operation.request_range or operation.request_put or operation.request_delete_range)
+
+
+def _fitted(parts: Sequence[str]) -> list[str]:
+    """Shorten the longest parts of a txn, so that they do not push its else branch out of the text."""
+    limit = MAX_TXN_CHARS
+    while sum(min(len(part), limit) for part in parts) > MAX_TXN_CHARS:
+        limit -= 1
+    return [part if len(part) <= limit else f"{part[: limit - 3]}..." for part in parts]
 
 
 def _compare(compare: Compare) -> str:

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 from rich.cells import cell_len
 
 from raftkv.cli.cluster.log_table import format_logs
+from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.raft_logs import MemberLog, fetch_logs
 
 
@@ -32,14 +33,15 @@ def test_a_diverging_log_is_marked_and_bookkeeping_takes_one_row():
     ]
     assert format_logs(logs, range(1, 7), 80) == [
         "INDEX  n1 (leader)    n2 (leader)    n3 (paused)",
-        "1-2    t2 (internal)  t2 (internal)",
-        "3      t2 put x 1     t2 put x 1",
-        "4      t2 put x 1     t2 put x 1",
-        "5      t2 put x 2 ?   t3 no-op",
-        "6                     t3 put x 3",
+        "1-2    t2 (internal)  t2 (internal)  (unknown)",
+        "3      t2 put x 1     t2 put x 1     (unknown)",
+        "4      t2 put x 1     t2 put x 1     (unknown)",
+        "5      t2 put x 2 ?   t3 no-op       (unknown)",
+        "6                     t3 put x 3     (unknown)",
         "t3: term 3. (internal): the members' bookkeeping. ?: not known to be committed.",
         "n1 still claims to lead, in term 2.",
         "n1 differs from the leader from index 5.",
+        f"n3 cannot be asked. To read the log on its disk: {command_hint('wal dump n3')}",
     ]
 
 
@@ -94,3 +96,11 @@ def test_five_members_fit_into_80_columns(value, term, index):
     (row,) = (line for line in lines if line.startswith(f"{index} ") and f"t{term} " in line)
     assert row.count(f"t{term} ") == 5
     assert row.endswith(" ?")
+
+
+def test_a_narrow_column_shows_both_branches_of_a_txn():
+    logs = [log(f"n{n}", "follower", (2, "if x@5: put x yes; else: put x other")) for n in (1, 2, 3)]
+    for one in logs:
+        one.entries[1]["command"] = "TxnRequest"
+    first, second = format_logs(logs, range(1, 2), 80)[1:3]
+    assert (first.count("t2 if x@5: put x yes"), second.count("else: put x other")) == (3, 3)

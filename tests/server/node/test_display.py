@@ -4,7 +4,7 @@ import pytest
 
 from raftkv.raft import Entry, EntryKind, bootstrap_entry
 from raftkv.raft.messages import AppendEntries, AppendEntriesReply
-from raftkv.schema.kv import PutRequest
+from raftkv.schema.kv import Compare, CompareTarget, PutRequest, RequestOp, TxnRequest
 from raftkv.server.node.display import MessageWeights, entry_row
 from raftkv.server.node.display_json import entry_json
 from raftkv.server.state.commands import RequestId, encode_command
@@ -71,3 +71,27 @@ def test_empty_append_entries_and_its_reply_are_heartbeats_when_nothing_is_new()
         append(3, 4, entry),
     ]
     assert list(map(MessageWeights().of, messages)) == [1, 1, 0, 0, 1, 0, 1]
+
+
+def txn(success, failure):
+    return TxnRequest([Compare(key=b"k", target=CompareTarget.MOD, mod_revision=5)], success, failure)
+
+
+def put(value):
+    return [RequestOp(request_put=PutRequest(b"k", value))]
+
+
+@pytest.mark.parametrize(
+    ("command", "text"),
+    [
+        (txn([], put(b"b")), "if k@5: nothing; else: put k b"),
+        (txn(put(b"a" * 200), put(b"b")), f"if k@5: put k {'a' * 48}...; else: put k b"),
+        (
+            txn([RequestOp(request_txn=txn(put(b"a"), []))], put(b"b")),
+            "if k@5: (if k@5: put k a); else: put k b",
+        ),
+    ],
+)
+def test_a_txn_shows_its_else_branch(command, text):
+    entry = Entry(2, 5, EntryKind.COMMAND, encode_command(RequestId(1, 1, 1), command))
+    assert entry_row(entry, name)[3] == text

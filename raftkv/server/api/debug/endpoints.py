@@ -12,7 +12,9 @@ from raftkv.server.api.http.replies import EndpointHandler, Query
 from raftkv.server.api.stream_scope import ClientGone
 from raftkv.server.node.display import entry_text
 from raftkv.server.node.display_json import configuration_json, entry_json, ids, member_json
+from raftkv.server.node.entries import change_text
 from raftkv.server.node.node import Node
+from raftkv.server.node.snapshots.retention import MIN_SNAPSHOT_BYTES
 from raftkv.server.storage.snapshot_format import SnapshotRef
 
 PREFIX = "/raftkv/v1/"
@@ -117,9 +119,12 @@ class DebugEndpoints:
         high = min(high or indexes["last_index"], indexes["last_index"])
         low = max(low or high - limit + 1, indexes["first_index"])
         entries = self._node.status().log.slice(low, min(high, low + limit - 1), MAX_ENTRY_BYTES)
+        name_of = partial(member_name, self._node)
         shown = []
         for number, entry in enumerate(entries, 1):
-            text = entry_text(entry, partial(member_name, self._node))
+            text = entry_text(entry, name_of)
+            if change := change_text(entry, name_of):
+                text = f"{change}: {text}"
             shown.append({**entry_json(entry), "text": text, **_entry_progress(entry.index, indexes)})
             if number % ENTRIES_PER_ITERATION == 0:
                 await asyncio.sleep(0)
@@ -137,8 +142,16 @@ class DebugEndpoints:
         except ValueError as error:
             return error_response(400, str(error))
         found = [ref for ref in self._node.snapshots() if index in (0, ref.snapshot.index)]
+        if not self._node.snapshots():
+            count = self._node.config.snapshot_count
+            return error_response(
+                404,
+                f"this member has no snapshot yet. It takes one after about {count} "
+                f"entries (--snapshot-count) or {MIN_SNAPSHOT_BYTES >> 20} MiB of log. "
+                "For a backup of its current state, POST to /v3/maintenance/snapshot",
+            )
         if not found:
-            return error_response(404, "this member has no such snapshot")
+            return error_response(404, f"this member has no such snapshot; {PREFIX}snapshots lists them")
         if self._downloads >= MAX_DOWNLOADS:
             return error_response(
                 429, f"too many snapshot downloads: at most {MAX_DOWNLOADS} can run at a time"

@@ -264,7 +264,8 @@ def test_passwords_and_tokens_are_not_shown() -> None:
 async def test_snapshots_can_be_listed_and_downloaded(tmp_path: Path) -> None:
     async with one_member(tmp_path, snapshot_count=1000) as (node, port):
         assert await get_json(port, "snapshots") == {"snapshots": []}
-        assert "no such" in (await get_json(port, "snapshot", status=404))["error"]
+        error = (await get_json(port, "snapshot", status=404))["error"]
+        assert "after about 1000 entries" in error and "/v3/maintenance/snapshot" in error
         for round_ in range(2):
             for i in range(20):
                 await node.propose(PutRequest(b"%d" % i, bytes(100_000)))
