@@ -13,6 +13,9 @@ from raftkv.cli.exits import Exit
 from raftkv.errors import ConfigError
 from raftkv.text.durations import parse_duration, whole_duration
 
+LEADER = "leader"
+"""The word that stands for the current leader wherever a running member is named."""
+
 OUTPUT_FORMATS = ("simple", "json", "table", "fields")
 """The values of ``--write-out``."""
 
@@ -343,7 +346,7 @@ _CLIENT_OPTIONS: dict[str, dict[str, Any]] = {
         "dest": "endpoint",
         "action": "append",
         "metavar": "URL,...",
-        "help": "client URLs of members, or names such as n2 in the local cluster "
+        "help": "client URLs of members, or names such as n2 or leader in the local cluster "
         "(default: the local cluster's members, else http://127.0.0.1:2379)",
     },
     "--command-timeout": {"metavar": "DURATION", "help": "timeout for a request (default: 5s)"},
@@ -463,5 +466,5 @@ JSON, DATA, USER, PASSWORD = (
     for name in ("--json", "--data", "--user", "--password")
 )
 MEMBER_NAME = parent(
-    "name", type=local_member, metavar="NAME", help="a member of the local cluster: n1, n2, ..."
+    "name", type=local_member, metavar="NAME", help="a member of the local cluster: n1, n2, ..., or leader"
 )

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from raftkv.cli.args import OUTPUT_FORMATS, parse_seconds
+from raftkv.cli.args import LEADER, OUTPUT_FORMATS, parse_seconds
 from raftkv.errors import ConfigError
 from raftkv.text.switches import parse_switch
 from raftkv.tls.trust import Tls
@@ -17,7 +17,7 @@ from raftkv.tls.trust import Tls
 if TYPE_CHECKING:
     from raftkv.cli.transport import CommandClient, ConnectionOptions
     from raftkv.client import SyncClient
-    from raftkv.lab.cluster.layout import Layout
+    from raftkv.lab.cluster.layout import Layout, MemberPlace
 
 MAINTENANCE_TIMEOUT_SECONDS = 300.0
 """Default timeout of maintenance calls, some of which process the whole store."""
@@ -267,13 +267,33 @@ def etcdctl_variables(layout: "Layout") -> dict[str, str]:
 def _chosen_endpoints(arguments: argparse.Namespace) -> list[str]:
     given, layout = given_endpoints(arguments), local_layout(arguments)
     if given:
-        return [layout.member(one).client_url if layout and is_member_name(one) else one for one in given]
+        return [
+            resolve_member(arguments, layout, one).client_url if layout and is_member_name(one) else one
+            for one in given
+        ]
     if layout:
         return [member.client_url for member in layout.members]
     from raftkv.lab.cluster.layout import DEFAULT_PORTS, HOST
 
     scheme = "http" if _given_tls(arguments) is None else "https"
     return [f"{scheme}://{HOST}:{DEFAULT_PORTS[0]}"]
+
+
+def resolve_member(arguments: argparse.Namespace, layout: "Layout", name: str) -> "MemberPlace":
+    """Return the local member with this name. Raises UnknownMember and NoLeader.
+
+    ``leader`` is resolved once per command, so that the advice after a failure is about the member that was
+    asked, even if another one leads by then.
+    """
+    if name != LEADER:
+        return layout.member(name)
+    if not hasattr(arguments, "resolved_leader"):
+        from raftkv.cli.names import current_leader  # slow to import
+        from raftkv.lab.cluster import LocalCluster
+
+        timeout = _timeout_seconds(arguments, "command_timeout")
+        arguments.resolved_leader = current_leader(LocalCluster(layout), timeout or None)
+    return layout.member(arguments.resolved_leader)
 
 
 def given_endpoints(arguments: argparse.Namespace) -> list[str]:

@@ -4,12 +4,13 @@ import argparse
 from collections.abc import Sequence
 from typing import Any
 
+from raftkv.cli.args import LEADER
 from raftkv.cli.connection import connect
 from raftkv.cli.exits import Exit
 from raftkv.cli.kv.keys import IS_SERIALIZABLE
 from raftkv.cli.output import Summary, print_result
 from raftkv.client import SyncClient
-from raftkv.errors import ConfigError
+from raftkv.errors import ConfigError, NoLeader
 
 
 def list_members(arguments: argparse.Namespace) -> int:
@@ -86,11 +87,18 @@ def _change(
 
 
 def member_id(client: SyncClient, text: str) -> int:
-    """Return the ID of the member given by name or hexadecimal ID. Raises ConfigError."""
+    """Return the ID of the member given by name, by hexadecimal ID or as ``leader``.
+
+    Raises ConfigError and NoLeader.
+    """
     members = client.members(serializable=True)
     named = [int(member["ID"]) for member in members if member.get("name") == text]
     if named:
         return named[0]
+    if text == LEADER:
+        if leader := int(client.status().get("leader", 0)):
+            return leader
+        raise NoLeader("the member that was asked knows no leader")
     try:
         return int(text, 16)
     except ValueError:

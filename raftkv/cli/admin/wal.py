@@ -8,7 +8,7 @@ from enum import IntEnum
 from pathlib import Path
 from typing import Any
 
-from raftkv.cli.connection import find_layout, is_member_name
+from raftkv.cli.connection import find_layout, is_member_name, resolve_member
 from raftkv.cli.encoding import format_lease_id
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_json
@@ -65,7 +65,7 @@ def _named_directory(arguments: argparse.Namespace) -> Path:
         layout = find_layout(arguments) if is_member_name(arguments.directory) else None
         if layout is None:
             raise
-        return find_wal_directory(layout.data(layout.member(arguments.directory)))
+        return find_wal_directory(layout.data(resolve_member(arguments, layout, arguments.directory)))
 
 
 def find_wal_directory(directory: Path) -> Path:

@@ -1,10 +1,9 @@
 """Fault injection for the local cluster: ``partition``, ``slow``, ``drop``, ``heal``, ``clock``, ``disk``."""
 
 import argparse
-import re
 
 from raftkv.cli.cluster.lifecycle import open_cluster, report
-from raftkv.cli.cluster.names import LEADER, current_leader
+from raftkv.cli.names import named_member, with_leader_named
 from raftkv.cli.output import print_stderr
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster import Layout, LocalCluster
@@ -66,7 +65,7 @@ def parse_fraction(text: str) -> float:
 
 def _partition(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
     names = _names(cluster)
-    sides = parse_groups(re.sub(rf"\b{LEADER}\b", lambda _: current_leader(cluster), arguments.groups), names)
+    sides = parse_groups(with_leader_named(cluster, arguments.groups), names)
     leader = cluster.roles().leader
     delivery = faults.partition(cuts_between(sides, oneway=arguments.oneway))
     between = " | ".join(", ".join(side) for side in sides)
@@ -101,19 +100,21 @@ def _step_down_note(layout: Layout, leader: str) -> str:
 
 
 def _slow(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
-    links = parse_links(arguments.link, _names(cluster), oneway=arguments.oneway)
+    link = with_leader_named(cluster, arguments.link)
+    links = parse_links(link, _names(cluster), oneway=arguments.oneway)
     delay = parse_milliseconds(arguments.time, "slow")
     delivery = faults.slow(links, delay)
-    text = f"messages are delayed by {delay:g} ms; {_undo_hint('slow', arguments)}"
+    text = f"messages are delayed by {delay:g} ms; {_undo_hint('slow', link)}"
     text = f"{_format_links(links)}: {text if delay else 'messages are not delayed'}"
     return _done(arguments, delivery, text, links=sorted(links), delay_ms=delay)
 
 
 def _drop(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
-    links = parse_links(arguments.link, _names(cluster), oneway=arguments.oneway)
+    link = with_leader_named(cluster, arguments.link)
+    links = parse_links(link, _names(cluster), oneway=arguments.oneway)
     share = parse_fraction(arguments.share)
     delivery = faults.drop(links, share)
-    text = f"{share * 100:g}% of messages are dropped; {_undo_hint('drop', arguments)}"
+    text = f"{share * 100:g}% of messages are dropped; {_undo_hint('drop', link)}"
     text = f"{_format_links(links)}: {text if share else 'no messages are dropped'}"
     return _done(arguments, delivery, text, links=sorted(links), drop=share)
 
@@ -122,8 +123,8 @@ def _format_links(links: set[tuple[str, str]]) -> str:
     return ", ".join(f"{source} to {target}" for source, target in sorted(links))
 
 
-def _undo_hint(name: str, arguments: argparse.Namespace) -> str:
-    return f"undo with: {command_hint(f'{name} {arguments.link} 0')}"
+def _undo_hint(name: str, link: str) -> str:
+    return f"undo with: {command_hint(f'{name} {link} 0')}"
 
 
 def _heal(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
@@ -153,7 +154,7 @@ def _done(arguments: argparse.Namespace, delivery: Delivery, text: str, **fields
 
 
 def _clock(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
-    name = cluster.layout.member(arguments.name).name
+    name = named_member(cluster, arguments.name).name
     offset = parse_milliseconds(arguments.offset, "clock")
     faults.clock(cluster.layout.member(name), offset)
     text = f"{name}'s wall clock is correct again"
@@ -167,7 +168,7 @@ def _clock(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Nam
 
 
 def _disk(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
-    name, state = cluster.layout.member(arguments.name).name, arguments.state
+    name, state = named_member(cluster, arguments.name).name, arguments.state
     if arguments.time and state != "slow":
         raise ConfigError(f"disk {name} {state} {arguments.time}: only slow takes a duration")
     slow = parse_milliseconds(arguments.time, "disk slow") if arguments.time else DEFAULT_FSYNC_DELAY_MS

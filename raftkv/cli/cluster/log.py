@@ -7,9 +7,9 @@ from typing import Any
 
 from raftkv.cli.cluster.lifecycle import open_cluster
 from raftkv.cli.cluster.log_table import format_logs
-from raftkv.cli.cluster.names import named_members
 from raftkv.cli.connection import COMMAND_TIMEOUT_SECONDS, credentials
 from raftkv.cli.exits import Exit
+from raftkv.cli.names import named_members
 from raftkv.cli.output import print_json, print_stderr
 from raftkv.cli.transport import CommandClient, ConnectionOptions
 from raftkv.client import SyncClient, Unreachable

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from raftkv.cli.cluster.lifecycle import open_cluster
 from raftkv.cli.encoding import escape_controls, json_text
 from raftkv.cli.exits import Exit
+from raftkv.cli.names import named_member
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.launcher import tail
 from raftkv.lab.cluster.layout import MemberPlace
@@ -74,8 +75,9 @@ class LogFollower:
 
 def run(arguments: argparse.Namespace) -> int:
     """Print the last lines, and with ``-f`` keep printing new ones."""
-    layout = open_cluster(arguments).layout
-    members = [layout.member(arguments.name)] if arguments.name else list(layout.members)
+    cluster = open_cluster(arguments)
+    layout = cluster.layout
+    members = [named_member(cluster, arguments.name)] if arguments.name else list(layout.members)
     printer = LinePrinter(_pattern(arguments.grep), arguments.json)
     found: list[Line] = []
     readers = []

@@ -3,9 +3,9 @@
 import argparse
 
 from raftkv.cli.cluster.lifecycle import AUTO, open_cluster, report
-from raftkv.cli.cluster.names import wait_for_election
 from raftkv.cli.connection import MAINTENANCE_TIMEOUT_SECONDS
 from raftkv.cli.exits import Exit
+from raftkv.cli.names import named_member, wait_for_election
 from raftkv.cli.output import format_size, print_stderr
 from raftkv.errors import NoLeader, RaftKvError
 from raftkv.lab.cluster import Layout, LocalCluster
@@ -26,7 +26,7 @@ def run(name: str, arguments: argparse.Namespace) -> int:
 def _leader(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     wait_for_election(cluster)
     if arguments.transfer:
-        target = cluster.layout.member(arguments.transfer).name
+        target = named_member(cluster, arguments.transfer).name
         before = cluster.transfer(target)
         wait_until(lambda: cluster.look().leader == target, TRANSFER_TIMEOUT_SECONDS)
         if before != target:
@@ -74,7 +74,7 @@ def _add(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
 
 
 def _remove(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
-    name = cluster.layout.member(arguments.name).name
+    name = named_member(cluster, arguments.name).name
     wait_for_election(cluster)
     cluster.remove(name)
     names = [other.name for other in cluster.layout.members]
@@ -87,7 +87,7 @@ def _remove(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
 
 def _take_snapshot(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     """Make a member take a snapshot, by requesting a defragmentation, which ends with one."""
-    member = cluster.layout.member(arguments.name)
+    member = named_member(cluster, arguments.name)
     client = cluster.clients.of(
         cluster.require_running([member]), response_timeout=MAINTENANCE_TIMEOUT_SECONDS
     )

@@ -109,7 +109,7 @@ def _add_views(subparsers: Any) -> None:
     add("-n", dest="count", type=positive, default=20, metavar="N", help=text)
     text = "print the members' log messages; for their Raft logs, see `log`"
     add = subcommand(subparsers, "logs", text, LazyHandler("cluster.logs.run"), DATA).add_argument
-    text = "one member (default: all, merged by time)"
+    text = "one member, such as n1 or leader (default: all, merged by time)"
     add("name", nargs="?", type=local_member, metavar="NAME", help=text)
     add("-n", dest="lines", type=int, default=50, metavar="N", help="print the last N lines (default: 50)")
     add("-f", dest="follow", action="store_true", help="keep printing new lines until Ctrl-C")
@@ -152,7 +152,9 @@ def _add_process_faults(subparsers: Any) -> None:
 def _add_network_faults(subparsers: Any) -> None:
     text = "affect only the messages that the first member or group sends"
     shared = (parent("--oneway", action="store_true", help=text), *_CLUSTER)
-    link = parent("link", metavar="LINK", help="two members, such as n1-n2, or one for all of its links")
+    link = parent(
+        "link", metavar="LINK", help="two members, such as n1-n2 or leader-n2, or one for all of its links"
+    )
     text = "cut the network between groups of members; needs `up --chaos`"
     partition = subcommand(subparsers, "partition", text, _faults("partition"), *shared)
     text = "groups such as '1|2,3'; a single group, such as n1 or leader, is isolated from all other members"

@@ -6,9 +6,9 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from raftkv.cli.cluster.lifecycle import open_cluster
-from raftkv.cli.cluster.names import named_members, split_names
 from raftkv.cli.cluster.settings import RESTART_FLAGS, warn_of_variables
 from raftkv.cli.exits import Exit
+from raftkv.cli.names import named_members, split_names
 from raftkv.cli.output import print_json
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster import LocalCluster
