@@ -364,8 +364,8 @@ Event = (
 Emit = Callable[[Event], None]
 
 
-def describe(event: Event, name: Callable[[int], str]) -> str:
-    """Return an event as one line of text; ``name`` gives a member's name for its id."""
+def describe(event: Event, name: Callable[[int], str], own: str | None = None) -> str:
+    """Return an event of the member named ``own`` as one line of text; ``name`` gives the name for an id."""
     match event:
         case Started() | NotReady() | ReadyToServe() | Stopped():
             return _describe_lifecycle(event)
@@ -384,7 +384,10 @@ def describe(event: Event, name: Callable[[int], str]) -> str:
         case LeaderChanged(leader=0):
             return f"has no leader in term {event.term}"
         case LeaderChanged():
-            return f"follows {name(event.leader)} in term {event.term}"
+            leader = name(event.leader)
+            return (
+                f"leads in term {event.term}" if leader == own else f"follows {leader} in term {event.term}"
+            )
         case VoteCast():
             what = "pre-vote" if event.pre_vote else "vote"
             answer = "gave" if event.granted else "refused"

@@ -128,7 +128,8 @@ def plain(value: object) -> str:
 class Summary:
     """A result made of one flat object or a list of them, plus the lines of its ``simple`` format.
 
-    ``cells`` maps a field name to a function that formats that field in a table.
+    ``cells`` maps a field name to a function that formats that field in a table. A table omits the fields in
+    ``not_in_table``.
     """
 
     def __init__(
@@ -136,10 +137,12 @@ class Summary:
         lines: Sequence[str],
         values: dict[str, Any] | list[dict[str, Any]],
         cells: Mapping[str, Callable[[Any], object]] = {},
+        not_in_table: Sequence[str] = (),
     ) -> None:
         self._lines = lines
         self._values = values
         self._cells = cells
+        self._not_in_table = not_in_table
 
     def simple(self) -> Iterable[bytes]:
         return [line.encode("utf-8", "surrogateescape") for line in self._lines]
@@ -156,7 +159,7 @@ class Summary:
 
     def table(self) -> Table:
         rows = self._rows()
-        names = list(rows[0]) if rows else []
+        names = [name for name in rows[0] if name not in self._not_in_table] if rows else []
         header = [name.replace("_", " ").upper() for name in names]
         return Table(header, [[self._cells.get(name, _joined)(row[name]) for name in names] for row in rows])
 

@@ -4,13 +4,19 @@
 // cutting all links of a member, and adds the member's name to `crashed`.
 
 const PROCESS_COMMANDS = ["kill", "stop", "pause", "resume", "restart"];
+const NEEDS_TOKEN =
+  "Faults need this cluster's token. Run `raftkv up` again, and open the address that it prints, which ends in #token=...";
 
 function showFaults(members, crashed) {
-  let token =
-    new URLSearchParams(location.hash.slice(1)).get("token") ?? sessionStorage.getItem("token") ?? "";
-  if (token) sessionStorage.setItem("token", token);
-  if (location.hash) history.replaceState(null, "", location.pathname); // keep the token off the projector
-  at("token").value = token;
+  let token;
+  function readToken() {
+    token = new URLSearchParams(location.hash.slice(1)).get("token") ?? sessionStorage.getItem("token") ?? "";
+    if (token) sessionStorage.setItem("token", token);
+    if (location.hash) history.replaceState(null, "", location.pathname); // keep the token off the projector
+    at("token").value = token;
+  }
+  readToken();
+  window.addEventListener("hashchange", readToken); // pasting the address into this tab does not reload the page
 
   function showCommand(command) {
     at("member-commands").replaceChildren();
@@ -40,6 +46,7 @@ function showFaults(members, crashed) {
       throw new Error("no response");
     });
     const found = await answer.json();
+    if (answer.status === 401) throw new Error(NEEDS_TOKEN);
     if (!answer.ok) throw new Error(found.error);
     return found;
   }
@@ -49,12 +56,12 @@ function showFaults(members, crashed) {
   async function inject(command, part, done) {
     showCommand(command);
     const names = members.reachable();
-    const errors = [];
-    await Promise.all(
-      names.map((name) => part(name).catch((error) => errors.push(`${name}: ${error.message}`))),
-    );
-    at("outcome").textContent = errors.join("; ") || done || `applied by ${names.join(", ")}`;
-    return !errors.length;
+    const errors = new Set();
+    const report = (name, { message }) =>
+      errors.add(message === NEEDS_TOKEN ? message : `${name}: ${message}`);
+    await Promise.all(names.map((name) => part(name).catch((error) => report(name, error))));
+    at("outcome").textContent = [...errors].join("; ") || done || `applied by ${names.join(", ")}`;
+    return !errors.size;
   }
 
   // Update a member's links. `edit` returns the fields to change, and the other fields are preserved.

@@ -2,24 +2,33 @@
 
 // The Raft rule behind each message type, with its section in the thesis.
 const RULES = [
-  [/PreVote/, "\u00a79.6: a member that cannot win does not disrupt the cluster with a new term."],
+  [/PreVote/, "Thesis \u00a79.6: a member that cannot win does not disrupt the cluster with a new term."],
   [
     /^RequestVote/,
-    "\u00a73.4: a member votes once per term, for the first candidate whose log is at least as up to date (\u00a73.6.1).",
+    "Thesis \u00a73.4: a member votes once per term, for the first candidate whose log is at least as up to date (\u00a73.6.1).",
   ],
   [
     /^AppendEntriesReply/,
-    "\u00a73.5: an entry of the leader's term is committed once a majority has stored it (\u00a73.6.2).",
+    "Thesis \u00a73.5: an entry of the leader's term is committed once a majority has stored it (\u00a73.6.2).",
   ],
-  [/^AppendEntries/, "\u00a73.5: a follower accepts entries only if the preceding entry matches its log."],
+  [
+    /^AppendEntries/,
+    "Thesis \u00a73.5: a follower accepts entries only if the preceding entry matches its log.",
+  ],
   [
     /^Heartbeat/,
-    "\u00a73.4: heartbeats reset the election timer; \u00a76.4: the replies confirm leadership.",
+    "Thesis \u00a73.4: heartbeats reset the election timer; \u00a76.4: the replies confirm leadership.",
   ],
-  [/^ReadIndex/, "\u00a76.4: a read is served once everything committed before the request is applied."],
-  [/^Forward/, "\u00a76.2: a follower forwards client requests to the leader."],
-  [/^InstallSnapshot/, "\u00a75.3: a follower that needs compacted entries receives the leader's snapshot."],
-  [/^TimeoutNow/, "\u00a73.10: leadership is transferred to a member whose log is up to date."],
+  [
+    /^ReadIndex/,
+    "Thesis \u00a76.4: a read is served once everything committed before the request is applied.",
+  ],
+  [/^Forward/, "Thesis \u00a76.2: a follower forwards client requests to the leader."],
+  [
+    /^InstallSnapshot/,
+    "Thesis \u00a75.1: a follower that needs compacted entries receives the leader's snapshot.",
+  ],
+  [/^TimeoutNow/, "Thesis \u00a73.10: leadership is transferred to a member whose log is up to date."],
 ];
 
 const memberPrefix = (lanes, step) => (step.lane === null ? "" : `${lanes[step.lane]} `);

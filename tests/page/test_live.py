@@ -203,3 +203,16 @@ def test_page_passes_the_accessibility_checks(tab: Tab, scheme: str) -> None:
     assert wider <= 0, "the page is wider than its window"
     tab.page.keyboard.press("?")
     expect(tab.page.get_by_role("dialog")).to_be_visible()
+
+
+def test_a_fault_without_the_token_says_which_address_to_open(browser, cluster: LocalCluster) -> None:
+    with browser.new_context() as context:
+        tab = Tab(context.new_page(), cluster)
+        tab.open("")
+        tab.click("heal")
+        expect(tab.page.locator("#outcome")).to_have_text(re.compile("^[^;]*raftkv up[^;]*#token=[^;]*$"))
+        token = cluster.layout.token_file.read_text().strip()
+        tab.page.goto(f"{tab.page.url}#token={token}")
+        expect(tab.page.locator("#token")).to_have_value(token)
+        tab.click("heal")
+        expect(tab.page.locator("#outcome")).to_contain_text("applied by")

@@ -130,3 +130,9 @@ def test_a_tablet_folds_nothing_away_and_keeps_the_picture_near_its_text(page):
     assert hidden_parts(page, "#learn-notes > a") == []
     text, picture = (page.locator(part).bounding_box() for part in ("#screen-text", "#learn-cluster"))
     assert picture["y"] - (text["y"] + text["height"]) < 40
+
+
+def test_the_question_on_a_partition_leaves_all_servers_in_view(page):
+    visit(page, "learn/majorities/4")
+    expect(page.locator("#screen-text")).to_contain_text("split brain")
+    assert hidden_parts(page, "#learn-cluster .member .body") == []

@@ -252,7 +252,9 @@ async def test_a_member_that_lost_its_data_does_not_start_as_if_new(
         await put(config, "a2V5")
     while not all(m.name for r in members for m in r.server.node.machine.membership.members()):
         await asyncio.sleep(0.01)
-    assert any("follows n" in line for line in members[0].lines.getvalue().splitlines())
+    assert any("follows n" in line for line in _lines(members))
+    assert any(": leads in term" in line for line in _lines(members))
+    assert not any(f"{one.name}: follows {one.name}" in line for one in configs for line in _lines(members))
     assert not any("follows " in line and "follows n" not in line for line in _lines(members))
     await members[0].stop()
     shutil.rmtree(tmp_path / "n1")

@@ -70,7 +70,7 @@ def status(arguments: argparse.Namespace) -> int:
     names += ["raft_term", "raft_index", "raft_applied_index", "errors"]
     cells: dict[str, Callable[[Any], str]] = {"db_size": format_size, "errors": ", ".join}
     lines = [", ".join(cells.get(name, plain)(one[name]) for name in names) for one in found]
-    print_result(Summary(lines, found, cells), arguments)
+    print_result(Summary(lines, found, cells, not_in_table=["revision"]), arguments)
     return code
 
 
@@ -88,6 +88,7 @@ def _status(response: Response) -> Response:
         "raft_index": int(response.get("raftIndex", 0)),
         "raft_applied_index": int(response.get("raftAppliedIndex", 0)),
         "errors": [str(error).strip() for error in response.get("errors", [])],
+        "revision": revision_of(response),
     }
 
 

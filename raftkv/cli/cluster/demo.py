@@ -92,7 +92,11 @@ async def play(narrator: Narrator) -> None:
 async def _election(narrator: Narrator, cluster: LocalCluster) -> None:
     old = await cluster.leader()
     term = _term(await cluster.look())
-    narrator.step("Election", f"kill -9 the leader, {old}: the others time out and elect a new leader.")
+    narrator.step(
+        "Election",
+        f"kill -9 the leader, {old}: the others see its connections close, and elect a new leader at once. "
+        "Plain Raft would wait for the election timeout.",
+    )
     begin = time.monotonic()
     await cluster.kill(old)
     new = await cluster.leader()
@@ -122,7 +126,11 @@ async def _recovery(narrator: Narrator, cluster: LocalCluster) -> None:
 async def _partition(narrator: Narrator, cluster: LocalCluster) -> None:
     old = await cluster.leader()
     others = _without(cluster, old)
-    narrator.step("Partition", f"isolate the leader, {old}, from {' and '.join(others)}; it keeps running.")
+    narrator.step(
+        "Partition",
+        f"isolate the leader, {old}, from {' and '.join(others)}. It keeps running, so they wait for "
+        "the election timeout.",
+    )
     await cluster.partition(old)
     new = await _wait_for_new_leader(cluster, old)
     async with cluster.client(*others) as client:

@@ -137,13 +137,21 @@ def _print_addresses(layout: Layout) -> None:
 
 
 def _examples(cluster: LocalCluster) -> list[str]:
-    """Return a write and a read to paste into a shell. The shells of Windows would mangle curl's JSON."""
+    """Return some requests to paste into a shell. The shells of Windows would mangle curl's JSON."""
     url, tls = cluster.layout.members[0].client_url, cluster.layout.members[0].tls
     trust = "" if tls is None else f" --cacert {console.quote(str(tls.cacert))}"
     if not console.IS_POSIX:
-        return [command_hint(f"{words} --endpoints {url}{trust}") for words in ("put foo bar", "get foo")]
-    bodies = {"put": '{"key":"Zm9v","value":"YmFy"}', "range": '{"key":"Zm9v"}'}
-    return [f"curl -s{trust} {url}/v3/kv/{route} -d '{body}'" for route, body in bodies.items()]
+        requests = ("put foo bar", "get foo", "watch foo --rev 1 --limit 1")
+        hints = [command_hint(f"{words} --endpoints {url}{trust}") for words in requests]
+        return [*hints, advice.commands_for(cluster.layout, [["log"]])]
+    put, get = '{"key":"Zm9v","value":"YmFy"}', '{"key":"Zm9v"}'
+    watch = '{"create_request":{"key":"Zm9v","start_revision":1}}'
+    return [
+        f"curl -s{trust} {url}/v3/kv/put -d '{put}'",
+        f"curl -s{trust} {url}/v3/kv/range -d '{get}'",
+        f"curl -sN -m 2{trust} {url}/v3/watch -d '{watch}'",
+        f"curl -s{trust} '{url}/raftkv/v1/log?limit=1'",
+    ]
 
 
 def _live_page_url(cluster: LocalCluster) -> str:

@@ -85,5 +85,9 @@ def describe_settings(layout: Layout) -> Iterator[str]:
             f"--election-timeout {timeout}: an election begins after {seconds:g} to {2 * seconds:g} s "
             f"without a leader, and the shortest lease is {lease} s"
         )
+        yield (
+            "after `kill leader` it begins at once, because the followers see its connections close; "
+            f"to see the timeout: {command_hint('pause leader')}"
+        )
     if remembered:
         yield f"the cluster remembers this, until a start with: {command_hint(' '.join(['up', *remembered]))}"

@@ -12,7 +12,7 @@ from rich.text import Text
 
 from raftkv.cli.cluster.lifecycle import clients_of, cluster_directory
 from raftkv.cli.cluster.logs import Line, by_time, lines_of
-from raftkv.cli.cluster.view import ClusterStatus
+from raftkv.cli.cluster.view import ClusterStatus, role_text
 from raftkv.cli.encoding import escape_controls
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import format_duration, format_size
@@ -86,7 +86,7 @@ def _table(status: ClusterStatus) -> Table:
         lag = status.view.lag(member)
         cells = [
             member.name,
-            member.role,
+            role_text(member),
             *(str(number) if known else "-" for number in (member.term, member.commit, member.applied)),
             "-" if lag is None else str(lag),
             str(seen.keys) if known else "-",

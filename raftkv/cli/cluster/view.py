@@ -46,7 +46,7 @@ class ClusterStatus:
         rows = []
         for member, process in zip(self.view.members, self.processes, strict=True):
             known = bool(member.member_id)
-            row: list[object] = [member.name, member.role]
+            row: list[object] = [member.name, role_text(member)]
             row += [member.term, member.commit, member.applied] if known else [None] * 3
             row += [self.view.lag(member), self.health(member)]
             if self.sight is not None:
@@ -89,6 +89,11 @@ class ClusterStatus:
         if server := _api_server_json(self._api_server):
             whole["api_server"] = server
         return whole if self.sight is None else {**whole, "faults": list(self.sight.faults)}
+
+
+def role_text(member: MemberView) -> str:
+    """Return the text of the ROLE column, in which "-" is only for a member that did not answer."""
+    return "no leader" if member.member_id and member.role == "-" else member.role
 
 
 def _api_server_json(server: ApiServer) -> dict[str, Any] | None:

@@ -69,6 +69,9 @@ def for_stopped_cluster(layout: Layout) -> str:
         )
     stopped = f"the cluster in {layout.root} is stopped"
     if taken := taken_ports(layout.members):
+        urls = [member.client_url for member in layout.members if not is_free(member.client_port)]
+        if urls:
+            taken.append(f"if you mean that server, give commands such as get: --endpoints {urls[0]}")
         return "\n".join([stopped, *taken, for_ports_of_existing_cluster(layout)])
     if lost := [member for member in layout.members if layout.has_lost_data(member)]:
         return f"{stopped}, and the data of {names_of(lost)} is missing; see: {command_hint('doctor')}"

@@ -116,7 +116,7 @@ class EventLog:
     def describe(self, event: Event) -> str:
         """Return an event as a sentence, with members' names in place of their ids."""
         names = self.member_names()
-        return describe(event, lambda member: names.get(member) or f"{member:x}")
+        return describe(event, lambda member: names.get(member) or f"{member:x}", self._name)
 
     def dropped_lines(self) -> int:
         """Return how many lines were lost because the stream failed or did not keep up."""

@@ -1,6 +1,7 @@
 """Commands during faults: they reach the majority, take members by name, and explain a failure."""
 
 import json
+from unittest.mock import Mock
 
 import pytest
 
@@ -9,6 +10,7 @@ from raftkv.cli.transport import CommandClient, ConnectionOptions
 from raftkv.client import SyncClient
 from raftkv.lab.cluster import LocalCluster
 from raftkv.lab.cluster.layout import load
+from raftkv.lab.cluster.processes import wait_until
 from raftkv.lab.cluster.routing import serving_first
 from tests.cli.command import SECONDS, Here, must
 
@@ -211,3 +213,50 @@ def test_log_needs_root_and_shows_no_password(tmp_path):
         assert "$2" not in output  # a bcrypt hash
     finally:
         command.end()
+
+
+@pytest.mark.e2e
+def test_leader_names_a_member_and_log_tells_changes_of_membership_apart(steady):
+    must(steady, "leader", "--transfer", "n2")
+    for line, expected in {
+        "slow leader 1ms": "slow n2 0",
+        "slow 1-leader 1ms": "slow 1-n2 0",
+        "drop leader-n3 0": "n2 to n3",
+        "disk leader slow 1ms": "disk n2 ok",
+        "clock leader +1s --json": '"member": "n2"',
+        "logs leader -n 1": " n2: ",
+        "wal dump leader --json": '"name": "n2"',
+        "endpoint status --endpoints leader": load(steady.root).member("n2").client_url,
+        "move-leader leader": f"to {steady.json('endpoint', 'status')[1]['id']}",
+        "snapshot take leader": "n2 took",
+        "add": "added n4",
+        "remove leader": "removed n2",
+    }.items():
+        assert expected in must(steady, *line.split()), line
+    table = must(steady, "log", "-n", "100", COLUMNS="80")
+    for change in ("add learner n4", "promote n4", "remove n2"):
+        assert change in table
+
+
+@pytest.mark.e2e
+def test_advice_is_about_the_member_that_led_when_the_command_began(cluster, monkeypatch):
+    monkeypatch.setattr("raftkv.cli.names.current_leader", Mock(side_effect=["n3", "n1"]))
+    must(cluster, "kill", "n3")
+    assert "n3 is not running" in cluster("get", "k", "--endpoints", "leader", *IMPATIENT).stderr
+
+
+@pytest.mark.e2e
+def test_only_the_table_of_status_says_no_leader(cluster):
+    must(cluster, "kill", "n1", "n2")
+    assert wait_until(lambda: cluster.json("status")["members"][2]["role"] == "-", SECONDS)
+    rows = cluster("status").stdout.splitlines()
+    assert rows[1].startswith("n1    -  ") and rows[3].startswith("n3    no leader  ")
+
+
+@pytest.mark.e2e
+def test_endpoint_status_has_the_revision_except_in_its_table(cluster):
+    must(cluster, "put", "k", "v", *PATIENT)
+    revision = cluster.json("get", "k", "--endpoints", "n1", *PATIENT)["kvs"][0]["mod_revision"]
+    assert cluster.json("endpoint", "status")[0]["revision"] == revision
+    assert f'"Revision" : {revision}\n' in must(cluster, "endpoint", "status", "-w", "fields")
+    assert "REVISION" not in must(cluster, "endpoint", "status", "-w", "table")

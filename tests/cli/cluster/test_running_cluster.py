@@ -61,9 +61,12 @@ def test_ps_shows_members_that_outlive_their_shell(running: Command) -> None:
 def test_printed_curl_examples_work(running: Command) -> None:
     shown = running("up").stdout
     examples = [line.strip() for line in shown.splitlines() if line.strip().startswith("curl ")]
-    answers = [subprocess.run(["/bin/sh", "-c", e], capture_output=True, check=True).stdout for e in examples]
-    assert len(answers) == 2
-    assert b'"value":"YmFy"' in answers[1]
+    put, get, watch, log = (
+        subprocess.run(["/bin/sh", "-c", one], capture_output=True, check=False) for one in examples
+    )
+    assert [one.returncode for one in (put, get, watch, log)] == [0, 0, 28, 0]  # 28: curl's time is up
+    assert b'"value":"YmFy"' in get.stdout and b'"value":"YmFy"' in watch.stdout
+    assert b'"entries": [{' in log.stdout
 
 
 def test_logs_prints_the_last_lines_of_one_member(running: Command) -> None:

@@ -80,6 +80,7 @@ def test_no_command_reaches_the_cluster_that_took_the_ports(mine, theirs, one_po
     for line in ("endpoint health", "endpoint status", "defrag", "leader", "snapshot take n1", "doctor"):
         assert mine(*line.split()).returncode != Exit.OK, line
     assert f"the cluster in {mine.root} is stopped" in mine("del", "thesis").stderr
+    assert f"--endpoints {url}" in mine("get", "thesis").stderr
     with started_by_hand(mine, free_ports(2)):
         done = mine("del", "thesis")
         assert done.returncode == Exit.UNREACHABLE

@@ -143,6 +143,7 @@ def test_settings_are_remembered_announced_and_forgotten(here):
         printed = must(here, "up", *given_settings)
         assert "after about 2 entries" in printed
         assert "the shortest lease is 5 s" in printed
+        assert "at once" in printed and "pause leader" in printed
         assert here.json("lease", "grant", "1")["ttl"] == 5
     must(here, "down")
     follow(here, printed, "until a start with")

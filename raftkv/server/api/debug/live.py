@@ -202,7 +202,8 @@ class LiveFrames:
         return [self._event(one.event, min(now, one.at.timestamp() - ahead)) for one in heard]
 
     def _event(self, event: Event, at: float) -> dict[str, Any]:
-        found = {"t": round(at, 6), "text": describe(event, self._name), "weight": event_weight(event)}
+        text = describe(event, self._name, self._node.config.name)
+        found = {"t": round(at, 6), "text": text, "weight": event_weight(event)}
         found |= {"set": event_state(event, self._node.config.name, self._name), "rule": event_rule(event)}
         if isinstance(event, FaultSet):
             found["fault"] = event._asdict()
