@@ -1,6 +1,5 @@
 #!/bin/sh
-# Restores this host's data directory from a backup. Stop all members, then run it on every host with the same file:
-#   sudo -u raftkv ./restore.sh FILE [--bump-revision N --mark-compacted]
+# Restores this host's data directory from a backup. See "Disaster recovery" in the manual.
 set -eu
 set -a
 . /etc/raftkv/raftkv.env

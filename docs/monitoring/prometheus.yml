@@ -3,6 +3,9 @@
 scrape_configs:
   - job_name: raftkv
     scrape_interval: 15s
+    # For TLS:
+    # scheme: https
+    # tls_config: {ca_file: ca.pem, cert_file: alice.pem, key_file: alice-key.pem}
     static_configs:
       - targets: ["10.0.0.1:2379", "10.0.0.2:2379", "10.0.0.3:2379"]
 

@@ -19,7 +19,9 @@ import pytest
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
-from tests.cli.command import SECONDS, environment
+from raftkv.lab.cluster import free_ports
+from raftkv.lab.cluster.processes import wait_until
+from tests.cli.command import SECONDS, Here, environment, must
 from tests.e2e.deployment import (
     DEPLOYMENT,
     INSTALLED,
@@ -27,6 +29,7 @@ from tests.e2e.deployment import (
     SIZE,
     Hosts,
     command_of,
+    parse,
     started,
 )
 from tests.e2e.members import Place, post, put, text, wait_healthy
@@ -105,6 +108,32 @@ def test_documented_cluster_runs_exports_metrics_and_restores_from_backup(tmp_pa
         assert [pair["value"] for pair in found.body["kvs"]] == [text(b"v")]
 
 
+def test_hourly_backup_works_with_tls_and_users(tmp_path: Path) -> None:
+    hosts, command = Hosts(tmp_path), Here(tmp_path)
+    client_port, peer_port = free_ports(2)
+
+    def variables_on(page: str) -> dict[str, str]:
+        lines = "\n".join(re.findall("^RAFTKV_.*", (DEPLOYMENT / page).read_text(encoding="utf-8"), re.M))
+        return parse(lines.replace("/etc/raftkv", str(tmp_path)).replace(":2379", f":{client_port}"))
+
+    assert "\nEnvironmentFile=-/etc/raftkv/backup.env\n" in (DEPLOYMENT / "raftkv-backup.service").read_text()
+    (certs,) = re.findall(r"^\$ ./cluster.sh (certs .*)", (DEPLOYMENT / "tls.md").read_text(), re.M)
+    must(command, *certs.split())
+    client = variables_on("backups.md")
+    member = variables_on("tls.md") | {
+        "RAFTKV_DATA_DIR": str(tmp_path / "host3"),
+        "RAFTKV_LISTEN_CLIENT_URLS": client["RAFTKV_ENDPOINTS"],
+        "RAFTKV_ADVERTISE_CLIENT_URLS": client["RAFTKV_ENDPOINTS"],
+        "RAFTKV_LISTEN_PEER_URLS": f"https://127.0.0.1:{peer_port}",
+    }
+    with started(command_of("raftkv.service", hosts, SIZE), member, tmp_path / "log"):
+        assert wait_until(lambda: command("endpoint", "health", **client).returncode == 0, SECONDS)
+        for line in ("put k v", "user add root:PASSWORD", "auth enable"):
+            must(command, *line.split(), "--command-timeout", "30s", **client)
+        backup = back_up(hosts, **client)
+    assert command.json("snapshot", "status", str(backup))["totalKey"] == 1
+
+
 def check_monitored_metrics_exist(place: Place) -> None:
     with urllib.request.urlopen(f"{place.client_url}/metrics", timeout=SECONDS) as reply:
         families = text_string_to_metric_families(reply.read().decode())
@@ -113,11 +142,11 @@ def check_monitored_metrics_exist(place: Place) -> None:
         assert names_in(expression) - OF_PROMETHEUS <= shown, expression
 
 
-def back_up(hosts: Hosts) -> Path:
+def back_up(hosts: Hosts, **variables: str) -> Path:
     """Run the backup unit on the third host and return the backup's path."""
     directory = hosts.folder / "host3" / "raftkv-backups"
     directory.mkdir()
-    run(command_of("raftkv-backup.service", hosts, SIZE))
+    run(command_of("raftkv-backup.service", hosts, SIZE), **variables)
     (backup,) = directory.iterdir()
     assert re.fullmatch(r"\d{8}T\d{6}Z\.snap", backup.name)
     return backup
@@ -134,9 +163,9 @@ def restore(hosts: Hosts, number: int, backup: Path) -> None:
     run(["/bin/sh", "-c", script, "restore.sh", str(backup)])
 
 
-def run(command: list[str]) -> None:
+def run(command: list[str], **variables: str) -> None:
     done = subprocess.run(
-        command, env=environment(), capture_output=True, text=True, timeout=SECONDS, check=False
+        command, env=environment(**variables), capture_output=True, text=True, timeout=SECONDS, check=False
     )
     assert done.returncode == 0, done.stderr
 
