@@ -178,6 +178,8 @@ class Checkout(NamedTuple):
             and not (self.directory / ".raftkv").exists()
         ):
             environ["RAFTKV_PORTS"] = ",".join(map(str, self.ports[: 2 * size]))
+        if "clean --yes && ./cluster.sh up" in step.text:
+            environ["RAFTKV_PORTS"] = ",".join(map(str, self.ports))
         return environ | self.exported
 
 
