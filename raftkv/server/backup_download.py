@@ -115,7 +115,7 @@ class DownloadReader(io.RawIOBase):
         try:
             value = json.loads(response)
         except (ValueError, RecursionError):
-            if response.startswith("{") and not self._next_response():
+            if response.count("{") > response.count("}") and not self._next_response():
                 raise self._cut_short() from None
             value = None
         match value:

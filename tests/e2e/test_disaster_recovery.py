@@ -21,7 +21,6 @@ from raftkv.lab.cluster.processes import wait_until
 from tests.cli.command import SECONDS, environment
 from tests.e2e.deployment import DEPLOYMENT, INSTALLED, Hosts, command_of, parse, started
 from tests.e2e.members import post, put, revision_of, text, wait_healthy
-from tests.programs import require
 
 pytestmark = pytest.mark.e2e
 
@@ -40,8 +39,8 @@ COMMANDS = {
 @cache
 def service_user():
     """Return the members' user ID and group ID, and the words that run a command with them."""
-    if os.geteuid() == 0:
-        switch = [require("setpriv"), f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"]
+    if os.geteuid() == 0 and shutil.which("setpriv"):
+        switch = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"]
         trial = [*switch, "/bin/sh", "-c", f"{RAFTKV} --help"]
         if subprocess.run(trial, env=environment(), capture_output=True, check=False).returncode == 0:
             return NOBODY, NOBODY, switch

@@ -66,6 +66,7 @@ def test_a_download_reads_like_its_backup(file, backup, program):
         ([], "is empty"),
         (LINES[1:], "SHA-256 at its end is wrong"),
         ([LINES[0], "{\n}\n", *LINES[1:]], "response 2 of this download is not part"),
+        ([*LINES[:-1], LINES[-1].strip() + ","], "is not part of a backup"),
         ([NO_TOKEN], "user name is empty.*Authorization"),
         ([LINES[0], '{"error":{"message":"etcdserver: server stopped"}}'], "server stopped"),
         (["Method Not Allowed\n"], "Method Not Allowed.*-X POST"),

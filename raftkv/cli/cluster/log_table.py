@@ -33,7 +33,7 @@ class Cell(NamedTuple):
     term: int | None = None
     is_uncommitted: bool = False
     narrow_lines: tuple[str, ...] = ()
-    """What replaces a text that is too wide, if cutting out its middle would mislead."""
+    """Replacement for a text that is too wide, if cutting out its middle would mislead."""
 
     def lines(self, width: int | None = None) -> list[str]:
         """Return the lines of the cell, shortened so that they fit into ``width``. Most cells have one."""

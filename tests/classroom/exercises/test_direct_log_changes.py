@@ -11,7 +11,7 @@ from raftkv.raft import Configuration
 from raftkv.raft.messages import AppendEntries
 from raftkv.raft.types import HardState
 from tests.classroom.answers import check
-from tests.cli.command import Command, must
+from tests.cli.command import Here, must
 
 pytestmark = pytest.mark.slow
 
@@ -44,9 +44,7 @@ def follower(number, directory):
 @pytest.mark.parametrize("number", [4, 9])
 def test_the_answer_passes_the_check_and_the_run_that_it_recommends(number, tmp_path):
     assert check(number, direct_answer(number, tmp_path)) is None
-    assert "3 passed" in must(
-        Command(tmp_path), "sim", "run", "--seeds", "0..3", "--core", "answer.py:MyRaft"
-    )
+    assert "3 passed" in must(Here(tmp_path), "sim", "run", "--seeds", "0..3", "--core", "answer.py:MyRaft")
 
 
 def test_a_configuration_comes_and_goes_with_its_entry(tmp_path):
