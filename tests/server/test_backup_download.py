@@ -80,7 +80,7 @@ def test_a_failed_download_is_refused_with_its_cause(file, lines, cause):
 
 def test_the_backup_inside_a_download_is_checked_too(file):
     file.write_bytes(download(sealed(BACKUP[:600])))
-    with pytest.raises(SnapshotDamaged, match="damaged at offset"):
+    with pytest.raises(SnapshotDamaged, match=r"damaged at offset [1-9]"):
         verify_backup(file)
 
 

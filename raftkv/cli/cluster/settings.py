@@ -85,8 +85,9 @@ def describe_settings(layout: Layout) -> Iterator[str]:
             f"--election-timeout {timeout}: an election begins after {seconds:g} to {2 * seconds:g} s "
             f"without a leader, and the shortest lease is {lease} s"
         )
+        condition = ", if their core acts on that" if layout.core else ""
         yield (
-            "after `kill leader` it begins at once, because the followers see its connections close; "
+            f"after `kill leader` the followers see its connections close, and begin at once{condition}; "
             f"to see the timeout: {command_hint('pause leader')}"
         )
     if remembered:
