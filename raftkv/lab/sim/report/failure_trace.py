@@ -101,7 +101,7 @@ class StepTrace(Listener):
     def happened(self, node: int, event: Event) -> None:
         """Note an event of a member, if it can bear on a failure."""
         if (topic := EVENT_TOPICS.get(type(event))) is not None:
-            text = describe(event, member_name)
+            text = describe(event, member_name, member_name(node))
             self.note(topic, member_name(node), f"found that {text}" if text.startswith("the ") else text)
 
     def crashed(self, node: int, outcome: str = "") -> None:

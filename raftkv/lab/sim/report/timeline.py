@@ -147,7 +147,7 @@ class RunTimeline(Listener):
 
     def happened(self, node: int, event: Event) -> None:
         """Record an event of a member. A core's event becomes part of the text of the core's next step."""
-        text = describe(event, member_name)
+        text = describe(event, member_name, member_name(node))
         if isinstance(event, CORE_EVENTS):
             self._lane(member_name(node)).event_texts.append(text)
         else:
