@@ -83,6 +83,7 @@ async def _listen_nowhere(*_arguments, **_options):
 def new_loop(patch, versions):
     """Return a loop, and make everything on it repeatable with ``patch``, a ``pytest.MonkeyPatch``."""
     loop = NetworkLoop()
+    patch.setattr("gc.freeze", lambda: None)  # a frozen member would stay in memory after it has stopped
     patch.setattr(aiohttp, "TCPConnector", Connector)
     patch.setattr(random, "_urandom", random.Random(0).randbytes)  # behind SystemRandom and secrets
     patch.setattr(time, "time_ns", lambda: int((1e9 + loop.now) * 1e9))
