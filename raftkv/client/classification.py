@@ -12,6 +12,7 @@ from typing import NamedTuple
 from raftkv.client.errors import NoAnswer, Refused, StaleToken, Unreachable, WatchCanceled, WrongAnswer
 from raftkv.errors import RaftKvError
 
+SESSION_EXPIRED = "mutex: session is expired"
 PERMISSION_DENIED = "etcdserver: permission denied"
 OLD_AUTH_REVISION = ("etcdserver: revision of auth store is old", "auth: revision in header is old")
 
@@ -87,7 +88,7 @@ _TEXTS = {
     ),
     FAILED: (
         "etcdserver: request canceled",
-        "mutex: session is expired",
+        SESSION_EXPIRED,
     ),
 }
 _BY_TEXT = {text: kind for kind, texts in _TEXTS.items() for text in texts}

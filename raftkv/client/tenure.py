@@ -11,7 +11,7 @@ harmless, and the next attempt gets a new lease.
 
 import math
 
-from raftkv.client.classification import is_transient
+from raftkv.client.classification import SESSION_EXPIRED, is_transient
 from raftkv.client.endpoint import Endpoints
 from raftkv.client.errors import LeaseLost, LeaseNotFound, OutcomeUnknown, Refused, StoreReplaced
 from raftkv.client.liveness import ProbedPairs, oldest_keys
@@ -35,7 +35,6 @@ CONFIRM_SECONDS = 1.0
 """Seconds that a renewal gets after the wall clock has jumped past the end of a lease."""
 
 _FROZEN = "; the clock time.monotonic is patched, and may have stopped the event loop's timers"
-_KEY_WAS_DELETED = "mutex: session is expired"
 
 
 class Tenure:
@@ -179,7 +178,7 @@ class Contender:
         """Return the seconds to wait before the next attempt, or raise the error if it is permanent."""
         cause = error.__cause__
         reason = cause if isinstance(error, OutcomeUnknown) and isinstance(cause, RaftKvError) else error
-        left_the_queue = isinstance(reason, LeaseLost | LeaseNotFound) or str(reason) == _KEY_WAS_DELETED
+        left_the_queue = isinstance(reason, LeaseLost | LeaseNotFound) or str(reason) == SESSION_EXPIRED
         if not left_the_queue and not is_transient(reason):
             raise error
         self.outage.note(reason, now)

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple, Protocol
 from raftkv import errors
 from raftkv._moved import renamed
 from raftkv.client import errors as outcome
-from raftkv.client.classification import Effect, effect_of
+from raftkv.client.classification import SESSION_EXPIRED, Effect, effect_of
 from raftkv.errors import RaftKvError
 from raftkv.lab.checkers.history import Change, Outcome
 from raftkv.lab.checkers.verdict import Verdict
@@ -181,7 +181,9 @@ def left_nothing(error: RaftKvError) -> bool:
 
     Most errors can come after the key was written, including those that are definite for other requests.
     """
-    return isinstance(error, NotSent | outcome.Unreachable) or no_lease(error)
+    # Over the network, only the text shows that a waiter's key was deleted. The client may wrap that error.
+    has_expired = SESSION_EXPIRED in (str(error), str(error.__cause__))
+    return isinstance(error, NotSent | outcome.Unreachable) or no_lease(error) or has_expired
 
 
 def no_lease(error: RaftKvError) -> bool:

@@ -6,6 +6,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from raftkv.errors import ConfigError
+from raftkv.lab.chaos.checks.coverage import DEPOSING_GROUPS
 from raftkv.lab.chaos.interface import Capability, ChaosFault, System
 from raftkv.lab.chaos.nemesis import links, maintenance, members, partitions, targets
 from raftkv.lab.chaos.nemesis.disk_and_clock import FailingDisk, FullDisk, SlowDisk, WrongClock
@@ -166,4 +167,7 @@ def kinds_for(text: str, system: System) -> tuple[Kind, ...]:
             else:
                 problem = f"unknown fault group {word!r}"
             raise ConfigError(f"{problem}; choose from: all, none, {', '.join(choices)}")
+    if chosen & DEPOSING_GROUPS == {"torn"}:  # no other fault causes the leader changes that the run needs
+        make = partial(TornKill, targets.in_turn(targets.the_leader, targets.a_follower, targets.the_leader))
+        possible = [kind._replace(make=make) if kind.group == "torn" else kind for kind in possible]
     return tuple(kind for kind in possible if kind.group in chosen)

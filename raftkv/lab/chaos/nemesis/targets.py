@@ -1,6 +1,7 @@
 """Choosing and claiming the nodes that a fault targets, and the base class for faults that do so."""
 
 from abc import ABC, abstractmethod
+from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from random import Random
 from typing import Generic, TypeVar
@@ -18,6 +19,19 @@ def named(*names: str) -> Choose:
 
     async def choose(system: System, random: Random) -> list[str]:
         return list(names)
+
+    return choose
+
+
+def in_turn(*choices: Choose) -> Choose:
+    """Return a choice that cycles through others. One whose nodes are missing or taken keeps its turn."""
+    turns = deque(choices)
+
+    async def choose(system: System, random: Random) -> list[str]:
+        names = await turns[0](system, random)
+        if system.claims.isdisjoint(names):
+            turns.rotate(-1)
+        return names
 
     return choose
 

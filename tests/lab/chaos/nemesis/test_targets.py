@@ -1,15 +1,18 @@
-"""A node fault releases its nodes however it ends."""
+"""The nodes that a fault chooses, and their release however it ends."""
 
 from collections.abc import Sequence
 from random import Random
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 from raftkv.lab.chaos.errors import ChaosError, NotApplicable
-from raftkv.lab.chaos.interface import Effect
+from raftkv.lab.chaos.interface import Capability, Effect, NodeState, System
+from raftkv.lab.chaos.nemesis.catalogue import kinds_for
 from raftkv.lab.chaos.nemesis.targets import NodeFault
+from raftkv.lab.chaos.nemesis.torn import TornKill
 
 
 class StubFault(NodeFault):
@@ -65,3 +68,28 @@ async def test_failed_recovery_releases_its_nodes() -> None:
     with pytest.raises(ChaosError, match="come back"):
         await fault.end()
     assert cluster.claims == set()
+
+
+class LedByN2(System):
+    capabilities = frozenset(Capability)
+    nodes = ("n1", "n2", "n3")
+    setup = teardown = None
+
+    async def poll(self):
+        return [NodeState(name, True, "leader" if name == "n2" else "follower") for name in self.nodes]
+
+
+@pytest.mark.parametrize("faults", ["torn", "torn,links"])
+async def test_torn_writes_hit_the_leader_first_and_followers_too(faults, monkeypatch):
+    monkeypatch.setattr(TornKill, "_inject", AsyncMock())
+    system, random = LedByN2(), Random(1)
+    (kind,) = [kind for kind in kinds_for(faults, system) if kind.group == "torn"]
+    system.claims.add("n2")
+    with pytest.raises(NotApplicable):
+        await kind.make().begin(system, random)
+    hits_leader = []
+    for _ in range(6):
+        system.claims.clear()
+        targets, _detail = await kind.make().begin(system, random)
+        hits_leader.append(targets == ("n2",))
+    assert hits_leader == [True, False, True] * 2

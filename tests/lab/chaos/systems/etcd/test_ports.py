@@ -12,7 +12,7 @@ from raftkv.client.errors import LeaseNotFound
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.systems.etcd.ports import ROUTES, ClientPort, HttpPort
 from raftkv.lab.cluster import free_ports
-from raftkv.lab.workloads.port import NotSent, WrongAnswer, is_definite
+from raftkv.lab.workloads.port import NotSent, WrongAnswer, is_definite, left_nothing
 from raftkv.schema.election import LeaderRequest
 from raftkv.schema.kv import (
     CompactionRequest,
@@ -24,6 +24,7 @@ from raftkv.schema.kv import (
     TxnRequest,
 )
 from raftkv.schema.lease import LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveRequest
+from raftkv.schema.lock import LockRequest
 from raftkv.schema.watch import WatchCreateRequest
 from tests.client.fake import (
     HEADER,
@@ -118,6 +119,14 @@ async def test_indeterminate_write_is_unknown_and_not_retried(
     assert isinstance(error, RaftKvError)
     assert not is_definite(error)
     assert len(member.received) == 1
+
+
+@pytest.mark.parametrize(
+    ("text", "has_failed"), [("mutex: session is expired", True), ("etcdserver: request canceled", False)]
+)
+async def test_a_waiter_whose_session_expired_has_left_no_key(text, has_failed, make_port, member):
+    member.handler = refuses(text, code=2, status=500)
+    assert left_nothing(await failure(make_port, LockRequest(name=b"lock", lease=7))) == has_failed
 
 
 async def test_truncated_response_is_unknown(make_port: Callable[[], Any], member: Member) -> None:
