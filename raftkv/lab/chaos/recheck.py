@@ -23,7 +23,9 @@ from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
 from raftkv.lab.checkers.registry import MODELS, examine_file
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.kv_checks import OTHERS, durability, writes_of
+from raftkv.lab.workloads.mixed import MixedWorkload
 from raftkv.lab.workloads.port import ChangeHistory, Finding
+from raftkv.lab.workloads.record import NO_CHANGE_LOG
 from raftkv.lab.workloads.register import misplaced
 from raftkv.text.files import LineReader
 from raftkv.text.values import plain
@@ -72,6 +74,10 @@ def _findings_from_files(directory: RunDirectory, record: Record) -> list[Findin
     changes = change_log.complete_change_log(observed) if is_usable else None
     found = []
     for model, file in _histories(directory).items():
+        if model == MvccKv.name and record.facts["workload"] == MixedWorkload.name and not is_usable:
+            # The history lacks the other workloads' writes, so their revisions would look like skipped ones.
+            found.append(Finding(model, NO_CHANGE_LOG, len(read_history(file, model).operations)))
+            continue
         examined = examine_file(file, model)
         verdict = with_times(examined.verdict, times_of(file))
         if changes is not None and verdict.validity is Validity.VALID:

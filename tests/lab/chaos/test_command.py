@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from raftkv.cli.main import main
+from raftkv.lab.chaos.recheck import check_again
 from raftkv.lab.cluster import free_ports, launcher
 
 GROUPS = "kill,partition"
@@ -75,7 +76,8 @@ def test_interrupted_run_stops_its_processes_and_writes_its_directory(
 ) -> None:
     out = tmp_path / "run"
     seconds = "2s" if phase == "heal" else "600s"
-    command = ["run", "--workload", "lease", "--faults", "none", "--time", seconds, "--out", str(out)]
+    workload = "mixed" if phase == "run" else "lease"
+    command = ["run", "--workload", workload, "--faults", "none", "--time", seconds, "--out", str(out)]
     program = [sys.executable, "-m", "raftkv", "chaos", *command]
     with subprocess.Popen(program, stderr=subprocess.PIPE, text=True) as process:
         assert process.stderr is not None
@@ -91,6 +93,7 @@ def test_interrupted_run_stops_its_processes_and_writes_its_directory(
     assert run_json(out)["verdict"] == "error"
     assert bool((out / "operations.jsonl").read_text()) == (phase != "start")
     assert (out / "report.html").exists()
+    assert check_again(out).verdict.value == "error"
     deadline = time.monotonic() + 30
     while any(is_alive(pid) for pid in children) and time.monotonic() < deadline:
         time.sleep(0.05)  # another process reaps them

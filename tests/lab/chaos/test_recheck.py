@@ -18,8 +18,10 @@ from raftkv.lab.chaos.report.run_dir import RunDirectory, write_run_directory
 from raftkv.lab.chaos.systems.etcd.convergence import MODEL, difference, finding
 from raftkv.lab.chaos.systems.etcd.replicas import INCOMPLETE_CHANGE_LOG
 from raftkv.lab.checkers.etcd.lock import LockRun
+from raftkv.lab.checkers.formats.history_jsonl import write_history
 from raftkv.lab.checkers.formats.runs_jsonl import write_locks
 from raftkv.lab.checkers.history import HistoryError, Operation
+from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
 from raftkv.lab.checkers.verdict import Validity, Verdict
 from raftkv.lab.workloads.port import Finding
 from tests.lab.chaos.records import EVIL, a_record
@@ -160,6 +162,28 @@ def test_incomplete_change_log_stays_a_reason(tmp_path: Path) -> None:
     reasons = check_again(written(tmp_path, record)).reasons
     assert INCOMPLETE_CHANGE_LOG in reasons
     assert "a reason that is recomputed" not in reasons
+
+
+@pytest.mark.parametrize(
+    ("workload", "error", "has_wrong_read", "verdict"),
+    [
+        ("mixed", "interrupted", False, RunVerdict.ERROR),
+        ("mixed", "", False, RunVerdict.INCONCLUSIVE),
+        ("mixed", "interrupted", True, RunVerdict.FAILED),
+        ("kv", "interrupted", False, RunVerdict.FAILED),
+    ],
+)
+def test_without_a_change_log_only_mixed_may_skip_revisions(
+    workload, error, has_wrong_read, verdict, tmp_path
+):
+    record = a_record()
+    record.facts["workload"], record.error, record.reasons = workload, error, [INCOMPLETE_CHANGE_LOG]
+    put_at_revision_9 = Operation(0, 0.1, 0.2, ("put", "k1", "a"), (9, None))
+    record.histories["mvcc-kv"] = list(write_history([put_at_revision_9], MvccKv(1)))
+    if has_wrong_read:
+        lines = record.histories["cas-register"]
+        lines[:] = [line.replace('"20"', '"18"') if '"read"' in line else line for line in lines]
+    assert check_again(written(tmp_path, record)).verdict is verdict
 
 
 def test_incomplete_change_log_of_the_first_release_stays_a_reason(tmp_path):
