@@ -18,6 +18,9 @@ RUNNING = "running"
 UNFINISHED = "the run ended first"
 """The ``error`` of a fault that was active when its run was cut short."""
 
+BETWEEN_SIDES = " | "
+"""Separates the sides of a cut in a fault's ``detail``, as in ``n1 | n2, n3``. Reports split it there."""
+
 MIN_STEP_SECONDS = 1e-7
 """Smallest difference in seconds between two readings of the run's clock."""
 
@@ -105,6 +108,8 @@ class System(ABC):
 
     election_seconds = 0.0
     """How long the system says that it takes to replace a leader, or 0 if it does not say."""
+    timeout = 0.0
+    """The seconds that ``--timeout`` gives the nodes to make progress, or 0 if that flag does not apply."""
     has_no_status = False
     """Whether the nodes cannot be asked for their state, so that only served requests show a recovery."""
 

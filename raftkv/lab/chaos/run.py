@@ -11,7 +11,7 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.checks.coverage import Thresholds
 from raftkv.lab.chaos.checks.verdict import judge, verdict_of, violation
 from raftkv.lab.chaos.clients.traffic import Traffic, together
-from raftkv.lab.chaos.ending import Ending
+from raftkv.lab.chaos.ending import DEAD_SECONDS, Ending
 from raftkv.lab.chaos.errors import ChaosError, ChaosViolation
 from raftkv.lab.chaos.fault_log import FaultLog
 from raftkv.lab.chaos.interface import System
@@ -86,8 +86,8 @@ class Nemesis(Protocol):
         """Inject faults for at most ``seconds``, and end them."""
         ...
 
-    async def run_kinds(self, names: Sequence[str], end: float) -> None:
-        """Inject more faults of these kinds, and end them by ``end``."""
+    async def run_kinds(self, names: Sequence[str], end: float, keep_going: Callable[[], bool]) -> None:
+        """Inject more faults of these kinds while ``keep_going()``, and end them by ``end``."""
         ...
 
 
@@ -165,6 +165,9 @@ class Run:
             work.close()  # if the setup failed, it was never awaited
             try:
                 await self._system.teardown()
+            except asyncio.CancelledError:
+                self.record.error = self.record.error or "interrupted"
+                raise
             finally:
                 self._conclude(decide)
 
@@ -214,10 +217,12 @@ class Run:
             await self._system.heal()
             if self._system.peer_messages() == 0:  # then the verdict requires no faults between the nodes
                 self.record.facts["messages"] = {"between_nodes": 0, "per_operation": 0}
-            ending = Ending(self.record, self._clients.traffic.acknowledged, overtime=overtime)
+            dead_seconds = max(DEAD_SECONDS, self._system.timeout) + self._system.election_seconds
+            acknowledged = self._clients.traffic.acknowledged
+            ending = Ending(self.record, acknowledged, overtime=overtime, dead_seconds=dead_seconds)
             while not ending.is_reached(clock()):
                 if kinds := ending.next_kinds(clock()):
-                    await nemesis.run_kinds(kinds, ending.deadline)
+                    await nemesis.run_kinds(kinds, ending.deadline, lambda: ending.is_serving(clock()))
                     await self._system.heal()
                 await asyncio.sleep(POLL_SECONDS / 5)
         except ChaosViolation as error:

@@ -1,8 +1,15 @@
 """When a run's workload ends."""
 
+import asyncio
+from unittest.mock import AsyncMock
+
+import pytest
+
 from raftkv.lab.chaos.ending import OVERTIME_ATTEMPTS, Ending
 from raftkv.lab.chaos.interface import Effect, FaultRecord
 from raftkv.lab.chaos.record import Record
+from raftkv.lab.chaos.systems.maelstrom.clients import NodeClients
+from tests.lab.chaos.nemesis.virtual_nodes import virtual_run
 
 
 def ending(acknowledged, *, overtime):
@@ -30,7 +37,27 @@ def test_no_fault_follows_a_given_time():
 
 
 def test_overtime_repeats_a_kind_that_had_an_effect_but_too_few_operations():
-    made = ending([], overtime=True)
+    made = ending([50], overtime=True)
     assert (made.is_reached(69), made.is_reached(made.deadline)) == (False, True)
     assert [made.next_kinds(69) for _ in range(OVERTIME_ATTEMPTS)] == [["kill-one"]] * OVERTIME_ATTEMPTS
     assert made.is_reached(69)
+
+
+def test_a_system_that_has_stopped_serving_gets_no_overtime():
+    made = ending([2], overtime=True)
+    assert (made.is_reached(69), made.next_kinds(69)) == (True, [])
+
+
+def dies_after_two_seconds(body, sign):
+    is_answer = body["type"] in ("read_ok", "write_ok", "cas_ok", "error")
+    is_dead = asyncio.get_running_loop().time() > 2
+    return body | {"type": "error", "code": 13} if is_answer and is_dead else body
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("timeout", "last_fault"), [(30, 60), (80, 82)])
+def test_the_faults_of_a_dead_cluster_end_with_its_timeout(timeout, last_fault, monkeypatch, tmp_path):
+    monkeypatch.setattr(NodeClients, "finish", AsyncMock())  # its vain requests would be most of the work
+    flags = {"overtime": True, "rate": 5, "timeout": timeout}
+    record = virtual_run(monkeypatch, tmp_path, translate=dies_after_two_seconds, **flags)
+    assert last_fault - 20 < max(one.begun for one in record.faults) < last_fault

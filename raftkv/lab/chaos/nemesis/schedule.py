@@ -108,13 +108,15 @@ class FaultSchedule:
         self.log.opening_seconds = await self._run_sequence(sequence_seconds)
         await together([self._disable_nodes(sequence_seconds), self._disturb()])
 
-    async def run_kinds(self, names: Collection[str], end: float) -> None:
-        """Run one more round of faults of these kinds, which ends by ``end``."""
+    async def run_kinds(
+        self, names: Collection[str], end: float, keep_going: Callable[[], bool] = lambda: True
+    ) -> None:
+        """Run one more round of faults of these kinds while ``keep_going()``. It ends by ``end``."""
         self._end = end
         kinds = [kind for kind in self.kinds if kind.name in names]
         # A kind that disables no node, such as a transfer, may have had no effect because it was too short.
         longest = MAX_OUTAGE_SECONDS if any(kind.impairs for kind in kinds) else MAX_FAULT_SECONDS
-        await self._run_round(kinds[:1] if self._interval else kinds, longest)
+        await self._run_round(kinds[:1] if self._interval else kinds, longest, keep_going)
 
     async def _run_spaced(self) -> None:
         """Run one fault at a time. Those that depose the leader go first, because only a few may fit."""
@@ -163,7 +165,9 @@ class FaultSchedule:
 
     # ---------------------------------------------------------------- one round
 
-    async def _run_round(self, kinds: Collection[Kind], longest: float) -> None:
+    async def _run_round(
+        self, kinds: Collection[Kind], longest: float, keep_going: Callable[[], bool] = lambda: True
+    ) -> None:
         """Run each kind, in its lane. One that cannot start, or at first has no effect, is tried again."""
         last_fault, untried = self._clock(), self.missed()
         end = min(self._end, last_fault + FULL_RUN_SECONDS)
@@ -176,7 +180,7 @@ class FaultSchedule:
             self._randoms[lane].shuffle(deck)
             # First come the kinds that the verdict needs, and those that take long.
             deck.sort(key=lambda kind: (kind in untried, kind.name == KILLS_ALL, kind.is_long), reverse=True)
-            while deck and self._clock() < min(end, last_fault + RECOVERY_SECONDS):
+            while deck and keep_going() and self._clock() < min(end, last_fault + RECOVERY_SECONDS):
                 slot_seconds = (end - self._clock()) / len(deck)
                 kind = deck.pop(0)
                 seconds = slot_seconds * ACTIVE_SHARE - kind.restarts * self._restart_seconds
