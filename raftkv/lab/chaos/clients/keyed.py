@@ -49,6 +49,9 @@ WRITE_ONCE_SHARE, WRITE_ONCE_SECONDS = 0.1, 1.0
 READ_BACK_SHARE, READ_BACK_KEYS = 0.2, 24
 """The share of usual requests that read such a key back, and how many of the latest ones are read."""
 
+MISSING_KEY_ATTEMPTS = 2
+"""Failed reads at each node after which sequences avoid missing keys, unless such a read has succeeded."""
+
 MAX_WATCHED_CALLS = 2000
 """A register with more operations is checked only after the run, because that would hold up the clients."""
 
@@ -111,6 +114,8 @@ class KeyedClients(ABC, Generic[C]):
         self._unknown_to_idle: C | None = None  # the latest write that a probed leader cannot have
         self._written_once = deque[C](maxlen=READ_BACK_KEYS)  # the latest writes of keys of their own
         self._next_write_once = 0.0
+        self._failed_reads = Counter[str]()  # by node
+        self._has_read_missing_key = False
         self._by_key: dict[Key, list[C]] = defaultdict(list)  # the first ``_indexed`` of ``calls``
         self._indexed = 0
         self._unchecked: set[Key] = set()  # the keys with a new reply, for ``has_violation``
@@ -240,11 +245,32 @@ class KeyedClients(ABC, Generic[C]):
         reads_back = work is Work.READ or self._random.random() < READ_BACK_SHARE
         if reads_back and (outcome := await self._read_back(worker, node, generator.read)):
             return outcome
+        if work is Work.READ and self._avoids_missing_keys:
+            return await self._read_existing_key(worker, node, generator.read)
         if work is Work.READ or self._only_reads(worker):
             return await self._send(worker, node, generator.draw_read(self._source))
         if self.system.clock() > self._next_write_once and self._random.random() < WRITE_ONCE_SHARE:
             return await self._write_once(worker, node)
         return await self._send_any(worker, node)
+
+    @property
+    def _avoids_missing_keys(self) -> bool:
+        """Whether a sequence would wait in vain for the read of a missing register.
+
+        Some nodes answer such a read with an error that has no code, and some never answer it.
+        """
+        if self._has_read_missing_key or self.plan.generator.put is None or not self.traffic.is_directed:
+            return False
+        return all(self._failed_reads[node] >= MISSING_KEY_ATTEMPTS for node in self.system.nodes)
+
+    async def _read_existing_key(
+        self, worker: int, node: str, read: Callable[[Key], Request]
+    ) -> Outcome | None:
+        """Read the key of the last acknowledged write. If there is none yet, write one."""
+        for call in reversed(self.calls):
+            if call.f == "write" and _succeeded(call):
+                return await self._send(worker, node, read(call.key))
+        return await self._write_once(worker, node)
 
     def _only_reads(self, worker: int) -> bool:
         """Return whether a client leaves out the writes of its usual work.
@@ -290,7 +316,7 @@ class KeyedClients(ABC, Generic[C]):
         key = next((key for key in reversed(keys) if key not in served), keys[-1])
         done.add((node, key))
         outcome = await self._send(worker, node, read(key))
-        if outcome is not Outcome.OK:
+        if outcome is not Outcome.OK and not self._avoids_missing_keys:  # this key may be missing
             done.discard((node, key))
         return outcome
 
@@ -309,6 +335,8 @@ class KeyedClients(ABC, Generic[C]):
         self._completed.append(call)
         if call.known_outcome is Outcome.UNKNOWN:
             self.traffic.unknown += 1
+        if call.f == "read" and not _succeeded(call):
+            self._failed_reads[node] += 1
         return call
 
     def _probe(self) -> Request | None:
@@ -334,6 +362,7 @@ class KeyedClients(ABC, Generic[C]):
         self._unchecked.add(call.key)
         if call.f == "read":
             self._source.seen[call.key] = call.output
+            self._has_read_missing_key |= call.output is None
         elif call.f == "write" or (call.f == "cas" and call.output is True):
             self._source.seen[call.key] = call.written
         if not self.traffic.is_probing:

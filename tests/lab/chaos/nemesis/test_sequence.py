@@ -10,6 +10,8 @@ from raftkv.lab.chaos.record import RunVerdict
 from raftkv.lab.chaos.report.wording import notes
 from tests.lab.chaos.nemesis.virtual_nodes import virtual_run
 
+pytestmark = pytest.mark.slow
+
 TUTORIAL = {"faults": "partition", "seconds": 30, "rate": 30, "clients": 12}
 MAELSTROM_DEFAULTS = {"faults": "partition", "seconds": 30, "rate": 5, "clients": 5, "nodes": 5}
 
@@ -29,13 +31,13 @@ def assert_ends_at_a_wrong_answer(record):
     "bug",
     [
         "acknowledges-on-append",
-        "longest-log-wins",
+        pytest.param("longest-log-wins", marks=pytest.mark.smoke),
         "no-prev-term-check",
         "commits-old-terms",
         "votes-twice",
         "reads-before-no-op read-index no-op",
         "new-leader-refuses-cas",
-        "unconfirmed-reads",
+        pytest.param("unconfirmed-reads", marks=pytest.mark.smoke),
         "idle-leader-refuses-cas",
     ],
 )
@@ -44,7 +46,13 @@ def test_partitions_alone_find_a_bug_in_half_a_minute(bug, run):
 
 
 @pytest.mark.parametrize(
-    "bug", ["vote-not-saved", "counts-stale-votes", "match-from-log-end", "no-deduplication"]
+    "bug",
+    [
+        pytest.param("vote-not-saved", marks=pytest.mark.smoke),
+        "counts-stale-votes",
+        "match-from-log-end",
+        "no-deduplication",
+    ],
 )
 def test_restarts_and_repeated_messages_find_further_bugs(bug, run):
     assert_ends_at_a_wrong_answer(run(bug))
@@ -74,6 +82,7 @@ def test_a_correct_node_passes_within_its_time(flags, seed, run):
     assert max(one.ended for one in record.faults) <= record.facts["time"]
 
 
+@pytest.mark.smoke
 def test_sequences_keep_to_the_chosen_faults_rate_and_clients_and_say_what_they_reached(run):
     record = run(**TUTORIAL)
     assert record.verdict is RunVerdict.PASSED, record.reasons
@@ -104,3 +113,31 @@ def test_slow_elections_leave_time_and_operations_to_cover_the_short_faults(seco
 def test_a_run_needs_no_kinds_for_the_time_that_its_sequence_took(seed, run):
     record = run(election=2, seed=seed, latency=100, **MAELSTROM_DEFAULTS | {"nodes": 4, "clients": 8})
     assert record.verdict is RunVerdict.PASSED, record.reasons
+
+
+def answers_missing_keys_with(fields):
+    """Replace the code of the error for a missing key with ``fields``, or with None drop the reply."""
+
+    def translate(body, sign):
+        if sign < 0 or body.get("code") != 20:
+            return body
+        return None if fields is None else body | fields
+
+    return translate
+
+
+MISSING_KEYS = {"no code": {"code": None}, "another code": {"code": 14}, "no reply": None}
+
+
+@pytest.mark.parametrize("quirk", MISSING_KEYS)
+def test_a_node_that_cannot_read_a_missing_key_gets_its_steps_and_passes(quirk, run):
+    record = run(translate=answers_missing_keys_with(MISSING_KEYS[quirk]), **TUTORIAL)
+    assert record.verdict is RunVerdict.PASSED, record.reasons
+    assert sum(step["is_complete"] for step in record.facts["steps"]) >= 5
+
+
+@pytest.mark.parametrize("quirk", MISSING_KEYS)
+def test_the_steps_find_a_stale_read_in_such_a_node(quirk, run):
+    record = run("unconfirmed-reads", translate=answers_missing_keys_with(MISSING_KEYS[quirk]), **TUTORIAL)
+    assert_ends_at_a_wrong_answer(record)
+    assert record.facts["steps"]

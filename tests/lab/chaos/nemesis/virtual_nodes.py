@@ -84,7 +84,7 @@ class VirtualNode:
         return True
 
     def _print(self, message, *_, **__):
-        if isinstance(message, dict):
+        if isinstance(message, dict) and message["body"] is not None:
             self.lines += 1
             self._on_message(parse(json.dumps(message).encode()))
 
@@ -114,7 +114,8 @@ class VirtualNode:
 def virtual_run(monkeypatch, out, words="", *, election=0.3, translate=None, writes_files=False, **flags):
     """Return the record of a run with these bugs and options of the node. ``flags`` are ``RunOptions``.
 
-    ``translate(body, sign)`` rewrites each message that a node sends (1) or receives (-1).
+    ``translate(body, sign)`` rewrites each message that a node sends (1) or receives (-1). It drops a sent
+    one by returning None.
     """
 
     async def in_this_thread(function):
