@@ -1,6 +1,7 @@
 """The rule that a failed run names, and its silence about correct nodes, mostly in virtual time."""
 
 from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -8,8 +9,9 @@ from raftkv.cli.main import main
 from raftkv.lab.chaos.record import RunVerdict
 from raftkv.lab.chaos.report.run_dir import RunDirectory
 from raftkv.lab.chaos.systems.maelstrom.raft import diagnosis
+from raftkv.lab.chaos.systems.maelstrom.raft.dialect import Dialect
 from raftkv.lab.chaos.systems.maelstrom.raft.reader import Reader
-from raftkv.lab.chaos.systems.maelstrom.raft.rules import Rule
+from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken, Rule
 from raftkv.lab.chaos.systems.maelstrom.raft.wire import Wire
 from tests.classroom.project import threaded_node
 from tests.lab.chaos.counted import end_runs_on_a_count
@@ -57,6 +59,36 @@ def with_field(kind, **fields):
     return lambda body, sign: body | (fields if body["type"] == kind else {})
 
 
+def ok_replies(body, sign):
+    for kind in ("request_vote", "append_entries"):
+        body = renamed(f"{kind}_res", f"{kind}_ok")(body, sign)
+    return body
+
+
+def entry_terms_as(name):
+    def translate(body, sign):
+        old, new = ("term", name) if sign > 0 else (name, "term")
+        entries = [
+            {new if key == old else key: value for key, value in entry.items()}
+            for entry in body.get("entries", ())
+        ]
+        return body | ({"entries": entries} if entries else {})
+
+    return translate
+
+
+def ok_means_success(body, sign):
+    if sign > 0 and body.get("success"):
+        return {name: body[name] for name in body if name != "success"} | {"type": "append_entries_ok"}
+    if sign < 0 and body["type"] == "append_entries_ok":
+        return body | {"type": "append_entries_res", "success": True}
+    return body
+
+
+def replies_without_in_reply_to(body, sign):
+    return renamed("in_reply_to", "answers")(body, sign) if body["type"].endswith("_res") else body
+
+
 def was_understood(facts):
     return bool(facts["leaders"]) and all(one["term"] for one in facts["leaders"])
 
@@ -66,7 +98,7 @@ def was_understood(facts):
     [
         ("commits-old-terms", Rule.COMMIT_OWN_TERM, "success=true"),
         ("longest-log-wins", Rule.LEADER_COMPLETENESS, "it then voted for"),
-        ("always-truncates", Rule.LEADER_COMPLETENESS, "late or repeated append_entries"),
+        ("always-truncates", Rule.LEADER_COMPLETENESS, "lost the entry when it accepted a late"),
         ("vote-not-saved", Rule.ONE_VOTE, "restarted between the two votes"),
         ("counts-stale-votes", Rule.MAJORITY_VOTES, "request_vote"),
         ("early-commit", Rule.COMMIT_MAJORITY, "leader_commit"),
@@ -119,8 +151,57 @@ def test_a_correct_node_with_threads_is_not_accused(tmp_path, always_fails, monk
     assert ("broken_rule" in facts, was_understood(facts)) == (False, True)
 
 
+SPELLINGS = {"_ok": ok_replies, "an entry's Term": entry_terms_as("Term"), "Term": renamed("term", "Term")}
+
+
+@pytest.mark.parametrize("spelling", SPELLINGS)
+def test_a_rule_is_named_in_the_usual_spellings(spelling, run):
+    found = run("early-commit", translate=SPELLINGS[spelling]).facts["broken_rule"]
+    assert found["statement"] == Rule.COMMIT_MAJORITY.text
+
+
+def test_the_evidence_has_the_nodes_own_types(run):
+    found = run("vote-not-saved", translate=ok_replies).facts["broken_rule"]
+    assert "request_vote_ok" in found["evidence"][-1]
+
+
+@pytest.mark.parametrize("spelling", SPELLINGS)
+def test_a_local_read_breaks_no_rule_in_any_spelling(spelling, run):
+    record = run("unconfirmed-reads", translate=SPELLINGS[spelling])
+    assert (record.verdict, was_understood(record.facts)) == (RunVerdict.FAILED, True)
+    assert record.facts.keys().isdisjoint({"broken_rule", "notes"})
+
+
+@pytest.mark.parametrize(
+    ("option", "translate", "reason"),
+    [
+        ("own-messages", None, '"my_request_vote"'),
+        ("pre-vote-flag", None, '"pre_vote"'),
+        ("", replies_without_in_reply_to, "no known request"),
+        ("", renamed("vote_granted", "granted"), '"vote_granted"'),
+        ("", renamed("request_vote_res", "vote\x1b\n"), r'"vote\u001b\n"'),
+        ("", entry_terms_as("epoch"), 'an entry has no "term"'),
+        ("", ok_means_success, "both occur"),
+    ],
+)
+def test_one_line_says_why_messages_were_not_read(option, translate, reason, run, always_fails):
+    facts = run(option, translate=translate, **SHORT).facts
+    (note,) = facts["notes"]
+    assert (reason in note, "broken_rule" in facts) == (True, False), note
+    page, heading = note.split()[-1].split("#")
+    assert f"# {heading.replace('-', ' ')}\n" in (Path(__file__).parents[5] / page).read_text("utf-8").lower()
+
+
+def test_a_candidates_own_vote_is_not_stated_as_a_fact():
+    wire = Wire(Dialect(), 3)
+    wire.observe(wire.dialect.read("n1", "n3", {"type": "request_vote", "term": 1}))
+    vote = {"type": "request_vote_res", "term": 1, "vote_granted": True}
+    with pytest.raises(Broken, match="n1 was a candidate in term 1 and also voted for n2"):
+        wire.observe(wire.dialect.read("n1", "n2", vote))
+
+
 MISLEADING = {
-    "another type of reply": renamed("request_vote_res", "request_vote_ok"),
+    "another type of reply": renamed("request_vote_res", "request_vote_reply"),
     "another name of a field": renamed("vote_granted", "granted"),
     "a commit index that is shifted only later": shifted_unless_zero("leader_commit", 1, "leader_commit"),
     "index 0 for the empty log and the first entry": shifted_unless_zero(

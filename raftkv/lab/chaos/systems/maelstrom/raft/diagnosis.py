@@ -41,6 +41,8 @@ MAX_LATE_APPENDS = 1000
 MAX_EVIDENCE = 7
 """Number of messages that are shown for a broken rule, the last ones."""
 
+READABLE_FORM = "the form that can be read is in the manual: docs/lab/maelstrom.md#broken-rules"
+
 _ABOUT_COMMITS = (Rule.COMMIT_MAJORITY, Rule.COMMIT_OWN_TERM, Rule.FOLLOWER_COMMIT, Rule.LEADER_COMPLETENESS)
 _ABOUT_MATCHES = (Rule.COMMIT_MAJORITY, Rule.COMMIT_OWN_TERM)
 _ABOUT_ENTRIES = (Rule.LOG_MATCHING, Rule.LEADER_APPEND_ONLY, Rule.LEADER_COMPLETENESS)
@@ -69,7 +71,7 @@ class Diagnosis:
         self._reader = Reader()
         self._observer = Observer(self._reader.dialect, network)
         self._wire = self._observer.wire
-        self._is_foreign = False
+        self._why_foreign = ""
         self._stopped: tuple[float, str] | None = None  # when and why the observer was stopped
         self._entry_bytes = 0
         self._first_appends: dict[tuple[str, int], Sent] = {}  # by leader and term
@@ -81,12 +83,12 @@ class Diagnosis:
         network.on_message, network.on_start = self._on_message, self._enqueue
 
     def conclude(self, record: Record) -> None:
-        """Add the leaders and the broken rule to the facts of a failed run."""
+        """Add the leaders and the broken rule to the facts of a failed run, or why they are unknown."""
         if record.verdict is not RunVerdict.FAILED:
             return
-        while self._backlog and not self._is_foreign:
+        while self._backlog and not self._why_foreign:
             self._see(self._backlog.popleft())
-        is_understood = self._reader.knows_fields and not self._is_foreign
+        is_understood = self._reader.knows_fields and not self._why_foreign
         broken = self._observer.broken
         is_misread = broken is not None and not self._is_certain(broken)
         if not is_understood or is_misread or self._stopped:
@@ -96,15 +98,24 @@ class Diagnosis:
                 LeaderChange(time=self._time(first), node=node, term=term)
                 for (node, term), first in self._first_appends.items()
             ]
-        if not is_understood or is_misread:
-            return
-        if broken:
+        if broken and is_understood and not is_misread:
             record.facts["broken_rule"] = self._describe(broken)
-        elif self._stopped and (until := self._stopped[0] - self._network.startup_seconds) > 0:
-            note = (
-                f"the messages were checked against Raft's rules only until {until:.1f} s: {self._stopped[1]}"
-            )
+        elif note := self._why_unchecked(is_misread=is_understood and is_misread):
             record.facts.setdefault("notes", []).append(note)
+
+    def _why_unchecked(self, *, is_misread: bool) -> str:
+        """Return a line on why some or all of the messages were not checked, or ""."""
+        unchecked = "the messages were not checked against Raft's rules"
+        if reason := self._why_foreign or self._reader.missing_part():
+            return f"{unchecked}: {reason}; {READABLE_FORM}"
+        if is_misread:
+            return f"{unchecked}: their indexes can be read in more than one way; {READABLE_FORM}"
+        if self._stopped is None:
+            return ""
+        time, reason = self._stopped
+        if (until := time - self._network.startup_seconds) > 0:
+            return f"the messages were checked against Raft's rules only until {until:.1f} s: {reason}"
+        return f"{unchecked}: {reason}"
 
     def _on_message(self, sender: str, message: Message) -> None:
         if message.src == sender and message.dest != sender:
@@ -116,7 +127,7 @@ class Diagnosis:
         while self._backlog_bytes > MAX_BACKLOG_BYTES:
             oldest = self._backlog.popleft()
             self._backlog_bytes -= len(oldest.line)
-            if not self._is_foreign:
+            if not self._why_foreign:
                 self._see(oldest)
 
     def _see(self, waiting: _Waiting) -> None:
@@ -132,10 +143,10 @@ class Diagnosis:
                 is_refusal = isinstance(sent.rpc, Reply) and not sent.rpc.ok
                 if not self._stopped and not is_refusal:
                     self._follow(sent)
-        except Foreign:
-            self._is_foreign = True
+        except Foreign as reason:
+            self._why_foreign = str(reason)
         except LostTrack as reason:
-            self._stopped = now, str(reason)
+            self._stopped = now, f"{reason}; {READABLE_FORM}"
         except Exception as error:  # noqa: BLE001 - an explanation must not end the run
             self._stopped = self._stopped or (now, f"internal error: {plain(error)}")
 
@@ -145,7 +156,8 @@ class Diagnosis:
         sent = self._compact(sent)
         records = len(self._network.trace.annotations) + self._wire.entries_shown
         if records > MAX_RECORDS or self._entry_bytes > MAX_ENTRY_BYTES:
-            raise LostTrack("the logs are too long")
+            self._stopped = sent.time, "the logs are too long"
+            return
         self._observer.observe(sent)
         self._wire.forget_requests()
         if isinstance(sent.rpc, Append):
@@ -206,7 +218,7 @@ class Diagnosis:
         )
 
     def _circumstances(self, broken: Broken, culprit: Sent) -> Iterator[str]:
-        """Yield the facts that tell the usual causes of a broken rule apart."""
+        """Yield the facts that bear on the cause of a broken rule, and the causes that they leave open."""
         if broken.rule is Rule.ONE_VOTE and self._has_restarted(culprit.src, since=broken.evidence[0]):
             yield f"{culprit.src} was restarted between the two votes"
         if broken.rule is not Rule.LEADER_COMPLETENESS:
@@ -217,17 +229,21 @@ class Diagnosis:
         for node, proof in holders.items():
             if self._wire.vote_of(node, culprit.rpc.term) != leader:
                 continue
-            facts = [f"{node} had stored that entry"]
-            late = [one.reply for one in self._late if one.reply.src == node and broken.index in one.beyond]
-            if late and late[-1].time > proof.time:
-                when = self._time(late[-1])
-                facts.append(
-                    f"at {when:.1f} s it accepted a late or repeated append_entries that ends before it"
-                )
-            if self._has_restarted(node, since=proof):
-                facts.append("it was restarted")
-            facts.append("now it lacks the entry" if node == leader else f"it then voted for {leader}")
-            yield "; ".join(facts)
+            outcome = "now it lacks the entry" if node == leader else f"it then voted for {leader}"
+            yield f"{node} had stored that entry; {outcome}"
+            if occasions := " or ".join(self._chances_of_loss(proof, broken.index)):
+                if node == leader:
+                    yield f"{node} may have lost the entry {occasions}"
+                else:
+                    yield f"{node} may have compared the logs wrongly, or have lost the entry {occasions}"
+
+    def _chances_of_loss(self, proof: Sent, index: int) -> Iterator[str]:
+        """Yield each occasion on which the sender of ``proof`` may since have lost the entry at ``index``."""
+        late = [one.reply for one in self._late if one.reply.src == proof.src and index in one.beyond]
+        if late and late[-1].time > proof.time:
+            yield f"when it accepted a late or repeated append_entries at {self._time(late[-1]):.1f} s"
+        if self._has_restarted(proof.src, since=proof):
+            yield "when it was restarted"
 
     def _has_restarted(self, node: str, since: Sent) -> bool:
         return self._started[node] > since.time

@@ -150,6 +150,7 @@ class Sent(NamedTuple):
     request: "Sent | None" = None
     is_repeat: bool = False
     time: float = 0.0
+    spelling: str = ""  # the type as the node wrote it, where ``body`` may have the documented one instead
 
     @property
     def words(self) -> str:
@@ -160,7 +161,7 @@ class Sent(NamedTuple):
         if isinstance(self.rpc, Append):
             values["entries"] = f"[{terms(self.rpc.entries)}]"
         words = [f"{name}={value}" for name, value in values.items() if not name.endswith("_id")]
-        text = excerpt(" ".join([str(kind), *words]).encode(errors="backslashreplace"))
+        text = excerpt(" ".join([self.spelling or str(kind), *words]).encode(errors="backslashreplace"))
         if self.note:
             text += f" ({self.note})"
         return f"{text}, delivered again" if self.is_repeat else text

@@ -160,8 +160,13 @@ class Wire:
         votes = self._votes.setdefault(term, {})
         first = votes.setdefault(sent.src, Vote(candidate, sent))
         if first.candidate != candidate:
-            earlier, later = ("itself" if name == sent.src else name for name in (first.candidate, candidate))
-            text = f"{sent.src} voted for {earlier} and for {later} in term {term}"
+            text = f"{sent.src} voted for {first.candidate} and for {candidate} in term {term}"
+            if sent.src in (first.candidate, candidate):  # no message shows a candidate's own vote
+                other = first.candidate if candidate == sent.src else candidate
+                text = (
+                    f"{sent.src} was a candidate in term {term} and also voted for {other}; "
+                    "that makes two votes if a candidate votes for itself, as in Figure 2"
+                )
             self.on_broken(Broken(Rule.ONE_VOTE, text, [first.sent, sent]))
 
     def _append(self, sent: Sent, rpc: Append) -> None:
