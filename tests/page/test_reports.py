@@ -10,6 +10,7 @@ from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.class_page import class_page
 from raftkv.classroom.grading.judge import Grade
 from raftkv.classroom.grading.roster import Student
+from raftkv.lab.chaos.interface import UNFINISHED
 from raftkv.lab.chaos.report.page import render
 from raftkv.lab.chaos.report.report_data import document
 from tests.lab.chaos.records import a_broken_lock_record, a_failed_record, a_record
@@ -32,6 +33,15 @@ def test_every_fault_is_labelled_and_no_labels_collide(show, count, labels):
     assert len(boxes) == labels and all(right <= 1280 for _, right, _ in boxes)
     assert all(a[2] != b[2] or a[1] <= b[0] or b[1] <= a[0] for a, b in combinations(boxes, 2))
     assert_on_first_screen(page, "#picture", "#legend")
+
+
+def test_the_fault_during_which_a_run_failed_is_not_drawn_as_one_without_effect(show):
+    record = a_failed_record()
+    futile = record.faults[0]._replace(effects=())
+    record.faults = [futile, futile._replace(begun=3.0, ended=4.0, error=UNFINISHED)]
+    page = show(render(document(record, Path("run"))))
+    expect(page.locator("#picture .fault.nothing")).to_have_count(1)
+    expect(page.locator("#faults")).not_to_contain_text("failed")
 
 
 def test_latency_plot_follows_the_selected_kind_and_the_pointer(show):

@@ -7,7 +7,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from raftkv.lab.chaos.checks.coverage import speaks_etcd
-from raftkv.lab.chaos.interface import FaultRecord, NodeState
+from raftkv.lab.chaos.interface import UNFINISHED, FaultRecord, NodeState
+from raftkv.lab.chaos.log_excerpt import log_excerpt
 from raftkv.lab.chaos.record import ClientOperation, Record, RunVerdict, Sample
 from raftkv.lab.chaos.report.page import FORMAT
 from raftkv.lab.chaos.report.run_dir import DIAGRAM, HISTORY, MESSAGES
@@ -61,6 +62,7 @@ MAX_SAMPLE_GAP_SECONDS = 1.0
 MAX_OPERATIONS = 400
 MAX_TEXT_CHARS = 4000
 MAX_LOG_LINES = 15
+SEARCHED_LOG_BYTES = 64 << 10
 MAX_CYCLE_LENGTH = 12
 CYCLES = ("G0", "G1c", "G-single", "G-nonadjacent", "G2")
 """Name prefixes of the anomalies that are transaction cycles."""
@@ -115,8 +117,8 @@ def _files(directory: Path) -> list[dict[str, str]]:
     if (directory / MESSAGES).exists():
         found.append({"title": "Messages, faults and stderr", "path": MESSAGES, "text": ""})
     for log in sorted(directory.glob("logs/*.log")):
-        text = log.read_bytes()[-MAX_TEXT_CHARS:].decode(errors="replace")
-        text = "\n".join(text.splitlines()[-MAX_LOG_LINES:]) or "(empty)"
+        text = log.read_bytes()[-SEARCHED_LOG_BYTES:].decode(errors="replace")
+        text = log_excerpt(text, MAX_LOG_LINES, MAX_TEXT_CHARS) or "(empty)"
         found.append({"title": f"log of {log.stem}", "path": f"logs/{log.name}", "text": text})
     return found
 
@@ -145,13 +147,13 @@ def _facts(record: Record) -> list[list[str]]:
         outcomes = f"{counts['ok']} acknowledged, {counts['fail']} failed, {counts['unknown']} indeterminate"
         fired = sum(figures["fired"].values())
         covered = sum(one["covered"] for one in figures.get("coverage", ()))
+        injected = f"{len(record.faults)}: {fired} had an effect, {covered} covered"
+        if unfinished := sum(fault.error == UNFINISHED for fault in record.faults):
+            injected += f", {unfinished} active when the run ended"
         found += [
             ["operations", f"{counts.total()}: {outcomes}"],
             ["acknowledged per second", f"{figures['per_second']:.0f} in the first {figures['seconds']:g} s"],
-            [
-                "faults injected",
-                f"{len(record.faults)}: {fired} had an effect, {covered} covered",
-            ],
+            ["faults injected", injected],
             ["under faults", f"{figures['fault_share']:.0%} of the time"],
         ]
         if speaks_etcd(facts):  # the terms of other systems are not known
@@ -183,14 +185,18 @@ def _faults(record: Record) -> list[dict[str, Any]]:
 
 
 def _fault(fault: FaultRecord) -> dict[str, Any]:
+    effects = ", ".join(f"{one.what}: {one.amount:g}" for one in fault.effects)
+    error = fault.leak or fault.error
+    if error == UNFINISHED:  # effects are measured when a fault ends
+        effects, error = "not measured: still active when the run ended", ""
     return {
         "kind": fault.kind,
         "targets": ", ".join(fault.targets),
         "detail": fault.detail,
         "begun": round(fault.begun, 3),
         "ended": round(fault.ended, 3),
-        "effects": ", ".join(f"{one.what}: {one.amount:g}" for one in fault.effects),
-        "error": fault.leak or fault.error,
+        "effects": effects,
+        "error": error,
     }
 
 

@@ -12,6 +12,7 @@ from typing import Generic, TypeVar
 
 from raftkv.lab.chaos.errors import ChaosError, ChaosViolation, FaultFailed, as_chaos_error
 from raftkv.lab.chaos.interface import Capability, Effect, NodeState, System, Undo
+from raftkv.lab.chaos.log_excerpt import log_excerpt
 from raftkv.lab.chaos.proxy.link import Impairment, LinkId
 from raftkv.lab.chaos.proxy.network import CLIENTS, Network, since
 from raftkv.lab.cluster.launcher import LAST_LINES, tail
@@ -116,6 +117,9 @@ class LocalNode:
         runs = self.runs
         return NodeState(self.name, runs and not self.paused, paused=runs and self.paused)
 
+
+SEARCHED_LINES = 1000
+"""A stack trace that starts further from the end of a log is not shown."""
 
 N = TypeVar("N", bound=LocalNode)
 
@@ -273,7 +277,7 @@ class LocalSystem(ProxiedSystem, Generic[N]):
 
     def last_lines(self, name: str) -> str:
         """Return the last lines of a node's log."""
-        return "\n".join(tail(self._logs[name], LAST_LINES).lines)
+        return log_excerpt("\n".join(tail(self._logs[name], SEARCHED_LINES).lines), LAST_LINES)
 
     async def responds(self, name: str, seconds: float) -> bool:
         """Wait until a node responds. Return False on timeout or if it has exited."""

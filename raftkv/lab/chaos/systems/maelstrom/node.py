@@ -12,6 +12,7 @@ from typing import Any, cast
 from raftkv.client.timers import Timeout
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos.errors import ChaosError, as_chaos_error
+from raftkv.lab.chaos.log_excerpt import log_excerpt
 from raftkv.lab.chaos.systems.maelstrom.protocol import Message, ProtocolError, excerpt, parse, printable
 from raftkv.lab.cluster.watchdog import Watchdog
 from raftkv.platform import console
@@ -89,7 +90,7 @@ class Log:
 
     def last_lines(self) -> str:
         """Return the last few lines, for an error message."""
-        return "\n".join(printable(self._tail[-1000:]).splitlines()[-10:])
+        return log_excerpt(printable(self._tail), max_lines=10, max_chars=1000)
 
     def close(self) -> None:
         """Append the end of an overlong log, and close the file."""
